@@ -65,10 +65,6 @@ pub(crate) fn router(cx: ApiCx, events: Arc<EventHub>) -> Router {
         .merge(native_driver::routes())
         .method_not_allowed_fallback(answer::no_such_method)
         .with_state(cx.clone());
-    let pages = match cx.ui.ui {
-        Ui::Off => Router::new(),
-        Ui::ReadOnly => web::routes(web::Pages::new(cx.clone())),
-    };
     let admin = admin::routes()
         .route("/regency/explain", get(explain::explain))
         .method_not_allowed_fallback(answer::no_such_method)
@@ -77,11 +73,16 @@ pub(crate) fn router(cx: ApiCx, events: Arc<EventHub>) -> Router {
         http: cx.http.clone(),
         node: cx.consensus.node().0,
     };
-    let here = operator::Here::new(cx, events);
+    let here = operator::Here::new(cx.clone(), events);
     tokio::spawn(here.clone().catch_up());
     let of_any_master = admin
         .merge(operator::routes().with_state(here))
         .layer(from_fn_with_state(forwarder, forward::to_leader));
+    let pages = if cx.ui.ui == Ui::Off {
+        Router::new()
+    } else {
+        web::routes(web::Pages::new(cx, of_any_master.clone()))
+    };
     let routes = own
         .merge(of_any_master)
         .merge(pages)

@@ -57,13 +57,16 @@ use crate::api::{ApiCx, answer_at_leisure};
 #[derive(Debug, Clone)]
 pub(crate) struct Pages {
     cx: ApiCx,
+    /// The operator API, which sends writes on to the leader.
+    operator: Router,
     watched: Arc<Watched>,
 }
 
 impl Pages {
-    pub(crate) fn new(cx: ApiCx) -> Self {
+    pub(crate) fn new(cx: ApiCx, operator: Router) -> Self {
         Self {
             cx,
+            operator,
             watched: Arc::default(),
         }
     }

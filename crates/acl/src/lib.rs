@@ -1,0 +1,1 @@
+//! Access control lists in the format of Mesos, and their decisions.

@@ -1,0 +1,1 @@
+//! TLS of all listeners and clients, and the identities in certificates.
