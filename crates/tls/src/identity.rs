@@ -1,0 +1,51 @@
+//! Who is at the other end of a connection.
+
+use std::fmt;
+
+/// Whom a certificate names, in a URI of the form `regency://CLUSTER/KIND/NAME`.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub enum Identity {
+    /// A master, by its node id.
+    Master(u64),
+    /// An agent, by its name.
+    Agent(String),
+    /// A framework, tool or person, by its principal.
+    Client(String),
+}
+
+impl fmt::Display for Identity {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Master(node) => write!(f, "master {node}"),
+            Self::Agent(name) => write!(f, "agent '{name}'"),
+            Self::Client(principal) => write!(f, "client '{principal}'"),
+        }
+    }
+}
+
+/// How a request arrived.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub enum Transport {
+    /// Without TLS.
+    #[default]
+    Plain,
+    /// With TLS, and the identity in the caller's verified certificate if it has one.
+    Tls(Option<Identity>),
+}
+
+impl Transport {
+    /// Who the caller proved to be.
+    #[must_use]
+    pub const fn identity(&self) -> Option<&Identity> {
+        match self {
+            Self::Plain => None,
+            Self::Tls(identity) => identity.as_ref(),
+        }
+    }
+
+    /// Whether the connection is encrypted.
+    #[must_use]
+    pub const fn is_tls(&self) -> bool {
+        matches!(self, Self::Tls(_))
+    }
+}
