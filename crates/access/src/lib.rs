@@ -1,1 +1,25 @@
-//! Authentication, authorization and rate limits of HTTP requests.
+//! Authentication, authorization and rate limits of HTTP requests, for masters and agents alike.
+//!
+//! An edge hands each request to [`Access::admit`] and gets a [`Caller`]. Before it acts, it names action and object to
+//! [`Caller::authorize`]. Nothing here needs a quorum or writes to the replicated log.
+
+mod access;
+mod caller;
+mod cross_site;
+mod denied;
+mod files;
+mod flags;
+pub mod metrics;
+mod rate;
+mod realm;
+mod refusals;
+mod secrets;
+
+pub use access::{Access, Status};
+pub use caller::Caller;
+pub use denied::Denied;
+pub use files::LoadError;
+pub use flags::{AccessFlags, Authorization};
+pub use realm::{Program, Realm};
+pub use refusals::Refusal;
+pub use regency_acl::{Action, operation};

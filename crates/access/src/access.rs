@@ -1,0 +1,274 @@
+//! Admission of requests: from which site, from whom, and how many.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::num::NonZeroU32;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use axum::http::header::AUTHORIZATION;
+use axum::http::request::Parts;
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use percent_encoding::percent_decode;
+use regency_http::server::Peer;
+use regency_tls::{Identity, Mode, Transport};
+use serde::Serialize;
+use tokio::sync::watch;
+
+use crate::caller::{Caller, ON_BEHALF_OF};
+use crate::cross_site;
+use crate::denied::Denied;
+use crate::files::{Files, LoadError, Policy};
+use crate::flags::{AccessFlags, Authorization};
+use crate::metrics::{INSECURE, count_refusal};
+use crate::rate::{Rate, Sender};
+use crate::realm::{Program, Realm};
+use crate::refusals::{Refusal, Refusals};
+
+/// How often the files are looked at. A change is in force after two looks.
+const RELOAD_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The access control of one process. Cheap to clone. The default lets everybody do everything.
+#[derive(Debug, Clone, Default)]
+pub struct Access(pub(crate) Arc<Shared>);
+
+#[derive(Debug, Default)]
+pub(crate) struct Shared {
+    program: Program,
+    /// Realms that take no request without a principal.
+    closed: BTreeSet<Realm>,
+    authorization: Authorization,
+    policy: watch::Sender<Arc<Policy>>,
+    rate: Option<Rate>,
+    insecure: Option<String>,
+    pub(crate) refusals: Refusals,
+}
+
+/// What a process tells of its access control.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Status {
+    /// What is missing for the address it listens on, unless `--insecure` acknowledges that.
+    pub insecure: Option<String>,
+    /// Of the ACLs in force.
+    pub acls_digest: Option<String>,
+    /// `off`, `report` or `enforce`.
+    pub authorization: &'static str,
+}
+
+impl Access {
+    /// Reads the files and follows their changes, on the current runtime. Warns if `ip`, where the process listens, is
+    /// open to strangers.
+    ///
+    /// # Errors
+    /// When a file is invalid, or the flags ask for a check that cannot be made.
+    pub fn start(
+        flags: &AccessFlags,
+        program: Program,
+        ip: IpAddr,
+        tls: Mode,
+    ) -> Result<Self, LoadError> {
+        let mut realms = vec![
+            (
+                Realm::Metrics,
+                "--authenticate-http-metrics",
+                flags.authenticate_http_metrics,
+            ),
+            (
+                Realm::ReadOnly,
+                "--authenticate-http-readonly",
+                flags.authenticate_http_readonly,
+            ),
+            (
+                Realm::ReadWrite,
+                "--authenticate-http-readwrite",
+                flags.authenticate_http_readwrite,
+            ),
+        ];
+        if let Program::Master {
+            authenticate_frameworks,
+        } = program
+        {
+            realms.push((
+                Realm::Scheduler,
+                "--authenticate-http-frameworks",
+                authenticate_frameworks,
+            ));
+        }
+        let can_authenticate =
+            flags.credentials.is_some() || flags.tokens.is_some() || tls != Mode::Off;
+        let mut closed = BTreeSet::new();
+        let mut missing = Vec::from_iter((tls != Mode::Require).then_some("--tls=require"));
+        for (realm, flag, is_set) in realms {
+            if is_set && !can_authenticate {
+                return Err(LoadError(format!(
+                    "{flag} is set, but nobody could authenticate; add --credentials, --tokens or --tls"
+                )));
+            } else if is_set {
+                closed.insert(realm);
+            } else if realm != Realm::Metrics {
+                missing.push(flag);
+            }
+        }
+        let files = Files::open(flags)?;
+        let is_insecure =
+            !ip.to_canonical().is_loopback() && !missing.is_empty() && !flags.insecure;
+        let insecure =
+            is_insecure.then(|| format!("listening on {ip} without {}", missing.join(", ")));
+        if let Some(why) = &insecure {
+            tracing::warn!(
+                "insecure: {why}; see docs/security.md, or acknowledge this with --insecure"
+            );
+            metrics::gauge!(INSECURE).set(1);
+        }
+        let shared = Arc::new(Shared {
+            program,
+            closed,
+            authorization: flags.authorization,
+            policy: watch::Sender::new(Arc::new(files.policy.clone())),
+            rate: NonZeroU32::new(flags.request_rate_max)
+                .map(|rate| Rate::new(rate, flags.request_burst_max)),
+            insecure,
+            refusals: Refusals::default(),
+        });
+        if !files.is_empty() || shared.rate.is_some() {
+            tokio::spawn(maintain(Arc::downgrade(&shared), files));
+        }
+        Ok(Self(shared))
+    }
+
+    /// Finds out who sent a request. Valid credentials count also where none are required; invalid ones are ignored
+    /// there, as in Mesos.
+    ///
+    /// # Errors
+    /// When the request is forged by another site, is not authenticated where it must be, or is one too many.
+    pub async fn admit(&self, head: &Parts, realm: Realm) -> Result<Caller, Denied> {
+        let mut caller = self.caller(None);
+        if realm == Realm::Open {
+            return Ok(caller);
+        }
+        caller.principal = by_certificate(head).or_else(|| by_header(head, &caller.policy));
+        if cross_site::is_forged(head, caller.principal.is_some()) {
+            count_refusal("cross_site");
+            return Err(Denied::CrossSite);
+        }
+        let address = head.extensions.get().map(|Peer(peer)| peer.ip());
+        if let Some(rate) = &self.0.rate {
+            let principal = caller.principal().map(str::to_owned);
+            rate.take(
+                &principal.map_or(Sender::Address(address), Sender::Principal),
+                realm,
+            )
+            .await?;
+        }
+        if caller.principal.is_none() && self.authenticates(realm) {
+            count_refusal("unauthenticated");
+            let address = address.map(|ip| ip.to_string()).unwrap_or_default();
+            self.0.refusals.note(None, "authenticate", &address, true);
+            return Err(Denied::Unauthenticated {
+                realm: realm.name(self.0.program),
+            });
+        }
+        Ok(caller)
+    }
+
+    /// Whether this realm takes no request without a principal.
+    #[must_use]
+    pub fn authenticates(&self, realm: Realm) -> bool {
+        self.0.closed.contains(&realm)
+    }
+
+    /// A caller whose principal is known by other means than an HTTP request.
+    #[must_use]
+    pub fn caller(&self, principal: Option<&str>) -> Caller {
+        Caller {
+            principal: principal.map(Arc::from),
+            policy: Arc::clone(&self.0.policy.borrow()),
+            access: self.clone(),
+        }
+    }
+
+    /// How it is set up.
+    #[must_use]
+    pub fn status(&self) -> Status {
+        let digest = self.0.policy.borrow().acls_digest;
+        Status {
+            insecure: self.0.insecure.clone(),
+            acls_digest: digest.map(|digest| format!("{digest:012x}")),
+            authorization: match (digest, self.0.authorization) {
+                (None, _) => "off",
+                (Some(_), Authorization::Report) => "report",
+                (Some(_), Authorization::Enforce) => "enforce",
+            },
+        }
+    }
+
+    /// What this process refused since it started.
+    #[must_use]
+    pub fn refusals(&self) -> Vec<Refusal> {
+        self.0.refusals.list()
+    }
+
+    pub(crate) fn enforces(&self) -> bool {
+        self.0.authorization == Authorization::Enforce
+    }
+
+    pub(crate) async fn changed_since(&self, revision: u64) {
+        let mut policy = self.0.policy.subscribe();
+        let changed = policy.wait_for(|policy| policy.revision != revision).await;
+        changed.expect("`self` holds the sender");
+    }
+}
+
+fn by_certificate(head: &Parts) -> Option<Arc<str>> {
+    match head.extensions.get()? {
+        Transport::Tls(Some(Identity::Client(principal))) => Some(principal.as_str().into()),
+        Transport::Tls(Some(Identity::Master(_))) => {
+            let named = head.headers.get(ON_BEHALF_OF)?;
+            Some(percent_decode(named.as_bytes()).decode_utf8().ok()?.into())
+        }
+        // Whoever took over an agent has gained no principal.
+        Transport::Tls(Some(Identity::Agent(_)) | None) | Transport::Plain => None,
+    }
+}
+
+fn by_header(head: &Parts, policy: &Policy) -> Option<Arc<str>> {
+    let (scheme, value) = head
+        .headers
+        .get(AUTHORIZATION)?
+        .to_str()
+        .ok()?
+        .split_once(' ')?;
+    let principal = match scheme.to_ascii_lowercase().as_str() {
+        "bearer" => policy.tokens.owner(value.trim().as_bytes()),
+        "basic" => policy
+            .credentials
+            .owner(&BASE64_STANDARD.decode(value.trim()).ok()?),
+        _ => None,
+    };
+    principal.map(Arc::from)
+}
+
+/// Runs as long as the [`Access`] is in use.
+async fn maintain(shared: Weak<Shared>, mut files: Files) {
+    loop {
+        tokio::time::sleep(RELOAD_INTERVAL).await;
+        let Some(shared) = shared.upgrade() else {
+            return;
+        };
+        let look = tokio::task::spawn_blocking(move || {
+            if files.reload() {
+                shared.policy.send_replace(Arc::new(files.policy.clone()));
+            }
+            shared.rate.iter().for_each(Rate::forget_idle);
+            files
+        });
+        files = match look.await {
+            Ok(files) => files,
+            Err(error) if error.is_cancelled() => return,
+            Err(error) => {
+                return tracing::error!(%error, "credentials and ACLs are no longer reloaded");
+            }
+        };
+    }
+}

@@ -1,0 +1,142 @@
+//! Who sent a request, and the one place that decides what they may do.
+
+use std::sync::Arc;
+
+use axum::extract::FromRequestParts;
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use regency_acl::Action;
+
+use crate::access::Access;
+use crate::denied::Denied;
+use crate::files::Policy;
+use crate::metrics::count_refusal;
+
+/// Names the caller of a request that a master passes on. It counts only together with a master's certificate.
+pub(crate) const ON_BEHALF_OF: HeaderName = HeaderName::from_static("regency-principal");
+
+/// The sender of a request, with the ACLs that were in force when it came. Cheap to clone. The default has no
+/// principal and may do everything.
+#[derive(Debug, Clone, Default)]
+pub struct Caller {
+    pub(crate) principal: Option<Arc<str>>,
+    pub(crate) policy: Arc<Policy>,
+    pub(crate) access: Access,
+}
+
+impl Caller {
+    /// Who authenticated.
+    #[must_use]
+    pub fn principal(&self) -> Option<&str> {
+        self.principal.as_deref()
+    }
+
+    /// Decides about a request. A refusal is counted, logged and listed.
+    ///
+    /// # Errors
+    /// When the ACLs do not allow it, and are enforced.
+    pub fn authorize(&self, action: Action, object: Option<&str>) -> Result<(), Denied> {
+        if self.is_allowed(action, object) {
+            return Ok(());
+        }
+        self.refuse(action, object)
+    }
+
+    /// The same for a request that concerns every object, or one that cannot be identified.
+    ///
+    /// # Errors
+    /// When the ACLs except any object, and are enforced.
+    pub fn authorize_all(&self, action: Action) -> Result<(), Denied> {
+        if self.may_all(action) {
+            return Ok(());
+        }
+        self.refuse(action, None)
+    }
+
+    fn refuse(&self, action: Action, object: Option<&str>) -> Result<(), Denied> {
+        let enforced = self.access.enforces();
+        count_refusal(if enforced { "unauthorized" } else { "reported" });
+        self.note(action, object);
+        if !enforced {
+            return Ok(());
+        }
+        Err(Denied::Unauthorized {
+            principal: self.principal().map(str::to_owned),
+            action,
+            object: object.map(str::to_owned),
+        })
+    }
+
+    /// Decides about an item of a view. Leaving it out is no refusal; only `--authorization=report` lists it, so that
+    /// operators learn what will be missing.
+    #[must_use]
+    pub fn may(&self, action: Action, object: Option<&str>) -> bool {
+        if !self.is_allowed(action, object) {
+            if self.access.enforces() {
+                return false;
+            }
+            self.note(action, object);
+        }
+        true
+    }
+
+    /// Whether the ACLs allow this for every object, so that there is no need to ask for each.
+    #[must_use]
+    pub fn may_all(&self, action: Action) -> bool {
+        let acls = self.policy.acls.as_ref();
+        acls.is_none_or(|acls| acls.allows_all(self.principal(), action))
+    }
+
+    /// Callers of one process with equal principals and revisions get the same decisions.
+    #[must_use]
+    pub fn revision(&self) -> u64 {
+        self.policy.revision
+    }
+
+    /// Completes when credentials or ACLs have changed since the request came. A stream should end then, so that its
+    /// client is checked again.
+    pub async fn outdated(self) {
+        self.access.changed_since(self.revision()).await;
+    }
+
+    /// Names this caller in the headers of a request that a master passes on, whatever the client wrote there.
+    pub fn pass_on(&self, headers: &mut HeaderMap) {
+        headers.remove(ON_BEHALF_OF);
+        if let Some(principal) = self.principal() {
+            let encoded = utf8_percent_encode(principal, NON_ALPHANUMERIC).to_string();
+            headers.insert(
+                ON_BEHALF_OF,
+                HeaderValue::try_from(encoded).expect("letters, digits and % only"),
+            );
+        }
+    }
+
+    fn is_allowed(&self, action: Action, object: Option<&str>) -> bool {
+        let acls = self.policy.acls.as_ref();
+        acls.is_none_or(|acls| acls.allows(self.principal(), action, object))
+    }
+
+    fn note(&self, action: Action, object: Option<&str>) {
+        let (refusals, enforced) = (&self.access.0.refusals, self.access.enforces());
+        refusals.note(
+            self.principal(),
+            action.list(),
+            object.unwrap_or_default(),
+            enforced,
+        );
+    }
+}
+
+/// From the extensions of the request. A route that is served without [`Access::admit`] fails instead of being open.
+impl<S: Sync> FromRequestParts<S> for Caller {
+    type Rejection = (StatusCode, &'static str);
+
+    async fn from_request_parts(head: &mut Parts, _: &S) -> Result<Self, Self::Rejection> {
+        let caller = head.extensions.get().cloned();
+        caller.ok_or((
+            StatusCode::INTERNAL_SERVER_ERROR,
+            "the request did not pass authentication",
+        ))
+    }
+}

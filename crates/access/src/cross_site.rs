@@ -1,0 +1,38 @@
+//! Requests that a page of another site made a browser send.
+//!
+//! Browsers send `Sec-Fetch-Site` to HTTPS and loopback only (Fetch Metadata Request Headers, 2.3), and `Origin` with
+//! every method but GET and HEAD (Fetch Standard, "append a request `Origin` header"). Other clients send neither.
+
+use axum::http::header::{HOST, ORIGIN};
+use axum::http::request::Parts;
+
+/// Whether another site would write with this request, or read with the credentials that the browser holds, as JSONP
+/// can. A link from another site may be followed.
+pub(crate) fn is_forged(head: &Parts, is_authenticated: bool) -> bool {
+    // The one route of Mesos that writes by GET.
+    let writes = !head.method.is_safe() || head.uri.path().contains("/logging/toggle");
+    let is_link = head
+        .headers
+        .get("sec-fetch-mode")
+        .is_some_and(|mode| mode == "navigate");
+    is_cross_site(head) && (writes || is_authenticated && !is_link)
+}
+
+fn is_cross_site(head: &Parts) -> bool {
+    if let Some(site) = head.headers.get("sec-fetch-site") {
+        // Not `same-site`: a task may serve pages on another port or host of the same domain.
+        return site != "same-origin" && site != "none";
+    }
+    let Some(origin) = head.headers.get(ORIGIN) else {
+        return false;
+    };
+    let host = head.headers.get(HOST).and_then(|host| host.to_str().ok());
+    let host = host.or_else(|| Some(head.uri.authority()?.as_str()));
+    let origin = origin
+        .to_str()
+        .ok()
+        .and_then(|origin| origin.split_once("://"));
+    origin
+        .zip(host)
+        .is_none_or(|((_, origin), host)| !origin.eq_ignore_ascii_case(host))
+}

@@ -1,0 +1,73 @@
+//! Why a request is refused, and the response that says so.
+
+use axum::http::StatusCode;
+use axum::http::header::{RETRY_AFTER, WWW_AUTHENTICATE};
+use axum::response::{IntoResponse, Response};
+use regency_acl::Action;
+
+/// A refusal. Nothing was done.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Denied {
+    /// 401. It does not say which part of a credential was wrong.
+    #[error(
+        "Authentication required: send a valid client certificate, bearer token, or principal and secret"
+    )]
+    Unauthenticated {
+        /// For `WWW-Authenticate`.
+        realm: String,
+    },
+    /// 403.
+    #[error("Not authorized: the ACL {action} does not allow {}{}", who(.principal.as_deref()), what(*.action, .object.as_deref()))]
+    Unauthorized {
+        /// Who asked.
+        principal: Option<String>,
+        /// The list that decided.
+        action: Action,
+        /// What was asked for.
+        object: Option<String>,
+    },
+    /// 403.
+    #[error("Cross-site request refused: the browser sent it for a page of another site")]
+    CrossSite,
+    /// 429.
+    #[error("More requests than --request-rate-max allows; try again in {retry_after_secs} s")]
+    TooManyRequests {
+        /// When the next one is taken.
+        retry_after_secs: u64,
+    },
+}
+
+fn who(principal: Option<&str>) -> String {
+    principal.map_or_else(
+        || "callers without a principal".to_owned(),
+        |name| format!("principal '{name}'"),
+    )
+}
+
+fn what(action: Action, object: Option<&str>) -> String {
+    let kind = action.object_key().trim_end_matches('s').replace('_', " ");
+    object
+        .map(|object| format!(" the {kind} '{object}'"))
+        .unwrap_or_default()
+}
+
+impl IntoResponse for Denied {
+    fn into_response(self) -> Response {
+        let text = self.to_string();
+        match self {
+            Self::Unauthenticated { realm } => {
+                let challenge = [(WWW_AUTHENTICATE, format!("Basic realm=\"{realm}\""))];
+                (StatusCode::UNAUTHORIZED, challenge, text).into_response()
+            }
+            Self::Unauthorized { .. } | Self::CrossSite => {
+                (StatusCode::FORBIDDEN, text).into_response()
+            }
+            Self::TooManyRequests { retry_after_secs } => (
+                StatusCode::TOO_MANY_REQUESTS,
+                [(RETRY_AFTER, retry_after_secs)],
+                text,
+            )
+                .into_response(),
+        }
+    }
+}

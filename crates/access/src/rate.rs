@@ -1,0 +1,52 @@
+//! How many requests each caller may send.
+
+use std::net::IpAddr;
+use std::num::NonZeroU32;
+
+use governor::clock::Clock as _;
+use governor::{DefaultKeyedRateLimiter, Quota, RateLimiter};
+
+use crate::denied::Denied;
+use crate::metrics::{DELAYED, count_refusal};
+use crate::realm::Realm;
+
+/// Whose requests are counted together.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub(crate) enum Sender {
+    Principal(String),
+    Address(Option<IpAddr>),
+}
+
+#[derive(Debug)]
+pub(crate) struct Rate(DefaultKeyedRateLimiter<Sender>);
+
+impl Rate {
+    pub(crate) fn new(per_second: NonZeroU32, burst: NonZeroU32) -> Self {
+        Self(RateLimiter::keyed(
+            Quota::per_second(per_second).allow_burst(burst),
+        ))
+    }
+
+    /// Counts a request. Scheduler calls wait for their turn: Mesos never answers them with 429, so drivers give up on it.
+    pub(crate) async fn take(&self, sender: &Sender, realm: Realm) -> Result<(), Denied> {
+        let Err(not_until) = self.0.check_key(sender) else {
+            return Ok(());
+        };
+        if realm == Realm::Scheduler {
+            metrics::counter!(DELAYED).increment(1);
+            self.0.until_key_ready(sender).await;
+            return Ok(());
+        }
+        count_refusal("rate");
+        let wait = not_until.wait_time_from(self.0.clock().now());
+        Err(Denied::TooManyRequests {
+            retry_after_secs: wait.as_secs() + 1,
+        })
+    }
+
+    /// Frees the memory of senders who have their whole burst again.
+    pub(crate) fn forget_idle(&self) {
+        self.0.retain_recent();
+        self.0.shrink_to_fit();
+    }
+}

@@ -1,0 +1,45 @@
+//! Groups of routes for which authentication is switched on together.
+
+/// A group of routes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Realm {
+    /// Health and version: never authenticated, never limited.
+    Open,
+    /// What Prometheus reads.
+    Metrics,
+    /// Routes that only read.
+    ReadOnly,
+    /// Routes that can change something.
+    ReadWrite,
+    /// The scheduler API.
+    Scheduler,
+}
+
+/// Who serves the routes.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Program {
+    /// A master.
+    Master {
+        /// The value of `--authenticate-http-frameworks`.
+        authenticate_frameworks: bool,
+    },
+    /// An agent.
+    #[default]
+    Agent,
+}
+
+impl Realm {
+    /// Its name in `WWW-Authenticate`, as in Mesos.
+    pub(crate) fn name(self, program: Program) -> String {
+        let program = match program {
+            Program::Master { .. } => "master",
+            Program::Agent => "agent",
+        };
+        let realm = match self {
+            Self::Open | Self::Metrics | Self::ReadOnly => "readonly",
+            Self::ReadWrite => "readwrite",
+            Self::Scheduler => "scheduler",
+        };
+        format!("mesos-{program}-{realm}")
+    }
+}

@@ -1,0 +1,118 @@
+//! What this process refused: counted, logged and listed in its own memory, never in the replicated log.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, PoisonError};
+
+use serde::Serialize;
+
+/// Most different refusals that are listed for one principal, and in all. Further ones are counted together, so that
+/// nobody can fill the list or the log.
+const KINDS_PER_PRINCIPAL_MAX: usize = 100;
+const KINDS_MAX: usize = 2000;
+/// Longest principal or object that is kept.
+const NAME_BYTES_MAX: usize = 256;
+/// Stands for what no longer fits in the list.
+const OTHERS: &str = "(others)";
+
+/// Equal refusals since the process started.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Refusal {
+    /// Who was refused.
+    pub principal: Option<String>,
+    /// The list that decided, or `authenticate`.
+    pub action: &'static str,
+    /// What was asked for; for `authenticate` the caller's address.
+    pub object: String,
+    /// How often.
+    pub count: u64,
+    /// False if the request was carried out because of `--authorization=report`.
+    pub enforced: bool,
+}
+
+type Kind = (Option<String>, &'static str, String);
+
+#[derive(Debug, Default)]
+pub(crate) struct Refusals(Mutex<BTreeMap<Kind, Refusal>>);
+
+impl Refusals {
+    /// Notes one. The first, second, fourth… of its kind is logged.
+    pub(crate) fn note(
+        &self,
+        principal: Option<&str>,
+        action: &'static str,
+        object: &str,
+        enforced: bool,
+    ) {
+        let cut = |name: &str| name[..name.floor_char_boundary(NAME_BYTES_MAX)].to_owned();
+        let mut kind = (principal.map(cut), action, cut(object));
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if !all.contains_key(&kind) {
+            let own = all.range((kind.0.clone(), "", String::new())..);
+            if all.len() >= KINDS_MAX {
+                kind = (Some(OTHERS.to_owned()), action, OTHERS.to_owned());
+            } else if own.take_while(|(other, _)| other.0 == kind.0).count()
+                >= KINDS_PER_PRINCIPAL_MAX
+            {
+                OTHERS.clone_into(&mut kind.2);
+            }
+        }
+        let refusal = all
+            .entry(kind)
+            .or_insert_with_key(|(principal, _, object)| Refusal {
+                principal: principal.clone(),
+                action,
+                object: object.clone(),
+                count: 0,
+                enforced,
+            });
+        refusal.count += 1;
+        let Refusal {
+            principal,
+            object,
+            count,
+            ..
+        } = refusal.clone();
+        drop(all);
+        if count.is_power_of_two() {
+            tracing::warn!(principal, action, object, count, enforced, "access denied");
+        }
+    }
+
+    pub(crate) fn list(&self) -> Vec<Refusal> {
+        let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        all.values().cloned().collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_flood_is_counted_and_leaves_room_for_others() {
+        let refusals = Refusals::default();
+        for n in 0..5000 {
+            refusals.note(
+                Some("flood"),
+                "run_tasks",
+                &format!("{n}{}", "é".repeat(500)),
+                true,
+            );
+        }
+        refusals.note(Some("spark"), "run_tasks", "root", true);
+        assert_eq!(refusals.list().last().unwrap().object, "root");
+        for n in 0..5000 {
+            refusals.note(Some(&n.to_string()), "run_tasks", "root", true);
+        }
+        let list = refusals.list();
+        assert_eq!(list.len(), KINDS_MAX + 1);
+        assert_eq!(
+            list.iter().map(|refusal| refusal.count).sum::<u64>(),
+            10_001
+        );
+        assert!(
+            list.iter()
+                .all(|refusal| refusal.object.len() <= NAME_BYTES_MAX)
+        );
+    }
+}

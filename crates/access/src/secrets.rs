@@ -1,0 +1,87 @@
+//! Passwords and tokens: their files, and whose they are. No error or `Debug` output quotes a secret.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use ring::digest::{SHA256, digest};
+use serde_json::Value;
+
+/// Principals by the SHA-256 digest of what they present. The time of a look-up depends on the digest alone, so it
+/// tells nothing about a secret, or whether a principal exists.
+#[derive(Clone, Default)]
+pub(crate) struct Secrets(BTreeMap<Vec<u8>, String>);
+
+impl fmt::Debug for Secrets {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_set().entries(self.0.values()).finish()
+    }
+}
+
+impl Secrets {
+    /// From a file of `--credentials`, with warnings. Callers present `principal:secret`.
+    pub(crate) fn of_credentials(text: &str) -> Result<(Self, Vec<String>), String> {
+        Self::parse(text, "credentials", "secret", |principal, secret| {
+            format!("{principal}:{secret}")
+        })
+    }
+
+    /// From a file of `--tokens`, with warnings.
+    pub(crate) fn of_tokens(text: &str) -> Result<(Self, Vec<String>), String> {
+        Self::parse(text, "tokens", "token", |_, token| token.to_owned())
+    }
+
+    /// A principal may have several entries, so that a secret can be changed without a failed call.
+    fn parse(
+        text: &str,
+        list: &str,
+        key: &str,
+        presented: fn(&str, &str) -> String,
+    ) -> Result<(Self, Vec<String>), String> {
+        let form = format!(r#"write {{"{list}": [{{"principal": "…", "{key}": "…"}}]}}"#);
+        let (mut secrets, mut warnings) = (Self::default(), Vec::new());
+        if text.trim().is_empty() {
+            return Ok((secrets, vec![format!("is empty; {form}")]));
+        }
+        // Not into a struct: those errors quote the values.
+        let file: Value =
+            serde_json::from_str(text).map_err(|error| format!("invalid JSON: {error}; {form}"))?;
+        let entries = file[list]
+            .as_array()
+            .ok_or_else(|| format!("has no list \"{list}\"; {form}"))?;
+        for (position, entry) in entries.iter().enumerate() {
+            let at = format!("{list}[{position}]");
+            let principal = entry["principal"].as_str().filter(|name| !name.is_empty());
+            let principal = principal.ok_or_else(|| format!("{at}: has no principal; {form}"))?;
+            match &entry[key] {
+                Value::String(secret) if !secret.is_empty() => {
+                    let digest = digest(&SHA256, presented(principal, secret).as_bytes());
+                    let other = secrets
+                        .0
+                        .insert(digest.as_ref().to_vec(), principal.to_owned());
+                    if let Some(other) = other.filter(|other| other != principal) {
+                        return Err(format!(
+                            "{at}: {principal:?} has the same {key} as {other:?}; give each its own"
+                        ));
+                    }
+                }
+                Value::String(_) | Value::Null => {
+                    warnings.push(format!(
+                        "{at}: {principal:?} cannot authenticate; give it a {key}"
+                    ));
+                }
+                _ => {
+                    return Err(format!(
+                        "{at}: the {key} of {principal:?} is not a string; put it in quotes"
+                    ));
+                }
+            }
+        }
+        Ok((secrets, warnings))
+    }
+
+    pub(crate) fn owner(&self, presented: &[u8]) -> Option<&str> {
+        self.0
+            .get(digest(&SHA256, presented).as_ref())
+            .map(String::as_str)
+    }
+}

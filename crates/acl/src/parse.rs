@@ -1,0 +1,256 @@
+//! Reads an ACL file. What Mesos refuses is an error; what it silently ignores is ignored here too, with a warning.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
+use serde_json::Value;
+
+use crate::action::{Action, Objects};
+use crate::rule::{Acls, Entity, Entry};
+
+const PERMISSIVE: &str = "permissive";
+const ENTITY_FORMS: &str = r#"{"values": ["name"]}, {"type": "ANY"} or {"type": "NONE"}"#;
+
+/// What is wrong with a file, in one line.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{at}: {what}")]
+pub struct Problem {
+    /// Where, such as `run_tasks[2].users`.
+    at: String,
+    what: String,
+}
+
+fn problem(at: &str, what: impl Into<String>) -> Problem {
+    Problem {
+        at: at.escape_debug().to_string(),
+        what: what.into(),
+    }
+}
+
+impl Acls {
+    /// The lists in this JSON text, and warnings about parts of it that have no effect.
+    ///
+    /// # Errors
+    /// The first part that is invalid.
+    pub fn parse(text: &str) -> Result<(Self, Vec<Problem>), Problem> {
+        let Members(members) = serde_json::from_str(text)
+            .map_err(|error| problem("invalid JSON", format!("{error}; correct the text there")))?;
+        let mut acls = Self {
+            permissive: true,
+            lists: BTreeMap::new(),
+        };
+        let mut reader = Reader::default();
+        let mut seen = BTreeSet::new();
+        for (name, value) in members.iter().filter(|(_, value)| !value.is_null()) {
+            if !seen.insert(name) {
+                reader.warn(
+                    name,
+                    "is given twice and only the last one applies; merge them",
+                );
+            }
+            match Action::ALL.iter().find(|action| action.list() == name) {
+                Some(action) => {
+                    acls.lists.insert(*action, reader.list(*action, value)?);
+                }
+                None if name == PERMISSIVE => acls.permissive = permissive(value)?,
+                None => reader.warn(
+                    name,
+                    format!(
+                        "unknown, so it never applies; did you mean \"{}\"?",
+                        nearest(name)
+                    ),
+                ),
+            }
+        }
+        Ok((acls, reader.warnings))
+    }
+}
+
+/// Mesos takes a boolean in quotes, too (`Parser` in stout's `protobuf.hpp`).
+fn permissive(value: &Value) -> Result<bool, Problem> {
+    let given = value.as_bool().or_else(|| value.as_str()?.parse().ok());
+    given.ok_or_else(|| problem(PERMISSIVE, format!("is {value}; write true or false")))
+}
+
+fn nearest(name: &str) -> &'static str {
+    let known = Action::ALL
+        .iter()
+        .map(|action| action.list())
+        .chain([PERMISSIVE]);
+    known
+        .min_by_key(|known| strsim::levenshtein(known, name))
+        .unwrap_or(PERMISSIVE)
+}
+
+#[derive(Default)]
+struct Reader {
+    warnings: Vec<Problem>,
+}
+
+impl Reader {
+    fn warn(&mut self, at: &str, what: impl Into<String>) {
+        self.warnings.push(problem(at, what));
+    }
+
+    fn list(&mut self, action: Action, value: &Value) -> Result<Vec<Entry>, Problem> {
+        let given = match value {
+            Value::Array(entries) => entries,
+            // As a single value stands for a list of values.
+            Value::Object(_) => std::slice::from_ref(value),
+            _ => {
+                return Err(problem(
+                    action.list(),
+                    format!("is {value}; write a list of entries, in [ ]"),
+                ));
+            }
+        };
+        let mut entries: Vec<Entry> = Vec::with_capacity(given.len());
+        // Positions by the principals named there, or none, so that not each entry is compared with each.
+        let mut positions: BTreeMap<Option<String>, Vec<usize>> = BTreeMap::new();
+        for (position, value) in given.iter().enumerate() {
+            let at = format!("{action}[{position}]");
+            let n_warnings = self.warnings.len();
+            let entry = self.entry(&at, action, value)?;
+            let principals = match &entry.principals {
+                Entity::Some { names, .. } => names.iter().cloned().map(Some).collect(),
+                Entity::Any | Entity::None => vec![None],
+            };
+            let keys = principals.first().into_iter().chain([&None]);
+            let first = keys
+                .filter_map(|key| positions.get(key))
+                .flatten()
+                .find(|earlier| entries[**earlier].covers(&entry));
+            if n_warnings == self.warnings.len()
+                && let Some(first) = first
+            {
+                self.warn(&at, format!("never applies, because {action}[{first}] matches first; move it before that entry or remove it"));
+            }
+            for principal in principals {
+                positions.entry(principal).or_default().push(position);
+            }
+            entries.push(entry);
+        }
+        Ok(entries)
+    }
+
+    fn entry(&mut self, at: &str, action: Action, value: &Value) -> Result<Entry, Problem> {
+        let mut side = |key, objects| self.entity(&format!("{at}.{key}"), objects, &value[key]);
+        Ok(Entry {
+            principals: side("principals", Objects::Names)?,
+            objects: side(action.object_key(), action.objects())?,
+        })
+    }
+
+    fn entity(&mut self, at: &str, objects: Objects, value: &Value) -> Result<Entity, Problem> {
+        match value {
+            Value::Object(_) => {}
+            Value::Null => return Err(problem(at, format!("is missing; write {ENTITY_FORMS}"))),
+            other => return Err(problem(at, format!("is {other}; write {ENTITY_FORMS}"))),
+        }
+        let (kind, values) = (&value["type"], values(at, &value["values"])?);
+        match kind.as_str() {
+            Some(all @ ("ANY" | "NONE")) => {
+                if !values.is_empty() {
+                    self.warn(at, format!("type {all} matches everything and its values are ignored; remove the type or the values"));
+                }
+                return Ok(if all == "ANY" {
+                    Entity::Any
+                } else {
+                    Entity::None
+                });
+            }
+            // Mesos ignores an unknown name of an enum, and its own documentation has `"type": "admin"`.
+            Some(unknown) if unknown != "SOME" => {
+                let upper = unknown.to_uppercase();
+                let meant = match upper.as_str() {
+                    "ANY" | "NONE" | "SOME" => format!("type: \"{upper}\""),
+                    _ => format!("values: [{kind}]"),
+                };
+                self.warn(
+                    at,
+                    format!(
+                        "unknown type {kind} matches only the listed values; did you mean {meant}?"
+                    ),
+                );
+            }
+            None if !kind.is_null() => {
+                return Err(problem(at, format!("type is {kind}; write {ENTITY_FORMS}")));
+            }
+            _ if values.is_empty() => self.warn(
+                at,
+                format!("has no values, so the entry never applies; write {ENTITY_FORMS}"),
+            ),
+            _ => {}
+        }
+        some(at, objects, values)
+    }
+}
+
+fn values<'a>(at: &str, value: &'a Value) -> Result<Vec<&'a str>, Problem> {
+    let values = match value {
+        Value::Null => Some(Vec::new()),
+        // As stout's parser, which adds a single value to a repeated field.
+        Value::String(one) => Some(vec![one.as_str()]),
+        Value::Array(values) => values.iter().map(Value::as_str).collect(),
+        _ => None,
+    };
+    values.ok_or_else(|| {
+        problem(
+            at,
+            format!("values is {value}; write a list of names in quotes"),
+        )
+    })
+}
+
+fn some(at: &str, objects: Objects, values: Vec<&str>) -> Result<Entity, Problem> {
+    if objects == Objects::Unnamed {
+        return Err(problem(
+            at,
+            format!("type must be either NONE or ANY; remove the values {values:?}"),
+        ));
+    }
+    let (mut names, mut parents) = (BTreeSet::new(), BTreeSet::new());
+    for value in values {
+        match objects {
+            Objects::OneOf(known) if !known.contains(&value) => {
+                return Err(problem(
+                    at,
+                    format!(
+                        "{value:?} cannot be authorized; choose from {}",
+                        known.join(", ")
+                    ),
+                ));
+            }
+            Objects::Roles if value.ends_with("/%") => {
+                parents.insert(value.trim_end_matches('%').to_owned())
+            }
+            _ => names.insert(value.to_owned()),
+        };
+    }
+    Ok(Entity::Some { names, parents })
+}
+
+/// The members of a JSON object, also those whose name is repeated.
+struct Members(Vec<(String, Value)>);
+
+impl<'de> Deserialize<'de> for Members {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_map(Self(Vec::new()))
+    }
+}
+
+impl<'de> Visitor<'de> for Members {
+    type Value = Self;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an object with lists such as \"run_tasks\"")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<Self, A::Error> {
+        while let Some(member) = map.next_entry()? {
+            self.0.push(member);
+        }
+        Ok(self)
+    }
+}

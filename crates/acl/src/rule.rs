@@ -1,0 +1,97 @@
+//! The rule, as in `src/authorizer/local/authorizer.cpp` of Mesos: the first entry that matches principal and object
+//! decides, and allows unless one of its two sides is `NONE`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::action::Action;
+
+/// The content of an ACL file.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Acls {
+    /// The decision where no entry matches.
+    pub(crate) permissive: bool,
+    pub(crate) lists: BTreeMap<Action, Vec<Entry>>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Entry {
+    pub(crate) principals: Entity,
+    pub(crate) objects: Entity,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Entity {
+    /// Matches everything, and allows.
+    Any,
+    /// Matches everything, and denies.
+    None,
+    /// Matches and allows these.
+    Some {
+        names: BTreeSet<String>,
+        /// Roles with a slash at the end, for all roles below them.
+        parents: BTreeSet<String>,
+    },
+}
+
+impl Entity {
+    fn matches(&self, asked: Option<&str>) -> bool {
+        match self {
+            Self::Any | Self::None => true,
+            Self::Some { names, parents } => {
+                asked.is_some_and(|name| names.contains(name) || is_below(name, parents))
+            }
+        }
+    }
+
+    /// Whether it matches all that `other` does.
+    fn covers(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Any | Self::None, _) => true,
+            (Self::Some { parents: own, .. }, Self::Some { names, parents }) => {
+                names.iter().all(|name| self.matches(Some(name)))
+                    && parents.iter().all(|parent| is_below(parent, own))
+            }
+            (Self::Some { .. }, _) => false,
+        }
+    }
+}
+
+fn is_below(role: &str, parents: &BTreeSet<String>) -> bool {
+    role.match_indices('/')
+        .any(|(slash, _)| parents.contains(&role[..=slash]))
+}
+
+impl Entry {
+    fn allows(&self) -> bool {
+        self.principals != Entity::None && self.objects != Entity::None
+    }
+
+    /// Whether it matches every request that `other` matches.
+    pub(crate) fn covers(&self, other: &Self) -> bool {
+        self.principals.covers(&other.principals) && self.objects.covers(&other.objects)
+    }
+}
+
+impl Acls {
+    /// Whether the principal may do this to the object. No entry with values matches a caller without a principal,
+    /// or a request without an object.
+    #[must_use]
+    pub fn allows(&self, principal: Option<&str>, action: Action, object: Option<&str>) -> bool {
+        self.entries_for(principal, action)
+            .find(|entry| entry.objects.matches(object))
+            .map_or(self.permissive, Entry::allows)
+    }
+
+    /// Whether the principal certainly may do this to every object, so that a view need not be filtered.
+    #[must_use]
+    pub fn allows_all(&self, principal: Option<&str>, action: Action) -> bool {
+        self.entries_for(principal, action)
+            .find(|entry| !entry.allows() || entry.objects == Entity::Any)
+            .map_or(self.permissive, Entry::allows)
+    }
+
+    fn entries_for(&self, principal: Option<&str>, action: Action) -> impl Iterator<Item = &Entry> {
+        let entries = self.lists.get(&action).into_iter().flatten();
+        entries.filter(move |entry| entry.principals.matches(principal))
+    }
+}
