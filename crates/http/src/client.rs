@@ -1,19 +1,22 @@
-//! Plain HTTP requests to masters and agents, over kept-alive connections.
+//! HTTP requests to masters and agents, over kept-alive connections.
 
-#[cfg(feature = "simulation")]
 mod connector;
+mod credentials;
 mod forward;
 
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::{HOST, LOCATION};
+use http::header::{AUTHORIZATION, HOST, LOCATION};
 use http::{HeaderMap, Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
 use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
+use regency_tls::{ConnectError, Expected, Tls};
+
+use self::connector::Connector;
+pub use self::credentials::{Credentials, CredentialsError};
 
 /// How long opening a connection may take. A machine that is gone does not refuse, it is silent.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -22,15 +25,14 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The longest answer read as a whole; streams of events are bounded per record instead.
 const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-#[cfg(not(feature = "simulation"))]
-type Connector = HttpConnector;
-#[cfg(feature = "simulation")]
-type Connector = connector::Connector;
-
-/// A client for requests to masters and agents by `host:port`. Clones share connections.
+/// A client for requests to masters and agents by `host:port`. Clones share connections. The default has
+/// neither TLS nor credentials.
 #[derive(Debug, Clone)]
 pub struct Http {
     client: Client<Connector, Full<Bytes>>,
+    /// Connections are pooled by address, so those that were verified to be to agents are kept apart.
+    agents: Client<Connector, Full<Bytes>>,
+    credentials: Option<Credentials>,
 }
 
 /// Why a request has no answer.
@@ -79,6 +81,12 @@ impl RequestError {
     pub fn was_not_sent(&self) -> bool {
         matches!(self, Self::Connect { .. } | Self::BadUrl { .. })
     }
+
+    /// What stands in the way of TLS, if that is the reason. Trying again does not help then.
+    #[must_use]
+    pub fn tls(&self) -> Option<&ConnectError> {
+        ConnectError::find(self)
+    }
 }
 
 /// An answer that was read as a whole.
@@ -102,21 +110,45 @@ impl Answer {
 
 impl Default for Http {
     fn default() -> Self {
-        let mut connector = HttpConnector::new();
-        connector.set_nodelay(true);
-        connector.set_connect_timeout(Some(CONNECT_TIMEOUT));
-        #[cfg(feature = "simulation")]
-        let connector = connector::Connector(connector);
-        Self {
-            client: Client::builder(TokioExecutor::new())
-                .pool_timer(TokioTimer::new())
-                .pool_idle_timeout(IDLE_TIMEOUT)
-                .build(connector),
-        }
+        Self::new(&Tls::default())
     }
 }
 
 impl Http {
+    /// A client that connects as `tls` says, and accepts only the certificates of masters.
+    #[must_use]
+    pub fn new(tls: &Tls) -> Self {
+        let client = |expected| {
+            Client::builder(TokioExecutor::new())
+                .pool_timer(TokioTimer::new())
+                .pool_idle_timeout(IDLE_TIMEOUT)
+                .build(Connector(tls.connector(expected)))
+        };
+        Self {
+            client: client(Expected::Master),
+            agents: client(Expected::Agent),
+            credentials: None,
+        }
+    }
+
+    /// The same client, accepting only the certificates of agents.
+    #[must_use]
+    pub fn for_agents(&self) -> Self {
+        Self {
+            client: self.agents.clone(),
+            ..self.clone()
+        }
+    }
+
+    /// The same client, sending `credentials` with each request that has none of its own.
+    #[must_use]
+    pub fn with_credentials(&self, credentials: &Credentials) -> Self {
+        Self {
+            credentials: Some(credentials.clone()),
+            ..self.clone()
+        }
+    }
+
     /// `GET http://<address><path>`, read as a whole.
     ///
     /// # Errors
@@ -195,8 +227,14 @@ impl Http {
     async fn head(
         &self,
         address: &str,
-        request: Request<Full<Bytes>>,
+        mut request: Request<Full<Bytes>>,
     ) -> Result<Response<Incoming>, RequestError> {
+        if let Some(Credentials(value)) = &self.credentials {
+            request
+                .headers_mut()
+                .entry(AUTHORIZATION)
+                .or_insert_with(|| value.clone());
+        }
         self.client.request(request).await.map_err(|source| {
             let address = address.to_owned();
             if source.is_connect() {

@@ -4,6 +4,7 @@
 //! the connections of whatever is served.
 
 pub mod client;
+pub mod metrics;
 pub mod server;
 
-pub use client::{Answer, Http, RequestError};
+pub use client::{Answer, Credentials, CredentialsError, Http, RequestError};

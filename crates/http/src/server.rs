@@ -5,12 +5,12 @@
 //!   none of those, and peers that vanished are found by TCP's keep-alives.
 //! - A text that was saved with a byte-order mark is read as if it had none: see `request`.
 
+mod listener;
 mod progress;
 mod request;
 mod stream;
 
 use std::future::poll_fn;
-use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -23,24 +23,33 @@ use hyper::body::{Body, Incoming};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto::Builder;
-use regency_runtime::net::{TcpListener, TcpStream, find_dead_peer};
-use tokio::time::{Instant, interval_at};
+use regency_runtime::net::{TcpStream, find_dead_peer, first_byte};
+use regency_tls::{Accepted, Acceptor, Mode, Stream};
+use tokio::io::AsyncWriteExt as _;
+use tokio::time::{Instant, interval_at, timeout};
 use tower::{Service, ServiceExt as _};
 
 use self::progress::{Overdue, Progress};
 use self::stream::Watched;
+use crate::metrics::OVER_LIMIT;
+pub use listener::{Capacity, Listener};
 pub use request::{BodyError, RequestBody};
 
 /// How long a connection may take to end its answer in progress.
 const CLOSE_GRACE: Duration = Duration::from_secs(1);
-/// Pause after a failure to accept, such as too many open files.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// The body of the 400 with which a port that requires TLS answers plain HTTP.
+pub const TLS_REQUIRED: &str = "This port requires TLS: use https:// and the CA of the cluster";
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 /// The other end of the connection, an extension of each request.
 #[derive(Debug, Clone, Copy)]
 pub struct Peer(pub SocketAddr);
+
+/// This end of the connection, an extension of each request. So is [`regency_tls::Transport`].
+#[derive(Debug, Clone, Copy)]
+pub struct Local(pub SocketAddr);
 
 /// When a connection on which nothing gets on is closed.
 #[derive(Debug, Clone, Copy)]
@@ -66,7 +75,7 @@ impl Limits {
 /// Serves until `stop` completes. Each connection ends when the future that `over` makes for it does;
 /// an answer in progress has a second for its end.
 pub async fn serve<S, B, O>(
-    listener: TcpListener,
+    listener: impl Into<Listener>,
     service: S,
     limits: Limits,
     over: impl Fn() -> O,
@@ -79,36 +88,67 @@ pub async fn serve<S, B, O>(
     B::Error: Into<BoxError>,
     O: Future<Output = ()> + Send + 'static,
 {
+    let mut listener = listener.into();
     tokio::pin!(stop);
     loop {
-        let (stream, peer) = tokio::select! {
-            accepted = listener.accept() => match accepted {
-                Ok(accepted) => accepted,
-                Err(error) => {
-                    pause(&error).await;
-                    continue;
-                }
-            },
+        let (tcp, peer, slot) = tokio::select! {
+            accepted = listener.accept() => accepted,
             () = &mut stop => return,
         };
         // Small answers must not wait for each other; a failure only makes them slower.
-        let _ = stream.set_nodelay(true);
-        if let Err(error) = find_dead_peer(&stream, limits.unread) {
+        let _ = tcp.set_nodelay(true);
+        if let Err(error) = find_dead_peer(&tcp, limits.unread) {
             tracing::debug!(%error, "cannot set keep-alives of a connection");
         }
-        tokio::spawn(connection(
-            stream,
-            Peer(peer),
-            service.clone(),
-            limits,
-            over(),
-        ));
+        let (acceptor, capacity) = (listener.acceptor.clone(), listener.capacity);
+        let (service, over) = (service.clone(), over());
+        tokio::spawn(async move {
+            // Only a connection that is gone has no address.
+            if let Ok(local) = tcp.local_addr()
+                && let Some(stream) = open(&acceptor, tcp, peer, &limits).await
+            {
+                let ends = (Peer(peer), Local(local));
+                connection(stream, ends, service, limits, capacity, over).await;
+            }
+            drop(slot);
+        });
     }
 }
 
-async fn pause(error: &io::Error) {
-    tracing::warn!(%error, "cannot accept connection");
-    tokio::time::sleep(ACCEPT_PAUSE).await;
+/// The connection after its handshake, unless it is refused.
+async fn open(
+    acceptor: &Acceptor,
+    tcp: TcpStream,
+    peer: SocketAddr,
+    limits: &Limits,
+) -> Option<Stream> {
+    // Clients open connections ahead of their requests. They have as long for the first byte as without TLS.
+    if acceptor.tls().mode() != Mode::Off
+        && timeout(limits.request, first_byte(&tcp)).await.is_err()
+    {
+        metrics::counter!(limits.closed, "reason" => Overdue::NoRequest.name()).increment(1);
+        return None;
+    }
+    match acceptor.accept(tcp, peer).await {
+        Accepted::Open(stream) => return Some(stream),
+        Accepted::NeedsTls(stream) => demand_tls(stream).await,
+        Accepted::Closed => {}
+    }
+    None
+}
+
+/// Answers plain HTTP without reading it.
+async fn demand_tls(stream: Stream) {
+    let answer = format!(
+        "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain; charset=utf-8\r\nContent-Length: {}\r\n\
+         Connection: close\r\n\r\n{TLS_REQUIRED}\n",
+        TLS_REQUIRED.len() + 1
+    );
+    let mut stream = Watched::new(stream, Arc::new(Progress::new()));
+    if stream.write_all(answer.as_bytes()).await.is_ok() {
+        // However it ends, there is nobody left to tell.
+        let _ = timeout(CLOSE_GRACE, stream.shutdown()).await;
+    }
 }
 
 /// hyper 1.12 sometimes waits for the client though the next request lies in its buffer: when the last bytes of an
@@ -122,10 +162,11 @@ fn poll_twice<F: Future>(mut connection: Pin<&mut F>, cx: &mut Context<'_>) -> P
 }
 
 async fn connection<S, B>(
-    stream: TcpStream,
-    peer: Peer,
+    stream: Stream,
+    (peer, local): (Peer, Local),
     service: S,
     limits: Limits,
+    capacity: Capacity,
     over: impl Future<Output = ()>,
 ) where
     S: Service<Request<RequestBody>, Response = Response<B>> + Clone + Send + 'static,
@@ -135,12 +176,15 @@ async fn connection<S, B>(
     B::Error: Into<BoxError>,
 {
     let progress = Arc::new(Progress::new());
+    let transport = stream.transport();
     let watched = Watched::new(stream, Arc::clone(&progress));
     let begun = Arc::clone(&progress);
     let answer = service_fn(move |request: Request<Incoming>| {
         let in_progress = begun.request(request.version());
         let mut request = request::prepare(request, limits.request);
         request.extensions_mut().insert(peer);
+        request.extensions_mut().insert(local);
+        request.extensions_mut().insert(transport.clone());
         let answer = service.clone().oneshot(request);
         async move {
             let response = answer.await?;
@@ -148,7 +192,10 @@ async fn connection<S, B>(
         }
     });
     // `Mesos-Stream-Id`, as Mesos writes it: not every client finds it in another case.
-    let builder = Builder::new(TokioExecutor::new()).title_case_headers(true);
+    let mut builder = Builder::new(TokioExecutor::new()).title_case_headers(true);
+    let header_bytes = capacity.http_header_bytes_max;
+    builder.http1().max_buf_size(header_bytes as usize);
+    builder.http2().max_header_list_size(header_bytes);
     let connection = builder.serve_connection(TokioIo::new(watched), answer);
     tokio::pin!(connection, over);
     let every = limits.look_every();
@@ -156,7 +203,13 @@ async fn connection<S, B>(
     loop {
         tokio::select! {
             // However a connection ends, there is nobody left to tell.
-            _ = poll_fn(|cx| poll_twice(connection.as_mut(), cx)) => return,
+            ended = poll_fn(|cx| poll_twice(connection.as_mut(), cx)) => {
+                let error = ended.as_ref().err().and_then(|error| error.downcast_ref());
+                if error.is_some_and(hyper::Error::is_parse_too_large) {
+                    metrics::counter!(OVER_LIMIT, "limit" => "header_bytes").increment(1);
+                }
+                return;
+            }
             () = &mut over => break,
             _ = look.tick() => match progress.overdue(&limits) {
                 None => continue,
@@ -171,5 +224,5 @@ async fn connection<S, B>(
         }
     }
     connection.as_mut().graceful_shutdown();
-    let _ = tokio::time::timeout(CLOSE_GRACE, connection).await;
+    let _ = timeout(CLOSE_GRACE, connection).await;
 }

@@ -3,12 +3,20 @@
 use std::io;
 use std::time::Duration;
 
+use http::Uri;
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::rt::TokioIo;
+use regency_runtime::net::from_tokio;
+use regency_tls::{Connector, Mode, Stream};
 use tokio::net::TcpStream;
 use tonic::transport::{Channel, Endpoint};
+use tower::ServiceExt as _;
 
-/// How quickly a channel finds out that nobody is there.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// How a channel connects, and how quickly it finds out that nobody is there.
+#[derive(Debug, Clone)]
 pub struct ChannelSettings {
+    /// Whether it uses TLS, and whose certificate it accepts.
+    pub connector: Connector,
     /// Longest time to wait for a TCP connection.
     pub connect_timeout: Duration,
     /// How often an HTTP/2 ping asks whether the other side is alive, also while nothing is said.
@@ -21,6 +29,7 @@ pub struct ChannelSettings {
 impl Default for ChannelSettings {
     fn default() -> Self {
         Self {
+            connector: Connector::default(),
             connect_timeout: Duration::from_secs(1),
             keepalive_interval: Duration::from_secs(2),
             keepalive_timeout: Duration::from_secs(3),
@@ -55,18 +64,40 @@ pub fn channel(address: &str, settings: &ChannelSettings) -> Result<Channel, Add
             source: Some(source),
         })?;
     let endpoint = endpoint
-        .connect_timeout(settings.connect_timeout)
         .http2_keep_alive_interval(settings.keepalive_interval)
         .keep_alive_timeout(settings.keepalive_timeout)
         .keep_alive_while_idle(true)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .tcp_nodelay(true);
+    if settings.connector.mode() != Mode::Off {
+        let settings = settings.clone();
+        let connector = tower::service_fn(move |uri| connect(uri, settings.clone()));
+        return Ok(endpoint.connect_with_connector_lazy(connector));
+    }
+    let endpoint = endpoint.connect_timeout(settings.connect_timeout);
     #[cfg(feature = "simulation")]
     if regency_runtime::simulated() {
         return Ok(endpoint.connect_with_connector_lazy(crate::simulation::connector()));
     }
     Ok(endpoint.connect_lazy())
+}
+
+/// The handshake has its own timeout: a master to which all agents return at once is busy, not gone.
+async fn connect(uri: Uri, settings: ChannelSettings) -> io::Result<TokioIo<Stream>> {
+    let mut tcp = HttpConnector::new();
+    tcp.set_nodelay(true);
+    tcp.set_connect_timeout(Some(settings.connect_timeout));
+    let dial = || async {
+        let stream = tcp.clone().oneshot(uri.clone()).await;
+        Ok(from_tokio(stream.map_err(io::Error::other)?.into_inner()))
+    };
+    let address = uri.authority().map_or("", |authority| authority.as_str());
+    settings
+        .connector
+        .connect(address, dial)
+        .await
+        .map(TokioIo::new)
 }
 
 /// Makes a connection to `address` ("host:port") and closes it again.

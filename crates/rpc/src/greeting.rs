@@ -8,6 +8,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use regency_tls::{Stream, Transport};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Sleep, sleep};
 use tonic::transport::server::Connected;
@@ -44,11 +45,11 @@ impl<S> Greeted<S> {
     }
 }
 
-impl<S: Connected> Connected for Greeted<S> {
-    type ConnectInfo = S::ConnectInfo;
+impl Connected for Greeted<Stream> {
+    type ConnectInfo = Transport;
 
-    fn connect_info(&self) -> S::ConnectInfo {
-        self.stream.connect_info()
+    fn connect_info(&self) -> Transport {
+        self.stream.transport()
     }
 }
 

@@ -6,6 +6,8 @@
 
 pub mod channel;
 mod greeting;
+mod incoming;
+pub mod metrics;
 pub mod proto;
 pub mod server;
 #[cfg(feature = "simulation")]
@@ -13,7 +15,7 @@ mod simulation;
 pub mod status;
 
 pub use channel::{AddressError, ChannelSettings, channel, knock};
-pub use server::{BindError, Listener, serve};
+pub use server::{BindError, HANDSHAKES_MAX, Listener, serve, transport};
 
 /// Largest message either side accepts, in bytes. Senders stay far below it: this bound only keeps
 /// a broken peer from filling memory.

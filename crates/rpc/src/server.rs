@@ -5,12 +5,14 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use tokio_stream::StreamExt as _;
+use regency_tls::{Acceptor, Tls, Transport};
 use tonic::service::Routes;
 use tonic::transport::Server;
-use tonic::transport::server::TcpIncoming;
 
-use crate::greeting::Greeted;
+use crate::incoming::incoming;
+
+/// The default for [`Listener::with_handshakes_max`] on the port for agents.
+pub const HANDSHAKES_MAX: usize = 1024;
 
 /// How often a server asks a silent client whether it is alive, and how long it waits for the
 /// answer before it drops the connection and all streams on it.
@@ -34,7 +36,11 @@ pub struct BindError {
 /// Kept apart from [`serve`] so that a process can find out that a port is taken, or which port
 /// the system chose for port 0, before it starts anything else.
 #[derive(Debug)]
-pub struct Listener(Bound);
+pub struct Listener {
+    bound: Bound,
+    acceptor: Acceptor,
+    handshakes_max: Option<usize>,
+}
 
 #[derive(Debug)]
 enum Bound {
@@ -56,7 +62,7 @@ impl Listener {
         let bound = std::net::TcpListener::bind(address)
             .and_then(|listener| listener.set_nonblocking(true).map(|()| listener));
         match bound {
-            Ok(listener) => Ok(Self(Bound::Port(listener))),
+            Ok(listener) => Ok(Self::new(Bound::Port(listener))),
             Err(source) => Err(BindError { address, source }),
         }
     }
@@ -64,8 +70,37 @@ impl Listener {
     /// A port of a simulated host, which is opened when it is served.
     #[cfg(feature = "simulation")]
     #[must_use]
-    pub const fn simulated(address: SocketAddr) -> Self {
-        Self(Bound::Simulated(address))
+    pub fn simulated(address: SocketAddr) -> Self {
+        Self::new(Bound::Simulated(address))
+    }
+
+    fn new(bound: Bound) -> Self {
+        Self {
+            bound,
+            acceptor: Acceptor::default(),
+            handshakes_max: None,
+        }
+    }
+
+    /// Lets [`serve`] take only the connections that `acceptor` does.
+    #[must_use]
+    pub fn with_tls(self, acceptor: Acceptor) -> Self {
+        Self { acceptor, ..self }
+    }
+
+    /// Limits the connections that have not proved yet who they are; further ones wait.
+    #[must_use]
+    pub fn with_handshakes_max(self, max: usize) -> Self {
+        Self {
+            handshakes_max: Some(max),
+            ..self
+        }
+    }
+
+    /// The TLS of this port.
+    #[must_use]
+    pub const fn tls(&self) -> &Tls {
+        self.acceptor.tls()
     }
 
     /// The address it listens on, with the real port.
@@ -73,7 +108,7 @@ impl Listener {
     /// # Errors
     /// When the system does not tell.
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
-        match &self.0 {
+        match &self.bound {
             Bound::Port(listener) => listener.local_addr(),
             #[cfg(feature = "simulation")]
             Bound::Simulated(address) => Ok(*address),
@@ -88,7 +123,7 @@ impl Listener {
     /// # Panics
     /// When called outside of a tokio runtime with I/O.
     pub async fn into_net(self) -> io::Result<regency_runtime::net::TcpListener> {
-        match self.0 {
+        match self.bound {
             Bound::Port(listener) => regency_runtime::net::TcpListener::from_std(listener),
             #[cfg(feature = "simulation")]
             Bound::Simulated(address) => regency_runtime::net::TcpListener::bind(address).await,
@@ -103,7 +138,7 @@ impl Listener {
     /// # Panics
     /// When called outside of a tokio runtime with I/O.
     pub fn into_tokio(self) -> io::Result<tokio::net::TcpListener> {
-        match self.0 {
+        match self.bound {
             Bound::Port(listener) => tokio::net::TcpListener::from_std(listener),
             #[cfg(feature = "simulation")]
             Bound::Simulated(_) => Err(io::ErrorKind::Unsupported.into()),
@@ -130,21 +165,26 @@ pub async fn serve(
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .add_routes(routes);
     #[cfg(feature = "simulation")]
-    if let Bound::Simulated(address) = listener.0 {
+    if let Bound::Simulated(address) = listener.bound {
         let incoming = crate::simulation::incoming(address).await;
         return server
             .serve_with_incoming_shutdown(incoming.map_err(ServeError::Listener)?, stop)
             .await
             .map_err(ServeError::Server);
     }
-    let listener = listener.into_tokio().map_err(ServeError::Listener)?;
-    let incoming = TcpIncoming::from(listener)
-        .with_nodelay(Some(true))
-        .map(|accepted| accepted.map(Greeted::new));
+    let (acceptor, handshakes_max) = (listener.acceptor.clone(), listener.handshakes_max);
+    let listener = listener.into_net().await.map_err(ServeError::Listener)?;
+    let incoming = incoming(listener, acceptor, handshakes_max);
     server
         .serve_with_incoming_shutdown(incoming, stop)
         .await
         .map_err(ServeError::Server)
+}
+
+/// How a call arrived, and from whom.
+#[must_use]
+pub fn transport<T>(request: &tonic::Request<T>) -> Transport {
+    request.extensions().get().cloned().unwrap_or_default()
 }
 
 /// Why a server ended early.

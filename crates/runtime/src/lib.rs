@@ -6,6 +6,7 @@
 pub mod address;
 pub mod backoff;
 pub mod clock;
+pub mod files;
 pub mod ids;
 pub mod net;
 pub mod shutdown;

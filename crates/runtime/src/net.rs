@@ -37,6 +37,26 @@ pub fn find_dead_peer(stream: &TcpStream, silence: Duration) -> io::Result<()> {
     socket.set_tcp_user_timeout(Some(silence))
 }
 
+/// Waits for the first byte of a connection and leaves it to be read; `None` when it was closed without one.
+///
+/// # Errors
+/// When the connection broke, or is a simulated one.
+pub async fn first_byte(stream: &TcpStream) -> io::Result<Option<u8>> {
+    #[cfg(feature = "simulation")]
+    let stream = stream.real().ok_or(io::ErrorKind::Unsupported)?;
+    let mut first = [0];
+    Ok((stream.peek(&mut first).await? > 0).then_some(first[0]))
+}
+
+/// A connection of the machine's network as a [`TcpStream`].
+#[must_use]
+pub fn from_tokio(stream: tokio::net::TcpStream) -> TcpStream {
+    #[cfg(feature = "simulation")]
+    return stream.into();
+    #[cfg(not(feature = "simulation"))]
+    stream
+}
+
 #[cfg(feature = "simulation")]
 mod either {
     use std::io;
@@ -138,6 +158,17 @@ mod either {
             match &self.0 {
                 Stream::Real(stream) => Some(stream),
                 Stream::Simulated(_) => None,
+            }
+        }
+
+        /// The address of this end.
+        ///
+        /// # Errors
+        /// When the system does not tell.
+        pub fn local_addr(&self) -> io::Result<SocketAddr> {
+            match &self.0 {
+                Stream::Real(stream) => stream.local_addr(),
+                Stream::Simulated(stream) => stream.local_addr(),
             }
         }
 

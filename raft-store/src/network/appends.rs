@@ -60,7 +60,7 @@ impl PeerNetwork {
             Ok(Ok(response)) => response.into_inner(),
             Ok(Err(status)) => return Err(self.failed(&status)),
             Err(_) => {
-                self.peers.timed_out(&self.address, self.purpose);
+                self.timed_out(self.purpose);
                 return Err(self.timeout(RPCTypes::AppendEntries, self.append_patience));
             }
         };
@@ -136,7 +136,7 @@ where
                 () = tokio::time::sleep(self.network.append_patience / 6), if self.in_flight > 0 => {
                     let network = self.network;
                     if self.progress.elapsed() > network.append_patience {
-                        network.peers.timed_out(&network.address, network.purpose);
+                        network.timed_out(network.purpose);
                         return Some(Err(
                             network.timeout(RPCTypes::AppendEntries, network.append_patience)
                         ));
@@ -194,7 +194,7 @@ where
             Ok(Some(answer)) => {
                 self.in_flight = self.in_flight.saturating_sub(1);
                 self.progress = Instant::now();
-                network.peers.answered(&network.address, network.purpose);
+                network.answered(network.purpose);
                 if !self.is_kept(&answer) {
                     return Some(Err(rolled_back()));
                 }

@@ -21,7 +21,7 @@ pub(crate) async fn identify(
     timeout: Duration,
 ) -> Result<proto::IdentifyResponse, String> {
     let channel = peers
-        .channel(address, Purpose::Control)
+        .channel(address, None, Purpose::Control)
         .map_err(|error| error.to_string())?;
     let raft_address = peers.configured_raft(own.node).unwrap_or_default();
     let request = peers.high_water.request(own, raft_address.to_owned());

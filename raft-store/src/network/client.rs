@@ -133,9 +133,19 @@ impl PeerNetwork {
 
     pub(super) fn client(&self, purpose: Purpose) -> Result<RaftClient<Channel>, RpcError> {
         self.peers
-            .channel(&self.address, purpose)
+            .channel(&self.address, Some(self.target.node), purpose)
             .map(client)
             .map_err(|error| RPCError::Unreachable(Unreachable::new(&error)))
+    }
+
+    pub(super) fn answered(&self, purpose: Purpose) {
+        self.peers
+            .answered(&self.address, Some(self.target.node), purpose);
+    }
+
+    pub(super) fn timed_out(&self, purpose: Purpose) {
+        self.peers
+            .timed_out(&self.address, Some(self.target.node), purpose);
     }
 
     pub(super) fn envelope(&self) -> Result<proto::Envelope, RpcError> {
@@ -177,12 +187,12 @@ impl PeerNetwork {
     ) -> Result<T, RpcError> {
         match tokio::time::timeout(option.soft_ttl(), call).await {
             Ok(Ok(response)) => {
-                self.peers.answered(&self.address, Purpose::Control);
+                self.answered(Purpose::Control);
                 Ok(response.into_inner())
             }
             Ok(Err(status)) => Err(self.failed(&status)),
             Err(_) => {
-                self.peers.timed_out(&self.address, Purpose::Control);
+                self.timed_out(Purpose::Control);
                 Err(self.timeout(action, option.soft_ttl()))
             }
         }

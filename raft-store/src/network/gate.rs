@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 use regency_rpc::proto::regency::raft::v1 as proto;
+use regency_tls::Transport;
 use regency_types::{ClusterId, NodeId};
 use tokio::sync::watch;
 use tonic::Status;
@@ -53,6 +54,10 @@ pub(crate) enum Refused {
         node: NodeId,
         known: regency_types::Incarnation,
     },
+    #[error(
+        "the call is in the name of node {0}, but was not made with the certificate of that master"
+    )]
+    OtherCertificate(NodeId),
     #[error("this master cannot join the cluster: {0}")]
     Join(#[source] IdentityError),
 }
@@ -63,7 +68,7 @@ impl Refused {
             Self::Malformed(_) => "malformed",
             Self::OtherNode { .. } | Self::OtherDirectory { .. } => "target",
             Self::OtherCluster { .. } | Self::Join(_) => "cluster",
-            Self::OtherSender { .. } => "sender",
+            Self::OtherSender { .. } | Self::OtherCertificate(_) => "sender",
             Self::Removed { .. } => "removed",
         }
     }
@@ -109,19 +114,40 @@ impl Gate {
         })
     }
 
+    /// Refuses a call with TLS whose sender is not the master in its certificate. Whether plain calls get here is
+    /// decided by the port.
+    pub(crate) fn authenticate(
+        &self,
+        transport: &Transport,
+        sender: Option<&proto::Member>,
+    ) -> Result<(), Status> {
+        let (Transport::Tls(identity), Some(sender)) = (transport, sender) else {
+            return Ok(());
+        };
+        let certified = match identity {
+            Some(regency_tls::Identity::Master(node)) if *node == sender.node_id => return Ok(()),
+            Some(regency_tls::Identity::Master(node)) => NodeId(*node),
+            _ => NodeId(0),
+        };
+        let refused = Refused::OtherCertificate(NodeId(sender.node_id));
+        self.say(certified, &refused);
+        Err(Status::permission_denied(refused.to_string()))
+    }
+
     /// Lets a call in, or says why not. A master without a cluster joins that of the first call
     /// that is really meant for it, durably, before the call is answered.
     pub(crate) async fn admit(
         &self,
+        transport: &Transport,
         envelope: Option<&proto::Envelope>,
         membership: &Membership,
     ) -> Result<Member, Status> {
+        let sender = envelope.and_then(|envelope| envelope.sender.as_ref());
+        self.authenticate(transport, sender)?;
         match self.check(envelope, membership).await {
             Ok(sender) => Ok(sender),
             Err(refused) => {
-                let sender = envelope
-                    .and_then(|envelope| envelope.sender.as_ref())
-                    .map_or(NodeId(0), |sender| NodeId(sender.node_id));
+                let sender = sender.map_or(NodeId(0), |sender| NodeId(sender.node_id));
                 self.say(sender, &refused);
                 Err(Status::failed_precondition(refused.to_string()))
             }

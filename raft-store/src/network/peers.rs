@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard};
 
 use regency_rpc::{AddressError, ChannelSettings, channel};
+use regency_tls::{Expected, Mode, Tls};
 use regency_types::NodeId;
 use tonic::transport::Channel;
 
@@ -30,12 +31,15 @@ pub(crate) enum Purpose {
 /// other side vanished would otherwise be used until its pings fail.
 const TIMEOUTS_MAX: u32 = 3;
 
+/// The address of a channel, the master whose certificate it accepts if not any, and its purpose.
+type Key = (String, Option<NodeId>, Purpose);
+
 /// Addresses and channels.
 #[derive(Debug)]
 pub(crate) struct Peers {
     configured: BTreeMap<NodeId, PeerSpec>,
-    settings: ChannelSettings,
-    channels: Mutex<HashMap<(String, Purpose), Kept>>,
+    tls: Tls,
+    channels: Mutex<HashMap<Key, Kept>>,
     /// Where members were found.
     pub(crate) addresses: Addresses,
     /// How far their logs are known to reach.
@@ -51,13 +55,13 @@ struct Kept {
 }
 
 impl Peers {
-    pub(crate) fn new(configured: &[PeerSpec]) -> Self {
+    pub(crate) fn new(configured: &[PeerSpec], tls: Tls) -> Self {
         Self {
             configured: configured
                 .iter()
                 .map(|peer| (peer.id, peer.clone()))
                 .collect(),
-            settings: ChannelSettings::default(),
+            tls,
             channels: Mutex::default(),
             addresses: Addresses::default(),
             high_water: HighWaterMarks::default(),
@@ -147,14 +151,24 @@ impl Peers {
         })
     }
 
-    /// A channel to `address`.
-    pub(crate) fn channel(&self, address: &str, purpose: Purpose) -> Result<Channel, AddressError> {
+    /// A channel to `node` at `address`, or to whichever master is there.
+    pub(crate) fn channel(
+        &self,
+        address: &str,
+        node: Option<NodeId>,
+        purpose: Purpose,
+    ) -> Result<Channel, AddressError> {
         let mut channels = self.lock();
-        let key = (address.to_owned(), purpose);
+        let key = self.key(address, node, purpose);
         if let Some(kept) = channels.get(&key) {
             return Ok(kept.channel.clone());
         }
-        let channel = channel(address, &self.settings)?;
+        let expected = node.map_or(Expected::Master, |node| Expected::Node(node.0));
+        let settings = ChannelSettings {
+            connector: self.tls.connector(expected),
+            ..ChannelSettings::default()
+        };
+        let channel = channel(address, &settings)?;
         channels.insert(
             key,
             Kept {
@@ -167,20 +181,21 @@ impl Peers {
 
     /// Forgets the channel for questions to an address that is of no use.
     pub(crate) fn hang_up(&self, address: &str) {
-        self.lock().remove(&(address.to_owned(), Purpose::Control));
+        self.lock()
+            .remove(&self.key(address, None, Purpose::Control));
     }
 
     /// A call on this channel was answered.
-    pub(crate) fn answered(&self, address: &str, purpose: Purpose) {
-        if let Some(kept) = self.lock().get_mut(&(address.to_owned(), purpose)) {
+    pub(crate) fn answered(&self, address: &str, node: Option<NodeId>, purpose: Purpose) {
+        if let Some(kept) = self.lock().get_mut(&self.key(address, node, purpose)) {
             kept.timeouts = 0;
         }
     }
 
     /// A call on this channel was not answered in time.
-    pub(crate) fn timed_out(&self, address: &str, purpose: Purpose) {
+    pub(crate) fn timed_out(&self, address: &str, node: Option<NodeId>, purpose: Purpose) {
         let mut channels = self.lock();
-        let key = (address.to_owned(), purpose);
+        let key = self.key(address, node, purpose);
         if let Some(kept) = channels.get_mut(&key) {
             kept.timeouts += 1;
             if kept.timeouts >= TIMEOUTS_MAX {
@@ -189,7 +204,13 @@ impl Peers {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<(String, Purpose), Kept>> {
+    fn key(&self, address: &str, node: Option<NodeId>, purpose: Purpose) -> Key {
+        // Without certificates all channels to an address are alike.
+        let node = node.filter(|_| self.tls.mode() != Mode::Off);
+        (address.to_owned(), node, purpose)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, HashMap<Key, Kept>> {
         self.channels.lock().unwrap_or_else(|e| e.into_inner())
     }
 }
@@ -200,29 +221,34 @@ mod tests {
 
     #[tokio::test]
     async fn a_channel_is_thrown_away_after_timeouts_in_a_row() {
-        let peers = Peers::new(&[]);
+        let peers = Peers::new(&[], Tls::default());
         let address = "127.0.0.1:1";
-        peers.channel(address, Purpose::Control).expect("address");
+        peers
+            .channel(address, None, Purpose::Control)
+            .expect("address");
         for _ in 0..TIMEOUTS_MAX - 1 {
-            peers.timed_out(address, Purpose::Control);
+            peers.timed_out(address, None, Purpose::Control);
         }
-        peers.answered(address, Purpose::Control);
+        peers.answered(address, None, Purpose::Control);
         for _ in 0..TIMEOUTS_MAX - 1 {
-            peers.timed_out(address, Purpose::Control);
+            peers.timed_out(address, None, Purpose::Control);
         }
         assert_eq!(peers.lock().len(), 1);
-        peers.timed_out(address, Purpose::Control);
+        peers.timed_out(address, None, Purpose::Control);
         assert_eq!(peers.lock().len(), 0);
     }
 
     #[test]
     fn a_configured_address_wins_over_a_known_one() {
-        let peers = Peers::new(&[PeerSpec {
-            id: NodeId(1),
-            raft: "new:1".into(),
-            http: "new:2".into(),
-            agent: "new:3".into(),
-        }]);
+        let peers = Peers::new(
+            &[PeerSpec {
+                id: NodeId(1),
+                raft: "new:1".into(),
+                http: "new:2".into(),
+                agent: "new:3".into(),
+            }],
+            Tls::default(),
+        );
         let known = MemberInfo {
             raft: "old:1".into(),
             http: "old:2".into(),

@@ -151,7 +151,7 @@ impl PeerNetwork {
                     });
                 }
                 () = tokio::time::sleep(PATIENCE), if !sending => {
-                    self.peers.timed_out(&self.address, Purpose::Snapshot);
+                    self.timed_out(Purpose::Snapshot);
                     return Err(self.timeout(RPCTypes::InstallSnapshot, PATIENCE).into());
                 }
             }
@@ -185,7 +185,7 @@ impl PeerNetwork {
         let mut client = self.client(Purpose::Snapshot)?;
         match tokio::time::timeout(OFFSET_TIMEOUT, client.snapshot_offset(question)).await {
             Ok(Ok(answer)) => {
-                self.peers.answered(&self.address, Purpose::Snapshot);
+                self.answered(Purpose::Snapshot);
                 Ok(answer.into_inner().offset)
             }
             Ok(Err(status)) if status.code() == Code::Unimplemented => {
@@ -197,7 +197,7 @@ impl PeerNetwork {
             }
             Ok(Err(status)) => Err(self.failed(&status)),
             Err(_) => {
-                self.peers.timed_out(&self.address, Purpose::Snapshot);
+                self.timed_out(Purpose::Snapshot);
                 Err(self.timeout(RPCTypes::InstallSnapshot, OFFSET_TIMEOUT))
             }
         }

@@ -8,6 +8,7 @@ use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, StreamAppendError, StreamAppendResult,
 };
 use regency_rpc::proto::regency::raft::v1 as proto;
+use regency_tls::Transport;
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
@@ -26,6 +27,7 @@ impl RaftService {
     /// Takes what the leader sends on one stream, and answers it in the same order.
     pub(super) fn receive_appends(
         &self,
+        from: Transport,
         mut incoming: Streaming<proto::AppendRequest>,
     ) -> Result<tonic::Response<Answers<proto::AppendResponse>>, Status> {
         self.raft()?;
@@ -36,7 +38,7 @@ impl RaftService {
                 return Ok(());
             };
             let service = &service;
-            let raft = service.admit(message.envelope.as_ref()).await?;
+            let raft = service.admit(&from, message.envelope.as_ref()).await?;
             if message.entries.is_empty() {
                 // A heartbeat has a stream of its own.
                 let request = service.take(raft, message)?;

@@ -2,6 +2,7 @@
 
 use openraft::async_runtime::watch::WatchReceiver as _;
 use regency_rpc::proto::regency::raft::v1 as proto;
+use regency_tls::Transport;
 use tonic::{Response, Status, Streaming};
 
 use super::service::{RaftService, malformed, no_room, not_stored, stopped};
@@ -13,9 +14,10 @@ impl RaftService {
     /// How much of a snapshot is here already.
     pub(super) async fn offer_offset(
         &self,
+        from: &Transport,
         question: proto::SnapshotOffsetRequest,
     ) -> Result<Response<proto::SnapshotOffsetResponse>, Status> {
-        self.admit(question.envelope.as_ref()).await?;
+        self.admit(from, question.envelope.as_ref()).await?;
         let announced = Announced {
             last: question
                 .last_log_id
@@ -33,6 +35,7 @@ impl RaftService {
     /// Takes a snapshot and installs it.
     pub(super) async fn receive_snapshot(
         &self,
+        from: &Transport,
         mut incoming: Streaming<proto::SnapshotMessage>,
     ) -> Result<Response<proto::SnapshotResponse>, Status> {
         use proto::snapshot_message::Message;
@@ -42,7 +45,7 @@ impl RaftService {
                 return Err(malformed(&ConvertError::Missing("head")));
             }
         };
-        let raft = self.admit(head.envelope.as_ref()).await?;
+        let raft = self.admit(from, head.envelope.as_ref()).await?;
         let vote = head
             .vote
             .as_ref()

@@ -6,10 +6,11 @@ use std::sync::{Arc, OnceLock};
 use futures::{Stream, StreamExt as _};
 use openraft::async_runtime::watch::WatchReceiver as _;
 use regency_log_engine::durable::is_full;
-use regency_rpc::MESSAGE_BYTES_MAX;
 use regency_rpc::proto::regency::raft::v1 as proto;
 use regency_rpc::proto::regency::raft::v1::raft_server::{Raft as RaftRpc, RaftServer};
+use regency_rpc::{MESSAGE_BYTES_MAX, transport};
 use regency_state::model::LeaderChangeReason;
+use regency_tls::Transport;
 use regency_types::NodeId;
 use tokio::sync::watch;
 use tonic::{Request, Response, Status, Streaming};
@@ -71,7 +72,11 @@ impl RaftService {
             .ok_or_else(|| Status::unavailable("this master is starting"))
     }
 
-    pub(super) async fn admit(&self, envelope: Option<&proto::Envelope>) -> Result<&Raft, Status> {
+    pub(super) async fn admit(
+        &self,
+        from: &Transport,
+        envelope: Option<&proto::Envelope>,
+    ) -> Result<&Raft, Status> {
         let raft = self.raft()?;
         let membership: Arc<StoredMembership> = raft
             .server_metrics()
@@ -79,14 +84,18 @@ impl RaftService {
             .membership_config
             .clone();
         let membership: &Membership = membership.membership();
-        self.gate.admit(envelope, membership).await?;
+        self.gate.admit(from, envelope, membership).await?;
         Ok(raft)
     }
 
     /// The same for a candidate. Its log has to hold what it confirmed before.
-    async fn admit_candidate(&self, message: &proto::VoteRequest) -> Result<&Raft, Status> {
+    async fn admit_candidate(
+        &self,
+        from: &Transport,
+        message: &proto::VoteRequest,
+    ) -> Result<&Raft, Status> {
         let envelope = message.envelope.as_ref();
-        let raft = self.admit(envelope).await?;
+        let raft = self.admit(from, envelope).await?;
         let sender = envelope.and_then(|envelope| envelope.sender.as_ref());
         let sender = sender.and_then(|sender| convert::member_from_proto(sender).ok());
         let Some(sender) = sender else {
@@ -134,7 +143,8 @@ impl RaftRpc for RaftService {
         &self,
         request: Request<proto::IdentifyRequest>,
     ) -> Result<Response<proto::IdentifyResponse>, Status> {
-        let request = request.get_ref();
+        let (from, request) = (transport(&request), request.get_ref());
+        self.gate.authenticate(&from, request.sender.as_ref())?;
         self.peers.high_water.hear(request);
         let sender = request.sender.as_ref().map(convert::member_from_proto);
         if let Some(Ok(sender)) = sender {
@@ -189,15 +199,15 @@ impl RaftRpc for RaftService {
         &self,
         request: Request<Streaming<proto::AppendRequest>>,
     ) -> Result<Response<Self::AppendStream>, Status> {
-        self.receive_appends(request.into_inner())
+        self.receive_appends(transport(&request), request.into_inner())
     }
 
     async fn vote(
         &self,
         request: Request<proto::VoteRequest>,
     ) -> Result<Response<proto::VoteResponse>, Status> {
-        let message = request.into_inner();
-        let raft = self.admit_candidate(&message).await?;
+        let (from, message) = (transport(&request), request.into_inner());
+        let raft = self.admit_candidate(&from, &message).await?;
         let vote = convert::vote_request_from_proto(&message).map_err(|e| malformed(&e))?;
         let vote = self.evidence.lift_promise(raft, vote);
         #[cfg(feature = "simulation")]
@@ -212,8 +222,8 @@ impl RaftRpc for RaftService {
         &self,
         request: Request<proto::VoteRequest>,
     ) -> Result<Response<proto::VoteResponse>, Status> {
-        let message = request.into_inner();
-        let raft = self.admit_candidate(&message).await?;
+        let (from, message) = (transport(&request), request.into_inner());
+        let raft = self.admit_candidate(&from, &message).await?;
         let vote = convert::vote_request_from_proto(&message).map_err(|e| malformed(&e))?;
         let response = match self.evidence.pre_vote(raft, &vote).await {
             Some(response) => response,
@@ -226,8 +236,8 @@ impl RaftRpc for RaftService {
         &self,
         request: Request<proto::TransferLeaderRequest>,
     ) -> Result<Response<proto::TransferLeaderResponse>, Status> {
-        let message = request.into_inner();
-        let raft = self.admit(message.envelope.as_ref()).await?;
+        let (from, message) = (transport(&request), request.into_inner());
+        let raft = self.admit(&from, message.envelope.as_ref()).await?;
         let transfer = convert::transfer_from_proto(&message).map_err(|e| malformed(&e))?;
         let reason = match message.because_of_disk {
             true => LeaderChangeReason::Disk,
@@ -247,14 +257,16 @@ impl RaftRpc for RaftService {
         &self,
         request: Request<Streaming<proto::SnapshotMessage>>,
     ) -> Result<Response<proto::SnapshotResponse>, Status> {
-        self.receive_snapshot(request.into_inner()).await
+        self.receive_snapshot(&transport(&request), request.into_inner())
+            .await
     }
 
     async fn snapshot_offset(
         &self,
         request: Request<proto::SnapshotOffsetRequest>,
     ) -> Result<Response<proto::SnapshotOffsetResponse>, Status> {
-        self.offer_offset(request.into_inner()).await
+        self.offer_offset(&transport(&request), request.into_inner())
+            .await
     }
 
     async fn read_index(
@@ -262,8 +274,8 @@ impl RaftRpc for RaftService {
         request: Request<proto::ReadIndexRequest>,
     ) -> Result<Response<proto::ReadIndexResponse>, Status> {
         use proto::read_index_response::Result as Answer;
-        let message = request.into_inner();
-        let raft = self.admit(message.envelope.as_ref()).await?;
+        let (from, message) = (transport(&request), request.into_inner());
+        let raft = self.admit(&from, message.envelope.as_ref()).await?;
         let answer = match self.read_index.confirmed().await {
             Some(index) => Answer::Index(index),
             None => {
@@ -280,8 +292,8 @@ impl RaftRpc for RaftService {
         &self,
         request: Request<proto::StateHashRequest>,
     ) -> Result<Response<proto::StateHashResponse>, Status> {
-        let message = request.into_inner();
-        self.admit(message.envelope.as_ref()).await?;
+        let (from, message) = (transport(&request), request.into_inner());
+        self.admit(&from, message.envelope.as_ref()).await?;
         let digest = self.audit.digest(message.index);
         Ok(Response::new(proto::StateHashResponse {
             schema: regency_stored::DIGEST_VERSION,
@@ -295,7 +307,8 @@ impl RaftRpc for RaftService {
         &self,
         request: Request<proto::AttendRequest>,
     ) -> Result<Response<Self::AttendStream>, Status> {
-        self.admit(request.get_ref().envelope.as_ref()).await?;
+        self.admit(&transport(&request), request.get_ref().envelope.as_ref())
+            .await?;
         let mut stopping = self.stopping.clone();
         let silence = async move {
             // Also over when the sender is gone.

@@ -61,6 +61,12 @@ pub enum StartError {
         /// What another master knows to be missing.
         forgotten: RolledBack,
     },
+    /// This master requires TLS, and these peers have none.
+    #[error(
+        "--tls=require, but these peers do not speak TLS: {}; restart all masters with --tls=offer first",
+        .0.join(", ")
+    )]
+    PlainPeers(Vec<String>),
     /// The cluster uses what this program does not know.
     #[error(transparent)]
     FeatureLevel(#[from] BeyondLevel),

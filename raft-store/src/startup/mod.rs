@@ -3,6 +3,7 @@
 mod bootstrap;
 mod error;
 mod open;
+mod plain_peers;
 mod raft;
 mod start;
 mod storage;

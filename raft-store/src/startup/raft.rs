@@ -60,7 +60,7 @@ pub(super) fn networks(
 ) -> PeerNetworks {
     PeerNetworks {
         gate: Arc::new(Gate::new(Arc::clone(identity), states)),
-        peers: Arc::new(Peers::new(&config.peers)),
+        peers: Arc::new(Peers::new(&config.peers, config.listener.tls().clone())),
         append_patience: config.timing.append_patience(),
         outgoing: Arc::clone(outgoing),
         pace: Arc::new(Pace::default()),

@@ -9,7 +9,7 @@ use tokio::sync::watch;
 use super::error::StartError;
 use super::storage::Storage;
 use super::tasks::{self, Tasks, Terms};
-use super::{open, raft, wrong_cluster};
+use super::{open, plain_peers, raft, wrong_cluster};
 use crate::config::{Config, ConfigError};
 use crate::consensus::{Consensus, Inner};
 use crate::data_dir::identity::Identity;
@@ -43,6 +43,7 @@ impl Consensus {
         mint: Arc<dyn IdMint>,
     ) -> Result<Self, StartError> {
         config.check()?;
+        plain_peers::check(&config).await?;
         let progress = StartProgress::new();
         if regency_runtime::simulated() {
             // There is but one thread, and who watches it is the simulator.

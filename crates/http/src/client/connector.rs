@@ -1,4 +1,4 @@
-//! How connections to masters are made, in a program that may be a simulator.
+//! How connections are made: with or without TLS, in a program that may be a simulator.
 
 use std::io;
 use std::pin::Pin;
@@ -7,48 +7,52 @@ use std::task::{Context, Poll};
 use http::Uri;
 use hyper_util::client::legacy::connect::{Connected, Connection, HttpConnector};
 use hyper_util::rt::TokioIo;
-use regency_runtime::net::TcpStream;
+use regency_runtime::net::{TcpStream, from_tokio};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tower::Service;
+use tower::{Service, ServiceExt as _};
 
 use super::CONNECT_TIMEOUT;
 
-type Error = Box<dyn std::error::Error + Send + Sync>;
-type Connecting = Pin<Box<dyn Future<Output = Result<TokioIo<Stream>, Error>> + Send>>;
+type Connecting = Pin<Box<dyn Future<Output = io::Result<TokioIo<Stream>>> + Send>>;
 
 /// Connects through the network that this thread has.
 #[derive(Debug, Clone)]
-pub(super) struct Connector(pub(super) HttpConnector);
+pub(super) struct Connector(pub(super) regency_tls::Connector);
 
 impl Service<Uri> for Connector {
     type Response = TokioIo<Stream>;
-    type Error = Error;
+    type Error = io::Error;
     type Future = Connecting;
 
-    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Error>> {
-        self.0.poll_ready(cx).map_err(Error::from)
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
     }
 
     fn call(&mut self, uri: Uri) -> Connecting {
-        if regency_runtime::simulated() {
-            return Box::pin(async move {
-                let address = uri.authority().map(ToString::to_string).unwrap_or_default();
-                let connecting = TcpStream::connect(&address);
-                let stream = tokio::time::timeout(CONNECT_TIMEOUT, connecting).await??;
-                Ok(TokioIo::new(Stream(stream)))
-            });
-        }
-        let connecting = self.0.call(uri);
+        let tls = self.0.clone();
         Box::pin(async move {
-            let stream = connecting.await?.into_inner();
-            Ok(TokioIo::new(Stream(stream.into())))
+            let address = uri.authority().map_or("", |authority| authority.as_str());
+            let stream = tls.connect(address, || dial(&uri, address)).await?;
+            Ok(TokioIo::new(Stream(stream)))
         })
     }
 }
 
+async fn dial(uri: &Uri, address: &str) -> io::Result<TcpStream> {
+    if regency_runtime::simulated() {
+        return tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await?;
+    }
+    // It tries the addresses of a name side by side.
+    let mut connector = HttpConnector::new();
+    connector.set_nodelay(true);
+    connector.set_connect_timeout(Some(CONNECT_TIMEOUT));
+    let stream = connector.oneshot(uri.clone()).await;
+    Ok(from_tokio(stream.map_err(io::Error::other)?.into_inner()))
+}
+
 /// A connection to a master.
 #[derive(Debug)]
-pub(super) struct Stream(TcpStream);
+pub(super) struct Stream(regency_tls::Stream);
 
 impl Connection for Stream {
     fn connected(&self) -> Connected {
@@ -73,6 +77,18 @@ impl AsyncWrite for Stream {
         buf: &[u8],
     ) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.0).poll_write(cx, buf)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bufs: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.0).poll_write_vectored(cx, bufs)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.0.is_write_vectored()
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use regency_runtime::net::TcpStream;
+use regency_tls::Stream;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep, sleep};
 
@@ -24,7 +24,7 @@ const LINGER_MAX: Duration = Duration::from_secs(30);
 /// A connection of a client.
 #[derive(Debug)]
 pub(super) struct Watched {
-    stream: TcpStream,
+    stream: Stream,
     progress: Arc<Progress>,
     /// Once the sending side is closed.
     lingering: Option<Lingering>,
@@ -37,7 +37,7 @@ struct Lingering {
 }
 
 impl Watched {
-    pub(super) fn new(stream: TcpStream, progress: Arc<Progress>) -> Self {
+    pub(super) fn new(stream: Stream, progress: Arc<Progress>) -> Self {
         Self {
             stream,
             progress,
@@ -90,7 +90,12 @@ impl AsyncWrite for Watched {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(cx)
+        let polled = Pin::new(&mut self.stream).poll_flush(cx);
+        // TLS takes the end of an answer into its buffer, and waits here for a client that does not read.
+        if self.stream.is_tls() {
+            self.progress.sent(polled.is_ready());
+        }
+        polled
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

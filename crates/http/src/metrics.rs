@@ -1,0 +1,13 @@
+//! The metrics of the HTTP server.
+
+regency_telemetry::catalogue! {
+    /// All of them.
+    pub const METRICS;
+
+    /// Open HTTP connections.
+    CONNECTIONS = "regency_http_connections", FromZero, Process;
+    /// The flag `--http-connections-max`.
+    CONNECTIONS_MAX = "regency_http_connections_max", Gauge, Process;
+    /// Connections that were closed for `--http-connections-max` or `--http-header-bytes-max`.
+    OVER_LIMIT = "regency_http_over_limit_total", Counter, Process, ["limit" => ["connections", "header_bytes"]];
+}

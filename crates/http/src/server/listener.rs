@@ -1,0 +1,109 @@
+//! An HTTP port: its TLS, and how much it takes.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use metrics::{counter, gauge};
+use regency_runtime::net::{TcpListener, TcpStream};
+use regency_tls::Acceptor;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::Instant;
+
+use crate::metrics::{CONNECTIONS, CONNECTIONS_MAX, OVER_LIMIT};
+
+/// Pause after a failure to accept, such as too many open files.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// How often a full port is logged.
+const FULL_LOG_INTERVAL: Duration = Duration::from_mins(1);
+
+/// How much an HTTP port takes.
+#[derive(Debug, Clone, Copy, clap::Args)]
+#[command(next_help_heading = "Connections of clients")]
+pub struct Capacity {
+    /// Open HTTP connections; further ones are closed immediately. Keep it well below the limit of open files.
+    #[arg(long, default_value_t = Self::default().http_connections_max, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    pub http_connections_max: u32,
+
+    /// Bytes that are buffered for the head of a request; one that is still incomplete then gets 431.
+    // hyper panics below 8192 (`MINIMUM_MAX_BUFFER_SIZE` in `src/proto/h1/io.rs`).
+    #[arg(long, default_value_t = Self::default().http_header_bytes_max, value_name = "BYTES", value_parser = clap::value_parser!(u32).range(8192..))]
+    pub http_header_bytes_max: u32,
+}
+
+impl Default for Capacity {
+    fn default() -> Self {
+        Self {
+            http_connections_max: 16_384,
+            http_header_bytes_max: 128 * 1024,
+        }
+    }
+}
+
+/// A port to be served. One made from a [`TcpListener`] has no TLS and the default capacity.
+pub struct Listener {
+    tcp: TcpListener,
+    pub(super) acceptor: Acceptor,
+    pub(super) capacity: Capacity,
+    free: Arc<Semaphore>,
+    logged_full: Option<Instant>,
+}
+
+/// Counts a connection until it is dropped.
+pub(super) struct Slot {
+    _permit: OwnedSemaphorePermit,
+}
+
+impl Drop for Slot {
+    fn drop(&mut self) {
+        gauge!(CONNECTIONS).decrement(1);
+    }
+}
+
+impl From<TcpListener> for Listener {
+    fn from(tcp: TcpListener) -> Self {
+        Self::new(tcp, Acceptor::default(), Capacity::default())
+    }
+}
+
+impl Listener {
+    /// The port `tcp` with the TLS of `acceptor`.
+    #[must_use]
+    pub fn new(tcp: TcpListener, acceptor: Acceptor, capacity: Capacity) -> Self {
+        gauge!(CONNECTIONS_MAX).set(capacity.http_connections_max);
+        let free = Arc::new(Semaphore::new(capacity.http_connections_max as usize));
+        Self {
+            tcp,
+            acceptor,
+            capacity,
+            free,
+            logged_full: None,
+        }
+    }
+
+    /// The next connection for which there is room.
+    pub(super) async fn accept(&mut self) -> (TcpStream, SocketAddr, Slot) {
+        loop {
+            let (stream, peer) = match self.tcp.accept().await {
+                Ok(accepted) => accepted,
+                Err(error) => {
+                    tracing::warn!(%error, "cannot accept connection");
+                    tokio::time::sleep(ACCEPT_PAUSE).await;
+                    continue;
+                }
+            };
+            if let Ok(permit) = Arc::clone(&self.free).try_acquire_owned() {
+                gauge!(CONNECTIONS).increment(1);
+                return (stream, peer, Slot { _permit: permit });
+            }
+            counter!(OVER_LIMIT, "limit" => "connections").increment(1);
+            if self
+                .logged_full
+                .is_none_or(|at| at.elapsed() > FULL_LOG_INTERVAL)
+            {
+                self.logged_full = Some(Instant::now());
+                tracing::warn!(%peer, "refused connection: --http-connections-max reached");
+            }
+        }
+    }
+}

@@ -1,0 +1,153 @@
+//! Incoming connections: TLS and plain ones on the same port, told apart by the first byte.
+
+use std::io;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use regency_runtime::net::{TcpStream, first_byte};
+use tokio::time::timeout;
+use tokio_rustls::TlsAcceptor;
+
+use crate::handle::Shared;
+use crate::metrics::REFUSED;
+use crate::verifier::{refusal, tls_error};
+use crate::{Expected, Mode, Stream, Tls};
+
+/// The type of TLS' first record (RFC 8446, 5.1). No request of HTTP begins with it.
+const HANDSHAKE_RECORD: u8 = 22;
+/// How long a refused client may take to read the alert. Closing earlier would reset the connection.
+const ALERT_LINGER: Duration = Duration::from_secs(1);
+
+/// What a port is for, and so who may connect.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Port {
+    /// Of a master, for masters: demands a master's certificate.
+    Raft,
+    /// Of a master, for agents: demands an agent's certificate.
+    Agent,
+    /// Of a master, for clients: a certificate is optional.
+    #[default]
+    Http,
+    /// Of an agent: as [`Self::Http`], but plain connections are accepted in every mode, for executors.
+    AgentHttp,
+}
+
+impl Port {
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Raft => "raft",
+            Self::Agent => "agent",
+            Self::Http | Self::AgentHttp => "http",
+        }
+    }
+
+    const fn expected(self) -> Option<Expected> {
+        match self {
+            Self::Raft => Some(Expected::Master),
+            Self::Agent => Some(Expected::Agent),
+            Self::Http | Self::AgentHttp => None,
+        }
+    }
+}
+
+/// Accepts the connections of one port. The default has no TLS.
+#[derive(Debug, Clone, Default)]
+pub struct Acceptor {
+    pub(crate) tls: Tls,
+    pub(crate) port: Port,
+}
+
+/// What became of a connection. Refusals are counted and logged already.
+#[derive(Debug)]
+pub enum Accepted {
+    /// It is to be served.
+    Open(Stream),
+    /// It is plain, and is to be told in its protocol that TLS is required.
+    NeedsTls(Stream),
+    /// It was refused, or closed by the client.
+    Closed,
+}
+
+impl Acceptor {
+    /// The TLS that it belongs to.
+    #[must_use]
+    pub const fn tls(&self) -> &Tls {
+        &self.tls
+    }
+
+    /// Does the handshake, if the client begins one.
+    pub async fn accept(&self, tcp: TcpStream, peer: SocketAddr) -> Accepted {
+        let Some(shared) = &self.tls.0 else {
+            return Accepted::Open(Stream::plain(tcp, None));
+        };
+        let accepted = timeout(shared.handshake_timeout, async {
+            match first_byte(&tcp).await {
+                Ok(Some(HANDSHAKE_RECORD)) => self.handshake(shared, tcp, peer).await,
+                Ok(Some(_)) => self.plain(shared, tcp, peer),
+                // Health checks and fast elections only look whether the port is open.
+                Ok(None) | Err(_) => Accepted::Closed,
+            }
+        });
+        accepted.await.unwrap_or_else(|_| {
+            self.refused(
+                shared,
+                peer,
+                "timeout",
+                "no handshake within --tls-handshake-timeout",
+            );
+            Accepted::Closed
+        })
+    }
+
+    fn plain(&self, shared: &Shared, tcp: TcpStream, peer: SocketAddr) -> Accepted {
+        if self.port == Port::AgentHttp {
+            return Accepted::Open(Stream::plain(tcp, None));
+        }
+        if shared.mode == Mode::Require {
+            self.refused(shared, peer, "plain", "it has no TLS, and --tls=require");
+            return Accepted::NeedsTls(Stream::plain(tcp, None));
+        }
+        let listed = shared.plain.incoming(self.port, peer.ip());
+        Accepted::Open(Stream::plain(tcp, Some(listed)))
+    }
+
+    async fn handshake(&self, shared: &Shared, tcp: TcpStream, peer: SocketAddr) -> Accepted {
+        let accepted = match shared.material().server(self.port.expected()) {
+            Ok(config) => {
+                TlsAcceptor::from(std::sync::Arc::new(config))
+                    .accept(tcp)
+                    .into_fallible()
+                    .await
+            }
+            Err(error) => Err((io::Error::other(error), tcp)),
+        };
+        let (error, mut tcp) = match accepted {
+            Ok(stream) => return Accepted::Open(Stream::tls(stream)),
+            Err(failed) => failed,
+        };
+        let (reason, why) = match (refusal(&error), tls_error(&error)) {
+            (Some(refusal), _) => (refusal.reason(), format!("its certificate {refusal}")),
+            (_, Some(rustls::Error::NoCertificatesPresented)) => {
+                ("no_certificate", "it has no certificate".to_owned())
+            }
+            (_, Some(error)) => ("handshake", format!("TLS handshake failed: {error}")),
+            // The client went away.
+            (None, None) => return Accepted::Closed,
+        };
+        self.refused(shared, peer, reason, &why);
+        // However this ends, the connection is closed next.
+        let _ = timeout(
+            ALERT_LINGER,
+            tokio::io::copy(&mut tcp, &mut tokio::io::sink()),
+        )
+        .await;
+        Accepted::Closed
+    }
+
+    fn refused(&self, shared: &Shared, peer: SocketAddr, reason: &'static str, why: &str) {
+        metrics::counter!(REFUSED, "reason" => reason).increment(1);
+        if shared.may_log(reason) {
+            tracing::warn!(%peer, port = self.port.name(), "refused connection: {why}");
+        }
+    }
+}

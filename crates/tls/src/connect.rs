@@ -1,0 +1,134 @@
+//! Outgoing connections.
+
+use std::error::Error;
+use std::io;
+use std::sync::Arc;
+
+use regency_runtime::net::TcpStream;
+use rustls::pki_types::ServerName;
+use rustls::{AlertDescription, InvalidMessage};
+use tokio_rustls::TlsConnector;
+
+use crate::handle::Shared;
+use crate::verifier::{refusal, tls_error};
+use crate::{Expected, Mode, Stream, Tls};
+
+/// Makes connections to one kind of server. The default has no TLS.
+#[derive(Debug, Clone, Default)]
+pub struct Connector {
+    pub(crate) tls: Tls,
+    pub(crate) expected: Expected,
+}
+
+/// Why TLS with a server is impossible until somebody changes a setting. Travels inside an [`io::Error`].
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum ConnectError {
+    /// The server answered the handshake with something other than TLS.
+    #[error("it does not speak TLS; start it with --tls=offer, or connect without TLS")]
+    Plain,
+    /// The server's certificate is not accepted.
+    #[error("its certificate {0}")]
+    Certificate(String),
+    /// The server does not accept ours.
+    #[error("it refused our certificate, or demands one; its log says why")]
+    Rejected,
+}
+
+impl ConnectError {
+    /// Finds one among the causes of `error`.
+    #[must_use]
+    pub fn find<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a Self> {
+        std::iter::successors(Some(error), |error| (*error).source())
+            .find_map(|error| error.downcast_ref::<io::Error>()?.get_ref()?.downcast_ref())
+    }
+
+    pub(crate) fn is_rejection(error: &io::Error) -> bool {
+        use AlertDescription::{
+            BadCertificate, CertificateExpired, CertificateRequired, CertificateUnknown, UnknownCA,
+        };
+        matches!(
+            tls_error(error),
+            Some(rustls::Error::AlertReceived(
+                BadCertificate
+                    | CertificateExpired
+                    | CertificateRequired
+                    | CertificateUnknown
+                    | UnknownCA
+            ))
+        )
+    }
+
+    fn of_handshake(error: &io::Error) -> Option<Self> {
+        if let Some(refusal) = refusal(error) {
+            return Some(Self::Certificate(refusal.to_string()));
+        }
+        match tls_error(error)? {
+            // The status line of HTTP/1, or the SETTINGS frame of HTTP/2.
+            rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType) => Some(Self::Plain),
+            rustls::Error::InvalidCertificate(why) => {
+                Some(Self::Certificate(format!("is invalid ({why})")))
+            }
+            _ => Self::is_rejection(error).then_some(Self::Rejected),
+        }
+    }
+}
+
+impl From<ConnectError> for io::Error {
+    fn from(error: ConnectError) -> Self {
+        Self::other(error)
+    }
+}
+
+impl Connector {
+    /// Whether TLS is off, offered or required.
+    #[must_use]
+    pub fn mode(&self) -> Mode {
+        self.tls.mode()
+    }
+
+    /// Connects to `address` ("host:port") through `dial`. Under [`Mode::Offer`] it dials again for a plain
+    /// connection if the server answers in another protocol, and never for a bad certificate, silence or a reset.
+    ///
+    /// # Errors
+    /// Those of `dial` and of the network, or one that holds a [`ConnectError`].
+    pub async fn connect<F>(&self, address: &str, mut dial: impl FnMut() -> F) -> io::Result<Stream>
+    where
+        F: Future<Output = io::Result<TcpStream>>,
+    {
+        let tcp = dial().await?;
+        let Some(shared) = &self.tls.0 else {
+            return Ok(Stream::plain(tcp, None));
+        };
+        let error = match self.handshake(shared, address, tcp).await {
+            Ok(stream) => return Ok(stream),
+            Err(error) => ConnectError::of_handshake(&error).ok_or(error)?,
+        };
+        if error == ConnectError::Plain && shared.mode == Mode::Offer {
+            let tcp = dial().await?;
+            return Ok(Stream::plain(tcp, Some(shared.plain.outgoing(address))));
+        }
+        if shared.material().trust.member && shared.may_log("outgoing") {
+            tracing::warn!(peer = address, "cannot connect with TLS: {error}");
+        }
+        Err(error.into())
+    }
+
+    async fn handshake(
+        &self,
+        shared: &Shared,
+        address: &str,
+        tcp: TcpStream,
+    ) -> io::Result<Stream> {
+        let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+        let host = ServerName::try_from(host.trim_matches(['[', ']']).to_owned())
+            .map_err(io::Error::other)?;
+        let config = shared
+            .material()
+            .client(self.expected)
+            .map_err(io::Error::other)?;
+        let connecting = TlsConnector::from(Arc::new(config)).connect(host, tcp);
+        let connected = tokio::time::timeout(shared.handshake_timeout, connecting).await;
+        let late = |_| io::Error::new(io::ErrorKind::TimedOut, "TLS handshake timed out");
+        connected.map_err(late)?.map(Stream::tls)
+    }
+}

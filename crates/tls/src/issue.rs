@@ -1,0 +1,283 @@
+//! Makes the CAs of a cluster and certificates signed by them, as files in one directory.
+//!
+//! | file | content |
+//! |---|---|
+//! | `master-ca.pem`, `master-ca.key` | the CA of masters and clients |
+//! | `agent-ca.pem`, `agent-ca.key` | the CA of agents |
+//! | `ca.pem` | both certificates: what everybody trusts |
+//! | `KIND-NAME.pem`, `KIND-NAME.key` | one master, agent or client |
+
+use std::fs::DirBuilder;
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
+
+use rcgen::{
+    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
+    Issuer, KeyPair, KeyUsagePurpose, SanType,
+};
+use regency_runtime::files::{OWNER_DIR, OWNER_FILE, replace};
+use rustls::pki_types::ServerName;
+
+use crate::certificate::date;
+use crate::files::Pem;
+use crate::name::{self, AGENT, CLIENT, MASTER, Name, Scope};
+use crate::{Files, Identity, KeyFiles, TlsError};
+
+const DAY: Duration = Duration::from_hours(24);
+const PUBLIC_FILE: u32 = 0o644;
+/// RFC 5280, `ub-common-name`.
+const COMMON_NAME_MAX: usize = 64;
+
+/// When a certificate is valid.
+#[derive(Debug, Clone, Copy)]
+pub struct Validity {
+    /// Its first second.
+    pub not_before: SystemTime,
+    /// Its last second.
+    pub not_after: SystemTime,
+}
+
+impl Validity {
+    /// From yesterday, for clocks that are behind, until `days` from now.
+    #[must_use]
+    pub fn days(days: u16) -> Self {
+        let now = SystemTime::now();
+        Self {
+            not_before: now - DAY,
+            not_after: now + DAY * u32::from(days),
+        }
+    }
+}
+
+/// The directory with the CAs of one cluster.
+#[derive(Debug, Clone)]
+pub struct Authority {
+    dir: PathBuf,
+}
+
+impl Authority {
+    /// Makes new CAs in `dir`.
+    ///
+    /// # Errors
+    /// When `cluster` is not a word, `dir` has CAs already, or cannot be written.
+    pub fn create(dir: &Path, cluster: &str, validity: Validity) -> Result<Self, TlsError> {
+        if !name::is_cluster(cluster) {
+            return Err(TlsError::Setting(format!(
+                "invalid cluster name {cluster:?}; use 1 to 63 letters, digits, '-', '.' and '_'"
+            )));
+        }
+        let authority = Self::at(dir);
+        let taken = [
+            authority.bundle(),
+            authority.ca(MASTER).key,
+            authority.ca(AGENT).key,
+        ];
+        if let Some(path) = taken.iter().find(|path| path.exists()) {
+            return Err(TlsError::file(
+                path,
+                "exists already; make new CAs in another directory",
+            ));
+        }
+        let made = DirBuilder::new()
+            .recursive(true)
+            .mode(OWNER_DIR)
+            .create(dir);
+        made.map_err(|error| TlsError::file(dir, format!("cannot create directory: {error}")))?;
+        let mut bundle = String::new();
+        for kinds in [&[MASTER, CLIENT][..], &[AGENT]] {
+            let (cert, key) = make_ca(cluster, kinds, validity).map_err(TlsError::internal)?;
+            write_pair(&authority.ca(kinds[0]), &cert, &key)?;
+            bundle.push_str(&cert);
+        }
+        write(&authority.bundle(), &bundle, PUBLIC_FILE)?;
+        Ok(authority)
+    }
+
+    /// The CAs that were made in `dir`. Each is read when it has to sign, so the other's key may be elsewhere.
+    #[must_use]
+    pub fn at(dir: &Path) -> Self {
+        Self {
+            dir: dir.to_owned(),
+        }
+    }
+
+    /// The file with the certificates of both CAs.
+    #[must_use]
+    pub fn bundle(&self) -> PathBuf {
+        self.dir.join("ca.pem")
+    }
+
+    /// Where [`Self::issue`] puts the files of `identity`.
+    #[must_use]
+    pub fn files(&self, identity: &Identity) -> Files {
+        Files {
+            ca: self.bundle(),
+            own: Some(self.own(identity)),
+        }
+    }
+
+    /// Makes a key and a certificate for `identity`, or replaces them. `hosts` are the names and IP addresses
+    /// by which curl and browsers reach it.
+    ///
+    /// # Errors
+    /// When a name is invalid, the CA cannot be used, or the files cannot be written.
+    pub fn issue(
+        &self,
+        identity: &Identity,
+        hosts: &[String],
+        validity: Validity,
+    ) -> Result<Files, TlsError> {
+        let no_host =
+            |host: &&String| ServerName::try_from(host.strip_prefix("*.").unwrap_or(host)).is_err();
+        if let Some(host) = hosts.iter().find(no_host) {
+            return Err(TlsError::Setting(format!(
+                "invalid host {host:?}; give a DNS name or an IP address, without scheme or port"
+            )));
+        }
+        let (cluster, issuer) = self.issuer(identity)?;
+        let name = Name {
+            cluster,
+            identity: identity.clone(),
+        };
+        let own = self.own(identity);
+        if name::parse(&name.uri()).is_none() || own == self.ca(AGENT) {
+            return Err(TlsError::Setting(format!(
+                "invalid {} name '{}'; it cannot be empty, hold control characters, or be that of the CA",
+                identity.kind(),
+                identity.segment()
+            )));
+        }
+        let (cert, key) = make_leaf(&name, hosts, validity, &issuer).map_err(TlsError::internal)?;
+        write_pair(&own, &cert, &key)?;
+        Ok(self.files(identity))
+    }
+
+    /// The name of the cluster, and the CA that signs for `identity`.
+    fn issuer(&self, identity: &Identity) -> Result<(String, Issuer<'static, KeyPair>), TlsError> {
+        let kind = identity.kind();
+        let files = self.ca(if kind == AGENT { AGENT } else { MASTER });
+        if !files.cert.exists() {
+            return Err(TlsError::file(
+                &files.cert,
+                "not found; make the CAs with `regency tls ca`, or name their directory",
+            ));
+        }
+        let (cert, key) = (Pem::read(&files.cert)?, Pem::read(&files.key)?);
+        let chain = cert.certificates()?;
+        crate::material::pair(&chain, &cert, &key)?;
+        let ca = &chain[0];
+        if ca.not_after < crate::handle::now() {
+            return Err(cert.error(format!(
+                "expired at {}; make new CAs with `regency tls ca`",
+                date(ca.not_after)
+            )));
+        }
+        let scope = ca.scopes.iter().find(|scope| scope.kind == kind);
+        let scope = scope.ok_or_else(|| {
+            cert.error(format!(
+                "not a CA for {kind}s; make one with `regency tls ca`"
+            ))
+        })?;
+        let issuer =
+            KeyPair::from_pem(&key.text).and_then(|key| Issuer::from_ca_cert_der(&ca.der, key));
+        let issuer = issuer.map_err(|error| key.error(format!("cannot sign with it: {error}")))?;
+        Ok((scope.cluster.clone(), issuer))
+    }
+
+    fn ca(&self, kind: &str) -> KeyFiles {
+        self.pair(kind, "ca")
+    }
+
+    fn own(&self, identity: &Identity) -> KeyFiles {
+        self.pair(identity.kind(), &identity.segment())
+    }
+
+    fn pair(&self, kind: &str, name: &str) -> KeyFiles {
+        KeyFiles {
+            cert: self.dir.join(format!("{kind}-{name}.pem")),
+            key: self.dir.join(format!("{kind}-{name}.key")),
+        }
+    }
+}
+
+fn make_ca(
+    cluster: &str,
+    kinds: &[&'static str],
+    validity: Validity,
+) -> Result<(String, KeyPair), rcgen::Error> {
+    let key = KeyPair::generate()?;
+    // Old and new CAs are trusted side by side while they are changed, and people must tell them apart.
+    let id = CertificateParams::default().key_identifier(&key);
+    let id = u32::from_be_bytes([id[0], id[1], id[2], id[3]]);
+    let mut params = params(
+        cluster,
+        &format!("Regency {} CA {id:08x}", kinds[0]),
+        &[],
+        validity,
+    )?;
+    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+    for &kind in kinds {
+        let scope = Scope {
+            cluster: cluster.to_owned(),
+            kind,
+        };
+        params
+            .subject_alt_names
+            .push(SanType::URI(scope.uri().try_into()?));
+    }
+    Ok((params.self_signed(&key)?.pem(), key))
+}
+
+fn make_leaf(
+    name: &Name,
+    hosts: &[String],
+    validity: Validity,
+    issuer: &Issuer<'_, KeyPair>,
+) -> Result<(String, KeyPair), rcgen::Error> {
+    let key = KeyPair::generate()?;
+    let mut params = params(&name.cluster, &name.identity.to_string(), hosts, validity)?;
+    params
+        .subject_alt_names
+        .push(SanType::URI(name.uri().try_into()?));
+    // With these rcgen writes both key identifiers, which OpenSSL's strict mode asks for.
+    params.is_ca = IsCa::ExplicitNoCa;
+    params.use_authority_key_identifier_extension = true;
+    params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+    params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
+    if name.identity.kind() != CLIENT {
+        params
+            .extended_key_usages
+            .push(ExtendedKeyUsagePurpose::ServerAuth);
+    }
+    Ok((params.signed_by(&key, issuer)?.pem(), key))
+}
+
+fn params(
+    cluster: &str,
+    subject: &str,
+    hosts: &[String],
+    validity: Validity,
+) -> Result<CertificateParams, rcgen::Error> {
+    let mut params = CertificateParams::new(hosts)?;
+    let subject: String = subject.chars().take(COMMON_NAME_MAX).collect();
+    params.distinguished_name = DistinguishedName::new();
+    params
+        .distinguished_name
+        .push(DnType::OrganizationName, cluster);
+    params.distinguished_name.push(DnType::CommonName, subject);
+    params.not_before = time::OffsetDateTime::from(validity.not_before);
+    params.not_after = time::OffsetDateTime::from(validity.not_after);
+    Ok(params)
+}
+
+fn write_pair(files: &KeyFiles, cert: &str, key: &KeyPair) -> Result<(), TlsError> {
+    write(&files.key, &key.serialize_pem(), OWNER_FILE)?;
+    write(&files.cert, cert, PUBLIC_FILE)
+}
+
+fn write(path: &Path, text: &str, mode: u32) -> Result<(), TlsError> {
+    replace(path, text.as_bytes(), mode)
+        .map_err(|error| TlsError::file(path, format!("cannot write: {error}")))
+}

@@ -1,0 +1,168 @@
+//! Certificate, key and CAs that were checked to fit each other.
+
+use std::sync::Arc;
+
+use rustls::client::Resumption;
+use rustls::server::NoServerSessionStorage;
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::{ClientConfig, DistinguishedName, RootCertStore, ServerConfig};
+
+use crate::certificate::Certificate;
+use crate::files::{Contents, Pem};
+use crate::name::Name;
+use crate::trust::{Expected, PROVIDER, Refusal, Trust, Usage};
+use crate::verifier::Verifier;
+use crate::{Identity, TlsError};
+
+/// What handshakes use until the files change.
+#[derive(Debug)]
+pub(crate) struct Material {
+    pub(crate) trust: Trust,
+    /// Sent to clients, so that browsers do not ask people to choose among unrelated certificates.
+    pub(crate) ca_subjects: Vec<DistinguishedName>,
+    pub(crate) own: Option<Own>,
+}
+
+/// The certificate of this process.
+#[derive(Debug)]
+pub(crate) struct Own {
+    pub(crate) certificate: Certificate,
+    /// When its CA expires. A client need not know its CA.
+    pub(crate) ca_not_after: Option<u64>,
+    key: Arc<SingleCertAndKey>,
+}
+
+impl Material {
+    /// `role` is what a master or agent must be named; `None` for clients.
+    pub(crate) fn new(
+        contents: &Contents,
+        role: Option<Expected>,
+        now: u64,
+    ) -> Result<Self, TlsError> {
+        let (mut cas, mut roots) = (Vec::new(), RootCertStore::empty());
+        for file in &contents.cas {
+            for ca in file.certificates()? {
+                // As a trust anchor it could sign for anybody.
+                if let Some(name) = &ca.name {
+                    return Err(file.error(format!("holds the certificate of {}; --tls-ca takes only those of CAs, such as ca.pem", name.identity)));
+                }
+                let added = roots.add(ca.der.clone());
+                added.map_err(|error| {
+                    file.error(format!("not usable as a CA ({error}); replace it"))
+                })?;
+                cas.push(ca);
+            }
+        }
+        let chain = contents.own.as_ref().map(|(cert, _)| cert.certificates());
+        let chain = chain.transpose()?.unwrap_or_default();
+        let trust = Trust::new(cas, chain.first(), role.is_some());
+        let own = match &contents.own {
+            Some((cert, key)) => Some(Own {
+                ca_not_after: check_own(&trust, &chain, role, now)
+                    .map_err(|refusal| cert.error(format!("the certificate {refusal}")))?,
+                key: Arc::new(pair(&chain, cert, key)?.into()),
+                certificate: chain[0].clone(),
+            }),
+            None => None,
+        };
+        let material = Self {
+            trust,
+            ca_subjects: roots.subjects(),
+            own,
+        };
+        if let (Some(_), Some(kind)) = (role, material.kind_without_ca()) {
+            return Err(contents.cas[0].error(format!(
+                "no CA for {kind}s in it; give the bundle of all CAs, such as ca.pem"
+            )));
+        }
+        Ok(material)
+    }
+
+    pub(crate) fn name(&self) -> Option<&Name> {
+        self.own.as_ref()?.certificate.name.as_ref()
+    }
+
+    /// Masters and agents must be able to verify each other.
+    fn kind_without_ca(&self) -> Option<&'static str> {
+        let cluster = self.trust.cluster.as_ref()?;
+        [Identity::Master(0), Identity::Agent(String::new())]
+            .map(|identity| Name {
+                cluster: cluster.clone(),
+                identity,
+            })
+            .iter()
+            .find(|name| !self.trust.cas().iter().any(|ca| ca.may_sign(Some(name))))
+            .map(|name| name.identity.kind())
+    }
+
+    /// Sessions are never resumed, here and in clients: that would skip the verification against today's CAs.
+    pub(crate) fn server(
+        self: Arc<Self>,
+        expected: Option<Expected>,
+    ) -> Result<ServerConfig, rustls::Error> {
+        let key = self.own.as_ref().map(|own| Arc::clone(&own.key));
+        let key =
+            key.ok_or_else(|| rustls::Error::General("a server needs a certificate".to_owned()))?;
+        let mut config = ServerConfig::builder_with_provider(PROVIDER.clone())
+            .with_safe_default_protocol_versions()?
+            .with_client_cert_verifier(Arc::new(Verifier {
+                material: self,
+                expected,
+            }))
+            .with_cert_resolver(key);
+        config.session_storage = Arc::new(NoServerSessionStorage {});
+        config.send_tls13_tickets = 0;
+        Ok(config)
+    }
+
+    pub(crate) fn client(
+        self: Arc<Self>,
+        expected: Expected,
+    ) -> Result<ClientConfig, rustls::Error> {
+        let key = self.own.as_ref().map(|own| Arc::clone(&own.key));
+        let builder = ClientConfig::builder_with_provider(PROVIDER.clone())
+            .with_safe_default_protocol_versions()?
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(Verifier {
+                material: self,
+                expected: Some(expected),
+            }));
+        let mut config = match key {
+            Some(key) => builder.with_client_cert_resolver(key),
+            None => builder.with_no_client_auth(),
+        };
+        config.resumption = Resumption::disabled();
+        Ok(config)
+    }
+}
+
+/// Judges the own certificate as others will, and returns when its CA expires.
+fn check_own(
+    trust: &Trust,
+    chain: &[Certificate],
+    role: Option<Expected>,
+    now: u64,
+) -> Result<Option<u64>, Refusal> {
+    let (leaf, intermediates) = (&chain[0], &chain[1..]);
+    if let Some(role) = role {
+        role.check(leaf)?;
+        trust.verify(leaf, intermediates, Usage::Server, now)?;
+    }
+    match trust.verify(leaf, intermediates, Usage::Client, now) {
+        Err(Refusal::Issuer) if role.is_none() => Ok(None),
+        verified => verified.map(Some),
+    }
+}
+
+pub(crate) fn pair(chain: &[Certificate], cert: &Pem, key: &Pem) -> Result<CertifiedKey, TlsError> {
+    let chain = chain.iter().map(|it| it.der.clone()).collect();
+    CertifiedKey::from_der(chain, key.key()?, &PROVIDER).map_err(|error| match error {
+        rustls::Error::InconsistentKeys(_) => key.error(format!(
+            "not the key of the certificate {}; give the two files that were made together",
+            cert.path.display()
+        )),
+        error => key.error(format!(
+            "unusable key ({error}); use ECDSA P-256 or P-384, Ed25519, or RSA of 2048 to 4096 bits"
+        )),
+    })
+}

@@ -1,0 +1,112 @@
+//! Who still speaks without TLS.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use crate::{PlainPeer, Port};
+
+/// Addresses that are listed for each port; further ones are counted together.
+const LISTED_MAX: usize = 64;
+const OTHERS: &str = "others";
+/// How long a peer stays listed after its last connection. Masters and agents reconnect immediately; clients such
+/// as Prometheus come now and then.
+const MEMBER_KEPT: Duration = Duration::from_secs(3);
+const CLIENT_KEPT: Duration = Duration::from_mins(5);
+
+/// Port and address.
+type Key = (&'static str, String);
+
+#[derive(Debug, Clone, Default)]
+pub(crate) struct PlainPeers(Arc<Mutex<BTreeMap<Key, Seen>>>);
+
+#[derive(Debug, Default)]
+struct Seen {
+    connections: usize,
+    listed_until: Option<Instant>,
+}
+
+/// Counts one connection until it is dropped.
+#[derive(Debug)]
+pub(crate) struct Listed {
+    peers: PlainPeers,
+    key: Key,
+    kept: Duration,
+}
+
+impl PlainPeers {
+    pub(crate) fn incoming(&self, port: Port, peer: IpAddr) -> Listed {
+        let kept = match port {
+            Port::Raft | Port::Agent => MEMBER_KEPT,
+            Port::Http | Port::AgentHttp => CLIENT_KEPT,
+        };
+        self.open((port.name(), peer.to_canonical().to_string()), kept)
+    }
+
+    pub(crate) fn outgoing(&self, address: &str) -> Listed {
+        self.open(("outgoing", address.to_owned()), MEMBER_KEPT)
+    }
+
+    fn open(&self, mut key: Key, kept: Duration) -> Listed {
+        let mut peers = self.lock();
+        if !peers.contains_key(&key)
+            && peers.keys().filter(|it| it.0 == key.0).count() >= LISTED_MAX
+        {
+            OTHERS.clone_into(&mut key.1);
+        }
+        peers.entry(key.clone()).or_default().connections += 1;
+        Listed {
+            peers: self.clone(),
+            key,
+            kept,
+        }
+    }
+
+    /// Those of `now`; older ones are forgotten.
+    pub(crate) fn list(&self, now: Instant) -> Vec<PlainPeer> {
+        let mut peers = self.lock();
+        peers.retain(|_, seen| seen.connections > 0 || seen.listed_until > Some(now));
+        let listed = peers.iter().map(|((port, address), seen)| PlainPeer {
+            port: (*port).to_owned(),
+            address: address.clone(),
+            connections: seen.connections,
+        });
+        listed.collect()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<Key, Seen>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for Listed {
+    fn drop(&mut self) {
+        if let Some(seen) = self.peers.lock().get_mut(&self.key) {
+            seen.connections -= 1;
+            seen.listed_until = Some(Instant::now() + self.kept);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn many_clients_neither_grow_the_list_nor_hide_a_master() {
+        let peers = PlainPeers::default();
+        let clients: Vec<_> = (0..200)
+            .map(|n| peers.incoming(Port::Http, [10, 0, 0, n].into()))
+            .collect();
+        let _master = peers.incoming(Port::Raft, [10, 0, 1, 1].into());
+        let list = peers.list(Instant::now());
+        assert_eq!(list.len(), LISTED_MAX + 2);
+        assert_eq!(list.iter().map(|it| it.connections).sum::<usize>(), 201);
+
+        drop(clients);
+        assert_eq!(peers.list(Instant::now()).len(), LISTED_MAX + 2);
+        let later = peers.list(Instant::now() + CLIENT_KEPT);
+        assert_eq!((later.len(), later[0].address.as_str()), (1, "10.0.1.1"));
+    }
+}

@@ -1,0 +1,108 @@
+//! Follows changes of the files, and reports the state of the certificates.
+//!
+//! The files are polled by content: that also sees a swapped symbolic link, and works on every file system.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use std::{io, thread};
+
+use crate::files::Contents;
+use crate::handle::{Shared, now};
+use crate::material::Material;
+use crate::{Expected, Files, TlsError, metrics};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const EXPIRY_LOG_INTERVAL: Duration = Duration::from_hours(1);
+
+struct Reloader {
+    files: Files,
+    role: Option<Expected>,
+    in_use: Contents,
+    last_read: Result<Contents, TlsError>,
+    warned: Option<Instant>,
+}
+
+pub(crate) fn start(
+    shared: &Arc<Shared>,
+    files: Files,
+    role: Option<Expected>,
+    contents: Contents,
+) -> io::Result<()> {
+    let mut reloader = Reloader {
+        files,
+        role,
+        last_read: Ok(contents.clone()),
+        in_use: contents,
+        warned: None,
+    };
+    let shared = Arc::downgrade(shared);
+    let follow = move || {
+        loop {
+            thread::sleep(POLL_INTERVAL);
+            let Some(shared) = shared.upgrade() else {
+                return;
+            };
+            reloader.poll(&shared);
+            if role.is_some() {
+                reloader.report(&shared);
+            }
+        }
+    };
+    thread::Builder::new()
+        .name("tls-reload".to_owned())
+        .spawn(follow)
+        .map(drop)
+}
+
+impl Reloader {
+    fn poll(&mut self, shared: &Shared) {
+        let read = self.files.read();
+        // Only what was read twice counts: the first half of a bundle is a valid bundle, too.
+        if read != self.last_read {
+            self.last_read = read;
+            return;
+        }
+        let invalid = read.and_then(|contents| self.load(shared, contents)).err();
+        let before = std::mem::replace(&mut shared.loaded().invalid, invalid.clone());
+        if let Some(error) = invalid.filter(|error| before.as_ref() != Some(error)) {
+            tracing::warn!(%error, "cannot reload TLS files; keeping the previous ones");
+        }
+    }
+
+    fn load(&mut self, shared: &Shared, contents: Contents) -> Result<(), TlsError> {
+        if contents == self.in_use {
+            return Ok(());
+        }
+        let (old, new) = (
+            shared.material(),
+            Material::new(&contents, self.role, now())?,
+        );
+        if let (Some(name), Some((cert, _))) = (old.name(), &contents.own)
+            && new.name() != Some(name)
+        {
+            return Err(cert.error(format!(
+                "the certificate is no longer for {}; another identity needs a restart",
+                name.uri()
+            )));
+        }
+        shared.loaded().material = Arc::new(new);
+        self.in_use = contents;
+        self.warned = None;
+        ::metrics::counter!(metrics::RELOADS).increment(1);
+        tracing::info!("reloaded TLS files");
+        Ok(())
+    }
+
+    fn report(&mut self, shared: &Shared) {
+        let status = shared.status();
+        metrics::report(&status);
+        if self
+            .warned
+            .is_none_or(|at| at.elapsed() > EXPIRY_LOG_INTERVAL)
+            && let Some(warning) = status.expiry_warning(now() * 1000)
+        {
+            self.warned = Some(Instant::now());
+            tracing::warn!("TLS {warning}");
+        }
+    }
+}

@@ -1,0 +1,55 @@
+//! What operators are shown of the TLS of a process.
+
+use serde::{Deserialize, Serialize};
+
+use crate::certificate::date;
+use crate::{EXPIRY_GRACE, EXPIRY_WARNING, Mode};
+
+/// The TLS of a process.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Status {
+    /// Off, offered or required.
+    pub mode: Mode,
+    /// The URI in its certificate.
+    pub identity: Option<String>,
+    /// When that certificate expires, since 1970.
+    pub expires_ms: Option<u64>,
+    /// When the CA that signed it expires.
+    pub ca_expires_ms: Option<u64>,
+    /// How many CAs it trusts.
+    pub trusted_cas: usize,
+    /// Why changed files were not loaded; the earlier ones are still in use.
+    pub files_invalid: Option<String>,
+    /// Whom `require` would lock out.
+    pub plain_peers: Vec<PlainPeer>,
+}
+
+/// A machine that has a connection without TLS, or had one recently.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PlainPeer {
+    /// The port it connected to, `raft`, `agent` or `http`; `outgoing` when this process connected to it.
+    pub port: String,
+    /// Its address; `others` for all that are beyond the length of the list.
+    pub address: String,
+    /// Connections that are open.
+    pub connections: usize,
+}
+
+impl Status {
+    /// What to tell the operator at `now_ms` of a certificate or CA that expires soon or has expired.
+    #[must_use]
+    pub fn expiry_warning(&self, now_ms: u64) -> Option<String> {
+        let (end_ms, what) = (self.expires_ms?, "certificate").min((self.ca_expires_ms?, "CA"));
+        let (end, now) = (end_ms / 1000, now_ms / 1000);
+        if now > end {
+            return Some(format!(
+                "{what} expired at {}: clients refuse it, masters and agents from {}; replace it now",
+                date(end),
+                date(end + EXPIRY_GRACE.as_secs())
+            ));
+        }
+        (now + EXPIRY_WARNING.as_secs() > end)
+            .then(|| format!("{what} expires at {}; replace it", date(end)))
+    }
+}

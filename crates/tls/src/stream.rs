@@ -1,0 +1,120 @@
+//! A connection with or without TLS.
+
+use std::io;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
+use regency_runtime::net::TcpStream;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio_rustls::TlsStream;
+
+use crate::certificate::Certificate;
+use crate::plain::Listed;
+use crate::{ConnectError, Transport};
+
+/// An established connection.
+#[derive(Debug)]
+pub struct Stream(Inner);
+
+#[derive(Debug)]
+enum Inner {
+    Plain {
+        tcp: TcpStream,
+        _listed: Option<Listed>,
+    },
+    Tls(Box<TlsStream<TcpStream>>),
+}
+
+impl Stream {
+    pub(crate) const fn plain(tcp: TcpStream, listed: Option<Listed>) -> Self {
+        Self(Inner::Plain {
+            tcp,
+            _listed: listed,
+        })
+    }
+
+    pub(crate) fn tls(stream: impl Into<TlsStream<TcpStream>>) -> Self {
+        Self(Inner::Tls(Box::new(stream.into())))
+    }
+
+    /// Whether it is encrypted.
+    #[must_use]
+    pub const fn is_tls(&self) -> bool {
+        matches!(self.0, Inner::Tls(_))
+    }
+
+    /// Who is at the other end. Parses a certificate: ask once for a connection.
+    #[must_use]
+    pub fn transport(&self) -> Transport {
+        let Inner::Tls(stream) = &self.0 else {
+            return Transport::Plain;
+        };
+        let leaf = stream
+            .get_ref()
+            .1
+            .peer_certificates()
+            .and_then(<[_]>::first);
+        let name = leaf.and_then(|leaf| Certificate::parse(leaf).ok()?.name);
+        Transport::Tls(name.map(|name| name.identity))
+    }
+
+    fn writer(&mut self) -> Pin<&mut (dyn AsyncWrite + Unpin)> {
+        match &mut self.0 {
+            Inner::Plain { tcp, .. } => Pin::new(tcp),
+            Inner::Tls(stream) => Pin::new(stream),
+        }
+    }
+}
+
+impl AsyncRead for Stream {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let stream = match &mut self.0 {
+            Inner::Plain { tcp, .. } => return Pin::new(tcp).poll_read(cx, buf),
+            Inner::Tls(stream) => stream,
+        };
+        Poll::Ready(match ready!(Pin::new(stream).poll_read(cx, buf)) {
+            // A killed process sends no `close_notify`. HTTP finds truncated messages by their framing.
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(()),
+            // In TLS 1.3 a client learns only now that its certificate was refused.
+            Err(error) if ConnectError::is_rejection(&error) => Err(ConnectError::Rejected.into()),
+            read => read,
+        })
+    }
+}
+
+impl AsyncWrite for Stream {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        self.writer().poll_write(cx, buf)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bufs: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        self.writer().poll_write_vectored(cx, bufs)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        match &self.0 {
+            Inner::Plain { tcp, .. } => tcp.is_write_vectored(),
+            Inner::Tls(stream) => stream.is_write_vectored(),
+        }
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.writer().poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.writer().poll_shutdown(cx)
+    }
+}

@@ -1,0 +1,155 @@
+//! The rules of `trust` as rustls asks for them during a handshake.
+
+use std::io;
+use std::sync::Arc;
+
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::verify_server_name;
+use rustls::crypto::{verify_tls12_signature, verify_tls13_signature};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::ParsedCertificate;
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::{
+    CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, SignatureScheme,
+};
+
+use crate::certificate::Certificate;
+use crate::material::Material;
+use crate::metrics::EXPIRED_ACCEPTED;
+use crate::trust::{Expected, PROVIDER, Refusal, Usage};
+
+/// Verifies the other side of a connection.
+#[derive(Debug)]
+pub(crate) struct Verifier {
+    pub(crate) material: Arc<Material>,
+    /// `None` on HTTP ports, where a certificate is optional and may be of any kind.
+    pub(crate) expected: Option<Expected>,
+}
+
+impl Verifier {
+    fn verify(
+        &self,
+        leaf: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        usage: Usage,
+        now: UnixTime,
+    ) -> Result<Certificate, Refusal> {
+        let trust = &self.material.trust;
+        let leaf = Certificate::parse(leaf).map_err(Refusal::Invalid)?;
+        let intermediates: Result<Vec<_>, _> =
+            intermediates.iter().map(Certificate::parse).collect();
+        let intermediates = intermediates.map_err(Refusal::Invalid)?;
+        let ca_end = trust.verify(&leaf, &intermediates, usage, now.as_secs())?;
+        // Clients also talk to load balancers and to Mesos, whose certificates have only host names.
+        if let Some(expected) = self
+            .expected
+            .filter(|_| trust.member || leaf.name.is_some())
+        {
+            expected.check(&leaf)?;
+        }
+        if now.as_secs() > leaf.not_after.min(ca_end) {
+            metrics::counter!(EXPIRED_ACCEPTED).increment(1);
+        }
+        Ok(leaf)
+    }
+}
+
+impl From<Refusal> for Error {
+    fn from(refusal: Refusal) -> Self {
+        CertificateError::Other(OtherError(Arc::new(refusal))).into()
+    }
+}
+
+/// What rustls said, if `error` is from there.
+pub(crate) fn tls_error(error: &io::Error) -> Option<&Error> {
+    error.get_ref()?.downcast_ref()
+}
+
+/// The refusal that ended a handshake, if one did.
+pub(crate) fn refusal(error: &io::Error) -> Option<&Refusal> {
+    match tls_error(error)? {
+        Error::InvalidCertificate(CertificateError::Other(other)) => other.0.downcast_ref(),
+        _ => None,
+    }
+}
+
+/// The methods that both traits have: the proof that the other side holds the key of its certificate.
+macro_rules! verify_signatures {
+    () => {
+        fn verify_tls12_signature(
+            &self,
+            message: &[u8],
+            cert: &CertificateDer<'_>,
+            signed: &DigitallySignedStruct,
+        ) -> Result<HandshakeSignatureValid, Error> {
+            verify_tls12_signature(
+                message,
+                cert,
+                signed,
+                &PROVIDER.signature_verification_algorithms,
+            )
+        }
+
+        fn verify_tls13_signature(
+            &self,
+            message: &[u8],
+            cert: &CertificateDer<'_>,
+            signed: &DigitallySignedStruct,
+        ) -> Result<HandshakeSignatureValid, Error> {
+            verify_tls13_signature(
+                message,
+                cert,
+                signed,
+                &PROVIDER.signature_verification_algorithms,
+            )
+        }
+
+        fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+            PROVIDER
+                .signature_verification_algorithms
+                .supported_schemes()
+        }
+    };
+}
+
+impl ServerCertVerifier for Verifier {
+    fn verify_server_cert(
+        &self,
+        leaf: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        host: &ServerName<'_>,
+        _ocsp: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        let verified = self.verify(leaf, intermediates, Usage::Server, now)?;
+        // The host name counts wherever the URI could not be compared with a known cluster.
+        if verified.name.is_none() || self.material.trust.cluster.is_none() {
+            verify_server_name(&ParsedCertificate::try_from(leaf)?, host)?;
+        }
+        Ok(ServerCertVerified::assertion())
+    }
+
+    verify_signatures!();
+}
+
+impl ClientCertVerifier for Verifier {
+    fn client_auth_mandatory(&self) -> bool {
+        self.expected.is_some()
+    }
+
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        &self.material.ca_subjects
+    }
+
+    fn verify_client_cert(
+        &self,
+        leaf: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        self.verify(leaf, intermediates, Usage::Client, now)?;
+        Ok(ClientCertVerified::assertion())
+    }
+
+    verify_signatures!();
+}
