@@ -44,6 +44,8 @@ impl Launches {
             reason,
             StatusReason::InvalidOffers
                 | StatusReason::TaskInvalid
+                | StatusReason::TaskUnauthorized
+                | StatusReason::TaskGroupUnauthorized
                 | StatusReason::TaskGroupInvalid
         ) {
             return None;

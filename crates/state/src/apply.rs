@@ -1,15 +1,22 @@
 //! The one way the state changes.
 
 use crate::applied::Applied;
-use crate::command::{Command, Proposal};
+use crate::command::{Audited, Command, Proposal};
 use crate::commands::{
-    accept, agent, ancestry, description, drain, executor, filter, framework, hash, inventory,
-    inverse_offer, leader_change, level, maintenance, offer, operation, report, role, task, term,
+    accept, access, agent, ancestry, description, document, drain, executor, filter, framework,
+    hash, inventory, inverse_offer, leader_change, level, maintenance, offer, operation, report,
+    role, task, term,
 };
+use crate::outcome::Outcome;
 use crate::state::State;
 
 impl State {
-    /// Applies one committed proposal.
+    /// [`Self::apply_at`] for a proposal that is in no log.
+    pub fn apply(&mut self, proposal: &Proposal) -> Applied {
+        self.apply_at(0, proposal)
+    }
+
+    /// Applies the proposal that was committed at this index, which only the audit trail keeps.
     ///
     /// Total: a command that no longer fits gives a [`Refusal`](crate::Refusal) and changes nothing but the
     /// time.
@@ -17,10 +24,10 @@ impl State {
     /// # Panics
     /// Only where an invariant of the state is broken. The caller applies to a clone and discards
     /// it then, on every master alike.
-    pub fn apply(&mut self, proposal: &Proposal) -> Applied {
+    pub fn apply_at(&mut self, index: u64, proposal: &Proposal) -> Applied {
         self.now = self.now.max(proposal.proposed_at);
         self.wall = proposal.wall;
-        let applied = self.apply_command(&proposal.command);
+        let applied = self.apply_command(index, &proposal.command);
         if let Some(framework) = proposal.command.caller()
             && applied.verdict.is_ok()
         {
@@ -29,7 +36,18 @@ impl State {
         applied
     }
 
-    fn apply_command(&mut self, command: &Command) -> Applied {
+    fn apply_audited(&mut self, index: u64, audited: &Audited) -> Applied {
+        let applied = match &audited.command {
+            Some(command) => self.apply_command(index, command),
+            None => Applied::done(Vec::new()),
+        };
+        if !matches!(applied.verdict, Err(_) | Ok(Outcome::TaskUnknown)) {
+            access::record(self, index, audited);
+        }
+        applied
+    }
+
+    fn apply_command(&mut self, index: u64, command: &Command) -> Applied {
         match command {
             Command::BeginTerm(c) => term::begin(self, c),
             Command::RecordLeaderChange(c) => leader_change::record(self, c),
@@ -79,6 +97,10 @@ impl State {
             Command::EndExecutors(c) => executor::end(self, c),
             Command::ResyncExecutors(c) => executor::resync(self, c),
             Command::ShutdownExecutor(c) => executor::shutdown(self, c),
+            Command::Audited(c) => self.apply_audited(index, c),
+            Command::SetOwner(c) => access::set_owner(self, c),
+            Command::RemoveSecrets(c) => access::remove_secrets(self, c),
+            Command::WriteDocuments(c) => document::write(self, c),
         }
     }
 }

@@ -62,3 +62,17 @@ pub const MACHINES_MAX: usize = 20_000;
 pub const GONE_AGENTS_MAX: usize = 102_400;
 /// Digests of masters' states that are kept, the newest of all: several rounds of a large cluster.
 pub const STATE_HASHES_MAX: usize = 64;
+/// Changes by operators that the audit trail keeps.
+pub const AUDIT_RECORDS_MAX: usize = 2000;
+/// Principal, action and object of each; more is cut off.
+pub const AUDIT_TEXT_BYTES_MAX: usize = 512;
+/// One document, with key and principal.
+pub const DOCUMENT_BYTES_MAX: usize = 256 << 10;
+/// Writes of documents in one entry.
+pub const DOCUMENT_WRITES_MAX: usize = 100;
+/// The documents that one entry writes.
+pub const DOCUMENT_WRITES_BYTES_MAX: usize = 1 << 20;
+/// Documents in all.
+pub const DOCUMENTS_MAX: usize = 100_000;
+/// All documents together.
+pub const DOCUMENTS_BYTES_MAX: usize = 64 << 20;

@@ -3,8 +3,10 @@
 //! Adding one: see the list in this crate's README.
 
 mod accept;
+mod access;
 mod agent;
 mod cluster;
+mod document;
 mod executor;
 mod framework;
 mod maintenance;
@@ -16,8 +18,10 @@ mod task;
 use regency_types::{ClusterTime, FrameworkId, WallTime};
 
 pub use self::accept::*;
+pub use self::access::*;
 pub use self::agent::*;
 pub use self::cluster::*;
+pub use self::document::*;
 pub use self::executor::*;
 pub use self::framework::*;
 pub use self::maintenance::*;
@@ -93,6 +97,10 @@ pub enum Command {
     EndExecutors(EndExecutors),
     ResyncExecutors(ResyncExecutors),
     ShutdownExecutor(ShutdownExecutor),
+    Audited(Audited),
+    SetOwner(SetOwner),
+    RemoveSecrets(RemoveSecrets),
+    WriteDocuments(WriteDocuments),
 }
 
 impl Command {
@@ -148,6 +156,10 @@ impl Command {
             Self::EndExecutors(_) => "end_executors",
             Self::ResyncExecutors(_) => "resync_executors",
             Self::ShutdownExecutor(_) => "shutdown_executor",
+            Self::Audited(_) => "audited",
+            Self::SetOwner(_) => "set_owner",
+            Self::RemoveSecrets(_) => "remove_secrets",
+            Self::WriteDocuments(_) => "write_documents",
         }
     }
 

@@ -7,7 +7,8 @@ use regency_types::{AgentId, FrameworkId};
 
 use crate::bounds;
 use crate::model::{
-    Agent, AgentCommand, AgentPhase, DrainProgress, LeaderChange, check_weight_itself, could_be,
+    Agent, AgentCommand, AgentPhase, DrainProgress, LeaderChange, Owned, check_weight_itself,
+    could_be,
 };
 use crate::state::State;
 
@@ -493,6 +494,13 @@ impl State {
             && self.hashes.len() <= bounds::STATE_HASHES_MAX
             && self.ancestors.len() <= bounds::ANCESTORS_MAX
             && self.leader_changes.len() <= bounds::LEADER_CHANGES_MAX
+            && self.audit_trail.len() <= bounds::AUDIT_RECORDS_MAX
+            && self.documents.len() <= bounds::DOCUMENTS_MAX
+            && self.documents_bytes <= bounds::DOCUMENTS_BYTES_MAX
+            && self.owners.keys().all(|owned| match owned {
+                Owned::Agent(id) => self.agents.contains_key(id),
+                Owned::Framework(id) => self.frameworks.contains_key(id),
+            })
             && self.roles.len() <= bounds::ROLES_CONFIGURED_MAX
             && self.gone.len() <= bounds::GONE_AGENTS_MAX
             && self.completed.len() <= bounds::COMPLETED_FRAMEWORKS_MAX

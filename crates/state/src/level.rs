@@ -12,12 +12,15 @@
 //! | 3 | a launch that is refused for the id of a living task is answered with that task's state; [`Command::TakeInventory`] and [`Command::ResyncExecutors`] in several entries |
 //! | 4 | [`Command::RecordLeaderChange`] |
 //! | 5 | agents that name their abilities in [`Command::RegisterAgent`] and [`Command::ReregisterAgent`] |
+//! | 6 | [`Command::Audited`], [`Command::SetOwner`], [`Command::RemoveSecrets`], [`LaunchSpec::Unauthorized`]; [`Command::WriteDocuments`] |
 
 use crate::command::{Command, LaunchSpec, Operation};
 use crate::model::AgentSpec;
 
 /// The highest level that this program supports.
-pub const FEATURE_LEVEL: u32 = 5;
+pub const FEATURE_LEVEL: u32 = 6;
+/// The level from which on the state has an audit trail and owners of ids.
+pub const FEATURE_LEVEL_ACCESS: u32 = 6;
 /// The level from which on the state has the abilities of agents.
 pub const FEATURE_LEVEL_ABILITIES: u32 = 5;
 /// The level of a state without entries, where every log begins.
@@ -76,7 +79,9 @@ impl Command {
                 }
             }
             Self::AcceptOffers(c) => {
-                if c.operations.iter().any(is_of_level_2) {
+                if c.operations.iter().any(is_unauthorized) {
+                    FEATURE_LEVEL_ACCESS
+                } else if c.operations.iter().any(is_of_level_2) {
                     2
                 } else {
                     FEATURE_LEVEL_FIRST
@@ -104,6 +109,12 @@ impl Command {
             | Self::EndExecutors(_)
             | Self::ShutdownExecutor(_) => 2,
             Self::RecordLeaderChange(_) => 4,
+            Self::Audited(c) => {
+                let inner = c.command.iter().map(|command| command.feature_level());
+                inner.fold(FEATURE_LEVEL_ACCESS, u32::max)
+            }
+            Self::SetOwner(_) | Self::RemoveSecrets(_) => FEATURE_LEVEL_ACCESS,
+            Self::WriteDocuments(_) => 6,
         }
     }
 }
@@ -122,5 +133,14 @@ fn is_of_level_2(operation: &Operation) -> bool {
     match operation {
         Operation::Convert(_) | Operation::LaunchGroup(_) => true,
         Operation::Launch(tasks) => tasks.iter().any(in_executor),
+    }
+}
+
+fn is_unauthorized(operation: &Operation) -> bool {
+    match operation {
+        Operation::Convert(_) => false,
+        Operation::Launch(tasks) | Operation::LaunchGroup(tasks) => {
+            tasks.iter().any(LaunchSpec::is_unauthorized)
+        }
     }
 }

@@ -27,10 +27,13 @@ pub use changes::{Change, Difference, differences};
 pub use command::*;
 pub use effect::{CloseReason, Effect};
 pub use invariants::Violation;
-pub use level::{FEATURE_LEVEL, FEATURE_LEVEL_ABILITIES, FEATURE_LEVEL_FIRST};
+pub use level::{
+    FEATURE_LEVEL, FEATURE_LEVEL_ABILITIES, FEATURE_LEVEL_ACCESS, FEATURE_LEVEL_FIRST,
+};
 pub use model::{MasterInfo, TermRecord};
 pub use outcome::{Outcome, Refusal, Verdict};
 pub use part::{Has, Part};
+pub use state::access::Visibility;
 pub use state::parts::{Parts, PartsError};
 pub use state::role::{ConsumedQuota, charged, is_charged};
 pub use state::{Counters, State};

@@ -135,6 +135,12 @@ pub enum Refusal {
     /// The update acknowledged is not the one at the head of the task's stream.
     #[error("no such update is waiting")]
     UpdateUnknown,
+    /// The document with this key has not the expected version.
+    #[error("document '{0}' was changed by another write")]
+    DocumentChanged(String),
+    /// A bound on documents would be exceeded.
+    #[error("{0}")]
+    DocumentLimit(String),
     /// Applying the entry hit a broken invariant; its changes were discarded on every master.
     #[error("internal error: {0}")]
     Internal(String),

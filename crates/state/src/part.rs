@@ -11,8 +11,9 @@ use regency_types::{AgentId, ClusterTime, OfferId};
 
 use crate::command::ReportStateHash;
 use crate::model::{
-    Agent, Ancestor, CompletedFramework, ConsumedOffer, FinishedOperation, Framework, InverseOffer,
-    LeaderChange, MachineId, MaintenanceWindow, Offer, RoleConfig, Task,
+    Agent, Ancestor, AuditRecord, CompletedFramework, ConsumedOffer, Document, FinishedOperation,
+    Framework, InverseOffer, LeaderChange, MachineId, MaintenanceWindow, Offer, Owned, RoleConfig,
+    Task,
 };
 use crate::state::{State, report};
 
@@ -38,6 +39,9 @@ pub enum Part<'a> {
     DownMachine(&'a MachineId),
     Gone(&'a AgentId, ClusterTime),
     InverseOffer(&'a InverseOffer),
+    AuditRecord(&'a AuditRecord),
+    Owner(&'a Owned, &'a str),
+    Document(&'a Document),
 }
 
 /// Which of two states has a part.
@@ -106,6 +110,15 @@ impl State {
                 give(has, Part::InverseOffer(offer));
             },
         );
+        differ_shared(&before.audit_trail, &self.audit_trail, |has, record| {
+            give(has, Part::AuditRecord(record));
+        });
+        differ(&before.owners, &self.owners, |has, owned, principal| {
+            give(has, Part::Owner(owned, principal));
+        });
+        differ(&before.documents, &self.documents, |has, _, document| {
+            give(has, Part::Document(document));
+        });
     }
 }
 

@@ -1,7 +1,9 @@
 //! The state itself. What it tells of each noun, and the few primitives that keep its indexes true,
 //! are in the file of that noun.
 
+pub(crate) mod access;
 mod agent;
+mod document;
 mod framework;
 mod maintenance;
 mod offer;
@@ -20,8 +22,9 @@ use regency_types::{
 
 use crate::command::ReportStateHash;
 use crate::model::{
-    Agent, Ancestor, CompletedFramework, ConsumedOffer, FinishedOperation, Framework, InverseOffer,
-    LeaderChange, Machine, MachineId, MaintenanceWindow, Offer, RoleConfig, Task, TermRecord,
+    Agent, Ancestor, AuditRecord, CompletedFramework, ConsumedOffer, Document, FinishedOperation,
+    Framework, InverseOffer, LeaderChange, Machine, MachineId, MaintenanceWindow, Offer, Owned,
+    RoleConfig, Task, TermRecord,
 };
 
 /// Numbers that are handed out once and never again.
@@ -69,6 +72,12 @@ pub struct State {
     pub(crate) ancestors: Vector<Ancestor>,
     /// In the order of their terms.
     pub(crate) leader_changes: Vector<LeaderChange>,
+    /// The oldest first.
+    pub(crate) audit_trail: Vector<Arc<AuditRecord>>,
+    pub(crate) owners: OrdMap<Owned, String>,
+    pub(crate) documents: OrdMap<String, Arc<Document>>,
+    pub(crate) documents_version: u64,
+    pub(crate) documents_bytes: usize,
 }
 
 impl State {

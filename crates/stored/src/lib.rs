@@ -9,8 +9,10 @@
 //! an error and never half a command. Damage ([`StoredError::Malformed`]) is told apart from what
 //! a newer program wrote ([`StoredError::Unknown`], [`StoredError::TooNew`]).
 
+mod access;
 mod agent;
 mod command;
+mod document;
 mod executor;
 mod framework;
 mod leader_change;

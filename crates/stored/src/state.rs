@@ -14,6 +14,7 @@ use regency_stored_field::{Stored, StoredError, load_all, load_u128, required, s
 use regency_types::{ClusterId, ClusterTime, OfferId, WallTime};
 use xxhash_rust::xxh3::{Xxh3Default, xxh3_128};
 
+use crate::access::store_owner;
 use crate::maintenance::{load_gone, store_gone};
 use crate::offer::{load_consumed, store_consumed};
 use crate::proposal::check_version;
@@ -54,6 +55,9 @@ mod tag {
     pub(super) const GONE: u32 = 42;
     pub(super) const INVERSE_OFFERS: u32 = 43;
     pub(super) const LEADER_CHANGES: u32 = 73;
+    pub(super) const AUDIT_TRAIL: u32 = 74;
+    pub(super) const OWNERS: u32 = 75;
+    pub(super) const DOCUMENTS: u32 = 76;
 }
 
 /// The stored form of the state. Equal states give equal bytes.
@@ -182,6 +186,7 @@ fn head(state: &State) -> Vec<u8> {
         term: state.term().map(Stored::store),
         counters: Some(state.counters().store()),
         feature_level: if raised { state.feature_level() } else { 0 },
+        documents_version: state.documents_version(),
         ..proto::State::default()
     };
     head.encode_to_vec()
@@ -206,6 +211,9 @@ fn append(part: Part<'_>, to: &mut Vec<u8>) {
         Part::DownMachine(name) => field(tag::DOWN_MACHINES, &name.store()),
         Part::Gone(agent, at) => field(tag::GONE, &store_gone(agent, at)),
         Part::InverseOffer(offer) => field(tag::INVERSE_OFFERS, &offer.store()),
+        Part::AuditRecord(record) => field(tag::AUDIT_TRAIL, &record.store()),
+        Part::Owner(owned, principal) => field(tag::OWNERS, &store_owner(owned, principal)),
+        Part::Document(document) => field(tag::DOCUMENTS, &document.store()),
     }
 }
 
@@ -264,6 +272,10 @@ fn load_parts(message: proto::State) -> Result<Parts, StoredError> {
         feature_level: message.feature_level.max(FEATURE_LEVEL_FIRST),
         ancestors: load_all(message.ancestors)?,
         leader_changes: load_all(message.leader_changes)?,
+        audit_trail: load_all(message.audit_trail)?,
+        owners: load_all(message.owners)?,
+        documents: load_all(message.documents)?,
+        documents_version: message.documents_version,
     };
     check_order(&parts)?;
     Ok(parts)
@@ -328,6 +340,8 @@ fn check_order(parts: &Parts) -> Result<(), StoredError> {
     )?;
     let changes = parts.leader_changes.iter();
     ascending("State.leader_changes", changes.map(|change| change.term))?;
+    ascending("State.owners", parts.owners.iter().map(|o| &o.owned))?;
+    ascending("State.documents", parts.documents.iter().map(|d| &d.key))?;
     let epochs: BTreeSet<_> = parts.agents.iter().map(|a| a.epoch).collect();
     if epochs.len() != parts.agents.len() {
         return Err(StoredError::malformed(

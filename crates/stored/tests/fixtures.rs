@@ -65,6 +65,10 @@ fn states_of_version_1_are_read() {
     );
     assert_eq!(decode_state(&read("state-led.bin")), Ok(samples::led()));
     assert_eq!(decode_state(&read("state-able.bin")), Ok(samples::able()));
+    assert_eq!(
+        decode_state(&read("state-secured.bin")),
+        Ok(samples::access::secured())
+    );
     let operated = decode_state(&read("state-operated.bin")).unwrap();
     assert_eq!(operated, samples::operated());
     assert_eq!(operated.to_parts(), samples::operated().to_parts());

@@ -106,6 +106,8 @@ fn reason(reason: StatusReason) -> Reason {
         StatusReason::InvalidOffers => Reason::InvalidOffers,
         StatusReason::TaskInvalid => Reason::TaskInvalid,
         StatusReason::TaskGroupInvalid => Reason::TaskGroupInvalid,
+        StatusReason::TaskUnauthorized => Reason::TaskUnauthorized,
+        StatusReason::TaskGroupUnauthorized => Reason::TaskGroupUnauthorized,
         StatusReason::AgentRemoved => Reason::AgentRemoved,
         StatusReason::AgentRemovedByOperator => Reason::AgentRemovedByOperator,
         StatusReason::AgentReregistered => Reason::AgentReregistered,

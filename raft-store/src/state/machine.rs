@@ -39,8 +39,6 @@ pub(crate) type Raft = openraft::Raft<TypeConfig, Machine>;
 const PUBLISH_EVERY: usize = 256;
 /// Bytes of entries applied before others get a turn on this thread, heartbeats above all.
 const TURN_BYTES: usize = 64 * 1024;
-/// Bytes of an entry that does not decode which are logged.
-const DUMP_BYTES: usize = 256;
 
 /// The state machine.
 pub(crate) struct Machine {
@@ -52,7 +50,7 @@ pub(crate) struct Machine {
     outgoing: Arc<Outgoing>,
     published: watch::Sender<Arc<AppliedState>>,
     /// Proposals that were applied since, fewer than [`PUBLISH_EVERY`].
-    unpublished: Vec<Bytes>,
+    unpublished: Vec<(u64, Bytes)>,
     effects: EffectSink,
     entries: EntrySink,
     store: SnapshotStore,
@@ -65,8 +63,8 @@ pub(crate) struct Machine {
     feature_level_max: u32,
     /// Told how many entries were applied.
     progress: Progress,
-    /// [`State::apply`], but for tests of what happens when it panics.
-    apply: fn(&mut State, &Proposal) -> Applied,
+    /// [`State::apply_at`], but for tests of what happens when it panics.
+    apply: fn(&mut State, u64, &Proposal) -> Applied,
 }
 
 impl Machine {
@@ -101,7 +99,7 @@ impl Machine {
             audit,
             feature_level_max: regency_state::FEATURE_LEVEL,
             progress: Progress::UNWATCHED,
-            apply: State::apply,
+            apply: State::apply_at,
         };
         if let Some((loaded, file)) = newest {
             machine.replace(loaded, file);
@@ -182,7 +180,7 @@ impl Machine {
                 log_index = at.index,
                 term = at.leader_id.term,
                 %error,
-                bytes = %hex(bytes),
+                bytes = bytes.len(),
                 "cannot decode log entry; stopping. If no release can read it, see 'regency recover --skip-index'"
             );
             io::Error::new(
@@ -194,9 +192,9 @@ impl Machine {
             check_level(raise.level, self.feature_level_max)?;
         }
         let (apply, state) = (self.apply, &mut self.state);
-        match std::panic::catch_unwind(AssertUnwindSafe(|| apply(state, &proposal))) {
+        match std::panic::catch_unwind(AssertUnwindSafe(|| apply(state, at.index, &proposal))) {
             Ok(applied) => {
-                self.unpublished.push(bytes.clone());
+                self.unpublished.push((at.index, bytes.clone()));
                 if matches!(proposal.command, Command::ReportStateHash(_)) {
                     self.compare()?;
                 }
@@ -211,7 +209,7 @@ impl Machine {
                     term = at.leader_id.term,
                     command = proposal.command.name(),
                     panic = message,
-                    bytes = %hex(bytes),
+                    bytes = bytes.len(),
                     "panic while applying log entry; rejected on all masters"
                 );
                 Ok(Applied {
@@ -226,9 +224,9 @@ impl Machine {
     /// The state before an entry that broke off.
     fn applied_again(&self) -> io::Result<State> {
         let mut state = self.published.borrow().state.clone();
-        for bytes in &self.unpublished {
+        for (index, bytes) in &self.unpublished {
             let proposal = regency_stored::decode_proposal(bytes).map_err(io::Error::other)?;
-            (self.apply)(&mut state, &proposal);
+            (self.apply)(&mut state, *index, &proposal);
         }
         Ok(state)
     }
@@ -257,18 +255,6 @@ fn poisoned(at: LogId) -> Verdict {
         "entry {} broke an invariant",
         at.index
     )))
-}
-
-fn hex(bytes: &[u8]) -> String {
-    use std::fmt::Write as _;
-    let mut text = String::new();
-    for byte in bytes.iter().take(DUMP_BYTES) {
-        let _ = write!(text, "{byte:02x}");
-    }
-    if bytes.len() > DUMP_BYTES {
-        text.push('…');
-    }
-    text
 }
 
 impl RaftStateMachine<TypeConfig> for Machine {
@@ -460,8 +446,8 @@ mod tests {
         machine.apply(futures::stream::iter(entries)).await
     }
 
-    fn poison(state: &mut State, proposal: &Proposal) -> Applied {
-        let applied = state.apply(proposal);
+    fn poison(state: &mut State, index: u64, proposal: &Proposal) -> Applied {
+        let applied = state.apply_at(index, proposal);
         assert!(
             proposal.proposed_at != ClusterTime(66),
             "an invariant broke"

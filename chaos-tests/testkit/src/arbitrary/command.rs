@@ -4,23 +4,23 @@ use regency_resources::Milli;
 use regency_state::model::OperationKind;
 use regency_state::{
     AcceptOffers, AcknowledgeOperation, AcknowledgeUpdate, AgentDrained, AnswerInverseOffers,
-    ApplyOperation, ApplyReports, BeginTerm, ChangeCluster, ClearSuspicion, Command,
-    ConversionSpec, DeactivateAgent, DeclineOffers, DrainAgent, EndExecutors, ExecutorExit,
-    ExecutorSpec, ExpireFilters, ExpireFramework, ExpireOffers, Feedback, ForgetAgents,
-    FrameworkDisconnected, InvalidOperation, InventoryTask, IssueInverseOffers, IssueOffers,
-    KillTask, LaunchSpec, MarkAgentGone, MarkAgentUnreachable, OfferPlan, Operation, QuotaConfig,
-    RaiseFeatureLevel, ReactivateAgent, RecordLeaderChange, RegisterAgent, RemoveQuota,
-    ReportStateHash, ReportedExecutor, ReportedUpdate, ReregisterAgent, RescindOffers,
-    ResourceOperation, ResyncAgent, ResyncExecutors, ReviveOffers, SetQuota, ShutdownExecutor,
-    StartMaintenance, StopMaintenance, SubscribeFramework, SuppressOffers, SuspectAgents,
-    TakeInventory, TaskReport, TaskSpec, TeardownFramework, UpdateFramework, UpdateMaintenance,
-    UpdateQuota, UpdateWeights,
+    ApplyOperation, ApplyReports, Audited, BeginTerm, ChangeCluster, ClearSuspicion, Command,
+    ConversionSpec, DeactivateAgent, DeclineOffers, DocumentWrite, DrainAgent, EndExecutors,
+    ExecutorExit, ExecutorSpec, ExpireFilters, ExpireFramework, ExpireOffers, Feedback,
+    ForgetAgents, FrameworkDisconnected, InvalidOperation, InventoryTask, IssueInverseOffers,
+    IssueOffers, KillTask, LaunchSpec, MarkAgentGone, MarkAgentUnreachable, OfferPlan, Operation,
+    QuotaConfig, RaiseFeatureLevel, ReactivateAgent, RecordLeaderChange, RegisterAgent,
+    RemoveQuota, RemoveSecrets, ReportStateHash, ReportedExecutor, ReportedUpdate, ReregisterAgent,
+    RescindOffers, ResourceOperation, ResyncAgent, ResyncExecutors, ReviveOffers, SetQuota,
+    ShutdownExecutor, StartMaintenance, StopMaintenance, SubscribeFramework, SuppressOffers,
+    SuspectAgents, TakeInventory, TaskReport, TaskSpec, TeardownFramework, UpdateFramework,
+    UpdateMaintenance, UpdateQuota, UpdateWeights, WriteDocuments,
 };
 use regency_types::{AgentEpoch, BootId, ClusterId, NodeId, OfferId, StreamId, Term};
 
 use super::record::{
     agent_spec, executor_key, framework_spec, leader_change_reason, leader_change_stages,
-    machine_id, maintenance_window, master_info, master_name, quota,
+    machine_id, maintenance_window, master_info, master_name, owner, quota,
 };
 use super::{
     agent_id, bytes, duration, framework_id, generation, operation_key, resources, task_id,
@@ -29,7 +29,7 @@ use super::{
 use crate::Rng;
 
 /// How many kinds of command there are.
-pub const N_COMMANDS: usize = 48;
+pub const N_COMMANDS: usize = 52;
 
 /// The place of a command's kind, from 0; [`command`] makes one of each place.
 #[must_use]
@@ -83,6 +83,10 @@ pub const fn place_of(command: &Command) -> usize {
         Command::MarkAgentGone(_) => 45,
         Command::ForgetAgents(_) => 46,
         Command::RecordLeaderChange(_) => 47,
+        Command::Audited(_) => 48,
+        Command::SetOwner(_) => 49,
+        Command::RemoveSecrets(_) => 50,
+        Command::WriteDocuments(_) => 51,
     }
 }
 
@@ -182,6 +186,26 @@ pub fn command(rng: &mut Rng, place: usize) -> Command {
             stages: leader_change_stages(rng),
             agents_expected: rng.any_size(),
             agents_returned: rng.any_size(),
+        }),
+        48 => Command::Audited(Audited {
+            principal: rng.maybe(text),
+            action: text(rng),
+            object: text(rng),
+            command: rng.maybe(|rng| Box::new(of_role(rng, 31))),
+        }),
+        49 => Command::SetOwner(owner(rng)),
+        50 => Command::RemoveSecrets(RemoveSecrets {
+            task: task_key(rng),
+            generation: generation(rng),
+            info: bytes(rng),
+        }),
+        51 => Command::WriteDocuments(WriteDocuments {
+            writes: rng.several(3, |rng| DocumentWrite {
+                key: text(rng),
+                expected: rng.maybe(Rng::any_size),
+                value: rng.maybe(bytes),
+                principal: rng.maybe(text),
+            }),
         }),
         _ => panic!("there are {N_COMMANDS} kinds of command, none at {place}"),
     }
@@ -432,6 +456,13 @@ pub fn resource_operation(rng: &mut Rng) -> ResourceOperation {
 }
 
 fn launch(rng: &mut Rng) -> LaunchSpec {
+    if rng.chance(10) {
+        return LaunchSpec::Unauthorized {
+            task_id: text(rng),
+            agent: rng.maybe(agent_id),
+            message: text(rng),
+        };
+    }
     if rng.chance(30) {
         return LaunchSpec::Invalid {
             task_id: text(rng),

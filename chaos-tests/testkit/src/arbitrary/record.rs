@@ -7,15 +7,16 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 use regency_resources::{Milli, Resources};
 use regency_state::model::{
-    Agent, AgentCommand, AgentPhase, AgentSpec, Ancestor, Capabilities, CompletedFramework,
-    ConsumedOffer, Consumption, Drain, DrainProgress, Executor, ExecutorKey, Filter,
-    FinishedOperation, Framework, FrameworkPhase, FrameworkSpec, InverseAnswer, InverseOffer,
-    LeaderChange, LeaderChangeReason, LeaderChangeStages, MachineId, MaintenanceWindow, MasterName,
-    MasterStatus, Offer, PendingKill, Quota, RefusedOperation, RoleConfig, StatusReason,
-    StatusRecord, Task, TaskExecutor, UnackedUpdate, Unavailability,
+    Agent, AgentCommand, AgentPhase, AgentSpec, Ancestor, AuditRecord, Capabilities,
+    CompletedFramework, ConsumedOffer, Consumption, Document, Drain, DrainProgress, Executor,
+    ExecutorKey, Filter, FinishedOperation, Framework, FrameworkPhase, FrameworkSpec,
+    InverseAnswer, InverseOffer, LeaderChange, LeaderChangeReason, LeaderChangeStages, MachineId,
+    MaintenanceWindow, MasterName, MasterStatus, Offer, Owned, PendingKill, Quota,
+    RefusedOperation, RoleConfig, StatusReason, StatusRecord, Task, TaskExecutor, UnackedUpdate,
+    Unavailability,
 };
 use regency_state::{
-    Counters, MasterInfo, Outcome, Parts, Refusal, ReportStateHash, TermRecord, Verdict,
+    Counters, MasterInfo, Outcome, Parts, Refusal, ReportStateHash, SetOwner, TermRecord, Verdict,
 };
 use regency_types::{
     AgentEpoch, AgentId, BootId, ClusterId, ClusterTime, ExecutorId, FrameworkId, Incarnation,
@@ -135,6 +136,29 @@ pub fn parts(rng: &mut Rng) -> Parts {
         feature_level: 1 + u32::try_from(rng.below(3)).unwrap_or(0),
         ancestors: rng.several(3, ancestor),
         leader_changes: leader_changes.into_values().collect(),
+        audit_trail: rng.several(3, |rng| AuditRecord {
+            index: rng.any_size(),
+            wall: wall(rng),
+            principal: rng.maybe(text),
+            action: text(rng),
+            object: text(rng),
+        }),
+        owners: Vec::from_iter(rng.maybe(owner)),
+        documents: Vec::from_iter(rng.maybe(|rng| Document {
+            key: text(rng),
+            version: rng.any_size(),
+            value: bytes(rng),
+            principal: rng.maybe(text),
+        })),
+        documents_version: rng.any_size(),
+    }
+}
+
+pub(super) fn owner(rng: &mut Rng) -> SetOwner {
+    let agent = rng.maybe(agent_id).map(Owned::Agent);
+    SetOwner {
+        owned: agent.unwrap_or_else(|| Owned::Framework(framework_id(rng))),
+        principal: text(rng),
     }
 }
 
@@ -554,6 +578,8 @@ fn master_status(rng: &mut Rng) -> MasterStatus {
         StatusReason::InvalidOffers,
         StatusReason::TaskInvalid,
         StatusReason::TaskGroupInvalid,
+        StatusReason::TaskUnauthorized,
+        StatusReason::TaskGroupUnauthorized,
         StatusReason::AgentRemoved,
         StatusReason::AgentRemovedByOperator,
         StatusReason::AgentReregistered,

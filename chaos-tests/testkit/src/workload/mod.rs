@@ -4,6 +4,7 @@
 //! The agents follow the rules of the real ones (numbered streams, one head per task, tombstones),
 //! so what they started is known, and a test can compare what was told with what was true.
 
+mod access;
 mod agents;
 mod leader;
 mod maintenance;
@@ -112,6 +113,7 @@ impl Workload {
             52..=59 => self.leader_tidies(state),
             60..=93 => self.scheduler_acts(state),
             94 if self.rng.chance(10) => Some(self.raise_feature_level()),
+            95 => self.principal_acts(state),
             94..=96 => self.repeat(state),
             97 if self.rng.chance(30) => Some(self.report_state_hash()),
             97 if self.rng.chance(10) => self.record_leader_change(state),

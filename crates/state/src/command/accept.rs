@@ -46,6 +46,21 @@ pub enum LaunchSpec {
         /// What is wrong.
         message: String,
     },
+    /// Not allowed by the ACLs: TASK_ERROR with another reason.
+    Unauthorized {
+        /// The id as it was given.
+        task_id: String,
+        /// The agent as it was given.
+        agent: Option<AgentId>,
+        /// What is not allowed.
+        message: String,
+    },
+}
+
+impl LaunchSpec {
+    pub(crate) fn is_unauthorized(&self) -> bool {
+        matches!(self, Self::Unauthorized { .. })
+    }
 }
 
 /// A task to launch.

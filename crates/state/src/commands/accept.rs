@@ -228,7 +228,8 @@ fn refuse_all(state: &mut State, command: &AcceptOffers, reason: String) -> Appl
 fn invalid_offers(task: &LaunchSpec, reason: &str) -> MasterStatus {
     let (task_id, agent) = match task {
         LaunchSpec::Valid(t) => (t.task.as_str(), Some(t.agent.clone())),
-        LaunchSpec::Invalid { task_id, agent, .. } => (task_id.as_str(), agent.clone()),
+        LaunchSpec::Invalid { task_id, agent, .. }
+        | LaunchSpec::Unauthorized { task_id, agent, .. } => (task_id.as_str(), agent.clone()),
     };
     MasterStatus {
         task_id: task_id.to_owned(),

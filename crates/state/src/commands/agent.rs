@@ -13,7 +13,8 @@ use crate::command::{
 use crate::commands::inverse_offer::take_back as take_back_inverse;
 use crate::effect::Effect;
 use crate::model::{
-    Agent, AgentCommand, AgentPhase, AgentSpec, Consumption, MasterStatus, StatusReason, Task,
+    Agent, AgentCommand, AgentPhase, AgentSpec, Consumption, MasterStatus, Owned, StatusReason,
+    Task,
 };
 use crate::outcome::{Outcome, Refusal};
 use crate::state::State;
@@ -109,6 +110,7 @@ pub(crate) fn remove(
     }
     state.epochs.remove(&agent.epoch);
     state.agents.remove(id);
+    state.owners.remove(&Owned::Agent(id.clone()));
     effects.push(Effect::SendFailure { agent: id.clone() });
     effects.push(Effect::DetachAgent { agent: id.clone() });
 }

@@ -16,7 +16,9 @@ use crate::commands::agent::withdraw_launches;
 use crate::commands::inverse_offer;
 use crate::commands::{description, executor};
 use crate::effect::{CloseReason, Effect};
-use crate::model::{AgentCommand, CompletedFramework, Consumption, Framework, FrameworkPhase};
+use crate::model::{
+    AgentCommand, CompletedFramework, Consumption, Framework, FrameworkPhase, Owned,
+};
 use crate::outcome::{Outcome, Refusal};
 use crate::state::State;
 
@@ -283,6 +285,7 @@ fn remove(state: &mut State, id: &FrameworkId) -> Vec<Effect> {
         }
     }
     state.forget_operations(id);
+    state.owners.remove(&Owned::Framework(id.clone()));
     if let Some(framework) = state.frameworks.remove(id) {
         let mut framework = Framework::clone(&framework);
         framework.filters = OrdMap::new();

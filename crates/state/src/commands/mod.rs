@@ -1,9 +1,11 @@
 //! One file per command family; each function is one arm of `apply`.
 
 pub(crate) mod accept;
+pub(crate) mod access;
 pub(crate) mod agent;
 pub(crate) mod ancestry;
 pub(crate) mod description;
+pub(crate) mod document;
 pub(crate) mod drain;
 pub(crate) mod executor;
 pub(crate) mod filter;

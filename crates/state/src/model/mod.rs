@@ -1,7 +1,9 @@
 //! The records that [`State`](crate::State) is made of.
 
+mod access;
 mod agent;
 mod ancestor;
+mod document;
 mod executor;
 mod framework;
 mod leader_change;
@@ -13,8 +15,10 @@ mod role_name;
 mod task;
 mod term;
 
+pub use access::{AuditRecord, Owned};
 pub use agent::{Agent, AgentCommand, AgentPhase, AgentSpec, Drain, DrainProgress};
 pub use ancestor::Ancestor;
+pub use document::Document;
 pub use executor::{Executor, ExecutorKey, TaskExecutor};
 pub use framework::{
     Capabilities, CompletedFramework, Filter, Framework, FrameworkPhase, FrameworkSpec,

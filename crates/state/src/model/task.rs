@@ -99,6 +99,10 @@ pub enum StatusReason {
     TaskInvalid,
     /// REASON_TASK_GROUP_INVALID.
     TaskGroupInvalid,
+    /// REASON_TASK_UNAUTHORIZED.
+    TaskUnauthorized,
+    /// REASON_TASK_GROUP_UNAUTHORIZED.
+    TaskGroupUnauthorized,
     /// REASON_AGENT_REMOVED.
     AgentRemoved,
     /// REASON_AGENT_REMOVED_BY_OPERATOR; REASON_AGENT_REMOVED for who is told that it is lost.

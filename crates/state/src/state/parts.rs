@@ -6,10 +6,11 @@ use imbl::OrdSet;
 use regency_resources::{Resources, Shortage};
 use regency_types::{AgentId, ClusterId, ClusterTime, FrameworkId, OfferId, WallTime};
 
-use crate::command::ReportStateHash;
+use crate::command::{ReportStateHash, SetOwner};
 use crate::model::{
-    Agent, Ancestor, CompletedFramework, ConsumedOffer, FinishedOperation, Framework, InverseOffer,
-    LeaderChange, MachineId, MaintenanceWindow, Offer, RoleConfig, Task, TermRecord,
+    Agent, Ancestor, AuditRecord, CompletedFramework, ConsumedOffer, Document, FinishedOperation,
+    Framework, InverseOffer, LeaderChange, MachineId, MaintenanceWindow, Offer, RoleConfig, Task,
+    TermRecord,
 };
 use crate::state::{Counters, State};
 
@@ -59,6 +60,14 @@ pub struct Parts {
     pub ancestors: Vec<Ancestor>,
     /// Changes of leader, in the order of their terms.
     pub leader_changes: Vec<LeaderChange>,
+    /// Changes by operators, the oldest first.
+    pub audit_trail: Vec<AuditRecord>,
+    /// Who first authenticated for agents and frameworks.
+    pub owners: Vec<SetOwner>,
+    /// All documents.
+    pub documents: Vec<Document>,
+    /// See [`State::documents_version`].
+    pub documents_version: u64,
 }
 
 /// Why parts do not make a state.
@@ -110,6 +119,19 @@ impl State {
             levels_raised: parts.feature_level.saturating_sub(1),
             ancestors: parts.ancestors.into_iter().collect(),
             leader_changes: parts.leader_changes.into_iter().collect(),
+            audit_trail: parts.audit_trail.into_iter().map(Arc::new).collect(),
+            owners: parts
+                .owners
+                .into_iter()
+                .map(|owner| (owner.owned, owner.principal))
+                .collect(),
+            documents_version: parts.documents_version,
+            documents_bytes: parts.documents.iter().map(Document::bytes).sum(),
+            documents: parts
+                .documents
+                .into_iter()
+                .map(|d| (d.key.clone(), Arc::new(d)))
+                .collect(),
             ..Self::default()
         };
         for mut agent in parts.agents {
@@ -269,6 +291,15 @@ impl State {
             feature_level: self.feature_level(),
             ancestors: self.ancestors.iter().cloned().collect(),
             leader_changes: self.leader_changes.iter().cloned().collect(),
+            audit_trail: self.audit_trail().map(|r| AuditRecord::clone(r)).collect(),
+            owners: self
+                .owners
+                .clone()
+                .into_iter()
+                .map(|(owned, principal)| SetOwner { owned, principal })
+                .collect(),
+            documents: self.documents("").map(|d| Document::clone(d)).collect(),
+            documents_version: self.documents_version,
         }
     }
 }

@@ -48,7 +48,9 @@ fn refusal_name(refusal: &Refusal) -> &'static str {
         Refusal::QuotaExceeded(_) => "QuotaExceeded",
         Refusal::QuotaExists(_) => "QuotaExists",
         Refusal::QuotaUnknown(_) => "QuotaUnknown",
-        Refusal::Internal(_) => "Internal",
+        Refusal::DocumentChanged(_) | Refusal::DocumentLimit(_) | Refusal::Internal(_) => {
+            "Internal"
+        }
     }
 }
 

@@ -17,14 +17,15 @@ mod task;
 
 use regency_state::{
     AcceptOffers, AcknowledgeOperation, AcknowledgeUpdate, AgentDrained, AnswerInverseOffers,
-    ApplyOperation, ApplyReports, BeginTerm, ChangeCluster, ClearSuspicion, Command,
+    ApplyOperation, ApplyReports, Audited, BeginTerm, ChangeCluster, ClearSuspicion, Command,
     DeactivateAgent, DeclineOffers, DrainAgent, EndExecutors, ExpireFilters, ExpireFramework,
     ExpireOffers, ForgetAgents, FrameworkDisconnected, IssueInverseOffers, IssueOffers, KillTask,
     MarkAgentGone, MarkAgentUnreachable, RaiseFeatureLevel, ReactivateAgent, RecordLeaderChange,
-    RegisterAgent, RemoveQuota, ReportStateHash, ReregisterAgent, RescindOffers, ResyncAgent,
-    ResyncExecutors, ReviveOffers, SetQuota, ShutdownExecutor, StartMaintenance, StopMaintenance,
-    SubscribeFramework, SuppressOffers, SuspectAgents, TakeInventory, TeardownFramework,
-    UpdateFramework, UpdateMaintenance, UpdateQuota, UpdateWeights,
+    RegisterAgent, RemoveQuota, RemoveSecrets, ReportStateHash, ReregisterAgent, RescindOffers,
+    ResyncAgent, ResyncExecutors, ReviveOffers, SetOwner, SetQuota, ShutdownExecutor,
+    StartMaintenance, StopMaintenance, SubscribeFramework, SuppressOffers, SuspectAgents,
+    TakeInventory, TeardownFramework, UpdateFramework, UpdateMaintenance, UpdateQuota,
+    UpdateWeights, WriteDocuments,
 };
 use regency_stored_field::{Stored, StoredError};
 
@@ -81,6 +82,10 @@ pub(crate) fn store(command: &Command) -> Choice {
         Command::EndExecutors(c) => Choice::EndExecutors(c.store()),
         Command::ResyncExecutors(c) => Choice::ResyncExecutors(c.store()),
         Command::ShutdownExecutor(c) => Choice::ShutdownExecutor(c.store()),
+        Command::Audited(c) => Choice::Audited(Box::new(c.store())),
+        Command::SetOwner(c) => Choice::SetOwner(c.store()),
+        Command::RemoveSecrets(c) => Choice::RemoveSecrets(c.store()),
+        Command::WriteDocuments(c) => Choice::WriteDocuments(c.store()),
     }
 }
 
@@ -142,5 +147,9 @@ pub(crate) fn load(command: Choice) -> Result<Command, StoredError> {
         Choice::EndExecutors(m) => Command::EndExecutors(EndExecutors::load(m)?),
         Choice::ResyncExecutors(m) => Command::ResyncExecutors(ResyncExecutors::load(m)?),
         Choice::ShutdownExecutor(m) => Command::ShutdownExecutor(ShutdownExecutor::load(m)?),
+        Choice::Audited(m) => Command::Audited(Audited::load(*m)?),
+        Choice::SetOwner(m) => Command::SetOwner(SetOwner::load(m)?),
+        Choice::RemoveSecrets(m) => Command::RemoveSecrets(RemoveSecrets::load(m)?),
+        Choice::WriteDocuments(m) => Command::WriteDocuments(WriteDocuments::load(m)?),
     })
 }

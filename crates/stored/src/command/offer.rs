@@ -217,7 +217,13 @@ impl Stored<proto::LaunchSpec> for LaunchSpec {
                 task_id,
                 agent,
                 message,
+            }
+            | Self::Unauthorized {
+                task_id,
+                agent,
+                message,
             } => proto::launch_spec::Task::Invalid(proto::InvalidTask {
+                unauthorized: matches!(self, Self::Unauthorized { .. }),
                 task_id: task_id.clone(),
                 agent: agent.as_ref().map(|a| a.as_str().to_owned()),
                 message: message.clone(),
@@ -229,6 +235,11 @@ impl Stored<proto::LaunchSpec> for LaunchSpec {
     fn load(message: proto::LaunchSpec) -> Result<Self, StoredError> {
         Ok(match chosen(message.task, "LaunchSpec.task")? {
             proto::launch_spec::Task::Valid(spec) => Self::Valid(TaskSpec::load(spec)?),
+            proto::launch_spec::Task::Invalid(m) if m.unauthorized => Self::Unauthorized {
+                task_id: m.task_id,
+                agent: optional_id(m.agent, "InvalidTask.agent")?,
+                message: m.message,
+            },
             proto::launch_spec::Task::Invalid(m) => Self::Invalid {
                 task_id: m.task_id,
                 agent: optional_id(m.agent, "InvalidTask.agent")?,

@@ -1,6 +1,8 @@
 //! The values that the fixtures hold. Never change one: when a type gains a field, write here
 //! what its absence in an old entry means.
 
+pub(crate) mod access;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -418,6 +420,9 @@ pub(crate) fn commands() -> Vec<Command> {
             agents_returned: 4,
         }),
     ]
+    .into_iter()
+    .chain(access::commands())
+    .collect()
 }
 
 /// An operator that changes a reservation in one step.
@@ -858,6 +863,7 @@ pub(crate) fn state() -> State {
         feature_level: 1,
         ancestors: Vec::new(),
         leader_changes: Vec::new(),
+        ..Parts::default()
     })
     .expect("the sample's records fit together")
 }
@@ -1244,6 +1250,10 @@ pub(crate) fn all() -> Vec<(String, Vec<u8>)> {
     all.push((
         "command-accept_offers-conversions.bin".to_owned(),
         regency_stored::encode_proposal(&proposal(conversions())),
+    ));
+    all.push((
+        "state-secured.bin".to_owned(),
+        regency_stored::encode_state(&access::secured()),
     ));
     all
 }

@@ -246,7 +246,9 @@ mod tests {
 
     fn refusal(change: impl FnOnce(&mut TaskInfo)) -> String {
         match task(change) {
-            LaunchSpec::Invalid { message, .. } => message,
+            LaunchSpec::Invalid { message, .. } | LaunchSpec::Unauthorized { message, .. } => {
+                message
+            }
             LaunchSpec::Valid(spec) => panic!("accepted: {spec:?}"),
         }
     }

@@ -46,7 +46,7 @@ fn tasks(operations: &mut [Operation]) -> impl Iterator<Item = &mut TaskSpec> {
         });
     launches.flatten().filter_map(|task| match task {
         LaunchSpec::Valid(spec) => Some(spec),
-        LaunchSpec::Invalid { .. } => None,
+        LaunchSpec::Invalid { .. } | LaunchSpec::Unauthorized { .. } => None,
     })
 }
 

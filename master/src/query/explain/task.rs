@@ -134,6 +134,8 @@ fn refused(
     let how = match status.reason {
         StatusReason::InvalidOffers
         | StatusReason::TaskInvalid
+        | StatusReason::TaskUnauthorized
+        | StatusReason::TaskGroupUnauthorized
         | StatusReason::TaskGroupInvalid => "was not launched",
         _ => "is not running",
     };

@@ -63,7 +63,9 @@ fn whole<'a>(
     for task in tasks {
         match task {
             LaunchSpec::Valid(spec) => specs.push(spec),
-            LaunchSpec::Invalid { message, .. } => return Err(message.clone()),
+            LaunchSpec::Invalid { message, .. } | LaunchSpec::Unauthorized { message, .. } => {
+                return Err(message.clone());
+            }
         }
     }
     let Some(first) = specs.first() else {
@@ -110,14 +112,19 @@ fn refuse(
     for task in tasks {
         let (task_id, agent) = match task {
             LaunchSpec::Valid(spec) => (spec.task.to_string(), Some(spec.agent.clone())),
-            LaunchSpec::Invalid { task_id, agent, .. } => (task_id.clone(), agent.clone()),
+            LaunchSpec::Invalid { task_id, agent, .. }
+            | LaunchSpec::Unauthorized { task_id, agent, .. } => (task_id.clone(), agent.clone()),
         };
         cx.refused += 1;
         let status = MasterStatus {
             task_id,
             agent,
             state: TaskState::Error,
-            reason: StatusReason::TaskGroupInvalid,
+            reason: if task.is_unauthorized() {
+                StatusReason::TaskGroupUnauthorized
+            } else {
+                StatusReason::TaskGroupInvalid
+            },
             message: message.to_owned(),
             unreachable: None,
         };

@@ -33,6 +33,11 @@ pub(crate) fn one(
             task_id,
             agent,
             message,
+        }
+        | LaunchSpec::Unauthorized {
+            task_id,
+            agent,
+            message,
         } => (task_id.clone(), agent.clone(), message.clone()),
     };
     cx.refused += 1;
@@ -40,7 +45,11 @@ pub(crate) fn one(
         task_id,
         agent,
         state: TaskState::Error,
-        reason: StatusReason::TaskInvalid,
+        reason: if task.is_unauthorized() {
+            StatusReason::TaskUnauthorized
+        } else {
+            StatusReason::TaskInvalid
+        },
         message,
         unreachable: None,
     };

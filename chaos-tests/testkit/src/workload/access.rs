@@ -1,0 +1,64 @@
+//! Owners of ids, audited changes, secrets and documents.
+
+use regency_state::model::Owned;
+use regency_state::{
+    Audited, Command, DocumentWrite, RemoveSecrets, SetOwner, State, WriteDocuments,
+};
+
+use super::Workload;
+use crate::arbitrary::bytes;
+
+impl Workload {
+    /// What is written for one of two principals.
+    pub(super) fn principal_acts(&mut self, state: &State) -> Option<Command> {
+        let principal = format!("p{}", self.rng.below(2));
+        Some(match self.rng.below(4) {
+            0 => {
+                let agents = state.agents().map(|agent| Owned::Agent(agent.id.clone()));
+                let all: Vec<Owned> = agents
+                    .chain(state.frameworks().map(|f| Owned::Framework(f.id.clone())))
+                    .collect();
+                Command::SetOwner(SetOwner {
+                    owned: self.rng.pick(&all)?.clone(),
+                    principal,
+                })
+            }
+            1 => {
+                let all: Vec<_> = state
+                    .frameworks()
+                    .flat_map(|f| &f.completed_tasks)
+                    .collect();
+                let task = self.rng.pick(&all)?;
+                Command::RemoveSecrets(RemoveSecrets {
+                    task: task.key.clone(),
+                    generation: task.generation,
+                    info: task.info.slice(..0),
+                })
+            }
+            2 => self.write_documents(&principal),
+            _ => Command::Audited(Audited {
+                command: Some(Box::new(self.write_documents(&principal))),
+                principal: Some(principal),
+                action: "write".to_owned(),
+                object: "documents".to_owned(),
+            }),
+        })
+    }
+
+    /// By a view that may be outdated.
+    fn write_documents(&mut self, principal: &str) -> Command {
+        let writes = self.rng.several(2, |rng| {
+            let key = format!("d{}", rng.below(3));
+            DocumentWrite {
+                expected: self
+                    .old_view
+                    .document(&key)
+                    .map(|document| document.version),
+                key,
+                value: rng.maybe(bytes),
+                principal: Some(principal.to_owned()),
+            }
+        });
+        Command::WriteDocuments(WriteDocuments { writes })
+    }
+}

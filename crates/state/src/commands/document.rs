@@ -1,0 +1,138 @@
+//! Documents: versions and sizes are compared, values never read.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use crate::applied::Applied;
+use crate::bounds;
+use crate::command::WriteDocuments;
+use crate::model::Document;
+use crate::outcome::Refusal;
+use crate::state::State;
+
+pub(crate) fn write(state: &mut State, command: &WriteDocuments) -> Applied {
+    write_all(state, command).map_or_else(Applied::from, |()| Applied::done(Vec::new()))
+}
+
+fn write_all(state: &mut State, command: &WriteDocuments) -> Result<(), Refusal> {
+    within(
+        "writes in one entry",
+        command.writes.len(),
+        bounds::DOCUMENT_WRITES_MAX,
+    )?;
+    let (mut documents, version) = (
+        state.documents.clone(),
+        state.documents_version.saturating_add(1),
+    );
+    let (mut added, mut removed, mut keys) = (0, 0, BTreeSet::new());
+    for write in &command.writes {
+        let old = documents.remove(&write.key);
+        if !keys.insert(&write.key) || old.as_ref().map(|old| old.version) != write.expected {
+            return Err(Refusal::DocumentChanged(write.key.clone()));
+        }
+        removed += old.map_or(0, |old| old.bytes());
+        let Some(value) = &write.value else { continue };
+        let document = Document {
+            key: write.key.clone(),
+            version,
+            value: value.clone(),
+            principal: write.principal.clone(),
+        };
+        within(
+            &format!("bytes in document '{}'", write.key),
+            document.bytes(),
+            bounds::DOCUMENT_BYTES_MAX,
+        )?;
+        added += document.bytes();
+        documents.insert(write.key.clone(), Arc::new(document));
+    }
+    let bytes = state.documents_bytes + added - removed;
+    within(
+        "bytes of documents in one entry",
+        added,
+        bounds::DOCUMENT_WRITES_BYTES_MAX,
+    )?;
+    within("bytes in all documents", bytes, bounds::DOCUMENTS_BYTES_MAX)?;
+    within("documents", documents.len(), bounds::DOCUMENTS_MAX)?;
+    (
+        state.documents,
+        state.documents_version,
+        state.documents_bytes,
+    ) = (documents, version, bytes);
+    Ok(())
+}
+
+fn within(what: &str, n: usize, max: usize) -> Result<(), Refusal> {
+    if n > max {
+        return Err(Refusal::DocumentLimit(format!(
+            "{n} {what} exceed the limit of {max}"
+        )));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::command::{Command, DocumentWrite};
+    use crate::commands::fixture::Given;
+
+    /// Of key, expected version and size of the value.
+    fn writes<K: ToString>(
+        all: impl IntoIterator<Item = (K, Option<u64>, Option<usize>)>,
+    ) -> Command {
+        let writes = all.into_iter().map(|(key, expected, size)| DocumentWrite {
+            key: key.to_string(),
+            expected,
+            value: size.map(|size| vec![0; size].into()),
+            principal: None,
+        });
+        Command::WriteDocuments(WriteDocuments {
+            writes: writes.collect(),
+        })
+    }
+
+    #[test]
+    fn all_are_written_or_none_and_no_version_comes_back() {
+        let mut given = Given::new();
+        given.ok(writes([("a/1", None, Some(1)), ("b", None, Some(1))]));
+        let stale = given.refused(writes([("a/1", Some(1), None), ("b", None, Some(2))]));
+        assert_eq!(stale, Refusal::DocumentChanged("b".into()));
+        given.refused(writes([("b", Some(1), None), ("b", None, Some(2))]));
+        given.ok(writes([("a/1", Some(1), None)]));
+        given.ok(writes([("a/1", None, Some(5))]));
+        let versions: Vec<u64> = given
+            .state
+            .documents("a/")
+            .map(|document| document.version)
+            .collect();
+        assert_eq!((versions, given.state.documents_bytes()), (vec![3], 10));
+    }
+
+    #[test]
+    fn a_write_past_a_bound_is_refused_with_it() {
+        let new =
+            |keys: std::ops::Range<usize>, size| writes(keys.map(|key| (key, None, Some(size))));
+        let refused = |given: &mut Given, command, bound: usize| {
+            let refusal = given.refused(command).to_string();
+            assert!(refusal.ends_with(&format!(" {bound}")), "{refusal}");
+        };
+        let (mut given, large) = (Given::new(), bounds::DOCUMENT_BYTES_MAX - 3);
+        refused(&mut given, new(0..101, 0), bounds::DOCUMENT_WRITES_MAX);
+        refused(&mut given, new(0..1, large + 3), bounds::DOCUMENT_BYTES_MAX);
+        refused(
+            &mut given,
+            new(0..5, large),
+            bounds::DOCUMENT_WRITES_BYTES_MAX,
+        );
+        for key in 0..256 {
+            given.ok(new(key..key + 1, large));
+        }
+        refused(
+            &mut given,
+            new(256..257, large),
+            bounds::DOCUMENTS_BYTES_MAX,
+        );
+        given.ok(writes([(256, None, Some(large)), (0, Some(1), None)]));
+    }
+}

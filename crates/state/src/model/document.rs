@@ -1,0 +1,25 @@
+//! A document: a value that the state keeps for the services engine, and never reads.
+
+use bytes::Bytes;
+
+/// A value under a key.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Document {
+    /// Its name.
+    pub key: String,
+    /// [`State::documents_version`](crate::State::documents_version) after the entry that wrote it. A key never has the
+    /// same one twice, also after it was removed.
+    pub version: u64,
+    /// Its content.
+    pub value: Bytes,
+    /// Who wrote it.
+    pub principal: Option<String>,
+}
+
+impl Document {
+    /// What counts against the bounds.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        self.key.len() + self.value.len() + self.principal.as_ref().map_or(0, String::len)
+    }
+}

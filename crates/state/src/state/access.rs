@@ -1,0 +1,144 @@
+//! The audit trail, owners of ids, and the part of the state that somebody may see.
+
+use std::sync::Arc;
+
+use imbl::{OrdMap, Vector};
+use regency_resources::Resources;
+
+use crate::model::{AuditRecord, CompletedFramework, Executor, Framework, Owned, Task};
+use crate::state::State;
+
+/// Which records [`State::filtered`] keeps.
+pub trait Visibility {
+    /// Without a framework, its tasks, executors, offers and operations are left out as well.
+    fn framework(&self, framework: &Framework) -> bool;
+    /// A task of a visible framework.
+    fn task(&self, framework: &Framework, task: &Task) -> bool;
+    /// An executor of a visible framework.
+    fn executor(&self, framework: &Framework, executor: &Executor) -> bool;
+    /// Quota, weight and reservations of a role.
+    fn role(&self, role: &str) -> bool;
+    /// The windows of the maintenance schedule.
+    fn maintenance_schedule(&self) -> bool;
+    /// The machines that are down or going to be.
+    fn maintenance_status(&self) -> bool;
+}
+
+impl State {
+    /// The last changes by operators, the oldest first.
+    pub fn audit_trail(&self) -> impl DoubleEndedIterator<Item = &Arc<AuditRecord>> {
+        self.audit_trail.iter()
+    }
+
+    /// Who alone may use this id, if that is known: the principal that a framework names, or else whoever first
+    /// authenticated for it.
+    #[must_use]
+    pub fn owner(&self, owned: &Owned) -> Option<&str> {
+        let named = match owned {
+            Owned::Framework(id) => self.framework(id)?.spec.principal.as_deref(),
+            Owned::Agent(_) => None,
+        };
+        named
+            .filter(|name| !name.is_empty())
+            .or_else(|| self.owners.get(owned).map(String::as_str))
+    }
+
+    /// A copy with only what is visible, to be shown and nothing else: its sums do not add up. Costs O(size of the
+    /// state).
+    #[must_use]
+    pub fn filtered(&self, visible: &impl Visibility) -> Self {
+        let mut shown = self.clone();
+        let frameworks = retained(&self.frameworks, |f| visible.framework(f));
+        shown.tasks = retained(&self.tasks, |task| {
+            frameworks
+                .get(&task.key.framework)
+                .is_some_and(|f| visible.task(f, task))
+        });
+        shown.offers = retained(&self.offers, |offer| {
+            frameworks.contains_key(&offer.framework)
+        });
+        shown.inverse_offers = retained(&self.inverse_offers, |offer| {
+            frameworks.contains_key(&offer.framework)
+        });
+        shown.operations = retained(&self.operations, |operation| {
+            frameworks.contains_key(&operation.key.framework)
+        });
+        shown.roles = retained(&self.roles, |config| visible.role(&config.role));
+        let with_visible_tasks = |f: &Framework| {
+            let mut copy = f.clone();
+            copy.tasks = shown
+                .tasks_of(f)
+                .map(|task| task.key.task.clone())
+                .collect();
+            copy.completed_tasks = f
+                .completed_tasks
+                .iter()
+                .filter(|task| visible.task(f, task))
+                .cloned()
+                .collect();
+            copy
+        };
+        let completed = self
+            .completed
+            .iter()
+            .filter(|ended| visible.framework(&ended.framework));
+        let completed = completed.map(|ended| CompletedFramework {
+            framework: with_visible_tasks(&ended.framework),
+            unregistered: ended.unregistered,
+        });
+        (shown.completed, shown.frameworks) = (
+            completed.map(Arc::new).collect(),
+            frameworks
+                .values()
+                .map(|f| (f.id.clone(), Arc::new(with_visible_tasks(f))))
+                .collect(),
+        );
+        let of_visible_roles = |all: &Resources| {
+            all.filter(|one| {
+                one.key
+                    .reserved_role()
+                    .is_none_or(|role| visible.role(role))
+            })
+        };
+        for (id, agent) in &self.agents {
+            let mut agent = agent.as_ref().clone();
+            agent.tasks = agent
+                .tasks
+                .iter()
+                .filter(|key| shown.tasks.contains_key(*key))
+                .cloned()
+                .collect();
+            agent.executors = retained(&agent.executors, |executor| {
+                frameworks
+                    .get(&executor.key.framework)
+                    .is_some_and(|f| visible.executor(f, executor))
+            });
+            for resources in [
+                &mut agent.total,
+                &mut agent.spec.total,
+                &mut agent.checkpointed,
+                &mut agent.allocated,
+                &mut agent.offered,
+            ] {
+                *resources = of_visible_roles(resources);
+            }
+            shown.agents.insert(id.clone(), Arc::new(agent));
+        }
+        if !visible.maintenance_schedule() {
+            shown.windows = Vector::new();
+        }
+        if !visible.maintenance_status() {
+            shown.machines = OrdMap::new();
+        }
+        shown
+    }
+}
+
+fn retained<K: Ord + Clone, V>(
+    all: &OrdMap<K, Arc<V>>,
+    keep: impl Fn(&V) -> bool,
+) -> OrdMap<K, Arc<V>> {
+    let kept = all.iter().filter(|(_, value)| keep(value));
+    kept.map(|(key, value)| (key.clone(), Arc::clone(value)))
+        .collect()
+}

@@ -1,0 +1,53 @@
+//! Documents of the state.
+
+use std::ops::Bound::{Included, Unbounded};
+use std::sync::Arc;
+
+use crate::changes::{Difference, differences};
+use crate::model::Document;
+use crate::state::State;
+
+impl State {
+    /// One document.
+    #[must_use]
+    pub fn document(&self, key: &str) -> Option<&Arc<Document>> {
+        self.documents.get(key)
+    }
+
+    /// Those whose keys begin with this, in the order of their keys.
+    pub fn documents<'a>(
+        &'a self,
+        prefix: &str,
+    ) -> impl Iterator<Item = &'a Arc<Document>> + use<'a> {
+        let prefix = prefix.to_owned();
+        let from = self.documents.range((Included(prefix.clone()), Unbounded));
+        from.map(|(_, document)| document)
+            .take_while(move |document| document.key.starts_with(&prefix))
+    }
+
+    /// Those that differ from an earlier state. Costs what changed.
+    pub fn documents_since<'a>(
+        &'a self,
+        before: &'a Self,
+    ) -> impl Iterator<Item = Difference<'a, Document>> {
+        differences(&before.documents, &self.documents)
+    }
+
+    /// How many entries wrote documents.
+    #[must_use]
+    pub fn documents_version(&self) -> u64 {
+        self.documents_version
+    }
+
+    /// The sum of [`Document::bytes`].
+    #[must_use]
+    pub fn documents_bytes(&self) -> usize {
+        self.documents_bytes
+    }
+
+    /// How many there are.
+    #[must_use]
+    pub fn n_documents(&self) -> usize {
+        self.documents.len()
+    }
+}

@@ -1,0 +1,109 @@
+//! The audit trail, owners of ids, and the removal of secrets.
+
+use regency_state::model::{AuditRecord, Owned};
+use regency_state::{Audited, RemoveSecrets, SetOwner};
+use regency_stored_field::{Stored, StoredError, chosen, id};
+use regency_types::{Generation, TaskKey, WallTime};
+
+use crate::proto::owner::Owned as Choice;
+use crate::{command, proto};
+
+impl Stored<proto::Audited> for Audited {
+    fn store(&self) -> proto::Audited {
+        let inner = self.command.as_ref().map(|inner| proto::Proposal {
+            command: Some(command::store(inner)),
+            ..proto::Proposal::default()
+        });
+        proto::Audited {
+            principal: self.principal.clone(),
+            action: self.action.clone(),
+            object: self.object.clone(),
+            inner: inner.map(Box::new),
+        }
+    }
+
+    fn load(message: proto::Audited) -> Result<Self, StoredError> {
+        let inner = message
+            .inner
+            .map(|inner| command::load(chosen(inner.command, "Audited.inner")?));
+        Ok(Self {
+            principal: message.principal,
+            action: message.action,
+            object: message.object,
+            command: inner.transpose()?.map(Box::new),
+        })
+    }
+}
+
+impl Stored<proto::AuditRecord> for AuditRecord {
+    fn store(&self) -> proto::AuditRecord {
+        proto::AuditRecord {
+            index: self.index,
+            wall_ms: self.wall.0,
+            principal: self.principal.clone(),
+            action: self.action.clone(),
+            object: self.object.clone(),
+        }
+    }
+
+    fn load(message: proto::AuditRecord) -> Result<Self, StoredError> {
+        Ok(Self {
+            index: message.index,
+            wall: WallTime(message.wall_ms),
+            principal: message.principal,
+            action: message.action,
+            object: message.object,
+        })
+    }
+}
+
+pub(crate) fn store_owner(owned: &Owned, principal: &str) -> proto::Owner {
+    let owned = match owned {
+        Owned::Agent(agent) => Choice::Agent(agent.as_str().to_owned()),
+        Owned::Framework(framework) => Choice::Framework(framework.as_str().to_owned()),
+    };
+    proto::Owner {
+        owned: Some(owned),
+        principal: principal.to_owned(),
+    }
+}
+
+impl Stored<proto::Owner> for SetOwner {
+    fn store(&self) -> proto::Owner {
+        store_owner(&self.owned, &self.principal)
+    }
+
+    fn load(message: proto::Owner) -> Result<Self, StoredError> {
+        let owned = match chosen(message.owned, "Owner.owned")? {
+            Choice::Agent(agent) => Owned::Agent(id(agent, "Owner.agent")?),
+            Choice::Framework(framework) => Owned::Framework(id(framework, "Owner.framework")?),
+        };
+        Ok(Self {
+            owned,
+            principal: message.principal,
+        })
+    }
+}
+
+impl Stored<proto::RemoveSecrets> for RemoveSecrets {
+    fn store(&self) -> proto::RemoveSecrets {
+        proto::RemoveSecrets {
+            framework: self.task.framework.as_str().to_owned(),
+            task: self.task.task.as_str().to_owned(),
+            generation: self.generation.0,
+            info: self.info.clone(),
+        }
+    }
+
+    fn load(message: proto::RemoveSecrets) -> Result<Self, StoredError> {
+        let task = TaskKey {
+            framework: id(message.framework, "RemoveSecrets.framework")?,
+            task: id(message.task, "RemoveSecrets.task")?,
+        };
+        Ok(Self {
+            task,
+            generation: Generation(message.generation),
+            info: message.info,
+        })
+    }
+}
