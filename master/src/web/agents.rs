@@ -1,19 +1,25 @@
 //! Agents: what they have, and what runs there.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use maud::{Markup, html};
+use prost::Message as _;
 use regency_resources::Quantities;
 use regency_state::model::{Agent, AgentPhase, DrainProgress};
-use regency_types::{AgentId, FrameworkId};
+use regency_types::AgentId;
+use regency_wire::legacy::Attributes;
+use regency_wire::v1::AgentInfo;
+use serde_json::{Value, json};
 
+use super::action::Action;
+use super::bars;
+use super::column::Column;
 use super::listing::Listing;
 use super::look::Look;
-use super::page::encoded;
-use super::parts::{agent_link, at, facts, framework_link, share, shares};
-use super::table::{Column, listed, short};
-use super::tasks::{TaskRow, columns as task_columns};
+use super::parts::{agent_link, at, badge, facts, heading, paragraph, quantities, short_id};
+use super::sandbox::Sandbox;
+use super::table::{listed, short};
+use super::tasks::{self, TaskRow};
 use crate::query::legacy::reserved_by_role;
 
 struct Row<'a> {
@@ -24,30 +30,31 @@ struct Row<'a> {
 }
 
 pub(super) fn all(look: &Look, listing: &Listing) -> Markup {
-    let rows: Vec<Row<'_>> = look
-        .state()
-        .agents()
-        .map(|agent| row(look, agent))
-        .collect();
-    html! {
-        h1 { "Agents" }
-        (listed("agents", &columns(), rows, listing))
-    }
-}
-
-fn row<'a>(look: &Look, agent: &'a Arc<Agent>) -> Row<'a> {
-    Row {
+    let rows = look.state().agents().map(|agent| Row {
         agent,
         state: state(look, agent),
         total: quantities(&agent.total),
         used: quantities(&agent.allocated),
+    });
+    let mut columns = vec![
+        Column::text("ID", |row: &Row<'_>| row.agent.id.to_string())
+            .shown(|row| short_id(row.agent.id.as_str())),
+        Column::text("Host", |row: &Row<'_>| row.agent.spec.hostname.clone())
+            .shown(|row| agent_link(row.agent.id.as_str(), &row.agent.spec.hostname)),
+        Column::text("State", |row: &Row<'_>| row.state.to_owned()).shown(|row| badge(row.state)),
+    ];
+    columns.extend(Column::<Row<'_>>::shares(|row| [&row.used, &row.total]));
+    columns.extend([
+        Column::time("Registered", |row: &Row<'_>| Some(row.agent.registered)),
+        Column::time("Re-Registered", |row: &Row<'_>| row.agent.reregistered),
+        Column::number("Tasks", |row: &Row<'_>| row.agent.tasks.len() as f64),
+        Column::text("Attributes", |row: &Row<'_>| attributes(row.agent)).optional(),
+        Column::text("Version", |row: &Row<'_>| row.agent.spec.version.clone()),
+    ]);
+    html! {
+        h1 { "Agents" }
+        (listed("agents", &columns, rows.collect(), listing))
     }
-}
-
-fn quantities(resources: &regency_resources::Resources) -> Quantities {
-    let mut sum = Quantities::new();
-    sum.add_resources(resources);
-    sum
 }
 
 /// In the words of operators.
@@ -64,72 +71,76 @@ fn state(look: &Look, agent: &Agent) -> &'static str {
     }
 }
 
-fn columns<'a>() -> Vec<Column<Row<'a>>> {
-    vec![
-        Column::new("Host", |row: &Row<'_>| row.agent.spec.hostname.clone())
-            .shown(|row| agent_link(row.agent.id.as_str(), &row.agent.spec.hostname)),
-        Column::new("ID", |row: &Row<'_>| row.agent.id.to_string()),
-        Column::new("State", |row: &Row<'_>| row.state.to_owned()),
-        Column::new("Tasks", |row: &Row<'_>| row.agent.tasks.len().to_string())
-            .sorted(|row| i64::try_from(row.agent.tasks.len()).unwrap_or(i64::MAX)),
-        Column::new("CPUs", |row: &Row<'_>| row.total.get("cpus").to_string())
-            .shown(|row| share("cpus", row.used.get("cpus"), row.total.get("cpus")))
-            .sorted(|row| row.total.get("cpus").0),
-        Column::new("Mem", |row: &Row<'_>| row.total.get("mem").to_string())
-            .shown(|row| share("mem", row.used.get("mem"), row.total.get("mem")))
-            .sorted(|row| row.total.get("mem").0),
-        Column::new("Disk", |row: &Row<'_>| row.total.get("disk").to_string())
-            .shown(|row| share("disk", row.used.get("disk"), row.total.get("disk")))
-            .sorted(|row| row.total.get("disk").0),
-        Column::new("Registered", |row: &Row<'_>| {
-            row.agent.registered.0.to_string()
-        })
-        .shown(|row| at(row.agent.registered))
-        .sorted(|row| i64::try_from(row.agent.registered.0).unwrap_or(i64::MAX)),
-        Column::new("Version", |row: &Row<'_>| row.agent.spec.version.clone()),
-    ]
+/// Each as `name:value`, which is what people search for.
+fn attributes(agent: &Agent) -> String {
+    let info = AgentInfo::decode(agent.spec.info.clone()).unwrap_or_default();
+    let all = json!(Attributes::new(info.attributes));
+    let all = all
+        .as_object()
+        .into_iter()
+        .flatten()
+        .map(|(name, value)| match value {
+            Value::String(text) => format!("{name}:{text}"),
+            number => format!("{name}:{number}"),
+        });
+    all.collect::<Vec<_>>().join(" ")
+}
+
+/// What these agents have together, as bars.
+pub(super) fn resources<'a>(agents: impl IntoIterator<Item = &'a Arc<Agent>>) -> Markup {
+    let [mut total, mut used, mut offered] = [const { Quantities::new() }; 3];
+    for agent in agents {
+        total.add_resources(&agent.total);
+        used.add_resources(&agent.allocated);
+        offered.add_resources(&agent.offered);
+    }
+    bars::resources(&total, &used, &offered)
+}
+
+fn reservations(look: &Look, agent: &Agent) -> Markup {
+    let reserved = reserved_by_role(&agent.total)
+        .into_iter()
+        .filter(|(role, _)| look.shows_role(role));
+    let rows: Vec<_> = reserved
+        .map(|(role, resources)| (role, quantities(&resources)))
+        .collect();
+    let mut columns = vec![Column::text("Role", |row: &(&str, Quantities)| {
+        row.0.to_owned()
+    })];
+    columns.extend(Column::<(&str, Quantities)>::amounts(|row| &row.1));
+    html! { @if !rows.is_empty() { (short("reservations", &columns, &rows)) } }
 }
 
 pub(super) fn one(look: &Look, id: &str, listing: &Listing) -> Option<Markup> {
     let agent = look.state().agent(&AgentId::new(id).ok()?)?;
-    let rows = TaskRow::all(look.state()).filter(|row| row.task.agent == agent.id);
-    let mut frameworks: BTreeMap<&FrameworkId, usize> = BTreeMap::new();
-    for task in &agent.tasks {
-        *frameworks.entry(&task.framework).or_default() += 1;
-    }
-    let named = |id: &FrameworkId| {
-        let framework = look.state().framework(id);
-        framework.map_or_else(String::new, |one| one.spec.name.clone())
+    let log = Sandbox {
+        agent: id.to_owned(),
+        path: "/slave/log".to_owned(),
     };
-    let reserved: Vec<(&str, Quantities)> = reserved_by_role(&agent.total)
-        .into_iter()
-        .map(|(role, resources)| (role, quantities(&resources)))
-        .collect();
-    let reserved_columns = [
-        Column::new("Role", |(role, _): &(&str, Quantities)| (*role).to_owned()),
-        Column::new("Reserved", |(_, amounts): &(&str, Quantities)| {
-            amounts.to_string()
-        }),
-    ];
-    let row = row(look, agent);
+    let buttons = html! {
+        a.button href=(log.viewer()) { "Log" }
+        @if agent.drain.is_none() { (Action::Drain(id.to_owned()).button(look)) }
+        @if agent.deactivated && !agent.is_draining() { (Action::Reactivate(id.to_owned()).button(look)) }
+    };
     Some(html! {
-        h1 { "Agent " (agent.spec.hostname) }
-        (facts(vec![
-            ("ID", html! { (agent.id) }),
-            ("State", html! { (row.state) }),
-            ("Address", html! { (agent.spec.address) }),
-            ("Version", html! { (agent.spec.version) }),
-            ("Registered", at(agent.registered)),
-            ("Re-registered", html! { @if let Some(again) = agent.reregistered { (at(again)) } }),
-            ("Files", html! { a href={ "/ui/agents/" (encoded(id)) "/files?path=" (encoded("/slave/log")) "&view=1" } { "log" } }),
-        ]))
-        h2 { "Resources" }
-        (shares(&row.used, &row.total))
-        @if !reserved.is_empty() { (short("reservations", &reserved_columns, reserved.iter())) }
-        @if !frameworks.is_empty() {
-            h2 { "Frameworks" }
-            ul { @for (framework, n) in &frameworks { li { (framework_link(framework, &named(framework))) ": " (n) } } }
+        (heading("Agent", &agent.spec.hostname, &badge(state(look, agent)), &buttons))
+        div.card {
+            (facts(vec![
+                ("ID", html! { (agent.id) }),
+                ("Address", html! { (agent.spec.address) }),
+                ("Version", html! { (agent.spec.version) }),
+                ("Registered", at(agent.registered)),
+                ("Re-Registered", agent.reregistered.map(at).unwrap_or_default()),
+                ("Unreachable", html! { @if let AgentPhase::Unreachable { wall, .. } = agent.phase { (at(wall)) } }),
+                ("Drain started", html! {
+                    @if let Some(drain) = &agent.drain { (at(drain.since)) @if drain.mark_gone { ", then marked gone" } }
+                }),
+                ("Attributes", html! { (paragraph(&attributes(agent))) }),
+            ]))
         }
-        (listed("tasks", &task_columns(), rows.collect(), listing))
+        (resources([agent]))
+        (reservations(look, agent))
+        h2 { "Tasks" }
+        (tasks::table(TaskRow::of_agent(look.state(), agent).collect(), listing))
     })
 }

@@ -1,67 +1,72 @@
-//! The style and the script of all pages, under names that change with their content.
+//! The style, scripts and icon of all pages, under names that change with their content.
 
 use std::sync::LazyLock;
 
 use axum::body::Body;
 use axum::extract::Path;
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
-use axum::http::{HeaderValue, Response, StatusCode};
+use axum::http::{Response, StatusCode};
+use axum::response::IntoResponse as _;
 use xxhash_rust::xxh3::xxh3_64;
+
+const JAVASCRIPT: &str = "text/javascript; charset=utf-8";
+
+pub(super) static STYLE: LazyLock<Asset> = LazyLock::new(|| {
+    Asset::new(
+        "style.css",
+        "text/css; charset=utf-8",
+        include_str!("assets/style.css"),
+    )
+});
+pub(super) static ICON: LazyLock<Asset> =
+    LazyLock::new(|| Asset::new("icon.svg", "image/svg+xml", include_str!("assets/icon.svg")));
+/// What runs in each tab.
+pub(super) static SCRIPT: LazyLock<Asset> = LazyLock::new(|| {
+    let parts = concat!(
+        include_str!("assets/morph.js"),
+        include_str!("assets/live.js"),
+        include_str!("assets/follow.js")
+    );
+    Asset::new("page.js", JAVASCRIPT, parts)
+});
+/// What runs once for all tabs.
+pub(super) static WORKER: LazyLock<Asset> =
+    LazyLock::new(|| Asset::new("stream.js", JAVASCRIPT, include_str!("assets/stream.js")));
 
 /// A file that is part of the program.
 #[derive(Debug)]
 pub(super) struct Asset {
-    stem: &'static str,
-    extension: &'static str,
+    name: String,
     content_type: &'static str,
     content: &'static str,
 }
 
-pub(super) const STYLE: Asset = Asset {
-    stem: "style",
-    extension: "css",
-    content_type: "text/css; charset=utf-8",
-    content: include_str!("style.css"),
-};
-
-pub(super) const SCRIPT: Asset = Asset {
-    stem: "live",
-    extension: "js",
-    content_type: "text/javascript; charset=utf-8",
-    content: include_str!("live.js"),
-};
-
-static PATHS: LazyLock<[String; 2]> = LazyLock::new(|| [STYLE, SCRIPT].map(|asset| asset.named()));
-
 impl Asset {
-    fn named(&self) -> String {
-        let digest = xxh3_64(self.content.as_bytes());
-        format!("{}-{digest:016x}.{}", self.stem, self.extension)
+    fn new(file: &str, content_type: &'static str, content: &'static str) -> Self {
+        let name = format!("{:016x}-{file}", xxh3_64(content.as_bytes()));
+        Self {
+            name,
+            content_type,
+            content,
+        }
     }
 
     /// Where it is.
     pub(super) fn path(&self) -> String {
-        format!("/ui/assets/{}", self.named())
+        format!("/ui/assets/{}", self.name)
     }
 }
 
 /// Browsers may keep it for ever: another content has another name.
 pub(super) async fn asset(Path(name): Path<String>) -> Response<Body> {
-    let mut all = [STYLE, SCRIPT].into_iter().zip(PATHS.iter());
-    let Some((asset, _)) = all.find(|(_, known)| **known == name) else {
-        let mut response = Response::new(Body::empty());
-        *response.status_mut() = StatusCode::NOT_FOUND;
-        return response;
+    let mut all = [&STYLE, &ICON, &SCRIPT, &WORKER].into_iter();
+    let Some(asset) = all.find(|asset| asset.name == name) else {
+        return StatusCode::NOT_FOUND.into_response();
     };
-    let mut response = Response::new(Body::from(asset.content));
     let headers = [
         (CONTENT_TYPE, asset.content_type),
         (CACHE_CONTROL, "public, max-age=31536000, immutable"),
         (X_CONTENT_TYPE_OPTIONS, "nosniff"),
     ];
-    for (header, value) in headers {
-        let value = HeaderValue::from_static(value);
-        response.headers_mut().insert(header, value);
-    }
-    response
+    (headers, asset.content).into_response()
 }

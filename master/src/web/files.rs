@@ -1,20 +1,31 @@
-//! Files of an agent: `/ui/agents/ID/files?path=…`, with `&view=1` the end of one.
+//! Files of an agent: `/ui/agents/ID/files?path=…`; with `&view=1` the end of one, with `&end=N` an earlier part.
 
 use std::collections::BTreeMap;
 
 use axum::body::Body;
 use axum::extract::{Path, Query, State};
-use axum::http::Response;
+use axum::http::request::Parts;
+use axum::http::{Response, StatusCode};
 use maud::{Markup, html};
-use regency_types::WallTime;
+use regency_types::{AgentId, WallTime};
 use serde::Deserialize;
 
+use super::column::Column;
+use super::listing::Listing;
 use super::look::Look;
-use super::page::encoded;
-use super::parts::{agent_link, at};
-use super::sandbox::{self, Sandbox};
-use super::table::{Column, short};
+use super::page::Page;
+use super::parts::{agent_link, bytes};
+use super::sandbox::Sandbox;
+use super::table::listed;
+use super::tasks::TaskRow;
+use super::visitor::Visitor;
 use super::{Pages, layout};
+use crate::api::answer_at_leisure;
+
+/// Parts of `/frameworks/F/executors/E/runs/R`, above which agents list nothing.
+const SANDBOX_DEPTH: usize = 6;
+/// Directories above a file that are links.
+const LINKS_MAX: usize = 16;
 
 /// One of them, as agents list it.
 #[derive(Debug, Deserialize)]
@@ -25,77 +36,118 @@ struct File {
     mode: String,
     uid: String,
     gid: String,
-    /// Filled in here.
-    #[serde(default)]
-    agent: String,
 }
 
-impl File {
-    fn name(&self) -> &str {
-        self.path.rsplit('/').next().unwrap_or(&self.path)
-    }
-
-    fn link(&self) -> Markup {
-        let view = if self.mode.starts_with('d') {
-            ""
-        } else {
-            "&view=1"
-        };
-        html! { a href={ (address(&self.agent, &self.path)) (view) } { (self.name()) } }
-    }
-}
-
-fn address(agent: &str, path: &str) -> String {
-    format!("/ui/agents/{}/files?path={}", encoded(agent), encoded(path))
+struct Row {
+    place: Sandbox,
+    is_directory: bool,
+    file: File,
 }
 
 pub(super) async fn files(
     State(pages): State<Pages>,
     Path(agent): Path<String>,
     Query(given): Query<BTreeMap<String, String>>,
+    head: Parts,
 ) -> Response<Body> {
-    let cx = &pages.cx;
+    let (cx, visitor) = (&pages.cx, Visitor::of(&head));
+    let look = Look::now(cx, &visitor);
     let place = Sandbox {
         agent,
         path: given.get("path").cloned().unwrap_or_default(),
     };
-    let main = match given.contains_key("view") {
-        true => {
-            let tail = sandbox::tail(cx, &place).await;
-            sandbox::shown(&place, &tail)
-        }
-        false => listing(cx, &place).await,
+    let title = title(&look, &place);
+    let page = move |main: Markup| {
+        layout::still(&look, StatusCode::OK, "Files", &html! { (title) (main) })
     };
-    let above = place.path.rsplit_once('/').map_or("", |(above, _)| above);
-    let main = html! {
-        h1 { "Files of agent " (agent_link(&place.agent, "")) }
-        p {
-            code { (place.path) } " "
-            @if above.matches('/').count() > 4 { a href=(address(&place.agent, above)) { "Up" } }
-        }
-        (main)
+    if given.contains_key("view") {
+        let end = given.get("end").and_then(|end| end.parse().ok());
+        return page(place.shown(cx, &visitor, end).await);
+    }
+    let listing = Listing {
+        path: place.path.clone(),
+        timeout: Some(cx.ui.ui_search_timeout),
+        ..Listing::of(head.uri.query())
     };
-    layout::still(&Look::now(cx), "Files", &main)
+    match visitor
+        .files(cx, &place.agent, "browse", &place.query())
+        .await
+    {
+        Ok(files) => answer_at_leisure(move || page(directory(&place, files, &listing))).await,
+        Err(failure) => page(html! { p.note { (failure.why) } }),
+    }
 }
 
-async fn listing(cx: &crate::api::ApiCx, place: &Sandbox) -> Markup {
-    let query = format!("path={}", encoded(&place.path));
-    let listed = sandbox::ask::<Vec<File>>(cx, &place.agent, "browse", &query).await;
-    let mut listed = match listed {
-        Ok(listed) => listed,
-        Err(why) => return html! { p.dim { (why) } },
+/// The heading, and the way back to the task and to each directory above.
+fn title(look: &Look, place: &Sandbox) -> Markup {
+    let agent = AgentId::new(&place.agent)
+        .ok()
+        .and_then(|id| look.state().agent(&id));
+    let parts: Vec<&str> = place
+        .path
+        .split('/')
+        .filter(|part| !part.is_empty())
+        .collect();
+    let owner = match parts[..] {
+        [
+            "frameworks",
+            framework,
+            "executors",
+            _,
+            "runs",
+            _,
+            "tasks",
+            task,
+            ..,
+        ]
+        | ["frameworks", framework, "executors", task, "runs", _, ..] => Some((framework, task)),
+        _ => None,
     };
-    for file in &mut listed {
-        file.agent.clone_from(&place.agent);
+    html! {
+        h1 { span.dim { "Files on " } (agent_link(&place.agent, agent.map_or("", |agent| &agent.spec.hostname))) }
+        nav.path aria-label="Path" {
+            @if let Some((framework, task)) = owner {
+                @if TaskRow::find(look.state(), framework, task).is_some() {
+                    @let page = Page::Task { framework: framework.to_owned(), task: task.to_owned() };
+                    a href=(page.path()) { "Task " (task) }
+                } @else {
+                    "Executor " (parts[3])
+                }
+                @for depth in SANDBOX_DEPTH..=parts.len() {
+                    @let name = if depth == SANDBOX_DEPTH { "Sandbox" } else { parts[depth - 1] };
+                    " / "
+                    @if depth < parts.len().min(SANDBOX_DEPTH + LINKS_MAX) {
+                        a href=(place.at(format!("/{}", parts[..depth].join("/"))).page()) { (name) }
+                    } @else {
+                        (name)
+                    }
+                }
+            } @else {
+                (place.path)
+            }
+        }
     }
+}
+
+fn directory(place: &Sandbox, files: Vec<File>, listing: &Listing) -> Markup {
+    let rows = files.into_iter().map(|file| Row {
+        place: place.at(file.path.clone()),
+        is_directory: file.mode.starts_with('d'),
+        file,
+    });
     let columns = [
-        Column::new("Mode", |file: &File| file.mode.clone()),
-        Column::new("User", |file: &File| file.uid.clone()),
-        Column::new("Group", |file: &File| file.gid.clone()),
-        Column::new("Size", |file: &File| file.size.to_string()),
-        Column::new("Changed", |file: &File| file.mtime.to_string())
-            .shown(|file| at(WallTime((file.mtime * 1000.0) as u64))),
-        Column::new("Name", |file: &File| file.name().to_owned()).shown(File::link),
+        Column::text("Mode", |row: &Row| row.file.mode.clone()).shown(|row| html! { code { (row.file.mode) } }),
+        Column::text("User", |row: &Row| row.file.uid.clone()),
+        Column::text("Group", |row: &Row| row.file.gid.clone()),
+        Column::number("Size", |row: &Row| row.file.size as f64).shown(|row| html! { (bytes(row.file.size as f64)) }),
+        Column::time("Modified", |row: &Row| Some(WallTime((row.file.mtime * 1000.0) as u64))),
+        Column::text("Name", |row: &Row| row.place.name().to_owned()).shown(|row| match row.is_directory {
+            true => html! { a href=(row.place.page()) { (row.place.name()) "/" } },
+            false => html! { a href=(row.place.viewer()) { (row.place.name()) } },
+        }),
+        Column::text("Download", |_: &Row| String::new()).shown(|row| {
+            html! { @if !row.is_directory { a href=(row.place.route("download")) download { "Download" } } }
+        }),
     ];
-    short("files", &columns, listed.iter())
+    listed("files", &columns, rows.collect(), listing)
 }

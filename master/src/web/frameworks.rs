@@ -1,166 +1,142 @@
 //! Frameworks: all of them, and one with the reason why it gets no offers.
 
-use axum::body::Body;
-use axum::extract::{Path, State};
-use axum::http::Response;
 use maud::{Markup, html};
 use prost::Message as _;
 use regency_resources::Quantities;
 use regency_state::model::Framework;
-use regency_types::{FrameworkId, WallTime};
+use regency_types::WallTime;
 use regency_wire::v1::FrameworkInfo;
-use serde::Deserialize;
 
+use super::action::Action;
+use super::column::Column;
 use super::listing::Listing;
 use super::look::Look;
-use super::overview::newest;
-use super::page::{Page, encoded};
-use super::parts::{at, facts, framework_link};
-use super::table::{Column, listed};
-use super::tasks::TaskRow;
-use super::{Pages, layout, respond};
-use crate::api::{ApiCx, why_no_offers};
+use super::parts::{
+    amounts, at, badge, clipped, facts, framework_link, heading, paragraph, quantities, short_id,
+};
+use super::table::listed;
+use super::tasks::{self, TaskRow};
 use crate::query::usage::{Usage, total};
 
 struct Row<'a> {
     framework: &'a Framework,
     state: &'static str,
     used: Quantities,
+    offered: Quantities,
+    /// The largest part that it uses of any resource of the cluster.
+    max_share: f64,
     ended: Option<WallTime>,
 }
 
-impl<'a> Row<'a> {
-    fn new(look: &'a Look, framework: &'a Framework, ended: Option<WallTime>) -> Self {
-        let usage = Usage::of_framework(look.state(), framework);
-        let mut used = Quantities::new();
-        used.add_resources(&total(&usage.used));
-        Self {
+impl Row<'_> {
+    fn roles(&self) -> String {
+        let roles = self.framework.spec.roles.iter();
+        roles.map(String::as_str).collect::<Vec<_>>().join(", ")
+    }
+
+    fn info(&self) -> FrameworkInfo {
+        FrameworkInfo::decode(self.framework.spec.info.clone()).unwrap_or_default()
+    }
+}
+
+fn rows(look: &Look, wanted: impl Fn(&Framework) -> bool) -> Vec<Row<'_>> {
+    let state = look.state();
+    let capacity = state.capacity();
+    let active = state.frameworks().map(|framework| (&**framework, None));
+    let ended = state
+        .completed_frameworks()
+        .rev()
+        .map(|one| (&one.framework, Some(one.unregistered)));
+    let all = active
+        .chain(ended)
+        .filter(|(framework, _)| wanted(framework));
+    let rows = all.map(|(framework, ended)| {
+        let usage = Usage::of_framework(state, framework);
+        let used = quantities(&total(&usage.used));
+        let shares = capacity
+            .iter()
+            .map(|(name, all)| used.get(name).to_f64() / all.to_f64());
+        Row {
             framework,
             state: match ended {
                 Some(_) => "completed",
                 None if look.view().is_connected(framework) => "active",
                 None => "disconnected",
             },
+            max_share: shares.fold(0.0, f64::max),
             used,
+            offered: quantities(&total(&usage.offered)),
             ended,
         }
-    }
-
-    fn roles(&self) -> String {
-        let roles = self.framework.spec.roles.iter();
-        roles.map(String::as_str).collect::<Vec<_>>().join(", ")
-    }
-}
-
-fn rows(look: &Look) -> impl Iterator<Item = Row<'_>> {
-    let active = look.state().frameworks();
-    let active = active.map(|framework| Row::new(look, framework, None));
-    let ended = look.state().completed_frameworks().rev();
-    let ended = ended.map(|one| Row::new(look, &one.framework, Some(one.unregistered)));
-    active.chain(ended)
+    });
+    rows.collect()
 }
 
 pub(super) fn all(look: &Look, listing: &Listing) -> Markup {
-    let columns = [
-        Column::new("Name", |row: &Row<'_>| row.framework.spec.name.clone())
+    let mut columns = vec![
+        Column::text("ID", |row: &Row<'_>| row.framework.id.to_string())
+            .shown(|row| short_id(row.framework.id.as_str())),
+        Column::text("Host", |row: &Row<'_>| {
+            row.info().hostname.unwrap_or_default()
+        })
+        .optional(),
+        Column::text("User", |row: &Row<'_>| row.framework.spec.user.clone()),
+        Column::text("Name", |row: &Row<'_>| row.framework.spec.name.clone())
             .shown(|row| framework_link(&row.framework.id, &row.framework.spec.name)),
-        Column::new("ID", |row: &Row<'_>| row.framework.id.to_string()),
-        Column::new("State", |row: &Row<'_>| row.state.to_owned()),
-        Column::new("User", |row: &Row<'_>| row.framework.spec.user.clone()),
-        Column::new("Roles", Row::roles),
-        Column::new("Principal", |row: &Row<'_>| {
+        Column::text("State", |row: &Row<'_>| row.state.to_owned()).shown(|row| badge(row.state)),
+        Column::text("Roles", Row::roles),
+        Column::text("Principal", |row: &Row<'_>| {
             row.framework.spec.principal.clone().unwrap_or_default()
+        })
+        .optional(),
+        Column::number("Active Tasks", |row: &Row<'_>| {
+            row.framework.tasks.len() as f64
         }),
-        Column::new("Active tasks", |row: &Row<'_>| {
-            row.framework.tasks.len().to_string()
-        })
-        .sorted(|row| i64::try_from(row.framework.tasks.len()).unwrap_or(i64::MAX)),
-        Column::new("CPUs", |row: &Row<'_>| row.used.get("cpus").to_string())
-            .sorted(|row| row.used.get("cpus").0),
-        Column::new("Mem", |row: &Row<'_>| {
-            super::parts::amount("mem", row.used.get("mem"))
-        })
-        .sorted(|row| row.used.get("mem").0),
-        Column::new("Registered", |row: &Row<'_>| {
-            row.framework.registered.0.to_string()
-        })
-        .shown(|row| at(row.framework.registered))
-        .sorted(|row| i64::try_from(row.framework.registered.0).unwrap_or(i64::MAX)),
     ];
+    columns.extend(Column::<Row<'_>>::amounts(|row| &row.used));
+    columns.extend([
+        Column::number("Max Share", |row: &Row<'_>| row.max_share)
+            .shown(|row| html! { (format!("{:.1}%", row.max_share * 100.0)) }),
+        Column::time("Registered", |row: &Row<'_>| Some(row.framework.registered)),
+        Column::time("Re-Registered", |row: &Row<'_>| row.framework.reregistered),
+        Column::time("Unregistered", |row: &Row<'_>| row.ended),
+    ]);
     html! {
         h1 { "Frameworks" }
-        (listed("frameworks", &columns, rows(look).collect(), listing))
+        (listed("frameworks", &columns, rows(look, |_| true), listing))
     }
 }
 
-pub(super) fn one(look: &Look, id: &str) -> Option<Markup> {
-    let row = rows(look).find(|row| row.framework.id.as_str() == id)?;
-    let framework = row.framework;
-    let info = FrameworkInfo::decode(framework.spec.info.clone()).unwrap_or_default();
-    // Anything else than a page would be a way to run something in this one.
-    let page = info
-        .webui_url
-        .filter(|url| url.starts_with("http://") || url.starts_with("https://"));
-    let tasks = TaskRow::all(look.state()).filter(|task| task.framework.id == framework.id);
-    let all = format!(
-        "{}?search={}",
-        Page::Tasks.path(),
-        encoded(&framework.spec.name)
-    );
-    Some(html! {
-        h1 { "Framework " (framework.spec.name) }
-        (facts(vec![
-            ("ID", html! { (framework.id) }),
-            ("State", html! { (row.state) }),
-            ("User", html! { (framework.spec.user) }),
-            ("Roles", html! { (row.roles()) }),
-            ("Principal", html! { (framework.spec.principal.as_deref().unwrap_or("none")) }),
-            ("Registered", at(framework.registered)),
-            ("Ended", html! { @if let Some(ended) = row.ended { (at(ended)) } }),
-            ("Allocated", html! { (row.used) }),
-            ("Offers", html! { (framework.offers.len()) }),
-            ("Own page", html! { @if let Some(page) = page { a href=(page) rel="noreferrer" { (page) } } }),
-        ]))
-        (newest("tasks", tasks.collect(), &all))
-    })
-}
-
-#[derive(Debug, Deserialize)]
-struct Answer {
-    summary: String,
-}
-
-/// The page of a framework with the answer to why it gets no offers, which only the leader knows.
-pub(super) async fn with_reason(
-    State(pages): State<Pages>,
-    Path(framework): Path<String>,
-) -> Response<Body> {
-    let cx = &pages.cx;
-    let page = Page::Framework(framework.clone());
-    let look = Look::now(cx);
-    let is_active =
-        FrameworkId::new(framework.as_str()).is_ok_and(|id| look.state().framework(&id).is_some());
-    if !is_active {
-        return respond(cx, page, None).await;
-    }
-    let why = why(cx, &framework).await;
-    let Some(main) = one(&look, &framework) else {
-        return respond(cx, page, None).await;
-    };
-    let why = html! {
-        section {
-            h2 { "Offers" }
-            @match why {
-                Ok(why) => { @for sentence in why.lines() { p { (sentence) } } }
-                Err(error) => { p.dim { (error) } }
-            }
+pub(super) fn one(look: &Look, id: &str, listing: &Listing) -> Option<Markup> {
+    let row = rows(look, |framework| framework.id.as_str() == id).pop()?;
+    let (framework, info) = (row.framework, row.info());
+    let spec = &framework.spec;
+    let url = info.webui_url();
+    let buttons = html! {
+        // Anything else than a page would be a way to run something in this one.
+        @if url.starts_with("http://") || url.starts_with("https://") {
+            a.button href=(paragraph(url)) rel="noreferrer" { "Web UI" }
         }
+        @if row.ended.is_none() { (Action::Teardown(id.to_owned()).button(look)) }
     };
-    layout::whole(&look, &page, &main, &why)
-}
-
-async fn why(cx: &ApiCx, framework: &str) -> Result<String, String> {
-    let answer = why_no_offers(cx, framework).await?;
-    let answer: Answer = serde_json::from_slice(&answer).map_err(|error| error.to_string())?;
-    Ok(answer.summary)
+    Some(html! {
+        (heading("Framework", &spec.name, &badge(row.state), &buttons))
+        div.card {
+            (facts(vec![
+                ("ID", html! { (framework.id) }),
+                ("Host", html! { (clipped(info.hostname())) }),
+                ("User", html! { (clipped(&spec.user)) }),
+                ("Roles", html! { (paragraph(&row.roles())) }),
+                ("Principal", html! { (clipped(spec.principal.as_deref().unwrap_or_default())) }),
+                ("Registered", at(framework.registered)),
+                ("Re-Registered", framework.reregistered.map(at).unwrap_or_default()),
+                ("Unregistered", row.ended.map(at).unwrap_or_default()),
+                ("Allocated", html! { (amounts(&row.used)) }),
+                ("Offered", html! { (amounts(&row.offered)) }),
+            ]))
+        }
+        @if let Some(why) = &look.why { section #why { h2 { "Does it get offers?" } (why) } }
+        h2 { "Tasks" }
+        (tasks::table(TaskRow::of_framework(look.state(), framework).collect(), listing))
+    })
 }

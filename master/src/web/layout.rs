@@ -1,8 +1,6 @@
 //! What all pages have in common: head, navigation, the state of the cluster in a line, and headers that let the
 //! browser run nothing but our own script.
 
-use std::time::Duration;
-
 use axum::body::Body;
 use axum::http::header::{
     CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS,
@@ -10,40 +8,49 @@ use axum::http::header::{
 use axum::http::{HeaderValue, Response, StatusCode};
 use maud::{DOCTYPE, Markup, html};
 
-use super::assets::{SCRIPT, STYLE};
-use super::look::Look;
+use super::assets::{ICON, SCRIPT, STYLE, WORKER};
+use super::look::{Look, Standing};
 use super::page::Page;
-use super::parts::{count, seconds};
+use super::parts::seconds;
 
-/// There is an entry every five seconds at least.
-const AGE_MAX: Duration = Duration::from_secs(10);
+/// The same for what does not exist and for what somebody may not see.
+pub(super) const UNKNOWN: &str =
+    "It was removed, this master has not heard of it yet, or you are not allowed to see it.";
 
-/// A page. `main` is shown anew when it changes, `fixed` below it stays as it is.
-pub(super) fn whole(look: &Look, page: &Page, main: &Markup, fixed: &Markup) -> Response<Body> {
-    let markup = shell(look, Some(page), &page.title(), main, fixed);
-    answer(look, StatusCode::OK, markup)
+/// A page. If it `is_live`, `main` is replaced when it changes; `fixed` below it stays as it is.
+pub(super) fn whole(
+    look: &Look,
+    page: &Page,
+    is_live: bool,
+    main: &Markup,
+    fixed: &Markup,
+) -> Response<Body> {
+    let main = html! { div #news data-page=[is_live.then(|| page.path())] { (main) } (fixed) };
+    answer(
+        look,
+        StatusCode::OK,
+        shell(look, Some(&page.section()), &page.title(), &main),
+    )
 }
 
-/// A page that nobody tells of news.
-pub(super) fn still(look: &Look, title: &str, main: &Markup) -> Response<Body> {
-    let markup = shell(look, None, title, main, &html! {});
-    answer(look, StatusCode::OK, markup)
+/// A page that gets no updates.
+pub(super) fn still(look: &Look, code: StatusCode, title: &str, main: &Markup) -> Response<Body> {
+    answer(look, code, shell(look, None, title, main))
 }
 
 /// A page that says why there is none.
 pub(super) fn error(look: &Look, code: StatusCode, why: &str) -> Response<Body> {
     let reason = code.canonical_reason().unwrap_or_default();
-    let main = html! {
-        h1 { (reason) }
-        p { (why) }
-    };
-    answer(look, code, shell(look, None, reason, &main, &html! {}))
+    still(look, code, reason, &notice(reason, why))
 }
 
-fn shell(look: &Look, page: Option<&Page>, title: &str, main: &Markup, fixed: &Markup) -> Markup {
+pub(super) fn notice(title: &str, why: &str) -> Markup {
+    html! { h1 { (title) } p.note { (why) } }
+}
+
+fn shell(look: &Look, section: Option<&Page>, title: &str, main: &Markup) -> Markup {
     let cluster = look.identity.cluster.as_deref().unwrap_or("Regency");
-    let others: Vec<&str> = look.others().collect();
-    let section = page.map(Page::section);
+    let age = look.standing.age;
     html! {
         (DOCTYPE)
         html lang="en" {
@@ -51,28 +58,35 @@ fn shell(look: &Look, page: Option<&Page>, title: &str, main: &Markup, fixed: &M
                 meta charset="utf-8";
                 meta name="viewport" content="width=device-width, initial-scale=1";
                 title { (title) " – " (cluster) }
-                link rel="icon" href="data:,";
+                link rel="icon" href=(ICON.path());
                 link rel="stylesheet" href=(STYLE.path());
                 script src=(SCRIPT.path()) defer {}
             }
-            body data-page=[page.map(Page::path)] data-masters=(others.join(" ")) {
-                a.skip href="#main" { "Skip to content" }
+            body data-worker=(WORKER.path()) data-now=(look.live.now.0) {
                 header {
+                    a.skip.button href="#main" { "Skip to content" }
+                    span.brand { img src=(ICON.path()) alt="" width="24" height="24"; (cluster) }
                     nav aria-label="Pages" {
                         @for (listed, name) in Page::LISTED {
-                            a href=(listed.path()) aria-current=[(section.as_ref() == Some(&listed)).then_some("page")] {
-                                (name)
-                            }
+                            a href=(listed.path()) aria-current=[(section == Some(&listed)).then_some("page")] { (name) }
                         }
                     }
-                    (state(look))
+                    div.standing {
+                        (state(&look.standing))
+                        span #age data-ms=[age.map(|age| age.as_millis())] {
+                            @if let Some(age) = age { (seconds(age)) " old" } @else { "age unknown" }
+                        }
+                        button #pause hidden { "Pause" }
+                    }
                 }
-                main #main { div #news { (main) } (fixed) }
+                main #main tabindex="-1" {
+                    p #lost .note.bad hidden role="alert" { "This master does not answer. Looking for another one…" }
+                    (main)
+                }
                 footer {
-                    p #lost hidden role="alert" { "This master does not answer." }
-                    p {
-                        "Master " (look.status.node) " of " (cluster) ", version " (look.identity.version)
-                        ", " (count(look.status.members.len(), "master"))
+                    span { "Regency " (look.identity.version) ", as master " (look.status.node) " sees it." }
+                    @if look.others().next().is_some() {
+                        span #others { "Other masters:" @for other in look.others() { " " a href={ "//" (other) "/ui" } { (other) } } }
                     }
                 }
             }
@@ -81,17 +95,13 @@ fn shell(look: &Look, page: Option<&Page>, title: &str, main: &Markup, fixed: &M
 }
 
 /// Who leads, and whether anything can be written, for every page.
-pub(super) fn state(look: &Look) -> Markup {
-    let leader = look.leader.as_ref();
+pub(super) fn state(standing: &Standing) -> Markup {
     html! {
         p #state role="status" {
-            @match (&look.outage, leader) {
-                (Some(why), _) => { strong.bad { "No writes: " (why) } }
-                (None, Some(leader)) => { "Leader: " (leader.hostname) " (master " (leader.node) ")" }
-                (None, None) => { strong.warn { "No leader elected" } }
-            }
-            @if look.age > AGE_MAX {
-                strong.warn { ", nothing new for " (seconds(look.age)) }
+            @match (&standing.leader, &standing.outage) {
+                (None, _) => strong.bad { "No leader" },
+                (Some(_), Some(why)) => strong.bad { "No writes: " (why) },
+                (Some(leader), None) => { "Leader: " strong title=(leader.hostname) { "master " (leader.node) } }
             }
         }
     }
@@ -118,13 +128,13 @@ fn answer(look: &Look, code: StatusCode, markup: Markup) -> Response<Body> {
 
 /// What the browser may load. Other masters are asked whether they are there when this one is gone.
 fn policy(look: &Look) -> String {
-    let mut policy = "default-src 'none'; style-src 'self'; script-src 'self'; img-src 'self' data:; \
+    let mut policy = "default-src 'none'; style-src 'self'; script-src 'self'; img-src 'self'; \
                       form-action 'self'; frame-ancestors 'none'; base-uri 'none'; connect-src 'self'"
         .to_owned();
-    // Host names come from the flags of masters.
+    // Host names come from the flags of masters. Without a scheme, that of the page applies.
     let plain = |c: char| c.is_ascii_alphanumeric() || "-._:[]".contains(c);
     for other in look.others().filter(|other| other.chars().all(plain)) {
-        policy.push_str(&format!(" http://{other}"));
+        policy.push_str(&format!(" {other}"));
     }
     policy
 }

@@ -1,6 +1,7 @@
 //! What somebody wants to see of a long table.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use axum::extract::Query;
 use axum::http::Uri;
@@ -10,13 +11,17 @@ use super::page::encoded;
 /// A search, an order, and a page.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Listing {
-    /// Rows have this in one of their columns.
+    /// Rows have each of these words in one of their columns.
     pub(super) search: String,
     /// Name of the column that they are sorted by.
     pub(super) sort: String,
     pub(super) descending: bool,
     /// Counted from 0.
     pub(super) page: usize,
+    /// The directory that is listed, which links have to keep; empty for other tables.
+    pub(super) path: String,
+    /// How long the search may take.
+    pub(super) timeout: Option<Duration>,
 }
 
 impl Listing {
@@ -35,27 +40,50 @@ impl Listing {
             descending: sort.starts_with('-'),
             sort: sort.trim_start_matches('-').to_owned(),
             page: page.saturating_sub(1),
+            ..Self::default()
         }
+    }
+
+    /// Whether it is the first page of everything, which is what is kept up to date.
+    pub(super) fn is_default(&self) -> bool {
+        self.search.is_empty() && self.sort.is_empty() && self.page == 0
+    }
+
+    pub(super) fn is_sorted_by(&self, column: &str) -> bool {
+        self.sort.eq_ignore_ascii_case(column)
+    }
+
+    /// The parameters that a new search leaves as they are.
+    pub(super) fn kept_by_search(&self) -> impl Iterator<Item = (&'static str, String)> {
+        let minus = if self.descending { "-" } else { "" };
+        let kept = [
+            ("path", self.path.clone()),
+            ("sort", format!("{minus}{}", self.sort)),
+        ];
+        kept.into_iter().filter(|(_, value)| !value.is_empty())
     }
 
     /// The query that stands for it, with its question mark.
     pub(super) fn query(&self) -> String {
-        let minus = if self.descending { "-" } else { "" };
-        let page = (self.page + 1).to_string();
-        let parts = [
-            ("search", self.search.clone(), ""),
-            ("sort", format!("{minus}{}", self.sort), ""),
-            ("page", page, "1"),
-        ];
-        let said = parts.iter().filter(|(_, value, default)| value != default);
-        let said = said.map(|(name, value, _)| format!("{name}={}", encoded(value)));
+        let search = (!self.search.is_empty()).then(|| ("search", self.search.clone()));
+        let page = (self.page > 0).then(|| ("page", (self.page + 1).to_string()));
+        let said = self.kept_by_search().chain(search).chain(page);
+        let said = said.map(|(name, value)| format!("{name}={}", encoded(&value)));
         format!("?{}", said.collect::<Vec<_>>().join("&"))
+    }
+
+    /// The same table, neither searched nor sorted.
+    pub(super) fn reset(&self) -> Self {
+        Self {
+            path: self.path.clone(),
+            ..Self::default()
+        }
     }
 
     /// The same, sorted by a column; in the other direction if it is that already.
     pub(super) fn sorted_by(&self, column: &str) -> Self {
         Self {
-            descending: self.sort == column && !self.descending,
+            descending: self.is_sorted_by(column) && !self.descending,
             sort: column.to_owned(),
             page: 0,
             ..self.clone()
@@ -81,6 +109,7 @@ mod tests {
             sort: "Host".to_owned(),
             descending: true,
             page: 2,
+            ..Listing::default()
         };
         assert_eq!(Listing::of(listing.query().strip_prefix('?')), listing);
         let back = listing.sorted_by("Host");

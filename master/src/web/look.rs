@@ -3,11 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use maud::Markup;
 use regency_raft_store::members::decide::Health;
 use regency_raft_store::{MasterAddress, Status};
 use regency_state::State;
 
-use crate::api::ApiCx;
+use super::visitor::Visitor;
+use crate::api::{ApiCx, Where};
+use crate::flags::Ui;
 use crate::query::{Identity, Live, View};
 
 /// The state, and what this master knows beside it.
@@ -19,19 +22,43 @@ pub(super) struct Look {
     pub(super) live: Live,
     pub(super) identity: Arc<Identity>,
     pub(super) status: Status,
+    pub(super) standing: Standing,
+    /// How the cluster stands; only the leader can say.
+    pub(super) health: Option<Health>,
+    /// Whether pages have actions.
+    pub(super) actions: bool,
+    /// Why the framework or task of the page waits, if the leader was asked.
+    pub(super) why: Option<Markup>,
+}
+
+/// What the top of every page says.
+#[derive(Debug, Clone)]
+pub(super) struct Standing {
     /// Who leads, as far as this master knows.
     pub(super) leader: Option<MasterAddress>,
     /// Why nothing can be written.
     pub(super) outage: Option<String>,
-    /// How old what it shows is at most.
-    pub(super) age: Duration,
-    /// How the cluster stands; only the leader can say.
-    pub(super) health: Option<Health>,
+    /// How old the state is at most; `None` before this master has caught up once.
+    pub(super) age: Option<Duration>,
+}
+
+impl Standing {
+    pub(super) fn now(cx: &ApiCx) -> Self {
+        let leader = cx.consensus.leadership().borrow().leader.clone();
+        Self {
+            // Raft goes on naming a leader that is not heard any more.
+            leader: leader.filter(|_| !matches!(cx.leader(), Where::Nowhere)),
+            outage: cx.consensus.write_outage(),
+            age: cx.consensus.staleness(),
+        }
+    }
 }
 
 impl Look {
-    pub(super) fn now(cx: &ApiCx) -> Self {
+    pub(super) fn now(cx: &ApiCx, _visitor: &Visitor) -> Self {
         let consensus = &cx.consensus;
+        // Before the state: what is shown is not older than it says.
+        let standing = Standing::now(cx);
         let live = cx.live();
         let applied = consensus.state().get();
         Self {
@@ -39,9 +66,9 @@ impl Look {
             index: applied.index,
             identity: Arc::clone(&cx.identity),
             status: consensus.status(),
-            leader: consensus.leadership().borrow().leader.clone(),
-            outage: consensus.write_outage(),
-            age: consensus.newest_entry_age(),
+            standing,
+            actions: cx.ui.ui == Ui::Full,
+            why: None,
             health: live.leader.then(|| consensus.health().1),
             live,
         }
@@ -57,6 +84,10 @@ impl Look {
             live: &self.live,
             identity: &self.identity,
         }
+    }
+
+    pub(super) fn shows_role(&self, _role: &str) -> bool {
+        true
     }
 
     /// The other masters, where browsers reach them.

@@ -1,56 +1,51 @@
 //! The maintenance schedule.
 
+use std::collections::BTreeSet;
+
 use maud::{Markup, html};
-use regency_state::model::MaintenanceWindow;
 use regency_types::WallTime;
 
+use super::column::Column;
+use super::listing::Listing;
 use super::look::Look;
-use super::parts::{at, seconds};
-use super::table::{Column, short};
+use super::parts::{at, paragraph};
+use super::table::listed;
 
 struct Row<'a> {
-    window: &'a MaintenanceWindow,
+    begin: WallTime,
+    end: Option<WallTime>,
+    hosts: Vec<&'a str>,
     down: usize,
 }
 
-pub(super) fn page(look: &Look) -> Markup {
+pub(super) fn page(look: &Look, listing: &Listing) -> Markup {
     let state = look.state();
-    let rows: Vec<Row<'_>> = state
-        .maintenance_windows()
-        .map(|window| {
-            let machines = state.machines();
-            let down =
-                machines.filter(|(id, machine)| machine.down && window.machines.contains(id));
-            Row {
-                window,
-                down: down.count(),
-            }
-        })
-        .collect();
+    let down = state.machines().filter(|(_, machine)| machine.down);
+    let down: BTreeSet<_> = down.map(|(id, _)| id).collect();
+    let rows = state.maintenance_windows().map(|window| {
+        let (when, machines) = (&window.unavailability, window.machines.iter());
+        Row {
+            begin: wall(when.start_ns),
+            end: when
+                .duration_ns
+                .map(|ns| wall(when.start_ns.saturating_add(ns))),
+            down: machines.clone().filter(|id| down.contains(id)).count(),
+            hosts: machines
+                .filter_map(|id| id.hostname.as_deref().or(id.ip.as_deref()))
+                .collect(),
+        }
+    });
     let columns = [
-        Column::new("Begin", |row: &Row<'_>| {
-            row.window.unavailability.start_ns.to_string()
-        })
-        .shown(|row| at(wall(row.window.unavailability.start_ns))),
-        Column::new("Lasts", |row: &Row<'_>| {
-            match row.window.unavailability.duration_ns {
-                Some(ns) => seconds(std::time::Duration::from_nanos(
-                    u64::try_from(ns).unwrap_or(0),
-                )),
-                None => "for good".to_owned(),
-            }
-        }),
-        Column::new("Hosts", |row: &Row<'_>| {
-            let machines = row.window.machines.iter();
-            let named = machines.map(|id| id.hostname.as_ref().or(id.ip.as_ref()));
-            let named: Vec<&str> = named.flatten().map(String::as_str).collect();
-            named.join(", ")
-        }),
-        Column::new("Down", |row: &Row<'_>| row.down.to_string()),
+        Column::time("Begin", |row: &Row<'_>| Some(row.begin)),
+        Column::time("End", |row: &Row<'_>| row.end.or(Some(WallTime(u64::MAX))))
+            .shown(|row| row.end.map_or_else(|| html! { "never" }, at)),
+        Column::text("Hosts", |row: &Row<'_>| row.hosts.join(", "))
+            .shown(|row| html! { (paragraph(&row.hosts.join(", "))) }),
+        Column::number("Down", |row: &Row<'_>| row.down as f64),
     ];
     html! {
         h1 { "Maintenance" }
-        (short("windows", &columns, rows.iter()))
+        (listed("maintenance windows", &columns, rows.collect(), listing))
     }
 }
 

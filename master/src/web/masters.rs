@@ -2,22 +2,21 @@
 
 use maud::{Markup, html};
 use regency_raft_store::{MemberStatus, Room};
-use regency_state::model::LeaderChange;
 
+use super::column::Column;
+use super::failovers::time_line;
 use super::look::Look;
-use super::overview::change_of_leader;
-use super::parts::{at, facts};
-use super::table::{Column, short};
+use super::parts::{at, badge, bytes, facts};
+use super::table::short;
 
 struct Row<'a> {
     member: &'a MemberStatus,
     role: &'static str,
-    /// Why it is not healthy.
-    problem: Option<String>,
+    /// `healthy`, or why not; only the leader knows.
+    health: Option<String>,
 }
 
 pub(super) fn page(look: &Look) -> Markup {
-    let leader = look.leader.as_ref().map(|leader| leader.node);
     let rows: Vec<Row<'_>> = look
         .status
         .members
@@ -25,50 +24,53 @@ pub(super) fn page(look: &Look) -> Markup {
         .map(|member| row(look, member))
         .collect();
     let columns = [
-        Column::new("Master", |row: &Row<'_>| row.member.node.to_string()),
-        Column::new("Host", |row: &Row<'_>| row.member.hostname.clone()),
-        Column::new("Role", |row: &Row<'_>| row.role.to_owned()),
-        Column::new("Health", |row: &Row<'_>| match &row.problem {
-            Some(problem) => problem.clone(),
-            None => String::new(),
-        }),
-        Column::new("Behind", |row: &Row<'_>| {
-            let lag = row.member.lag_entries;
-            lag.map_or_else(String::new, |lag| format!("{lag} entries"))
-        }),
-        Column::new("Disk", |row: &Row<'_>| {
+        Column::text("Master", |row: &Row<'_>| row.member.node.to_string()),
+        Column::text("Host", |row: &Row<'_>| row.member.hostname.clone()),
+        Column::text("Address", |row: &Row<'_>| row.member.http.clone()).shown(
+            |row| html! { a href={ "//" (row.member.http) "/ui/masters" } { (row.member.http) } },
+        ),
+        Column::text("Role", |row: &Row<'_>| row.role.to_owned()).shown(|row| badge(row.role)),
+        Column::text("Health", |row: &Row<'_>| {
+            row.health.clone().unwrap_or_default()
+        })
+        .shown(|row| badge(row.health.as_deref().unwrap_or_default()))
+        .optional(),
+        Column::text("Entries behind", |row: &Row<'_>| {
+            row.member
+                .lag_entries
+                .map(|lag| lag.to_string())
+                .unwrap_or_default()
+        })
+        .optional(),
+        Column::text("Disk", |row: &Row<'_>| {
             row.member.disk_room.map(room).unwrap_or_default()
         }),
-        Column::new("Version", |row: &Row<'_>| {
+        Column::text("Version", |row: &Row<'_>| {
             let program = row.member.program.as_ref();
             program.map_or_else(String::new, |program| program.version.clone())
         }),
     ];
-    let changes: Vec<&LeaderChange> = look.state().leader_changes().rev().collect();
-    let of_changes = [
-        Column::new("When", |change: &&LeaderChange| change.wall.0.to_string())
-            .shown(|change| at(change.wall)),
-        Column::new("Term", |change: &&LeaderChange| change.term.to_string()),
-        Column::new("What happened", |_: &&LeaderChange| String::new())
-            .shown(|change| change_of_leader(change)),
-    ];
     html! {
         h1 { "Masters" }
-        (facts(vec![
-            ("Leader", html! { @match leader { Some(leader) => { "master " (leader) }, None => "nobody" } }),
-            ("Term", html! { (look.status.term) }),
-            ("Applied index", html! { (look.index) }),
-        ]))
-        (short("members", &columns, rows.iter()))
-        @if !look.live.leader {
-            p.dim { "How far others are, and how they are, only the leader knows." }
+        div.card {
+            (facts(vec![
+                ("This master", html! { (look.status.node) }),
+                ("Started", at(look.identity.started)),
+                ("Term", html! { (look.status.term) }),
+                ("Applied index", html! { (look.index) }),
+                ("Snapshot index", html! { @if let Some(index) = look.status.snapshot_index { (index) } }),
+                ("Failures tolerated", html! { @if let Some(health) = &look.health { (health.tolerates) } }),
+            ]))
         }
-        (short("changes of leader", &of_changes, changes.iter()))
+        (short("members", &columns, &rows))
+        @if !look.live.leader { p.dim { "Only the leader's page has the health, lag and disks of all members." } }
+        (time_line(look.state()))
     }
 }
 
 fn row<'a>(look: &Look, member: &'a MemberStatus) -> Row<'a> {
     let leads = look
+        .standing
         .leader
         .as_ref()
         .is_some_and(|leader| leader.node == member.node);
@@ -82,7 +84,7 @@ fn row<'a>(look: &Look, member: &'a MemberStatus) -> Row<'a> {
             (false, true) => "follower",
             (false, false) => "learner",
         },
-        problem: health.map(|health| match &health.reason {
+        health: health.map(|health| match &health.reason {
             Some(problem) => problem.to_string(),
             None => "healthy".to_owned(),
         }),
@@ -90,6 +92,9 @@ fn row<'a>(look: &Look, member: &'a MemberStatus) -> Row<'a> {
 }
 
 fn room(room: Room) -> String {
-    let free = room.free_bytes / (1024 * 1024);
-    format!("{}, {free} MB free", room.level.name())
+    format!(
+        "{}, {} free",
+        room.level.name(),
+        bytes(room.free_bytes as f64)
+    )
 }

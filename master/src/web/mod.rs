@@ -1,33 +1,41 @@
-//! Pages for people: what a cluster looks like in a browser.
+//! Pages for people: what a cluster looks like in a browser. The manual is `docs/web.md`.
 //!
 //! Any master renders them from the state that it has, also a follower, and also while nobody leads. The words
-//! and the order of columns are those of Mesos' own pages.
+//! and the order of columns are those of Mesos' own pages (`src/webui/app` in its source).
 //!
 //! | path | page | file |
 //! |---|---|---|
 //! | `/` and `/ui` | overview | [`overview`] |
-//! | `/ui/masters` | members of the cluster, changes of leader | [`masters`] |
+//! | `/ui/masters` | members of the cluster, changes of leader | [`masters`], [`failovers`] |
 //! | `/ui/agents`, `/ui/agents/ID` | agents | [`agents`] |
-//! | `/ui/frameworks`, `/ui/frameworks/ID` | frameworks, and why one gets no offers | [`frameworks`] |
-//! | `/ui/tasks`, `/ui/tasks/FRAMEWORK/TASK` | tasks, with their output | [`tasks`] |
+//! | `/ui/frameworks`, `/ui/frameworks/ID` | frameworks, and why one gets no offers | [`frameworks`], [`why`] |
+//! | `/ui/tasks`, `/ui/tasks/FRAMEWORK/TASK` | tasks, with their output | [`tasks`], [`task`], [`sandbox`] |
 //! | `/ui/roles`, `/ui/offers`, `/ui/maintenance` | | [`roles`], [`offers`], [`maintenance`] |
 //! | `/ui/agents/ID/files?path=…` | files of an agent | [`files`] |
-//! | `/ui/live?page=…` | news of a page | [`live`] |
+//! | `…/kill`, `…/teardown`, `…/drain`, `…/reactivate` | what will happen (GET), and the call (POST) | [`action`] |
+//! | `/ui/live?page=…` | updates of pages | [`live`], [`watched`] |
 //!
-//! A page is a pure function of a [`Look`]. [`layout`] is what all pages have in common, [`table`] their tables,
-//! [`parts`] the smaller pieces. Everything that a framework, an agent or a task says becomes text in it; `maud`
-//! escapes it. No page has a style or a script of its own, so the browser is told to run none but [`assets`].
+//! A page is a function of a [`look::Look`]. [`handlers`] take one, and ask the leader and agents in the name of
+//! the [`visitor`]. [`layout`] is what all pages have in common, [`table`] their tables, [`parts`] and [`bars`] the
+//! smaller pieces. Everything that a framework, an agent or a task says becomes text; `maud` escapes it. No page has
+//! a style or a script of its own, so the browser is told to run none but [`assets`].
 
+mod action;
 mod agents;
 mod assets;
+mod bars;
+mod column;
+mod failovers;
 mod files;
 mod frameworks;
+mod handlers;
 mod layout;
 mod listing;
 mod live;
 mod look;
 mod maintenance;
 mod masters;
+mod metrics;
 mod offers;
 mod overview;
 mod page;
@@ -35,7 +43,11 @@ mod parts;
 mod roles;
 mod sandbox;
 mod table;
+mod task;
 mod tasks;
+mod visitor;
+mod watched;
+mod why;
 
 #[cfg(test)]
 mod tests;
@@ -43,15 +55,13 @@ mod tests;
 use std::sync::Arc;
 
 use axum::Router;
-use axum::body::Body;
-use axum::extract::State;
-use axum::http::{Response, StatusCode, Uri};
 use axum::routing::get;
-use maud::html;
+use tokio::sync::Semaphore;
 
-use self::live::Watched;
-use self::page::Page;
-use crate::api::{ApiCx, answer_at_leisure};
+pub(crate) use self::handlers::{first_page, home};
+pub(crate) use self::metrics::METRICS;
+use self::watched::Watched;
+use crate::api::ApiCx;
 
 /// What the handlers share.
 #[derive(Debug, Clone)]
@@ -60,11 +70,14 @@ pub(crate) struct Pages {
     /// The operator API, which sends writes on to the leader.
     operator: Router,
     watched: Arc<Watched>,
+    /// A permit for each stream of updates.
+    streams: Arc<Semaphore>,
 }
 
 impl Pages {
     pub(crate) fn new(cx: ApiCx, operator: Router) -> Self {
         Self {
+            streams: Arc::new(Semaphore::new(cx.ui.ui_streams_max.into())),
             cx,
             operator,
             watched: Arc::default(),
@@ -75,43 +88,10 @@ impl Pages {
 /// All pages.
 pub(crate) fn routes(pages: Pages) -> Router {
     Router::new()
-        .route("/ui", get(any_page))
+        .route("/ui", get(handlers::show))
         .route("/ui/live", get(live::live))
         .route("/ui/assets/{name}", get(assets::asset))
         .route("/ui/agents/{agent}/files", get(files::files))
-        .route("/ui/tasks/{framework}/{task}", get(tasks::with_output))
-        .route("/ui/frameworks/{framework}", get(frameworks::with_reason))
-        .route("/ui/{*page}", get(any_page))
+        .route("/ui/{*page}", get(handlers::show).post(handlers::act))
         .with_state(pages)
-}
-
-/// The overview, at the address where people begin.
-pub(crate) async fn home(cx: ApiCx) -> Response<Body> {
-    respond(&cx, Page::Overview, None).await
-}
-
-async fn any_page(State(pages): State<Pages>, uri: Uri) -> Response<Body> {
-    match Page::at(uri.path()) {
-        Some(page) => respond(&pages.cx, page, uri.query()).await,
-        None => missing(&pages.cx, "There is no such page."),
-    }
-}
-
-/// Renders a page that needs nothing but the state.
-async fn respond(cx: &ApiCx, page: Page, query: Option<&str>) -> Response<Body> {
-    let look = look::Look::now(cx);
-    let listing = listing::Listing::of(query);
-    answer_at_leisure(move || match page.render(&look, &listing) {
-        Some(main) => layout::whole(&look, &page, &main, &html! {}),
-        None => layout::error(
-            &look,
-            StatusCode::NOT_FOUND,
-            "It is not known here: it may have been removed, or this master has not heard of it yet.",
-        ),
-    })
-    .await
-}
-
-fn missing(cx: &ApiCx, why: &str) -> Response<Body> {
-    layout::error(&look::Look::now(cx), StatusCode::NOT_FOUND, why)
 }

@@ -5,10 +5,10 @@ use percent_encoding::percent_decode_str;
 
 use super::listing::Listing;
 use super::look::Look;
-use super::{agents, frameworks, maintenance, masters, offers, overview, roles, tasks};
+use super::{agents, frameworks, maintenance, masters, offers, overview, roles, task, tasks};
 
 /// One of them.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) enum Page {
     Overview,
     Masters,
@@ -27,13 +27,13 @@ impl Page {
     /// Those that every page links to, with their names.
     pub(super) const LISTED: [(Self, &str); 8] = [
         (Self::Overview, "Overview"),
-        (Self::Masters, "Masters"),
-        (Self::Agents, "Agents"),
-        (Self::Frameworks, "Frameworks"),
         (Self::Tasks, "Tasks"),
+        (Self::Frameworks, "Frameworks"),
+        (Self::Agents, "Agents"),
         (Self::Roles, "Roles"),
         (Self::Offers, "Offers"),
         (Self::Maintenance, "Maintenance"),
+        (Self::Masters, "Masters"),
     ];
 
     /// The page of a path.
@@ -122,12 +122,12 @@ impl Page {
             Self::Agents => agents::all(look, listing),
             Self::Agent(id) => agents::one(look, id, listing)?,
             Self::Frameworks => frameworks::all(look, listing),
-            Self::Framework(id) => frameworks::one(look, id)?,
+            Self::Framework(id) => frameworks::one(look, id, listing)?,
             Self::Tasks => tasks::all(look, listing),
-            Self::Task { framework, task } => tasks::one(look, framework, task)?,
+            Self::Task { framework, task } => task::page(look, framework, task)?,
             Self::Roles => roles::page(look, listing),
             Self::Offers => offers::page(look, listing),
-            Self::Maintenance => maintenance::page(look),
+            Self::Maintenance => maintenance::page(look, listing),
         })
     }
 }

@@ -1,15 +1,55 @@
 //! Small pieces of pages.
 
+use std::borrow::Cow;
 use std::time::Duration;
 
 use maud::{Markup, html};
-use regency_resources::{Milli, Quantities};
+use regency_resources::{Milli, Quantities, Resources};
 use regency_types::{FrameworkId, TaskState, WallTime};
 
 use super::page::Page;
 
-/// The resources that have columns, as in Mesos.
-pub(super) const RESOURCES: [&str; 4] = ["cpus", "gpus", "mem", "disk"];
+/// The resources that have columns, with their titles, as in Mesos.
+pub(super) const RESOURCES: [(&str, &str); 4] = [
+    ("cpus", "CPUs"),
+    ("gpus", "GPUs"),
+    ("mem", "Mem"),
+    ("disk", "Disk"),
+];
+/// Characters that are shown of a name, and of a message or command. They bound the size of a page.
+const NAME_CHARS_MAX: usize = 200;
+const PARAGRAPH_CHARS_MAX: usize = 4000;
+/// The end of the year 9999, after which RFC 3339 has no dates. A task can give its files any time.
+const WALL_MS_MAX: u64 = 253_402_300_799_000;
+
+/// A name from outside, cut if it is very long.
+pub(super) fn clipped(text: &str) -> Cow<'_, str> {
+    cut(text, NAME_CHARS_MAX)
+}
+
+/// The same for a longer text.
+pub(super) fn paragraph(text: &str) -> Cow<'_, str> {
+    cut(text, PARAGRAPH_CHARS_MAX)
+}
+
+fn cut(text: &str, chars_max: usize) -> Cow<'_, str> {
+    match text.char_indices().nth(chars_max) {
+        Some((end, _)) => format!("{}…", &text[..end]).into(),
+        None => text.into(),
+    }
+}
+
+/// An id without most of the cluster's uuid, which all have in common.
+pub(super) fn short_id(id: &str) -> Markup {
+    html! {
+        code title=(id) {
+            @match id.get(32..).filter(|rest| rest.len() > 4) {
+                Some(rest) => { "…" (rest) }
+                None => (id),
+            }
+        }
+    }
+}
 
 /// A moment. The script shows how long ago it was.
 pub(super) fn at(wall: WallTime) -> Markup {
@@ -18,11 +58,9 @@ pub(super) fn at(wall: WallTime) -> Markup {
 }
 
 /// The same as text.
-pub(super) fn moment(wall: WallTime) -> String {
-    let at = std::time::UNIX_EPOCH.checked_add(Duration::from_millis(wall.0));
-    at.map_or_else(String::new, |at| {
-        humantime::format_rfc3339_seconds(at).to_string()
-    })
+fn moment(wall: WallTime) -> String {
+    let at = std::time::UNIX_EPOCH + Duration::from_millis(wall.0.min(WALL_MS_MAX));
+    humantime::format_rfc3339_seconds(at).to_string()
 }
 
 /// How long something took, or how old it is.
@@ -45,63 +83,84 @@ pub(super) fn count(n: usize, noun: &str) -> String {
     }
 }
 
-/// An amount in the unit that people read it in: what is counted in megabytes, as GB from there on.
+/// A size in the largest unit of which it has one.
+pub(super) fn bytes(n: f64) -> String {
+    let (mut n, mut unit) = (n, "B");
+    for larger in ["KB", "MB", "GB", "TB", "PB"] {
+        if n >= 1024.0 {
+            (n, unit) = (n / 1024.0, larger);
+        }
+    }
+    format!("{} {unit}", (n * 10.0).round() / 10.0)
+}
+
+/// An amount of a resource in the unit that people read it in.
 pub(super) fn amount(name: &str, amount: Milli) -> String {
     match name {
-        "mem" | "disk" if amount >= Milli::from_units(1024) => {
-            format!("{:.1} GB", amount.to_f64() / 1024.0)
-        }
-        "mem" | "disk" => format!("{amount} MB"),
+        "mem" | "disk" if !amount.is_zero() => bytes(amount.to_f64() * 1024.0 * 1024.0),
         _ => amount.to_string(),
     }
 }
 
-/// How much of something is in use, as a bar and in words.
-pub(super) fn share(name: &str, used: Milli, total: Milli) -> Markup {
-    let text = format!("{} / {}", amount(name, used), amount(name, total));
-    html! {
-        @if total > Milli::default() {
-            meter min="0" max=(total) value=(used) title=(text) aria-hidden="true" {}
-            " "
-        }
-        (text)
-    }
+/// `2 cpus, 1.5 GB mem`.
+pub(super) fn amounts(all: &Quantities) -> String {
+    let all = all
+        .iter()
+        .map(|(name, one)| format!("{} {name}", amount(name, one)));
+    all.collect::<Vec<_>>().join(", ")
 }
 
-/// Everything that has a column.
-pub(super) fn shares(used: &Quantities, total: &Quantities) -> Markup {
-    html! {
-        dl {
-            @for name in RESOURCES {
-                @if name != "gpus" || total.has(name) {
-                    div { dt { (name) } dd { (share(name, used.get(name), total.get(name))) } }
-                }
-            }
-        }
-    }
+pub(super) fn quantities(resources: &Resources) -> Quantities {
+    let mut sum = Quantities::new();
+    crate::query::role::add(&mut sum, resources);
+    sum
 }
 
-/// The state of a task: in Mesos' word, and by a shape beside the colour.
+/// Whether a task ended in a way that nobody wanted.
+pub(super) fn has_failed(state: TaskState) -> bool {
+    state.is_terminal() && !matches!(state, TaskState::Finished | TaskState::Killed)
+}
+
+/// The state of a task, without `TASK_` as on Mesos' pages. The style adds a shape to the colour.
 pub(super) fn task_state(state: TaskState) -> Markup {
-    let (class, sign) = match state {
-        TaskState::Running => ("good", "●"),
-        TaskState::Finished => ("dim", "✓"),
-        TaskState::Staging | TaskState::Starting | TaskState::Killing => ("warn", "○"),
-        TaskState::Killed => ("dim", "■"),
-        TaskState::Unreachable | TaskState::Unknown => ("warn", "?"),
-        _ => ("bad", "✗"),
+    let class = match state {
+        TaskState::Running => "good",
+        _ if has_failed(state) => "bad",
+        _ if state.is_terminal() => "dim",
+        _ => "warn",
     };
-    html! { span class=(class) { span aria-hidden="true" { (sign) } " " (state.name()) } }
+    html! { span class={ "badge " (class) } { (state.name().trim_start_matches("TASK_")) } }
+}
+
+/// The state of anything else; nothing for an empty word.
+pub(super) fn badge(word: &str) -> Markup {
+    let class = match word {
+        "" => return html! {},
+        "active" | "healthy" | "leader" => "good",
+        "unreachable" | "unhealthy" => "bad",
+        "completed" | "follower" | "learner" => "dim",
+        _ => "warn",
+    };
+    html! { span class={ "badge " (class) } { (word) } }
+}
+
+/// The top of the page of one agent, framework or task.
+pub(super) fn heading(kind: &str, name: &str, state: &Markup, buttons: &Markup) -> Markup {
+    html! {
+        div.heading { h1 { span.dim { (kind) } " " (clipped(name)) } (state) div.buttons { (buttons) } }
+    }
 }
 
 pub(super) fn agent_link(id: &str, text: &str) -> Markup {
-    let text = if text.is_empty() { id } else { text };
-    html! { a href=(Page::Agent(id.to_owned()).path()) { (text) } }
+    link(&Page::Agent(id.to_owned()), id, text)
 }
 
 pub(super) fn framework_link(id: &FrameworkId, text: &str) -> Markup {
-    let text = if text.is_empty() { id.as_str() } else { text };
-    html! { a href=(Page::Framework(id.to_string()).path()) { (text) } }
+    link(&Page::Framework(id.to_string()), id.as_str(), text)
+}
+
+fn link(page: &Page, id: &str, text: &str) -> Markup {
+    html! { a href=(page.path()) { @if text.trim().is_empty() { (short_id(id)) } @else { (clipped(text)) } } }
 }
 
 /// Names and values beside each other, but for those that say nothing.
@@ -125,5 +184,7 @@ mod tests {
             assert_eq!(seconds(Duration::from_millis(ms)), text);
         }
         assert_eq!(moment(WallTime(0)), "1970-01-01T00:00:00Z");
+        assert_eq!(moment(WallTime(u64::MAX)), "9999-12-31T23:59:59Z");
+        assert_eq!(cut("äöü", 2), "äö…");
     }
 }

@@ -1,87 +1,88 @@
 //! Roles: what they have, beside what is kept for them and the most they may have.
 
-use maud::{Markup, html};
-use regency_resources::Milli;
-use regency_state::model::{Quota, RoleConfig};
+use std::collections::BTreeSet;
 
+use maud::{Markup, html};
+use regency_resources::{Milli, Quantities};
+use regency_state::model::Quota;
+
+use super::bars::{bar, swatch};
+use super::column::Column;
 use super::listing::Listing;
 use super::look::Look;
-use super::parts::{RESOURCES, amount};
-use super::table::{Column, listed};
+use super::parts::{amount, amounts};
+use super::table::listed;
 use crate::query::role::{RoleTotals, totals};
 
 struct Row<'a> {
     name: &'a str,
     totals: RoleTotals<'a>,
-    config: Option<&'a RoleConfig>,
-}
-
-impl Row<'_> {
-    fn quota(&self) -> Option<&Quota> {
-        let quota = &self.config?.quota;
-        (!quota.is_empty()).then_some(quota)
-    }
-
-    fn weight(&self) -> Milli {
-        let weight = self.config.and_then(|config| config.weight);
-        weight.unwrap_or(Milli::from_units(1))
-    }
+    weight: Milli,
+    quota: Quota,
+    /// Of the cluster.
+    capacity: &'a Quantities,
 }
 
 pub(super) fn page(look: &Look, listing: &Listing) -> Markup {
-    let view = look.view();
-    let rows = totals(&view).into_iter().map(|(name, totals)| Row {
+    let state = look.state();
+    let capacity = state.capacity();
+    let roles = totals(&look.view())
+        .into_iter()
+        .filter(|(name, _)| look.shows_role(name));
+    let rows = roles.map(|(name, totals)| Row {
         name,
         totals,
-        config: look
-            .state()
-            .role_configs()
-            .find(|config| config.role == name)
-            .map(AsRef::as_ref),
+        weight: state.weight_of(name),
+        quota: state.quota_of(name),
+        capacity: &capacity,
     });
     let columns = [
-        Column::new("Role", |row: &Row<'_>| row.name.to_owned()),
-        Column::new("Weight", |row: &Row<'_>| row.weight().to_string())
-            .sorted(|row| row.weight().0),
-        Column::new("Frameworks", |row: &Row<'_>| {
-            row.totals.frameworks.len().to_string()
-        })
-        .sorted(|row| i64::try_from(row.totals.frameworks.len()).unwrap_or(i64::MAX)),
-        Column::new("Allocated", |row: &Row<'_>| {
-            row.totals.allocated.to_string()
+        Column::text("Role", |row: &Row<'_>| row.name.to_owned()),
+        Column::number("Weight", |row: &Row<'_>| row.weight.to_f64()),
+        Column::number("Frameworks", |row: &Row<'_>| {
+            row.totals.frameworks.len() as f64
         }),
-        Column::new("Offered", |row: &Row<'_>| row.totals.offered.to_string()),
-        Column::new("Reserved", |row: &Row<'_>| row.totals.reserved.to_string()),
-        Column::new("Quota", |row: &Row<'_>| {
-            row.quota().map_or_else(String::new, Quota::limits_text)
-        })
-        .shown(quota),
+        Column::text("Offered", |row: &Row<'_>| amounts(&row.totals.offered)),
+        Column::text("Allocated", |row: &Row<'_>| amounts(&row.totals.allocated)),
+        Column::text("Reserved", |row: &Row<'_>| amounts(&row.totals.reserved)),
+        Column::text("Quota", |row: &Row<'_>| row.quota.limits_text()).shown(quota),
     ];
     html! {
         h1 { "Roles" }
         (listed("roles", &columns, rows.collect(), listing))
+        ul.legend {
+            li { (swatch("used")) "consumption" }
+            li { (swatch("full")) "at the limit" }
+            li { (swatch("offered")) "unused guarantee" }
+            li { (swatch("idle")) "up to the limit, or without one, the size of the cluster" }
+        }
     }
 }
 
-/// For each resource that the quota names: how much of the limit is used, and what is guaranteed.
+/// Consumption, guarantee and limit of each resource that the quota names, and of CPUs and memory in use.
 fn quota(row: &Row<'_>) -> Markup {
-    let Some(quota) = row.quota() else {
-        return html! {};
-    };
-    let named = RESOURCES
-        .into_iter()
-        .filter(|name| quota.limits.contains_key(*name) || quota.guarantees.has(name));
+    let Quota { guarantees, limits } = &row.quota;
+    let mut consumed = row.totals.reserved.clone();
+    consumed.add_all(&row.totals.allocated_unreserved);
+    let mut names: BTreeSet<&str> = limits.keys().map(String::as_str).collect();
+    names.extend(guarantees.iter().map(|(name, _)| name));
+    names.extend(
+        ["cpus", "mem"]
+            .into_iter()
+            .filter(|name| consumed.has(name)),
+    );
     html! {
-        @for name in named {
-            @let used = row.totals.allocated_unreserved.get(name);
-            @let (guarantee, limit) = (quota.guarantees.get(name), quota.limits.get(name));
-            div {
-                @if let Some(limit) = limit {
-                    meter min="0" max=(limit) value=(used) aria-hidden="true" {} " "
-                }
+        @for name in names {
+            @let (used, guarantee, limit) = (consumed.get(name), guarantees.get(name), limits.get(name).copied());
+            @let class = if limit.is_some_and(|limit| used >= limit) { "full" } else { "used" };
+            @let whole = limit.unwrap_or_else(|| row.capacity.get(name));
+            div.share {
                 (name) " " (amount(name, used))
-                @if let Some(limit) = limit { " of " (amount(name, *limit)) }
-                @if !guarantee.is_zero() { ", guaranteed " (amount(name, guarantee)) }
+                span.dim {
+                    @if !guarantee.is_zero() { ", guarantee " (amount(name, guarantee)) }
+                    @if let Some(limit) = limit { ", limit " (amount(name, limit)) } @else { ", no limit" }
+                }
+                (bar(whole.to_f64(), [("offered", 0.0, guarantee.to_f64()), (class, 0.0, used.to_f64())]))
             }
         }
     }

@@ -1,18 +1,23 @@
 //! Files of tasks, fetched from their agents by this master: a browser reaches the masters, but not always the agents.
 
-use axum::body::{Body, Bytes};
-use axum::http::{Request, Response, StatusCode};
-use http_body_util::BodyExt as _;
+use std::time::Duration;
+
+use axum::http::StatusCode;
 use maud::{Markup, html};
+use regency_state::State;
 use regency_state::model::Task;
 use serde::Deserialize;
-use serde::de::DeserializeOwned;
 
-use super::page::encoded;
-use crate::api::{ApiCx, agent_file};
+use super::page::{Page, encoded};
+use super::tasks::TaskRow;
+use super::visitor::{Failure, Visitor};
+use crate::api::ApiCx;
+use crate::query::task::info;
 
-/// How much of the end of a file is shown.
-const TAIL_BYTES: u64 = 50 * 1024;
+/// How much of a file is shown at once.
+const EXCERPT_BYTES: u64 = 50 * 1024;
+/// The rest of the page does not wait longer for an agent. The script goes on trying.
+const AGENT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A place among the files of an agent.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -21,16 +26,18 @@ pub(super) struct Sandbox {
     pub(super) path: String,
 }
 
-/// The end of a file.
-#[derive(Debug)]
-pub(super) struct Tail {
+/// A part of a file.
+#[derive(Debug, Default)]
+struct Excerpt {
     text: String,
-    /// Where in the file it ends.
+    /// Where the part before it ends, if one is kept.
+    earlier: Option<u64>,
     end: u64,
 }
 
+/// What `/files/read` answers.
 #[derive(Debug, Deserialize)]
-struct Part {
+struct Read {
     offset: u64,
     data: String,
 }
@@ -44,88 +51,128 @@ impl Sandbox {
             agent: task.agent.to_string(),
             path: match &task.executor {
                 None => format!("{executors}/{id}/runs/latest"),
+                // Only a member of a group has both an executor and a command.
+                Some(of) if info(task).command.is_some() => {
+                    format!("{executors}/{}/runs/latest/tasks/{id}", of.executor)
+                }
                 Some(of) => format!("{executors}/{}/runs/latest", of.executor),
             },
         }
     }
 
-    /// A file in it.
-    pub(super) fn file(&self, name: &str) -> Self {
+    /// Another place on the same agent.
+    pub(super) fn at(&self, path: String) -> Self {
         Self {
             agent: self.agent.clone(),
-            path: format!("{}/{name}", self.path),
+            path,
         }
     }
-}
 
-/// Asks an agent for the end of a file.
-///
-/// # Errors
-/// Why there is none, in words.
-pub(super) async fn tail(cx: &ApiCx, file: &Sandbox) -> Result<Tail, String> {
-    let path = encoded(&file.path);
-    let end: Part = ask(cx, &file.agent, "read", &format!("path={path}")).await?;
-    let begin = end.offset.saturating_sub(TAIL_BYTES);
-    let query = format!("path={path}&offset={begin}&length={TAIL_BYTES}");
-    let part: Part = ask(cx, &file.agent, "read", &query).await?;
-    // Half a line at the beginning confuses more than it tells.
-    let text = match part.data.split_once('\n') {
-        Some((_, rest)) if begin > 0 => rest.to_owned(),
-        _ => part.data,
-    };
-    Ok(Tail {
-        text,
-        end: end.offset,
-    })
-}
-
-/// Asks an agent for JSON.
-///
-/// # Errors
-/// Why there is none, in words.
-pub(super) async fn ask<T: DeserializeOwned>(
-    cx: &ApiCx,
-    agent: &str,
-    route: &str,
-    query: &str,
-) -> Result<T, String> {
-    let request = Request::builder().uri(format!("/?{query}")).body(());
-    let (mut head, ()) = request.map_err(|error| error.to_string())?.into_parts();
-    let response = agent_file(cx, agent, route, &mut head).await;
-    let (code, body) = whole(response).await?;
-    if code != StatusCode::OK {
-        return Err(match String::from_utf8_lossy(&body).trim() {
-            "" => code.to_string(),
-            why => why.to_owned(),
-        });
+    pub(super) fn name(&self) -> &str {
+        self.path.rsplit('/').next().unwrap_or_default()
     }
-    serde_json::from_slice(&body)
-        .map_err(|error| format!("the agent's answer cannot be read: {error}"))
-}
 
-async fn whole(response: Response<Body>) -> Result<(StatusCode, Bytes), String> {
-    let (head, body) = response.into_parts();
-    let body = body.collect().await.map_err(|error| error.to_string())?;
-    Ok((head.status, body.to_bytes()))
-}
+    pub(super) fn query(&self) -> String {
+        format!("path={}", encoded(&self.path))
+    }
 
-/// The end of a file, which the page's script follows.
-pub(super) fn shown(file: &Sandbox, tail: &Result<Tail, String>) -> Markup {
-    html! {
-        @match tail {
-            Ok(tail) => {
-                pre tabindex="0" data-agent=(file.agent) data-path=(file.path) data-offset=(tail.end) { (tail.text) }
-                p { a href=(download(file)) download { "Download" } }
+    /// The address of the page that lists it.
+    pub(super) fn page(&self) -> String {
+        format!("/ui/agents/{}/files?{}", encoded(&self.agent), self.query())
+    }
+
+    /// The address of the page that shows its content.
+    pub(super) fn viewer(&self) -> String {
+        self.page() + "&view=1"
+    }
+
+    /// Its address at one of the file routes of this master.
+    pub(super) fn route(&self, route: &str) -> String {
+        format!(
+            "/regency/agents/{}/files/{route}?{}",
+            encoded(&self.agent),
+            self.query()
+        )
+    }
+
+    async fn excerpt(
+        &self,
+        cx: &ApiCx,
+        visitor: &Visitor,
+        end: Option<u64>,
+    ) -> Result<Excerpt, Failure> {
+        let size: Read = visitor
+            .files(cx, &self.agent, "read", &self.query())
+            .await?;
+        let end = end.unwrap_or(u64::MAX).min(size.offset);
+        let begin = end.saturating_sub(EXCERPT_BYTES);
+        // No further than `end`, where the script goes on, even if the file has grown since.
+        let query = format!("{}&offset={begin}&length={}", self.query(), end - begin);
+        let part: Read = visitor.files(cx, &self.agent, "read", &query).await?;
+        // It begins later than asked when older output was rotated away.
+        let earlier = Some(begin).filter(|begin| *begin > 0 && *begin == part.offset);
+        // Half a line at the beginning goes to the earlier part, unless that leaves little of this one.
+        let cut = earlier.and(part.data.find('\n')).map(|at| at + 1);
+        let cut = cut
+            .filter(|cut| (*cut as u64) < EXCERPT_BYTES / 2)
+            .unwrap_or(0);
+        Ok(Excerpt {
+            text: part.data[cut..].to_owned(),
+            earlier: earlier.map(|begin| begin + cut as u64),
+            end,
+        })
+    }
+
+    /// The part of a file before `end`; without one its last part, which the page's script follows.
+    pub(super) async fn shown(&self, cx: &ApiCx, visitor: &Visitor, end: Option<u64>) -> Markup {
+        let excerpt = tokio::time::timeout(AGENT_TIMEOUT, self.excerpt(cx, visitor, end)).await;
+        let late = |_| {
+            Err(Failure::new(
+                StatusCode::GATEWAY_TIMEOUT,
+                "The agent does not answer.",
+            ))
+        };
+        let (excerpt, failure) = match excerpt.unwrap_or_else(late) {
+            Ok(excerpt) => (excerpt, None),
+            Err(failure) => (Excerpt::default(), Some(failure)),
+        };
+        let forbidden = failure
+            .as_ref()
+            .is_some_and(|one| one.code == StatusCode::FORBIDDEN);
+        let followed = (end.is_none() && !forbidden).then(|| self.route("read"));
+        html! {
+            section.file {
+                div.buttons {
+                    h2 { (self.name()) }
+                    @if let Some(earlier) = excerpt.earlier { a href={ (self.viewer()) "&end=" (earlier) } { "Earlier" } }
+                    @if end.is_some() { a href=(self.viewer()) { "End of file" } }
+                    @if !forbidden { a href=(self.route("download")) download { "Download" } }
+                }
+                p.note hidden[failure.is_none()] { @if let Some(failure) = &failure { (failure.why) } }
+                div.scroll tabindex="0" role="region" aria-label=(self.name()) hidden[failure.is_some()] {
+                    // HTML drops a line break right after the tag.
+                    pre data-read=[followed] data-offset=(excerpt.end) { "\n" (excerpt.text) }
+                }
             }
-            Err(why) => { p.dim { (why) } }
         }
     }
 }
 
-fn download(file: &Sandbox) -> String {
-    format!(
-        "/regency/agents/{}/files/download?path={}",
-        encoded(&file.agent),
-        encoded(&file.path)
-    )
+/// The ends of stderr and stdout on the page of a task; nothing on others.
+pub(super) async fn output(cx: &ApiCx, visitor: &Visitor, state: &State, page: &Page) -> Markup {
+    let row = match page {
+        Page::Task { framework, task } => TaskRow::find(state, framework, task),
+        _ => None,
+    };
+    let Some(sandbox) = row.map(|row| Sandbox::of(row.task)) else {
+        return html! {};
+    };
+    // The last lines of stderr are what most come for.
+    let [stderr, stdout] =
+        ["stderr", "stdout"].map(|name| sandbox.at(format!("{}/{name}", sandbox.path)));
+    let (stderr, stdout) = tokio::join!(
+        stderr.shown(cx, visitor, None),
+        stdout.shown(cx, visitor, None)
+    );
+    html! { div.output { (stderr) (stdout) } }
 }

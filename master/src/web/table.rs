@@ -1,42 +1,15 @@
 //! Tables that are searched, sorted and shown in pages by the master.
 
+use std::time::Instant;
+
 use maud::{Markup, html};
 
+use super::column::Column;
 use super::listing::Listing;
+use super::metrics;
 
 /// Rows on a page.
 const ROWS_MAX: usize = 100;
-
-/// A column of rows `T`.
-pub(super) struct Column<T> {
-    name: &'static str,
-    /// What it says: searched, and shown if nothing else is.
-    text: fn(&T) -> String,
-    shown: Option<fn(&T) -> Markup>,
-    /// What it is sorted by, if not by its text.
-    number: Option<fn(&T) -> i64>,
-}
-
-impl<T> Column<T> {
-    pub(super) const fn new(name: &'static str, text: fn(&T) -> String) -> Self {
-        Self {
-            name,
-            text,
-            shown: None,
-            number: None,
-        }
-    }
-
-    pub(super) const fn shown(mut self, shown: fn(&T) -> Markup) -> Self {
-        self.shown = Some(shown);
-        self
-    }
-
-    pub(super) const fn sorted(mut self, number: fn(&T) -> i64) -> Self {
-        self.number = Some(number);
-        self
-    }
-}
 
 /// The rows that `listing` asks for, with the means to ask for others.
 pub(super) fn listed<T>(
@@ -46,76 +19,85 @@ pub(super) fn listed<T>(
     listing: &Listing,
 ) -> Markup {
     let all = rows.len();
-    if !listing.search.is_empty() {
-        let wanted = listing.search.to_lowercase();
-        let says =
-            |row: &T, column: &Column<T>| (column.text)(row).to_lowercase().contains(&wanted);
-        rows.retain(|row| columns.iter().any(|column| says(row, column)));
-    }
-    if let Some(column) = columns.iter().find(|column| column.name == listing.sort) {
-        match column.number {
-            Some(number) => rows.sort_by_cached_key(number),
-            None => rows.sort_by_cached_key(column.text),
-        }
+    let skipped = search(&mut rows, columns, listing);
+    if let Some(column) = columns
+        .iter()
+        .find(|column| listing.is_sorted_by(column.name))
+    {
+        column.sort(&mut rows);
         if listing.descending {
             rows.reverse();
         }
     }
-    let found = rows.len();
-    let pages = found.div_ceil(ROWS_MAX).max(1);
+    let pages = rows.len().div_ceil(ROWS_MAX).max(1);
     let page = listing.page.min(pages - 1);
-    let shown = rows.iter().skip(page * ROWS_MAX).take(ROWS_MAX);
+    let shown = rows.chunks(ROWS_MAX).nth(page).unwrap_or_default();
     html! {
-        @if all > 1 || !listing.search.is_empty() {
+        @if all > 0 || !listing.search.is_empty() {
             form.search method="get" role="search" {
-                label { "Search " (caption) " " input type="search" name="search" value=(listing.search); }
-                @if !listing.sort.is_empty() {
-                    @let minus = if listing.descending { "-" } else { "" };
-                    input type="hidden" name="sort" value={ (minus) (listing.sort) };
-                }
+                @let label = format!("Search {caption}");
+                input type="search" name="search" value=(listing.search) aria-label=(label) placeholder=(label);
+                @for (name, value) in listing.kept_by_search() { input type="hidden" name=(name) value=(value); }
                 button { "Search" }
-                span.dim { (found) " of " (all) }
+                span.dim { (rows.len()) " of " (all) }
+                @if !listing.is_default() { a href=(listing.reset().query()) { "Reset" } }
             }
         }
-        (rows_of(caption, columns, shown, Some(listing)))
+        @if skipped > 0 {
+            p.note.warn { (skipped) " " (caption) " were not searched within --ui-search-timeout." }
+        }
+        (table(caption, columns, shown, Some(listing)))
         @if pages > 1 {
-            nav.pages aria-label={ "Pages of " (caption) } {
-                @if page > 0 { a rel="prev" href=(listing.at_page(page - 1).query()) { "Previous" } }
+            nav.buttons aria-label={ "Pages of " (caption) } {
+                @if page > 0 { a.button rel="prev" href=(listing.at_page(page - 1).query()) { "Previous" } }
                 span { "Page " (page + 1) " of " (pages) }
-                @if page + 1 < pages { a rel="next" href=(listing.at_page(page + 1).query()) { "Next" } }
+                @if page + 1 < pages { a.button rel="next" href=(listing.at_page(page + 1).query()) { "Next" } }
             }
         }
     }
 }
 
-/// A short table, all of it.
-pub(super) fn short<'a, T: 'a>(
-    caption: &str,
-    columns: &[Column<T>],
-    rows: impl Iterator<Item = &'a T>,
-) -> Markup {
-    rows_of(caption, columns, rows, None)
+/// Keeps the rows that have each word in some column. Returns for how many there was no time.
+fn search<T>(rows: &mut Vec<T>, columns: &[Column<T>], listing: &Listing) -> usize {
+    let wanted = listing.search.to_lowercase();
+    if wanted.is_empty() {
+        return 0;
+    }
+    let (begun, mut skipped) = (Instant::now(), 0);
+    rows.retain(|row| {
+        wanted.split_whitespace().all(|word| {
+            let late = listing.timeout.is_some_and(|max| begun.elapsed() >= max);
+            skipped += usize::from(late);
+            !late && columns.iter().any(|column| column.contains(row, word))
+        })
+    });
+    if skipped > 0 {
+        metrics::limit_reached("search");
+    }
+    skipped
 }
 
-fn rows_of<'a, T: 'a>(
-    caption: &str,
-    columns: &[Column<T>],
-    rows: impl Iterator<Item = &'a T>,
-    listing: Option<&Listing>,
-) -> Markup {
-    let mut rows = rows.peekable();
+/// A short table, all of it, below a heading.
+pub(super) fn short<T>(caption: &str, columns: &[Column<T>], rows: &[T]) -> Markup {
+    html! { h2 { (caption) } (table(caption, columns, rows, None)) }
+}
+
+fn table<T>(caption: &str, columns: &[Column<T>], rows: &[T], listing: Option<&Listing>) -> Markup {
+    if rows.is_empty() {
+        return html! { p.card.dim { "No " (caption) "." } };
+    }
+    let columns: Vec<_> = columns
+        .iter()
+        .filter(|column| column.is_needed(rows))
+        .collect();
     html! {
-        @if rows.peek().is_none() {
-            p.dim { "No " (caption) "." }
-        } @else {
-            div.wide tabindex="0" role="region" aria-label=(caption) {
-                table {
-                    caption { (caption) }
-                    thead { tr { @for column in columns { (head(column, listing)) } } }
-                    tbody {
-                        @for row in rows {
-                            tr { @for column in columns { (cell(column, row)) } }
-                        }
+        // It scrolls in a narrow window, also by keyboard.
+        div.wide tabindex="0" role="region" aria-label=(caption) {
+            table {
+                thead { tr { @for column in &columns { (head(column, listing)) } } }
+                tbody {
+                    @for row in rows {
+                        tr { @for column in &columns { td class=[class(column)] { (column.cell(row)) } } }
                     }
                 }
             }
@@ -123,26 +105,25 @@ fn rows_of<'a, T: 'a>(
     }
 }
 
-fn head<T>(column: &Column<T>, listing: Option<&Listing>) -> Markup {
-    let name = column.name;
-    let Some(listing) = listing else {
-        return html! { th scope="col" { (name) } };
-    };
-    let sort = (listing.sort == name).then_some(match listing.descending {
-        true => "descending",
-        false => "ascending",
-    });
-    html! {
-        th scope="col" aria-sort=[sort] { a href=(listing.sorted_by(name).query()) { (name) } }
-    }
+fn class<T>(column: &Column<T>) -> Option<&'static str> {
+    column.is_numeric().then_some("n")
 }
 
-fn cell<T>(column: &Column<T>, row: &T) -> Markup {
+fn head<T>(column: &Column<T>, listing: Option<&Listing>) -> Markup {
+    let name = column.name;
+    let sorted = listing.filter(|listing| listing.is_sorted_by(name));
+    let sort = sorted.map(|listing| {
+        if listing.descending {
+            "descending"
+        } else {
+            "ascending"
+        }
+    });
     html! {
-        td.n[column.number.is_some()] {
-            @match column.shown {
-                Some(shown) => (shown(row)),
-                None => ((column.text)(row)),
+        th scope="col" class=[class(column)] aria-sort=[sort] {
+            @match listing {
+                Some(listing) => a href=(listing.sorted_by(name).query()) { (name) },
+                None => (name),
             }
         }
     }
@@ -150,36 +131,50 @@ fn cell<T>(column: &Column<T>, row: &T) -> Markup {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
-    fn columns() -> [Column<u32>; 2] {
-        [
-            Column::new("Name", |n: &u32| format!("<row {n}>")),
-            Column::new("Size", |n: &u32| n.to_string()).sorted(|n| i64::from(*n)),
-        ]
+    fn rows(listing: &Listing) -> String {
+        let columns = [
+            Column::text("Name", |n: &u32| format!("<row {n}>")),
+            Column::number("Size", |n: &u32| f64::from(*n)),
+            Column::text("Last", |n: &u32| "yes".repeat(usize::from(*n == 249))).optional(),
+        ];
+        listed("rows", &columns, (0..250).collect(), listing).into_string()
     }
 
     fn shown(query: &str) -> String {
-        let listing = Listing::of(Some(query));
-        listed("rows", &columns(), (0..250).collect(), &listing).into_string()
+        rows(&Listing::of(Some(query)))
     }
 
     #[test]
     fn rows_are_searched_sorted_and_shown_in_pages() {
-        let first = shown("");
-        assert!(first.contains("&lt;row 99&gt;") && !first.contains("&lt;row 100&gt;"));
-        assert!(first.contains("Page 1 of 3") && first.contains("250 of 250"));
+        for first in [shown(""), shown("sort=Name")] {
+            assert!(first.contains("&lt;row 99&gt;") && !first.contains("&lt;row 100&gt;"));
+            assert!(first.contains("Page 1 of 3") && first.contains("250 of 250"));
+        }
         let last = shown("page=9&sort=-Size");
         assert!(last.contains("&lt;row 0&gt;") && last.contains("Page 3 of 3"));
         assert!(last.contains("aria-sort=\"descending\""));
-        let found = shown("search=ROW%2024");
-        assert!(found.contains("11 of 250"), "{found}");
-        assert!(shown("search=%3Cb%3E").contains("value=\"&lt;b&gt;\""));
-        let none: [u32; 0] = [];
-        assert!(
-            short("rows", &columns(), none.iter())
-                .into_string()
-                .contains("No rows.")
-        );
+        // 24, 124, 224, and 240 to 249.
+        assert!(shown("search=ROW%2024").contains(">13 of 250"));
+        assert!(shown("search=yes+24").contains(">1 of 250"));
+        let none = shown("search=%3Cb%3E");
+        assert!(none.contains("value=\"&lt;b&gt;\"") && none.contains("No rows."));
+    }
+
+    #[test]
+    fn an_optional_column_is_shown_when_it_has_a_value() {
+        assert!(!shown("").contains("Last") && shown("page=3").contains("Last"));
+    }
+
+    #[test]
+    fn a_search_that_runs_out_of_time_says_so() {
+        let listing = Listing {
+            timeout: Some(Duration::ZERO),
+            ..Listing::of(Some("search=row"))
+        };
+        assert!(rows(&listing).contains("250 rows were not searched"));
     }
 }

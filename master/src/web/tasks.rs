@@ -1,184 +1,191 @@
-//! Tasks: all of them, and one with its history and its output.
+//! Tables of tasks.
 
+use std::cmp::Reverse;
 use std::sync::Arc;
 
-use axum::body::Body;
-use axum::extract::{Path, State};
-use axum::http::Response;
 use maud::{Markup, html};
-use regency_state::State as ClusterState;
-use regency_state::model::{Framework, StatusRecord, Task};
-use regency_types::{FrameworkId, TaskId, TaskKey};
+use regency_state::State;
+use regency_state::model::{Agent, Framework, Task};
+use regency_types::{FrameworkId, TaskId, TaskKey, WallTime};
 
+use super::column::Column;
 use super::listing::Listing;
 use super::look::Look;
-use super::page::{Page, encoded};
-use super::parts::{agent_link, at, facts, framework_link, task_state};
-use super::sandbox::{self, Sandbox};
-use super::table::{Column, listed, short};
-use super::{Pages, layout, respond};
-use crate::query::task::{began, info, sent};
+use super::page::Page;
+use super::parts::{agent_link, badge, clipped, framework_link, task_state};
+use super::sandbox::Sandbox;
+use super::table::{listed, short};
+use crate::query::task::{began, sent};
+
+/// Rows of a short table of tasks.
+const NEWEST_MAX: usize = 10;
 
 /// A task and those that it is shown with.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct TaskRow<'a> {
     pub(super) task: &'a Task,
     pub(super) framework: &'a Framework,
-    pub(super) host: &'a str,
+    state: &'a State,
+}
+
+/// Those that are registered, and those that ended and are remembered.
+fn frameworks(state: &State) -> impl Iterator<Item = &Framework> {
+    let ended = state.completed_frameworks().map(|ended| &ended.framework);
+    state.frameworks().map(Arc::as_ref).chain(ended)
 }
 
 impl<'a> TaskRow<'a> {
     /// All that are known: those that frameworks have, and what is kept of those that ended.
-    pub(super) fn all(state: &'a ClusterState) -> impl Iterator<Item = Self> {
-        let ended = state.completed_frameworks().map(|ended| &ended.framework);
-        let frameworks = state.frameworks().map(Arc::as_ref).chain(ended);
-        frameworks.flat_map(move |framework| {
-            let tasks = state.tasks_of(framework).chain(&framework.completed_tasks);
-            tasks.map(move |task| Self::new(state, framework, task))
+    pub(super) fn all(state: &'a State) -> impl Iterator<Item = Self> {
+        let active = state.tasks().filter_map(|task| Self::active(state, task));
+        active.chain(Self::completed(state))
+    }
+
+    pub(super) fn of_framework(
+        state: &'a State,
+        framework: &'a Framework,
+    ) -> impl Iterator<Item = Self> {
+        let tasks = state.tasks_of(framework).chain(&framework.completed_tasks);
+        tasks.map(move |task| Self {
+            task,
+            framework,
+            state,
         })
     }
 
-    fn new(state: &'a ClusterState, framework: &'a Framework, task: &'a Task) -> Self {
-        Self {
+    pub(super) fn of_agent(state: &'a State, agent: &'a Agent) -> impl Iterator<Item = Self> {
+        let active = agent
+            .tasks
+            .iter()
+            .filter_map(|key| Self::active(state, state.task(key)?));
+        active.chain(Self::completed(state).filter(|row| row.task.agent == agent.id))
+    }
+
+    /// The newest launch of an id that is known.
+    pub(super) fn find(state: &'a State, framework: &str, task: &str) -> Option<Self> {
+        let key = TaskKey {
+            framework: FrameworkId::new(framework).ok()?,
+            task: TaskId::new(task).ok()?,
+        };
+        let framework = frameworks(state).find(|one| one.id == key.framework)?;
+        let completed = || {
+            framework
+                .completed_tasks
+                .iter()
+                .rfind(|task| task.key == key)
+        };
+        let task = state.task(&key).or_else(completed)?;
+        Some(Self {
             task,
             framework,
-            host: state
-                .agent(&task.agent)
-                .map_or("", |agent| &agent.spec.hostname),
+            state,
+        })
+    }
+
+    fn active(state: &'a State, task: &'a Task) -> Option<Self> {
+        let framework = state.framework(&task.key.framework)?;
+        Some(Self {
+            task,
+            framework,
+            state,
+        })
+    }
+
+    fn completed(state: &'a State) -> impl Iterator<Item = Self> {
+        frameworks(state).flat_map(move |framework| {
+            framework.completed_tasks.iter().map(move |task| Self {
+                task,
+                framework,
+                state,
+            })
+        })
+    }
+
+    /// Empty when the agent was removed.
+    pub(super) fn host(&self) -> &'a str {
+        self.state
+            .agent(&self.task.agent)
+            .map_or("", |agent| &agent.spec.hostname)
+    }
+
+    /// Empty without a health check.
+    pub(super) fn health(&self) -> &'static str {
+        match sent(self.task).and_then(|status| status.healthy) {
+            Some(true) if !self.task.is_terminal() => "healthy",
+            Some(false) => "unhealthy",
+            _ => "",
         }
     }
 
-    fn page(&self) -> Page {
-        Page::Task {
-            framework: self.task.key.framework.to_string(),
-            task: self.task.key.task.to_string(),
-        }
+    fn stopped(&self) -> Option<WallTime> {
+        let last = self
+            .task
+            .statuses
+            .last()
+            .filter(|_| self.task.is_terminal());
+        last.map(|record| record.wall)
+    }
+
+    fn link(&self) -> Markup {
+        let TaskKey { framework, task } = &self.task.key;
+        let page = Page::Task {
+            framework: framework.to_string(),
+            task: task.to_string(),
+        };
+        html! { a href=(page.path()) { (clipped(task.as_str())) } }
     }
 }
 
-/// As in Mesos, with the sandbox on the page of the task.
-pub(super) fn columns<'a>() -> Vec<Column<TaskRow<'a>>> {
-    vec![
-        Column::new("Framework", |row: &TaskRow<'_>| {
+fn columns<'a>() -> [Column<TaskRow<'a>>; 10] {
+    [
+        Column::text("Framework", |row: &TaskRow<'_>| {
             row.framework.spec.name.clone()
         })
         .shown(|row| framework_link(&row.framework.id, &row.framework.spec.name)),
-        Column::new("ID", |row: &TaskRow<'_>| row.task.key.task.to_string())
-            .shown(|row| html! { a href=(row.page().path()) { (row.task.key.task) } }),
-        Column::new("Name", |row: &TaskRow<'_>| row.task.name.clone()),
-        Column::new("Role", |row: &TaskRow<'_>| row.task.role.clone()),
-        Column::new("State", |row: &TaskRow<'_>| {
+        Column::text("ID", |row: &TaskRow<'_>| row.task.key.task.to_string()).shown(TaskRow::link),
+        Column::text("Name", |row| row.task.name.clone()),
+        Column::text("Role", |row| row.task.role.clone()),
+        Column::text("State", |row: &TaskRow<'_>| {
             row.task.state.name().to_owned()
         })
         .shown(|row| task_state(row.task.state)),
-        Column::new("Started", |row: &TaskRow<'_>| began(row.task).0.to_string())
-            .shown(|row| at(began(row.task)))
-            .sorted(|row| i64::try_from(began(row.task).0).unwrap_or(i64::MAX)),
-        Column::new("Host", |row: &TaskRow<'_>| row.host.to_owned())
-            .shown(|row| agent_link(row.task.agent.as_str(), row.host)),
+        Column::text("Health", |row: &TaskRow<'_>| row.health().to_owned())
+            .shown(|row| badge(row.health()))
+            .optional(),
+        Column::time("Started", |row| Some(began(row.task))),
+        Column::time("Stopped", TaskRow::stopped),
+        Column::text("Host", |row: &TaskRow<'_>| row.host().to_owned())
+            .shown(|row| agent_link(row.task.agent.as_str(), row.host())),
+        Column::text("Files", |_: &TaskRow<'_>| String::new())
+            .shown(|row| html! { a href=(Sandbox::of(row.task).page()) { "Sandbox" } }),
     ]
 }
 
 pub(super) fn all(look: &Look, listing: &Listing) -> Markup {
-    let mut rows: Vec<TaskRow<'_>> = TaskRow::all(look.state()).collect();
-    // The newest first, unless somebody wants another order.
-    rows.sort_by_cached_key(|row| std::cmp::Reverse(began(row.task)));
     html! {
         h1 { "Tasks" }
-        (listed("tasks", &columns(), rows, listing))
+        (table(TaskRow::all(look.state()).collect(), listing))
     }
 }
 
-/// The newest launch of an id that is known.
-fn find<'a>(state: &'a ClusterState, framework: &str, task: &str) -> Option<TaskRow<'a>> {
-    let key = TaskKey {
-        framework: FrameworkId::new(framework).ok()?,
-        task: TaskId::new(task).ok()?,
-    };
-    let ended = state.completed_frameworks().map(|ended| &ended.framework);
-    let mut frameworks = state.frameworks().map(Arc::as_ref).chain(ended);
-    let framework = frameworks.find(|one| one.id == key.framework)?;
-    let completed = || {
-        let mut newest_first = framework.completed_tasks.iter().rev();
-        newest_first.find(|task| task.key == key)
-    };
-    let task = state.task(&key).or_else(completed)?;
-    Some(TaskRow::new(state, framework, task))
+/// Those that started or stopped last come first, unless somebody wants another order.
+pub(super) fn table(mut rows: Vec<TaskRow<'_>>, listing: &Listing) -> Markup {
+    newest_first(&mut rows);
+    listed("tasks", &columns(), rows, listing)
 }
 
-pub(super) fn one(look: &Look, framework: &str, task: &str) -> Option<Markup> {
-    let row = find(look.state(), framework, task)?;
-    let task = row.task;
-    let info = info(task);
-    let status = sent(task);
-    let message = status.as_ref().and_then(|status| status.message.clone());
-    let reason = status
-        .as_ref()
-        .and_then(|status| status.reason.map(|_| status.reason()));
-    let command = info
-        .command
-        .as_ref()
-        .and_then(|command| command.value.clone());
-    let sandbox = Sandbox::of(task);
-    let files = format!(
-        "/ui/agents/{}/files?path={}",
-        encoded(&sandbox.agent),
-        encoded(&sandbox.path)
-    );
-    let states = [
-        Column::new("State", |record: &StatusRecord| {
-            record.state.name().to_owned()
-        })
-        .shown(|record| task_state(record.state)),
-        Column::new("When", |record: &StatusRecord| record.wall.0.to_string())
-            .shown(|record| at(record.wall)),
-    ];
-    Some(html! {
-        h1 { "Task " (task.key.task) }
-        (facts(vec![
-            ("State", task_state(task.state)),
-            ("Message", html! { (message.unwrap_or_default()) }),
-            ("Reason", html! { @if let Some(reason) = reason { (reason.as_str_name()) } }),
-            ("Name", html! { (task.name) }),
-            ("Framework", framework_link(&task.key.framework, &row.framework.spec.name)),
-            ("Role", html! { (task.role) }),
-            ("Host", agent_link(task.agent.as_str(), row.host)),
-            ("Resources", html! { (task.resources) }),
-            ("Command", html! { @if let Some(command) = command { code { (command) } } }),
-            ("Sandbox", html! { a href=(files) { "files" } }),
-        ]))
-        (short("states", &states, task.statuses.iter()))
-    })
-}
-
-/// The page of a task with the ends of its output, which its agent is asked for.
-pub(super) async fn with_output(
-    State(pages): State<Pages>,
-    Path((framework, task)): Path<(String, String)>,
-) -> Response<Body> {
-    let cx = &pages.cx;
-    let page = Page::Task {
-        framework: framework.clone(),
-        task: task.clone(),
-    };
-    let look = Look::now(cx);
-    let row = find(look.state(), &framework, &task);
-    let (Some(main), Some(sandbox)) = (
-        one(&look, &framework, &task),
-        row.map(|row| Sandbox::of(row.task)),
-    ) else {
-        return respond(cx, page, None).await;
-    };
-    // The last lines of stderr are what most come for.
-    let files = ["stderr", "stdout"].map(|file| sandbox.file(file));
-    let tails = futures::future::join_all(files.iter().map(|file| sandbox::tail(cx, file))).await;
-    let output = html! {
-        @for ((file, tail), name) in files.iter().zip(&tails).zip(["stderr", "stdout"]) {
-            section {
-                h2 { (name) }
-                (sandbox::shown(file, tail))
-            }
+/// The newest of these tasks, and a link to where all of them are.
+pub(super) fn newest(caption: &str, mut rows: Vec<TaskRow<'_>>, all: &str) -> Markup {
+    newest_first(&mut rows);
+    let (shown, more) = rows.split_at(rows.len().min(NEWEST_MAX));
+    html! {
+        section id=(caption.replace(' ', "-")) {
+            (short(caption, &columns(), shown))
+            @if !more.is_empty() { p { a href=(all) { (more.len()) " more" } } }
         }
-    };
-    layout::whole(&look, &page, &main, &output)
+    }
+}
+
+fn newest_first(rows: &mut [TaskRow<'_>]) {
+    rows.sort_by_cached_key(|row| Reverse(row.stopped().unwrap_or_else(|| began(row.task))));
 }

@@ -9,8 +9,9 @@ use regency_state::model::Capabilities;
 use regency_types::{Incarnation, NodeId, TaskState, Term};
 use regency_wire::v1;
 
+use super::action::Action;
 use super::listing::Listing;
-use super::look::Look;
+use super::look::{Look, Standing};
 use super::page::Page;
 use crate::api::testing::Master;
 use crate::query::Live;
@@ -48,9 +49,13 @@ fn look(cluster: &Cluster) -> Look {
             halted: None,
             members: Vec::new(),
         },
-        leader: None,
-        outage: Some(HOSTILE.to_owned()),
-        age: Duration::ZERO,
+        standing: Standing {
+            leader: None,
+            outage: Some(HOSTILE.to_owned()),
+            age: Some(Duration::ZERO),
+        },
+        actions: true,
+        why: None,
         health: None,
     }
 }
@@ -112,6 +117,35 @@ fn what_others_say_stays_text_on_every_page() {
     }
     // The overview, tasks, task, frameworks, framework, offers and agent.
     assert_eq!(named, 7);
+}
+
+#[test]
+fn actions_say_what_they_will_do_and_read_only_pages_have_none() {
+    let (cluster, pages) = cluster();
+    let mut look = look(&cluster);
+    let expected = [
+        ("drain", "kills 1 task of 1 framework"),
+        ("teardown", "kills 1 task on 1 agent"),
+        ("kill", "kills the task"),
+    ];
+    for (page, (verb, effect)) in pages[Page::LISTED.len()..].iter().zip(expected) {
+        let path = format!("{}/{verb}", page.path());
+        let action = Action::at(&path).expect("an action");
+        let asked = action.confirmation(&look).expect("it is known").0;
+        assert!(
+            asked.contains(effect) && !asked.contains("<script"),
+            "{asked}"
+        );
+        for actions in [false, true] {
+            look.actions = actions;
+            let shown = page
+                .render(&look, &Listing::default())
+                .expect("it is known");
+            assert_eq!(shown.0.contains(&path), actions, "{path}");
+        }
+    }
+    // The page of a task with that name.
+    assert_eq!(Action::at("/ui/tasks/f/kill"), None);
 }
 
 #[test]

@@ -1,0 +1,156 @@
+//! What pages can change with `--ui=full`. Each action is one operator call, and says first what it will do.
+
+use std::collections::BTreeSet;
+
+use maud::{Markup, html};
+use regency_types::{AgentId, FrameworkId};
+use serde_json::{Value, json};
+
+use super::look::Look;
+use super::page::Page;
+use super::parts::{clipped, count};
+use super::tasks::{TaskRow, newest};
+
+/// One of them, with the ids of its object.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Action {
+    Kill { framework: String, task: String },
+    Teardown(String),
+    Drain(String),
+    Reactivate(String),
+}
+
+impl Action {
+    /// The action of a path: that of a page, and a verb.
+    pub(super) fn at(path: &str) -> Option<Self> {
+        let (page, verb) = path.rsplit_once('/')?;
+        Some(match (Page::at(page)?, verb) {
+            (Page::Task { framework, task }, "kill") => Self::Kill { framework, task },
+            (Page::Framework(id), "teardown") => Self::Teardown(id),
+            (Page::Agent(id), "drain") => Self::Drain(id),
+            (Page::Agent(id), "reactivate") => Self::Reactivate(id),
+            _ => return None,
+        })
+    }
+
+    pub(super) fn path(&self) -> String {
+        let verb = match self {
+            Self::Kill { .. } => "kill",
+            Self::Teardown(_) => "teardown",
+            Self::Drain(_) => "drain",
+            Self::Reactivate(_) => "reactivate",
+        };
+        format!("{}/{verb}", self.page().path())
+    }
+
+    /// The page of what it changes.
+    pub(super) fn page(&self) -> Page {
+        match self.clone() {
+            Self::Kill { framework, task } => Page::Task { framework, task },
+            Self::Teardown(id) => Page::Framework(id),
+            Self::Drain(id) | Self::Reactivate(id) => Page::Agent(id),
+        }
+    }
+
+    pub(super) fn label(&self) -> &'static str {
+        match self {
+            Self::Kill { .. } => "Kill task",
+            Self::Teardown(_) => "Tear down framework",
+            Self::Drain(_) => "Drain agent",
+            Self::Reactivate(_) => "Reactivate agent",
+        }
+    }
+
+    /// The operator call.
+    pub(super) fn call(&self) -> Value {
+        let (name, part) = match self {
+            Self::Kill { framework, task } => (
+                "kill_task",
+                json!({"framework_id": {"value": framework}, "task_id": {"value": task}}),
+            ),
+            Self::Teardown(id) => ("teardown", json!({"framework_id": {"value": id}})),
+            Self::Drain(id) => ("drain_agent", json!({"agent_id": {"value": id}})),
+            Self::Reactivate(id) => ("reactivate_agent", json!({"agent_id": {"value": id}})),
+        };
+        json!({"type": name.to_uppercase(), name: part})
+    }
+
+    /// The link to its confirmation; nothing on read-only pages.
+    pub(super) fn button(&self, look: &Look) -> Markup {
+        html! { @if look.actions { a.button href=(self.path()) { (self.label()) "…" } } }
+    }
+
+    /// What it will do, and the button that does it; `None` when its object is not known.
+    pub(super) fn confirmation(&self, look: &Look) -> Option<Markup> {
+        let (name, effect, killed) = self.effect(look)?;
+        Some(html! {
+            h1 { (self.label()) " " (clipped(name)) "?" }
+            form.card method="post" action=(self.path()) {
+                p { (effect) }
+                p.buttons {
+                    button.danger[!matches!(self, Self::Reactivate(_))] { (self.label()) }
+                    a.button href=(self.page().path()) { "Cancel" }
+                }
+                details {
+                    summary { "The same as an operator call" }
+                    p { code { "POST /api/v1 " (self.call()) } }
+                }
+            }
+            @if !killed.is_empty() { (newest("tasks that will be killed", killed, &self.page().path())) }
+        })
+    }
+
+    /// The name of its object, its effect in words, and the tasks that it kills.
+    fn effect<'a>(&self, look: &'a Look) -> Option<(&'a str, String, Vec<TaskRow<'a>>)> {
+        let state = look.state();
+        let active = |row: &TaskRow<'_>| !row.task.is_terminal();
+        Some(match self {
+            Self::Kill { framework, task } => {
+                let row = TaskRow::find(state, framework, task)?;
+                let effect = match active(&row) {
+                    true => {
+                        "This kills the task, after its grace period if it does not stop. Its framework is sent \
+                             TASK_KILLED and may launch a replacement."
+                    }
+                    false => "The task has ended already.",
+                };
+                (
+                    row.task.key.task.as_str(),
+                    effect.to_owned(),
+                    Some(row).into_iter().filter(active).collect(),
+                )
+            }
+            Self::Teardown(id) => {
+                let framework = state.framework(&FrameworkId::new(id).ok()?)?;
+                let killed: Vec<_> = TaskRow::of_framework(state, framework)
+                    .filter(active)
+                    .collect();
+                let agents: BTreeSet<_> = killed.iter().map(|row| &row.task.agent).collect();
+                let effect = format!(
+                    "This kills {} on {} and removes the framework. It cannot be undone: the framework can never \
+                     subscribe with this ID again.",
+                    count(killed.len(), "task"),
+                    count(agents.len(), "agent"),
+                );
+                (&framework.spec.name, effect, killed)
+            }
+            Self::Drain(id) => {
+                let agent = state.agent(&AgentId::new(id).ok()?)?;
+                let killed: Vec<_> = TaskRow::of_agent(state, agent).filter(active).collect();
+                let frameworks: BTreeSet<_> = killed.iter().map(|row| &row.framework.id).collect();
+                let effect = format!(
+                    "This kills {} of {}, each with its own grace period. Nothing is offered on the agent until it is \
+                     reactivated. Its reservations and volumes stay.",
+                    count(killed.len(), "task"),
+                    count(frameworks.len(), "framework"),
+                );
+                (&agent.spec.hostname, effect, killed)
+            }
+            Self::Reactivate(id) => {
+                let agent = state.agent(&AgentId::new(id).ok()?)?;
+                let effect = "The resources of the agent are offered to frameworks again.";
+                (&agent.spec.hostname, effect.to_owned(), Vec::new())
+            }
+        })
+    }
+}

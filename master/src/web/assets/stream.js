@@ -1,0 +1,57 @@
+// One stream from /ui/live for all visible tabs, since a browser opens only six connections to a host.
+// A shared worker; in a browser without those, a worker of each tab.
+'use strict';
+
+// As in live.rs.
+const PAGES_MAX = 32;
+// Tabs and the master both say something each second. After this silence a tab has crashed, or the connection is dead.
+const SILENCE_MS = 10000;
+const RETRY_MS = 1000;
+
+const tabs = new Map(); // By port: its page, and when it was last heard.
+const latest = new Map(); // By page: its last event, for tabs that join.
+let stream = null;
+let target = null;
+let reopenAt = 0;
+
+function pass({ type, data }) {
+  const event = { type, ...JSON.parse(data) };
+  reopenAt = Date.now() + SILENCE_MS;
+  if (event.page) latest.set(event.page, event);
+  for (const [port, { page }] of tabs) if (!event.page || event.page === page) port.postMessage(event);
+}
+
+// Makes the stream the one that the tabs need.
+function adjust() {
+  for (const [port, { heardAt }] of tabs) if (Date.now() - heardAt > SILENCE_MS) tabs.delete(port);
+  const pages = [...new Set([...tabs.values()].map(({ page }) => page).filter(Boolean))].slice(0, PAGES_MAX).sort();
+  const wanted = tabs.size ? `${location.origin}/ui/live?${new URLSearchParams(pages.map((page) => ['page', page]))}` : null;
+  if (wanted === target && Date.now() < reopenAt) return;
+  stream?.close();
+  latest.clear();
+  target = wanted;
+  reopenAt = Date.now() + SILENCE_MS;
+  stream = target && new EventSource(target);
+  if (!stream) return;
+  for (const type of ['message', 'pulse', 'limit']) stream.addEventListener(type, pass);
+  stream.onerror = () => {
+    // A stream that ended is opened again soon; one that was refused, when the silence is over.
+    if (stream.readyState !== EventSource.CLOSED) reopenAt = 0;
+    stream.close();
+  };
+}
+
+function serve(port) {
+  port.onmessage = ({ data }) => {
+    const joins = data && !tabs.has(port);
+    if (data) tabs.set(port, { page: data.page, heardAt: Date.now() });
+    else tabs.delete(port);
+    if (!joins) return;
+    adjust();
+    if (latest.has(data.page)) port.postMessage(latest.get(data.page));
+  };
+}
+
+if ('onconnect' in self) self.onconnect = (event) => serve(event.ports[0]);
+else serve(self);
+setInterval(adjust, RETRY_MS);

@@ -1,0 +1,134 @@
+//! Columns of tables: how each kind of value is shown, searched and sorted.
+
+use maud::{Markup, html};
+use regency_resources::Quantities;
+use regency_types::WallTime;
+
+use super::bars::share;
+use super::parts::{RESOURCES, amount, at, clipped};
+
+/// A column of rows `T`.
+pub(super) struct Column<T> {
+    pub(super) name: &'static str,
+    value: Value<T>,
+    shown: Option<fn(&T) -> Markup>,
+    /// Whether it is left out when no row has a value in it.
+    optional: bool,
+}
+
+/// Only text is searched.
+enum Value<T> {
+    Text(fn(&T) -> String),
+    Number(fn(&T) -> f64),
+    Time(fn(&T) -> Option<WallTime>),
+    /// Of the resource with this name.
+    Amount(&'static str, fn(&T) -> &Quantities),
+    /// The same as a part of a total.
+    Share(&'static str, fn(&T) -> [&Quantities; 2]),
+}
+
+impl<T> Column<T> {
+    fn of(name: &'static str, value: Value<T>, optional: bool) -> Self {
+        Self {
+            name,
+            value,
+            shown: None,
+            optional,
+        }
+    }
+
+    pub(super) fn text(name: &'static str, text: fn(&T) -> String) -> Self {
+        Self::of(name, Value::Text(text), false)
+    }
+
+    pub(super) fn number(name: &'static str, number: fn(&T) -> f64) -> Self {
+        Self::of(name, Value::Number(number), false)
+    }
+
+    pub(super) fn time(name: &'static str, time: fn(&T) -> Option<WallTime>) -> Self {
+        Self::of(name, Value::Time(time), true)
+    }
+
+    /// One for each resource.
+    pub(super) fn amounts(of: fn(&T) -> &Quantities) -> [Self; 4] {
+        RESOURCES.map(|(name, title)| Self::of(title, Value::Amount(name, of), name == "gpus"))
+    }
+
+    /// One for each resource, with what is used of the total.
+    pub(super) fn shares(of: fn(&T) -> [&Quantities; 2]) -> [Self; 4] {
+        RESOURCES.map(|(name, title)| Self::of(title, Value::Share(name, of), name == "gpus"))
+    }
+
+    pub(super) fn shown(mut self, shown: fn(&T) -> Markup) -> Self {
+        self.shown = Some(shown);
+        self
+    }
+
+    pub(super) fn optional(mut self) -> Self {
+        self.optional = true;
+        self
+    }
+
+    pub(super) fn is_needed(&self, rows: &[T]) -> bool {
+        let has_value = |row| match self.value {
+            Value::Text(text) => !text(row).is_empty(),
+            Value::Number(_) => true,
+            Value::Time(time) => time(row).is_some(),
+            Value::Amount(name, of) => of(row).has(name),
+            Value::Share(name, of) => of(row)[1].has(name),
+        };
+        !self.optional || rows.iter().any(has_value)
+    }
+
+    pub(super) fn is_numeric(&self) -> bool {
+        matches!(self.value, Value::Number(_) | Value::Amount(..))
+    }
+
+    /// Whether a row has a word in it, which is given in lower case.
+    pub(super) fn contains(&self, row: &T, word: &str) -> bool {
+        matches!(self.value, Value::Text(text) if text(row).to_lowercase().contains(word))
+    }
+
+    pub(super) fn sort(&self, rows: &mut [T]) {
+        match self.value {
+            Value::Text(text) => rows.sort_by_cached_key(|row| natural(&clipped(&text(row)))),
+            Value::Number(number) => rows.sort_by(|a, b| number(a).total_cmp(&number(b))),
+            Value::Time(time) => rows.sort_by_cached_key(time),
+            Value::Amount(name, of) => rows.sort_by_cached_key(|row| of(row).get(name)),
+            Value::Share(name, of) => {
+                rows.sort_by_cached_key(|row| of(row).map(|one| one.get(name)))
+            }
+        }
+    }
+
+    pub(super) fn cell(&self, row: &T) -> Markup {
+        if let Some(shown) = self.shown {
+            return shown(row);
+        }
+        match self.value {
+            Value::Text(text) => html! { (clipped(&text(row))) },
+            Value::Number(number) => html! { (number(row)) },
+            Value::Time(time) => time(row).map(at).unwrap_or_default(),
+            Value::Amount(name, of) => html! { (amount(name, of(row).get(name))) },
+            Value::Share(name, of) => {
+                let [used, total] = of(row).map(|one| one.get(name));
+                share(name, used, total)
+            }
+        }
+    }
+}
+
+/// A key by which `web-9` comes before `Web-10`: lower case, and each run of digits after its length.
+fn natural(text: &str) -> Vec<u8> {
+    let mut key = Vec::with_capacity(text.len() + 4);
+    for run in text
+        .as_bytes()
+        .chunk_by(|a, b| a.is_ascii_digit() == b.is_ascii_digit())
+    {
+        if run[0].is_ascii_digit() {
+            key.extend([b'0', u8::try_from(run.len()).unwrap_or(u8::MAX)]);
+        }
+        key.extend(run.iter().map(u8::to_ascii_lowercase));
+    }
+    key
+}

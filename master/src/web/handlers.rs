@@ -1,0 +1,105 @@
+//! Requests for pages and for actions.
+
+use axum::body::Body;
+use axum::extract::State;
+use axum::http::request::Parts;
+use axum::http::{Response, StatusCode};
+use axum::response::{IntoResponse as _, Redirect};
+use maud::{Markup, html};
+
+use super::action::Action;
+use super::listing::Listing;
+use super::look::Look;
+use super::page::Page;
+use super::visitor::Visitor;
+use super::{Pages, layout, sandbox, why};
+use crate::api::{ApiCx, answer_at_leisure};
+
+/// The overview, at the address where people begin.
+pub(crate) async fn home(cx: ApiCx) -> Response<Body> {
+    first_page(cx, axum::http::Request::new(()).into_parts().0).await
+}
+
+/// The overview, at the address where people begin.
+pub(crate) async fn first_page(cx: ApiCx, head: Parts) -> Response<Body> {
+    let look = Look::now(&cx, &Visitor::of(&head));
+    respond(look, Page::Overview, Listing::default(), html! {}).await
+}
+
+/// A page, or what an action will do.
+pub(super) async fn show(State(pages): State<Pages>, head: Parts) -> Response<Body> {
+    let (cx, visitor) = (&pages.cx, Visitor::of(&head));
+    let mut look = Look::now(cx, &visitor);
+    let Some(page) = Page::at(head.uri.path()) else {
+        return answer_at_leisure(move || confirm(&look, head.uri.path())).await;
+    };
+    if let Some(question) = why::question(look.state(), &page) {
+        look.why = Some(why::ask(&pages, &visitor, &question).await);
+    }
+    let output = sandbox::output(cx, &visitor, look.state(), &page).await;
+    let listing = Listing {
+        timeout: Some(cx.ui.ui_search_timeout),
+        ..Listing::of(head.uri.query())
+    };
+    respond(look, page, listing, output).await
+}
+
+async fn respond(look: Look, page: Page, listing: Listing, fixed: Markup) -> Response<Body> {
+    answer_at_leisure(move || match page.render(&look, &listing) {
+        Some(main) => layout::whole(&look, &page, listing.is_default(), &main, &fixed),
+        None => layout::error(&look, StatusCode::NOT_FOUND, layout::UNKNOWN),
+    })
+    .await
+}
+
+fn confirm(look: &Look, path: &str) -> Response<Body> {
+    let action = match action(look, path) {
+        Ok(action) => action,
+        Err((code, why)) => return layout::error(look, code, why),
+    };
+    match action.confirmation(look) {
+        Some(main) => layout::still(look, StatusCode::OK, action.label(), &main),
+        None => layout::error(look, StatusCode::NOT_FOUND, layout::UNKNOWN),
+    }
+}
+
+/// Makes the operator call of an action, then sends the browser to the page of what it changed.
+pub(super) async fn act(State(pages): State<Pages>, head: Parts) -> Response<Body> {
+    let visitor = Visitor::of(&head);
+    let look = Look::now(&pages.cx, &visitor);
+    let action = match action(&look, head.uri.path()) {
+        Ok(action) => action,
+        Err((code, why)) => return layout::error(&look, code, why),
+    };
+    let page = action.page().path();
+    if let Err(failure) = visitor.call(&pages.operator, &action.call()).await {
+        // After a failure of the leader the call may have been committed.
+        let outcome = if failure.code.is_client_error() {
+            "refused"
+        } else {
+            "not confirmed"
+        };
+        let main = html! {
+            h1 { (action.label()) ": " (outcome) }
+            p.note.bad { (failure.why) }
+            p { a.button href=(page) { "Back" } }
+        };
+        return layout::still(&look, failure.code, action.label(), &main);
+    }
+    // A follower may not have applied the change yet, and without script the next page would stay without it.
+    if let Err(error) = pages.cx.consensus.read_barrier().await {
+        tracing::debug!(%error, "the page after an action may not show it yet");
+    }
+    Redirect::to(&page).into_response()
+}
+
+fn action(look: &Look, path: &str) -> Result<Action, (StatusCode, &'static str)> {
+    match Action::at(path) {
+        None => Err((StatusCode::NOT_FOUND, "There is no such page.")),
+        Some(action) if look.actions => Ok(action),
+        Some(_) => Err((
+            StatusCode::FORBIDDEN,
+            "The pages of this master are read-only. Start it with --ui=full to allow actions.",
+        )),
+    }
+}

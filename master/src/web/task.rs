@@ -1,0 +1,82 @@
+//! One task: what it is, and how it came to its state. Its output follows from [`super::sandbox`].
+
+use maud::{Markup, html};
+use regency_wire::v1::TaskInfo;
+
+use super::action::Action;
+use super::look::Look;
+use super::parts::{
+    agent_link, amounts, at, badge, clipped, facts, framework_link, has_failed, heading, paragraph,
+    quantities, task_state,
+};
+use super::sandbox::Sandbox;
+use super::tasks::TaskRow;
+use crate::query::task::{info, sent};
+
+pub(super) fn page(look: &Look, framework: &str, id: &str) -> Option<Markup> {
+    let row = TaskRow::find(look.state(), framework, id)?;
+    let task = row.task;
+    let info = info(task);
+    // What the masters decided later is not explained by the agent's last words.
+    let status = sent(task)
+        .filter(|status| status.state == task.state.number())
+        .unwrap_or_default();
+    let kill = Action::Kill {
+        framework: framework.to_owned(),
+        task: id.to_owned(),
+    };
+    let buttons = html! {
+        a.button href=(Sandbox::of(task).page()) { "Sandbox" }
+        @if !task.is_terminal() { (kill.button(look)) }
+    };
+    let docker = info
+        .container
+        .as_ref()
+        .and_then(|container| container.docker.as_ref());
+    Some(html! {
+        (heading("Task", id, &task_state(task.state), &buttons))
+        @if !status.message().is_empty() || status.reason.is_some() {
+            p.note.bad[has_failed(task.state)] {
+                (paragraph(status.message()))
+                @if status.reason.is_some() { " " code { (status.reason().as_str_name()) } }
+            }
+        }
+        @if let Some(why) = &look.why { div #why { (why) } }
+        div.card {
+            (facts(vec![
+                ("Name", html! { (clipped(&task.name)) }),
+                ("Framework", framework_link(&task.key.framework, &row.framework.spec.name)),
+                ("Role", html! { (task.role) }),
+                ("Health", badge(row.health())),
+                ("Host", agent_link(task.agent.as_str(), row.host())),
+                ("Resources", html! { span title=(paragraph(&task.resources.to_string())) { (amounts(&quantities(&task.resources))) } }),
+                ("Executor", html! { @if let Some(of) = &task.executor { (of.executor) } }),
+                ("Image", html! { @if let Some(docker) = docker { (clipped(&docker.image)) } }),
+                ("Labels", html! { (paragraph(&labels(&info))) }),
+                ("Command", html! { @if let Some(command) = command(&info) { code { (paragraph(&command)) } } }),
+            ]))
+            ol.history aria-label="States" {
+                @for record in &task.statuses { li { (task_state(record.state)) " " span.dim { (at(record.wall)) } } }
+            }
+        }
+    })
+}
+
+fn command(info: &TaskInfo) -> Option<String> {
+    let command = info.command.as_ref()?;
+    // A shell ignores the arguments; without one, the first is the program's name.
+    let arguments = command
+        .arguments
+        .iter()
+        .skip(1)
+        .filter(|_| !command.shell());
+    Some(arguments.fold(command.value.clone()?, |line, word| line + " " + word))
+}
+
+fn labels(info: &TaskInfo) -> String {
+    let labels = info.labels.iter().flat_map(|labels| &labels.labels);
+    let labels: Vec<_> = labels
+        .map(|label| format!("{}={}", label.key, label.value()))
+        .collect();
+    labels.join(", ")
+}

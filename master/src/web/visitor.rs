@@ -1,0 +1,121 @@
+//! Requests in the name of whoever asked for a page, so that the API decides what they may see and do.
+
+use axum::Router;
+use axum::body::{Body, Bytes};
+use axum::http::header::{AUTHORIZATION, CONTENT_TYPE};
+use axum::http::request::Parts;
+use axum::http::{Extensions, HeaderValue, Method, Request, Response, StatusCode};
+use http_body_util::BodyExt as _;
+use serde::de::DeserializeOwned;
+use tower::ServiceExt as _;
+
+use crate::api::{ApiCx, agent_file};
+
+/// What identifies the sender of a request.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Visitor {
+    extensions: Extensions,
+    authorization: Option<HeaderValue>,
+}
+
+/// A request that was refused or failed.
+#[derive(Debug, Clone)]
+pub(super) struct Failure {
+    pub(super) code: StatusCode,
+    pub(super) why: String,
+}
+
+impl Failure {
+    pub(super) fn new(code: StatusCode, why: impl ToString) -> Self {
+        Self {
+            code,
+            why: why.to_string(),
+        }
+    }
+}
+
+impl Visitor {
+    pub(super) fn of(head: &Parts) -> Self {
+        let mut authorization = head.headers.get(AUTHORIZATION).cloned();
+        if let Some(value) = &mut authorization {
+            value.set_sensitive(true);
+        }
+        Self {
+            extensions: head.extensions.clone(),
+            authorization,
+        }
+    }
+
+    /// Makes a call of the operator API.
+    pub(super) async fn call(
+        &self,
+        operator: &Router,
+        call: &serde_json::Value,
+    ) -> Result<(), Failure> {
+        let mut head = self.head("/api/v1")?;
+        head.method = Method::POST;
+        head.headers
+            .insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+        let request = Request::from_parts(head, Body::from(call.to_string()));
+        let Ok(response) = operator.clone().oneshot(request).await;
+        body(response).await.map(drop)
+    }
+
+    /// Reads JSON from a route for operators.
+    pub(super) async fn get<T: DeserializeOwned>(
+        &self,
+        operator: &Router,
+        target: &str,
+    ) -> Result<T, Failure> {
+        let request = Request::from_parts(self.head(target)?, Body::empty());
+        let Ok(response) = operator.clone().oneshot(request).await;
+        json(response).await
+    }
+
+    /// Reads JSON from `/files/<route>` of an agent.
+    pub(super) async fn files<T: DeserializeOwned>(
+        &self,
+        cx: &ApiCx,
+        agent: &str,
+        route: &str,
+        query: &str,
+    ) -> Result<T, Failure> {
+        let mut head = self.head(&format!("/?{query}"))?;
+        json(agent_file(cx, agent, route, &mut head).await).await
+    }
+
+    fn head(&self, target: &str) -> Result<Parts, Failure> {
+        let request = Request::get(target).body(());
+        let request = request.map_err(|error| Failure::new(StatusCode::BAD_REQUEST, error))?;
+        let (mut head, ()) = request.into_parts();
+        head.extensions = self.extensions.clone();
+        if let Some(value) = &self.authorization {
+            head.headers.insert(AUTHORIZATION, value.clone());
+        }
+        Ok(head)
+    }
+}
+
+async fn json<T: DeserializeOwned>(response: Response<Body>) -> Result<T, Failure> {
+    serde_json::from_slice(&body(response).await?).map_err(|error| {
+        Failure::new(
+            StatusCode::BAD_GATEWAY,
+            format!("invalid response: {error}"),
+        )
+    })
+}
+
+async fn body(response: Response<Body>) -> Result<Bytes, Failure> {
+    let code = response.status();
+    let body = response.into_body().collect().await;
+    let body = body
+        .map_err(|error| Failure::new(StatusCode::BAD_GATEWAY, error))?
+        .to_bytes();
+    if code.is_success() {
+        return Ok(body);
+    }
+    Err(match String::from_utf8_lossy(&body).trim() {
+        "" => Failure::new(code, code),
+        why => Failure::new(code, why),
+    })
+}

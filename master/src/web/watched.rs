@@ -1,0 +1,126 @@
+//! Pages that somebody looks at. Each is rendered once for all its viewers, at most twice a second, and not at all
+//! when there are none.
+
+use std::collections::HashMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use axum::body::Bytes;
+use serde_json::json;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::listing::Listing;
+use super::look::Look;
+use super::page::Page;
+use super::visitor::Visitor;
+use super::{Pages, layout, metrics, why};
+use crate::api::at_leisure;
+
+/// Between two renderings.
+const PAUSE: Duration = Duration::from_millis(500);
+/// What is not in the replicated state is looked at so often.
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// The leader is asked so often why somebody waits.
+const ASK_EVERY: Duration = Duration::from_secs(2);
+
+/// What viewers have in common who share a rendering.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+struct Key {
+    page: Page,
+}
+
+#[derive(Debug)]
+struct Audience {
+    /// The newest event, ready to be sent; empty before the first. A slow viewer skips older ones.
+    news: watch::Sender<Bytes>,
+    /// Who came last, and so has the freshest credentials.
+    visitor: Visitor,
+}
+
+/// All of them.
+#[derive(Debug, Default)]
+pub(super) struct Watched(Mutex<HashMap<Key, Audience>>);
+
+impl Watched {
+    fn lock(&self) -> MutexGuard<'_, HashMap<Key, Audience>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// In whose name a page is rendered next. Forgets it, under the same lock, when nobody looks or it `failed`.
+    fn next_visitor(&self, key: &Key, failed: bool) -> Option<Visitor> {
+        let mut all = self.lock();
+        let audience = all.get(key)?;
+        if !failed && audience.news.receiver_count() > 0 {
+            return Some(audience.visitor.clone());
+        }
+        all.remove(key);
+        ::metrics::gauge!(metrics::WATCHED).set(all.len() as f64);
+        None
+    }
+}
+
+/// The events of a page; `None` when too many others are looked at.
+pub(super) fn subscribe(
+    pages: &Pages,
+    visitor: &Visitor,
+    page: Page,
+) -> Option<watch::Receiver<Bytes>> {
+    let (key, visitor) = (Key { page }, visitor.clone());
+    let mut all = pages.watched.lock();
+    if let Some(audience) = all.get_mut(&key) {
+        audience.visitor = visitor;
+        return Some(audience.news.subscribe());
+    }
+    if all.len() >= pages.cx.ui.ui_live_pages_max {
+        metrics::limit_reached("live_pages");
+        return None;
+    }
+    let (news, receiver) = watch::channel(Bytes::new());
+    tokio::spawn(follow(pages.clone(), key.clone(), news.clone()));
+    all.insert(key, Audience { news, visitor });
+    ::metrics::gauge!(metrics::WATCHED).set(all.len() as f64);
+    Some(receiver)
+}
+
+/// Renders a page until nobody looks any more.
+async fn follow(pages: Pages, key: Key, news: watch::Sender<Bytes>) {
+    let mut states = pages.cx.consensus.state();
+    let (mut answer, mut ask_at) = (None, Instant::now());
+    let mut failed = false;
+    while let Some(visitor) = pages.watched.next_visitor(&key, failed) {
+        let mut look = Look::now(&pages.cx, &visitor);
+        match why::question(look.state(), &key.page) {
+            None => answer = None,
+            Some(_) if Instant::now() < ask_at => {}
+            Some(question) => {
+                answer = Some(why::ask(&pages, &visitor, &question).await);
+                ask_at = Instant::now() + ASK_EVERY;
+            }
+        }
+        look.why.clone_from(&answer);
+        let page = key.page.clone();
+        match at_leisure(move || event(&look, &page)).await {
+            Ok(event) if event == *news.borrow() => {}
+            Ok(event) => drop(news.send_replace(event)),
+            Err(error) => {
+                tracing::error!(%error, page = key.page.path(), "cannot render page");
+                failed = true;
+            }
+        }
+        sleep(PAUSE).await;
+        failed |= matches!(
+            timeout(LOOK_EVERY, states.changed()).await,
+            Ok(Err(_stopped))
+        );
+    }
+}
+
+fn event(look: &Look, page: &Page) -> Bytes {
+    ::metrics::counter!(metrics::RENDERINGS).increment(1);
+    let main = page.render(look, &Listing::default());
+    let main = main.unwrap_or_else(|| layout::notice(&page.title(), layout::UNKNOWN));
+    let state = layout::state(&look.standing);
+    let news = json!({"page": page.path(), "state": state.0, "news": main.0});
+    format!("data: {news}\n\n").into()
+}
