@@ -7,6 +7,7 @@ mod http;
 mod limits;
 mod offers;
 mod registry;
+mod security;
 mod shown;
 mod timing;
 mod ui;
@@ -34,6 +35,7 @@ pub use self::shown::ShownFlags;
 pub use self::timing::TimingFlags;
 pub use self::ui::{Ui, UiFlags};
 pub use self::zk_facade::ZkFacadeFlags;
+pub use security::SecurityFlags;
 
 /// Flags of `regency master`. Durations take units: `50ms`, `15secs`, `1mins`.
 #[derive(Debug, Clone, clap::Args)]
@@ -241,6 +243,10 @@ pub struct MasterFlags {
     /// What answers clients that look for the leader in ZooKeeper.
     #[command(flatten, next_help_heading = "ZooKeeper facade")]
     pub zk_facade: ZkFacadeFlags,
+
+    /// Who gets in.
+    #[command(flatten)]
+    pub security: SecurityFlags,
 }
 
 fn domain(value: &str) -> Result<regency_wire::v1::DomainInfo, String> {

@@ -4,15 +4,14 @@
 //! all of them are closed, the idle ones too.
 
 use axum::Router;
-use regency_http::server::{Limits, serve as serve_http};
-use regency_runtime::net::TcpListener;
+use regency_http::server::{Limits, Listener, serve as serve_http};
 use tokio::sync::watch;
 
 use crate::leader::LeaderWatch;
 
 /// Serves until `stop` is true.
 pub(crate) async fn serve(
-    listener: TcpListener,
+    listener: Listener,
     router: Router,
     limits: Limits,
     leader: LeaderWatch,

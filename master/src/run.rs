@@ -11,6 +11,7 @@ use regency_rpc::Listener;
 use regency_rpc::proto::regency::agent::v1::agent_attachment_server::AgentAttachmentServer;
 use regency_runtime::{Clock, IdMint, RandomIds, SystemClock, stop_signal, text};
 use regency_telemetry::ClusterEvent;
+use regency_tls::{Mode, Port};
 use regency_types::NodeId;
 use tokio::sync::watch;
 
@@ -20,7 +21,7 @@ use crate::figures::KeptFigures;
 use crate::flags::{MasterFlags, StallAbort};
 use crate::leader::{LeaderConfig, OFFER_TIMEOUT, supervise};
 use crate::query::Identity;
-use crate::rpc::AttachService;
+use crate::rpc::{AgentAccess, AttachService};
 use crate::{advertised, http_server, metrics, starving, write_outage, zk_facade};
 
 /// Version of this program.
@@ -45,6 +46,7 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
     let ids: Arc<dyn IdMint> = Arc::new(RandomIds);
     let process = ids.uuid();
     let own = own_peer(&flags)?;
+    let (tls, access) = flags.security.load(flags.id, flags.ip)?;
     let http_port = *flags.port.get_or_insert(own.http);
     let agent_port = *flags.agent_port.get_or_insert(own.agent);
     let raft_port = *flags.raft_port.get_or_insert(own.raft);
@@ -66,8 +68,10 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
     });
 
     let http = bind(flags.ip, http_port, "--port")?;
-    let agents = bind(flags.ip, agent_port, "--agent-port")?;
-    let raft = bind(flags.ip, raft_port, "--raft-port")?;
+    let agents = bind(flags.ip, agent_port, "--agent-port")?
+        .with_tls(tls.acceptor(Port::Agent))
+        .with_handshakes_max(flags.security.agent_handshakes_max);
+    let raft = bind(flags.ip, raft_port, "--raft-port")?.with_tls(tls.acceptor(Port::Raft));
     let zookeeper = match flags.zk_facade.zk_facade_port {
         Some(port) => Some(bind(flags.ip, port, "--zk-facade-port")?),
         None => None,
@@ -124,6 +128,10 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
     let service = AttachService {
         leader: leader.clone(),
         consensus: consensus.clone(),
+        access: AgentAccess {
+            access: access.clone(),
+            needs_certificate: flags.security.authenticate_agents,
+        },
     };
     serve_agents(agents, service, stopped.clone())?;
     let cx = ApiCx {
@@ -139,14 +147,23 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
         files: Arc::new(ShownFiles::of_master(flags.external_log_file.as_deref())),
         agent_files: flags.http.agent_files(),
         ui: flags.ui.clone(),
-        http: Http::default(),
+        http: Http::new(&tls),
+        tls: tls.clone(),
+        access,
         leader_age_max: timing.election_max,
     };
     let http = http
         .into_net()
         .await
         .context("cannot use the listener for clients")?;
+    let http =
+        regency_http::server::Listener::new(http, tls.acceptor(Port::Http), flags.http.capacity);
     if let Some(zookeeper) = zookeeper {
+        if tls.mode() != Mode::Off {
+            tracing::warn!(
+                "the ZooKeeper facade has no TLS and no authentication; it shows only the masters' addresses"
+            );
+        }
         let (cx, flags) = (cx.clone(), flags.zk_facade.clone());
         zk_facade::start(zookeeper, flags, cx, stopped.clone())?;
     }
@@ -387,6 +404,13 @@ mod tests {
             "--autopilot-last-contact-threshold=2secs",
             "--external-log-file=/l",
             "--zk-facade-port=2181",
+            "--credentials=/c",
+            "--tokens=/t",
+            "--acls=/a",
+            "--tls=offer",
+            "--tls-cert=/c",
+            "--tls-key=/k",
+            "--tls-ca=/a",
         ]);
         for flag in Program::command().get_arguments() {
             let name = flag.get_id().as_str();

@@ -8,17 +8,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::{Body, Bytes};
-use axum::extract::{Path, State};
+use axum::extract::{FromRequestParts as _, Path, Query, State};
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, Response, StatusCode};
+use axum::http::{HeaderMap, HeaderValue, Response, StatusCode, header};
+use axum::response::IntoResponse as _;
 use axum::routing::get;
 use axum::{BoxError, Router};
 use http_body_util::{BodyExt as _, Limited};
+use regency_access::Caller;
 use regency_types::AgentId;
 use tokio::sync::Semaphore;
 
 use super::answer::text;
 use super::cx::ApiCx;
+use crate::access::sandbox;
 use crate::metrics;
 
 /// How long an agent may take to begin its answer, and be silent within it.
@@ -86,6 +89,15 @@ async fn ask(
         let why = format!("no agent '{agent_id}' is registered");
         return Err(refuse(StatusCode::NOT_FOUND, why));
     };
+    let caller = Caller::from_request_parts(head, &())
+        .await
+        .map_err(|error| error.into_response())?;
+    let Query(parameters) = Query::<Vec<(String, String)>>::try_from_uri(&head.uri)
+        .map_err(|error| error.into_response())?;
+    for (_, path) in parameters.iter().filter(|(name, _)| name == "path") {
+        sandbox::authorize(&caller, &applied.state, &agent.id, path)
+            .map_err(|denied| denied.into_response())?;
+    }
     let files = &cx.agent_files;
     let Ok(permit) = Arc::clone(&files.requests).try_acquire_owned() else {
         let why = "as many requests for files of agents as --agent-file-requests-max allows are in \
@@ -96,18 +108,15 @@ async fn ask(
     let query = head.uri.query().unwrap_or_default();
     let path = format!("/files/{route}?{query}");
     // What is said to this master is not the agent's business.
-    let wanted = [
-        axum::http::header::RANGE,
-        axum::http::header::ACCEPT_ENCODING,
-    ];
+    let wanted = [header::RANGE, header::ACCEPT_ENCODING];
     let headers = wanted.into_iter().filter_map(|name| {
         let value = head.headers.get(&name)?.clone();
         Some((name, value))
     });
     head.headers = headers.collect::<HeaderMap>();
-    let answer = cx
-        .http
-        .forward(address, &path, head, Bytes::new(), AGENT_TIMEOUT);
+    caller.pass_on(&mut head.headers);
+    let http = cx.http.for_agents();
+    let answer = http.forward(address, &path, head, Bytes::new(), AGENT_TIMEOUT);
     let answer = answer.await.map_err(|error| {
         let why = format!("agent {agent_id} does not answer: {error}");
         refuse(StatusCode::BAD_GATEWAY, why)
@@ -117,16 +126,24 @@ async fn ask(
             format!("agent {agent_id} at {address} answers with a redirect, which is not followed");
         return Err(refuse(StatusCode::BAD_GATEWAY, why));
     }
+    if answer.status() == StatusCode::UNAUTHORIZED {
+        let why = format!(
+            "agent {agent_id} requires authentication. Masters pass on a principal over TLS only, and never a secret: \
+             authenticate here and set up --tls, or ask the agent at {address}"
+        );
+        return Err(refuse(StatusCode::BAD_GATEWAY, why));
+    }
     let max = files.answer_bytes_max;
     let length = hyper::body::Body::size_hint(answer.body()).lower();
     if length > max as u64 {
         let why = format!(
             "the answer has {length} bytes, more than --agent-file-bytes-max ({max}); ask for parts of it \
-             with a Range header, or the agent itself at http://{address}{path}"
+             with a Range header, or the agent itself at {address}{path}"
         );
         return Err(refuse(StatusCode::PAYLOAD_TOO_LARGE, why));
     }
-    let (head, body) = answer.into_parts();
+    let (mut head, body) = answer.into_parts();
+    head.headers = inert(&head.headers);
     // Its place is free again when the client has all of it, or gives up.
     let pieces = (Limited::new(body, max), permit);
     let pieces = futures::stream::try_unfold(pieces, |(mut body, permit)| async move {
@@ -137,4 +154,29 @@ async fn ask(
         Ok(Some((data, (body, permit))))
     });
     Ok(Response::from_parts(head, Body::from_stream(pieces)))
+}
+
+/// The headers of an agent's answer with which nothing in it can run in this master's origin.
+fn inert(given: &HeaderMap) -> HeaderMap {
+    let kept = [
+        header::ACCEPT_RANGES,
+        header::CONTENT_DISPOSITION,
+        header::CONTENT_ENCODING,
+        header::CONTENT_LENGTH,
+        header::CONTENT_RANGE,
+        header::CONTENT_TYPE,
+    ];
+    let kept = given.iter().filter(|(name, _)| kept.contains(name));
+    let mut headers: HeaderMap = kept
+        .map(|(name, value)| (name.clone(), value.clone()))
+        .collect();
+    headers.insert(
+        header::X_CONTENT_TYPE_OPTIONS,
+        HeaderValue::from_static("nosniff"),
+    );
+    headers.insert(
+        header::CONTENT_SECURITY_POLICY,
+        HeaderValue::from_static("sandbox"),
+    );
+    headers
 }

@@ -3,9 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use regency_access::Access;
 use regency_http::Http;
 use regency_raft_store::{Consensus, MasterAddress, ServingGate};
 use regency_runtime::{Clock, IdMint};
+use regency_tls::Tls;
 use regency_types::FrameworkId;
 
 use super::AgentFiles;
@@ -34,6 +36,8 @@ pub(crate) struct ApiCx {
     pub(crate) ui: UiFlags,
     /// For requests to other masters and to agents.
     pub(crate) http: Http,
+    pub(crate) tls: Tls,
+    pub(crate) access: Access,
     /// Greatest election timeout: a leader not heard for longer is not pointed to.
     pub(crate) leader_age_max: Duration,
 }
@@ -105,7 +109,7 @@ impl ApiCx {
             connected: leader.map(|l| connected(&l)).unwrap_or_default(),
             now: self.clock.wall(),
             log_level: regency_telemetry::log_level(),
-            measured: std::collections::BTreeMap::new(),
+            ..Live::default()
         }
     }
 }

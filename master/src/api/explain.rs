@@ -17,18 +17,25 @@ use axum::extract::{Query, State};
 use axum::http::header::CONTENT_TYPE;
 use axum::http::uri::InvalidUri;
 use axum::http::{HeaderValue, Response, StatusCode, Uri};
+use axum::response::IntoResponse as _;
 use http_body_util::BodyExt as _;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use regency_access::Caller;
 
 use super::answer::{redirect, text};
 use super::cx::{ApiCx, Where};
 use super::operator::leisure::answer_at_leisure;
+use crate::access::sight::Sight;
 use crate::query::explain::{Outlook, Question};
 
 /// How long another master may take to answer.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 
-pub(super) async fn explain(State(cx): State<ApiCx>, uri: Uri) -> Response<Body> {
+pub(super) async fn explain(State(cx): State<ApiCx>, caller: Caller, uri: Uri) -> Response<Body> {
+    // The reason why one waits is often another.
+    if let Err(denied) = Sight::of(&caller).require_all() {
+        return denied.into_response();
+    }
     let question = match question(&uri) {
         Ok(question) => question,
         Err(reason) => return text(StatusCode::BAD_REQUEST, reason),
@@ -71,7 +78,9 @@ pub(crate) async fn why_no_offers(cx: &ApiCx, framework: &str) -> Result<Bytes, 
             let uri = path
                 .parse()
                 .map_err(|error: InvalidUri| error.to_string())?;
-            let (head, body) = explain(State(cx.clone()), uri).await.into_parts();
+            let (head, body) = explain(State(cx.clone()), Caller::default(), uri)
+                .await
+                .into_parts();
             let body = body.collect().await.map_err(|error| error.to_string())?;
             (head.status, body.to_bytes())
         }

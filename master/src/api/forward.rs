@@ -8,10 +8,12 @@ use std::time::Duration;
 
 use axum::body::{Body, Bytes};
 use axum::extract::{FromRequest as _, Request, State};
+use axum::http::header::ORIGIN;
 use axum::http::request::Parts;
 use axum::http::{HeaderName, HeaderValue, Response, StatusCode};
 use axum::middleware::Next;
 use axum::response::IntoResponse as _;
+use regency_access::Caller;
 use regency_http::{Http, RequestError};
 use tokio::time::Instant;
 
@@ -105,6 +107,10 @@ impl Forwarder {
         let mut head = head.clone();
         let node = HeaderValue::from(self.node);
         head.headers.insert(FORWARDED_BY, node);
+        let caller = head.extensions.get::<Caller>().cloned().unwrap_or_default();
+        caller.pass_on(&mut head.headers);
+        // It was compared with the host that the client asked, which the leader is not.
+        head.headers.remove(ORIGIN);
         let path = head.uri.path_and_query().map_or("/", |path| path.as_str());
         let path = path.to_owned();
         self.http

@@ -41,7 +41,7 @@ pub(super) async fn index(State(cx): State<ApiCx>, headers: HeaderMap) -> Respon
     }
     let leader = match cx.leader() {
         Where::Here(_) => "this master leads".to_owned(),
-        Where::There(leader) => format!("the leader is at http://{}", leader.http),
+        Where::There(leader) => format!("the leader is at {}", leader.http),
         Where::Nowhere => "nobody leads".to_owned(),
     };
     let node = cx.consensus.node().0;

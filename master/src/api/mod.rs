@@ -45,6 +45,7 @@ use regency_wire::path;
 
 use self::forward::Forwarder;
 use self::operator::EventHub;
+use crate::access::realm;
 use crate::flags::Ui;
 use crate::web;
 pub(crate) use agent_files::{AgentFiles, agent_file};
@@ -55,7 +56,7 @@ pub(crate) use operator::leisure::{answer_at_leisure, at_leisure};
 
 /// Everything this master answers over HTTP.
 pub(crate) fn router(cx: ApiCx, events: Arc<EventHub>) -> Router {
-    let body_max = cx.max_request_bytes;
+    let (body_max, access) = (cx.max_request_bytes, cx.access.clone());
     let own = Router::new()
         .route("/api/v1/scheduler", any(scheduler::call))
         .route("/master/api/v1/scheduler", any(scheduler::call))
@@ -92,6 +93,7 @@ pub(crate) fn router(cx: ApiCx, events: Arc<EventHub>) -> Router {
     // Around all routes, so that it comes before one is chosen.
     Router::new()
         .fallback_service(routes)
+        .layer(from_fn_with_state(access, realm::admit))
         .layer(map_request(plain_path))
 }
 

@@ -74,7 +74,8 @@ async fn refuse(State(cx): State<ApiCx>, request: Request) -> Response<Body> {
         sender = AuthenticateMessage::decode(body).ok().map(|m| m.pid);
     }
     if let (Some(Peer(peer)), Some(driver)) = (peer, sender) {
-        let result = tell(&cx.http, &own_pid(&cx.identity), peer, &driver).await;
+        // A driver is no master, and is not shown our certificate.
+        let result = tell(&Http::default(), &own_pid(&cx.identity), peer, &driver).await;
         ::metrics::counter!(metrics::NATIVE_DRIVERS, metrics::RESULT => result).increment(1);
     }
     text(StatusCode::NOT_IMPLEMENTED, REFUSAL)

@@ -54,6 +54,14 @@ pub(crate) struct StatusBody {
     snapshot_receiving: Option<SnapshotBody>,
     halted: Option<String>,
     members: Vec<MemberBody>,
+    security: SecurityBody,
+}
+
+#[derive(Debug, Serialize)]
+struct SecurityBody {
+    tls: regency_tls::Status,
+    #[serde(flatten)]
+    access: regency_access::Status,
 }
 
 /// What there is in the cluster. Who is attached or connected only the leader knows.
@@ -206,6 +214,10 @@ pub(crate) async fn status(State(cx): State<ApiCx>) -> Json<StatusBody> {
         disk: status.disk_room.into(),
         snapshot_receiving: status.snapshot_receiving.map(SnapshotBody::from),
         halted: status.halted,
+        security: SecurityBody {
+            tls: cx.tls.status(),
+            access: cx.access.status(),
+        },
         members: status
             .members
             .into_iter()

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use regency_http::server::Limits;
+use regency_http::server::{Capacity, Limits};
 
 use super::duration::positive;
 use crate::api::AgentFiles;
@@ -24,6 +24,10 @@ pub struct HttpFlags {
     /// How long a client may read nothing of an answer, or of its events, while more waits to be sent.
     #[arg(long, default_value = "5mins", value_parser = positive, value_name = "TIME")]
     pub http_unread_timeout: Duration,
+
+    /// How many, and how large their headers.
+    #[command(flatten)]
+    pub capacity: Capacity,
 
     /// Requests for files of agents that may pass through this master at the same time.
     #[arg(long, default_value_t = 64, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=65_536))]

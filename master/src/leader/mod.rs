@@ -19,6 +19,7 @@ mod outlook;
 mod probe;
 mod registry;
 mod requests;
+mod secrets;
 mod stream;
 mod streams;
 mod supervise;

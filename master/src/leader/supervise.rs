@@ -11,7 +11,7 @@ use tokio::sync::{mpsc, watch};
 use super::{AllocationRequests, Attachments, Leader, LeaderConfig, Streams};
 use super::{
     allocation, audit, effects, expiry, frameworks, level, liveness, maintenance, probe, registry,
-    takeover, updates, weights,
+    secrets, takeover, updates, weights,
 };
 use crate::metrics;
 
@@ -93,6 +93,7 @@ async fn lead(
     tasks.spawn_endless("audit", audit::run(Arc::clone(&leader)));
     tasks.spawn_endless("feature-level", level::run(Arc::clone(&leader)));
     tasks.spawn_endless("initial-weights", weights::run(Arc::clone(&leader)));
+    tasks.spawn_endless("secrets", secrets::run(Arc::clone(&leader)));
     tasks.spawn_endless("expiry", expiry::run(Arc::clone(&leader)));
     tasks.spawn_endless("commit-probe", probe::run(Arc::clone(&leader)));
     tasks.spawn_endless("update-retries", updates::run(Arc::clone(&leader)));

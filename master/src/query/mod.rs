@@ -15,7 +15,7 @@ pub mod operation;
 pub mod reconcile;
 pub mod status;
 
-mod executor;
+pub(crate) mod executor;
 pub(crate) mod explain;
 mod resource;
 pub(crate) mod role;
@@ -64,6 +64,8 @@ pub struct Live {
     pub log_level: u32,
     /// What this process measured, by the keys of Mesos; filled for those who read metrics.
     pub measured: BTreeMap<String, f64>,
+    /// Roles that the reader may not see.
+    pub hidden_roles: BTreeSet<String>,
 }
 
 /// Who a master is, constant for the life of its process.

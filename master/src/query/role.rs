@@ -65,6 +65,7 @@ pub(crate) fn totals<'a>(view: &View<'a>) -> BTreeMap<&'a str, RoleTotals<'a>> {
         roles.entry(&config.role).or_default();
     }
     add_to_ancestors(&mut roles);
+    roles.retain(|name, _| !view.live.hidden_roles.contains(*name));
     roles
 }
 

@@ -9,10 +9,12 @@ use regency_rpc::proto::regency::agent::v1 as wire;
 use regency_rpc::proto::regency::agent::v1::agent_attachment_server::AgentAttachment;
 use regency_rpc::proto::regency::agent::v1::agent_message::Message as FromAgent;
 use regency_rpc::proto::regency::agent::v1::master_message::Message as ToAgent;
+use regency_tls::Identity;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
+use super::authorize::AgentAccess;
 use super::session::Driver;
 use super::{convert, outgoing};
 use crate::leader::{LeaderWatch, PING_TIMEOUT};
@@ -26,6 +28,7 @@ const OUTGOING_MAX: usize = 64;
 pub(crate) struct AttachService {
     pub(crate) leader: LeaderWatch,
     pub(crate) consensus: Consensus,
+    pub(crate) access: AgentAccess,
 }
 
 type Outgoing = Pin<Box<dyn Stream<Item = Result<wire::MasterMessage, Status>> + Send>>;
@@ -39,8 +42,16 @@ impl AgentAttachment for AttachService {
         request: Request<Streaming<wire::AgentMessage>>,
     ) -> Result<Response<Self::AttachStream>, Status> {
         let (outgoing, receiver) = mpsc::channel(OUTGOING_MAX);
+        let name = match regency_rpc::transport(&request).identity() {
+            Some(Identity::Agent(name)) => Some(name.clone()),
+            _ => None,
+        };
         let service = self.clone();
-        tokio::spawn(async move { service.serve(request.into_inner(), outgoing).await });
+        tokio::spawn(async move {
+            service
+                .serve(name.as_deref(), request.into_inner(), outgoing)
+                .await
+        });
         Ok(Response::new(Box::pin(ReceiverStream::new(receiver))))
     }
 }
@@ -84,6 +95,7 @@ impl Outbox {
 impl AttachService {
     async fn serve(
         self,
+        name: Option<&str>,
         mut incoming: Streaming<wire::AgentMessage>,
         messages: mpsc::Sender<Result<wire::MasterMessage, Status>>,
     ) {
@@ -134,10 +146,15 @@ impl AttachService {
                 return outbox.refuse(refused).await;
             }
         };
+        let allowed = self.access.check(&leader.state().state, name, &attach);
+        if let Err(why) = allowed {
+            // It keeps its tasks, and gets in once certificate or ACLs are corrected.
+            return outbox.refuse(Refused::new(Reason::Retry, why)).await;
+        }
         tokio::select! {
             // Dropping the stream is all an agent needs to be told: another master leads or will.
             () = leader.over() => {}
-            _ = Driver::run(&leader, &outbox, attach, incoming) => {}
+            _ = Driver::run(&leader, &outbox, name, attach, incoming) => {}
         }
     }
 }

@@ -1,6 +1,7 @@
 //! The edge that speaks gRPC with agents.
 
 mod attach;
+mod authorize;
 mod convert;
 #[cfg(test)]
 mod entry_tests;
@@ -12,3 +13,4 @@ mod said;
 mod session;
 
 pub(crate) use attach::AttachService;
+pub(crate) use authorize::AgentAccess;

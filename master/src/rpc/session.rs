@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use prost::Message as _;
 use regency_leader_core::reports;
-use regency_leader_core::session::message::{Message, Said};
+use regency_leader_core::session::message::{Message, Reason, Refused, Said};
 use regency_leader_core::session::{
     Action, Attach, Cause, Host, Input, NoVerdict, Notice, Session,
 };
@@ -21,7 +21,7 @@ use tonic::Streaming;
 
 use super::attach::{Outbox, Over};
 use super::resync::ResyncParts;
-use super::{executor, notices, outgoing, said};
+use super::{authorize, executor, notices, outgoing, said};
 use crate::counters::{self, Count, count_either};
 use crate::failpoint::failpoint;
 use crate::leader::{Leader, PING_INTERVAL, PING_TIMEOUT, Signal, ToExecutor};
@@ -40,6 +40,8 @@ const PATIENCE: DurationMs = DurationMs(PING_TIMEOUT.as_millis() as u64);
 pub(super) struct Driver<'a> {
     leader: &'a Leader,
     outbox: &'a Outbox,
+    /// In its certificate.
+    name: Option<&'a str>,
     session: Session,
     /// What the registry gets, until it has it.
     senders: Option<(mpsc::Sender<Signal>, mpsc::Sender<ToExecutor>)>,
@@ -77,6 +79,7 @@ impl<'a> Driver<'a> {
     pub(super) async fn run(
         leader: &'a Leader,
         outbox: &'a Outbox,
+        name: Option<&'a str>,
         attach: Attach,
         mut incoming: Streaming<wire::AgentMessage>,
     ) -> Result<(), Over> {
@@ -92,6 +95,7 @@ impl<'a> Driver<'a> {
         let mut driver = Self {
             leader,
             outbox,
+            name,
             session,
             senders: Some((signals, messages)),
             registered: None,
@@ -171,6 +175,7 @@ impl<'a> Driver<'a> {
                 }
                 Action::Propose(command) => Input::Verdict(self.propose(command).await),
                 Action::Join(agent) => {
+                    self.claim(&agent).await?;
                     self.join(agent)?;
                     Input::Joined
                 }
@@ -197,6 +202,23 @@ impl<'a> Driver<'a> {
                 _ => Cause::Other,
             },
         })
+    }
+
+    /// Binds the agent to the name in its certificate, once in its life.
+    async fn claim(&self, agent: &AgentId) -> Result<(), Over> {
+        let claim = self
+            .name
+            .and_then(|name| authorize::claim(&self.leader.state().state, agent, name));
+        let Some(claim) = claim else { return Ok(()) };
+        let why = match self.propose(claim).await {
+            Ok(Ok(_)) => return Ok(()),
+            Ok(Err(_)) => {
+                format!("agent {agent} was removed, or belongs to another certificate name")
+            }
+            Err(error) => error.message,
+        };
+        self.outbox.refuse(Refused::new(Reason::Retry, why)).await;
+        Err(Over)
     }
 
     /// Enters the session into the registry, unless the term is over.

@@ -78,27 +78,11 @@ impl OperatorCx for Fake {
         }
     }
 
-    async fn teardown(&self, framework: FrameworkId) -> Result<Verdict, ProposeError> {
-        let mut state = self.view.state.clone();
-        let applied = state.apply(&regency_state::Proposal {
-            proposed_at: state.now(),
-            wall: state.wall(),
-            command: Command::TeardownFramework(TeardownFramework { framework }),
-        });
-        Ok(applied.verdict)
+    fn state(&self) -> regency_state::State {
+        self.view.state.clone()
     }
 
-    async fn apply_operation(&self, command: ApplyOperation) -> Result<Verdict, ProposeError> {
-        let mut state = self.view.state.clone();
-        let applied = state.apply(&regency_state::Proposal {
-            proposed_at: state.now(),
-            wall: state.wall(),
-            command: Command::ApplyOperation(command),
-        });
-        Ok(applied.verdict)
-    }
-
-    async fn propose(&self, command: Command) -> Result<Verdict, ProposeError> {
+    async fn propose_authorized(&self, command: Command) -> Result<Verdict, ProposeError> {
         if self.barrier.is_err() {
             // Who cannot confirm a read cannot commit anything either.
             return Err(ProposeError::NotLeader { leader: None });
@@ -181,6 +165,7 @@ impl Fake {
     /// Sends one request through the routes.
     pub(crate) async fn send(&self, request: Request<Body>) -> Response<Body> {
         let router: Router = routes::<Self>()
+            .layer(axum::Extension(regency_access::Caller::default()))
             .fallback(not_found)
             .with_state(self.clone());
         router

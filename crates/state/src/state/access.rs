@@ -12,8 +12,8 @@ use crate::state::State;
 pub trait Visibility {
     /// Without a framework, its tasks, executors, offers and operations are left out as well.
     fn framework(&self, framework: &Framework) -> bool;
-    /// A task of a visible framework.
-    fn task(&self, framework: &Framework, task: &Task) -> bool;
+    /// A task of a visible framework, with its executor while that runs.
+    fn task(&self, framework: &Framework, task: &Task, executor: Option<&Arc<Executor>>) -> bool;
     /// An executor of a visible framework.
     fn executor(&self, framework: &Framework, executor: &Executor) -> bool;
     /// Quota, weight and reservations of a role.
@@ -52,7 +52,7 @@ impl State {
         shown.tasks = retained(&self.tasks, |task| {
             frameworks
                 .get(&task.key.framework)
-                .is_some_and(|f| visible.task(f, task))
+                .is_some_and(|f| visible.task(f, task, self.executor_of(task)))
         });
         shown.offers = retained(&self.offers, |offer| {
             frameworks.contains_key(&offer.framework)
@@ -73,7 +73,7 @@ impl State {
             copy.completed_tasks = f
                 .completed_tasks
                 .iter()
-                .filter(|task| visible.task(f, task))
+                .filter(|task| visible.task(f, task, self.executor_of(task)))
                 .cloned()
                 .collect();
             copy

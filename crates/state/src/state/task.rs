@@ -5,7 +5,7 @@ use std::sync::Arc;
 use regency_types::{TaskKey, TaskState};
 
 use crate::bounds;
-use crate::model::{Framework, StatusRecord, Task};
+use crate::model::{Executor, ExecutorKey, Framework, StatusRecord, Task};
 use crate::state::State;
 
 impl State {
@@ -29,6 +29,20 @@ impl State {
                 task: task.clone(),
             })
         })
+    }
+
+    /// The instance of an executor that a task was given to, while that runs.
+    #[must_use]
+    pub fn executor_of(&self, task: &Task) -> Option<&Arc<Executor>> {
+        let its = task.executor.as_ref()?;
+        let key = ExecutorKey {
+            framework: task.key.framework.clone(),
+            executor: its.executor.clone(),
+        };
+        self.agent(&task.agent)?
+            .executors
+            .get(&key)
+            .filter(|executor| executor.instance == its.instance)
     }
 
     pub(crate) fn task_mut(&mut self, key: &TaskKey) -> Option<&mut Task> {

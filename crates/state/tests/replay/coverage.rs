@@ -48,9 +48,9 @@ fn refusal_name(refusal: &Refusal) -> &'static str {
         Refusal::QuotaExceeded(_) => "QuotaExceeded",
         Refusal::QuotaExists(_) => "QuotaExists",
         Refusal::QuotaUnknown(_) => "QuotaUnknown",
-        Refusal::DocumentChanged(_) | Refusal::DocumentLimit(_) | Refusal::Internal(_) => {
-            "Internal"
-        }
+        Refusal::DocumentChanged(_) => "DocumentChanged",
+        Refusal::DocumentLimit(_) => "DocumentLimit",
+        Refusal::Internal(_) => "Internal",
     }
 }
 
@@ -122,8 +122,8 @@ fn histories_meet_every_command_refusal_effect_and_state() {
         meet(seed, &mut met);
     }
     assert_eq!(met.accepted.len(), regency_testkit::arbitrary::N_COMMANDS);
-    // All but Internal, which no history may meet.
-    assert_eq!(met.refused.len(), 28, "{:?}", met.refused);
+    // All but Internal, which no history may meet, and DocumentLimit, which takes more than these write.
+    assert_eq!(met.refused.len(), 29, "{:?}", met.refused);
     assert!(!met.refused.contains("Internal"));
     assert_eq!(met.effects.len(), 17, "{:?}", met.effects);
     assert!(met.groups.0 > 20 && met.groups.1 > 20, "{:?}", met.groups);

@@ -21,13 +21,16 @@ use axum::extract::State;
 use axum::http::{Response, StatusCode, Uri};
 use axum::response::IntoResponse;
 use axum::routing::{get, post};
+use regency_access::{Action, Caller, operation};
 use regency_raft_store::members::decide::{Change, MemberHealth};
 use regency_raft_store::{MemberError, Members, PeerSpec};
 use regency_types::NodeId;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::audit;
 use super::readiness::{self, Found};
+use crate::access;
 use crate::api::answer;
 use crate::api::cx::{ApiCx, Where};
 use crate::api::leader_history::LeaderHistory;
@@ -240,7 +243,7 @@ async fn health(State(cx): State<ApiCx>, uri: Uri) -> Response<Body> {
     })
 }
 
-async fn add(State(cx): State<ApiCx>, uri: Uri, body: Bytes) -> Response<Body> {
+async fn add(State(cx): State<ApiCx>, caller: Caller, uri: Uri, body: Bytes) -> Response<Body> {
     let add: Add = match read(&body) {
         Ok(add) => add,
         Err(refused) => return *refused,
@@ -248,8 +251,8 @@ async fn add(State(cx): State<ApiCx>, uri: Uri, body: Bytes) -> Response<Body> {
     if let Err(message) = check_addresses(&add) {
         return refuse(StatusCode::BAD_REQUEST, "malformed", message);
     }
-    if let Some(elsewhere) = elsewhere(&cx, &uri).await {
-        return elsewhere;
+    if let Some(refusal) = not_allowed_here(&cx, &caller, &uri).await {
+        return refusal;
     }
     let spec = PeerSpec {
         id: NodeId(add.id),
@@ -262,10 +265,19 @@ async fn add(State(cx): State<ApiCx>, uri: Uri, body: Bytes) -> Response<Body> {
     } else {
         cx.consensus.add_learner(&spec).await
     };
+    if added.is_ok() {
+        audit::record(
+            &cx,
+            &caller,
+            "add_member",
+            format!("master {} at {}", add.id, spec.raft),
+        )
+        .await;
+    }
     done(&cx, &uri, added)
 }
 
-async fn promote(State(cx): State<ApiCx>, uri: Uri, body: Bytes) -> Response<Body> {
+async fn promote(State(cx): State<ApiCx>, caller: Caller, uri: Uri, body: Bytes) -> Response<Body> {
     let ids: Ids = match read(&body) {
         Ok(ids) => ids,
         Err(refused) => return *refused,
@@ -274,10 +286,10 @@ async fn promote(State(cx): State<ApiCx>, uri: Uri, body: Bytes) -> Response<Bod
         promote: nodes(ids.ids),
         ..Change::default()
     };
-    carry_out(&cx, &uri, &change, ids.force).await
+    carry_out(&cx, &caller, &uri, &change, ids.force).await
 }
 
-async fn remove(State(cx): State<ApiCx>, uri: Uri, body: Bytes) -> Response<Body> {
+async fn remove(State(cx): State<ApiCx>, caller: Caller, uri: Uri, body: Bytes) -> Response<Body> {
     let ids: Ids = match read(&body) {
         Ok(ids) => ids,
         Err(refused) => return *refused,
@@ -286,10 +298,10 @@ async fn remove(State(cx): State<ApiCx>, uri: Uri, body: Bytes) -> Response<Body
         remove: nodes(ids.ids),
         ..Change::default()
     };
-    carry_out(&cx, &uri, &change, ids.force).await
+    carry_out(&cx, &caller, &uri, &change, ids.force).await
 }
 
-async fn replace(State(cx): State<ApiCx>, uri: Uri, body: Bytes) -> Response<Body> {
+async fn replace(State(cx): State<ApiCx>, caller: Caller, uri: Uri, body: Bytes) -> Response<Body> {
     let replace: Replace = match read(&body) {
         Ok(replace) => replace,
         Err(refused) => return *refused,
@@ -298,27 +310,71 @@ async fn replace(State(cx): State<ApiCx>, uri: Uri, body: Bytes) -> Response<Bod
         promote: BTreeSet::from([NodeId(replace.new)]),
         remove: BTreeSet::from([NodeId(replace.old)]),
     };
-    carry_out(&cx, &uri, &change, replace.force).await
+    carry_out(&cx, &caller, &uri, &change, replace.force).await
 }
 
-async fn transfer_leader(State(cx): State<ApiCx>, uri: Uri, body: Bytes) -> Response<Body> {
+async fn transfer_leader(
+    State(cx): State<ApiCx>,
+    caller: Caller,
+    uri: Uri,
+    body: Bytes,
+) -> Response<Body> {
     let transfer: TransferLeader = match read(&body) {
         Ok(transfer) => transfer,
         Err(refused) => return *refused,
     };
-    if let Some(elsewhere) = elsewhere(&cx, &uri).await {
-        return elsewhere;
+    if let Some(refusal) = not_allowed_here(&cx, &caller, &uri).await {
+        return refusal;
     }
+    // Before: afterwards this master can propose nothing.
+    let to = transfer
+        .to
+        .map_or_else(|| "any master".to_owned(), |id| format!("master {id}"));
+    audit::record(&cx, &caller, "request_leader_transfer", to).await;
     let handed_over = cx.consensus.hand_over(transfer.to.map(NodeId)).await;
     done(&cx, &uri, handed_over.map(drop))
 }
 
-async fn carry_out(cx: &ApiCx, uri: &Uri, change: &Change, force: BTreeSet<u64>) -> Response<Body> {
-    if let Some(elsewhere) = elsewhere(cx, uri).await {
-        return elsewhere;
+async fn carry_out(
+    cx: &ApiCx,
+    caller: &Caller,
+    uri: &Uri,
+    change: &Change,
+    force: BTreeSet<u64>,
+) -> Response<Body> {
+    if let Some(refusal) = not_allowed_here(cx, caller, uri).await {
+        return refusal;
     }
     let changed = cx.consensus.change_members(change, &nodes(force)).await;
+    if changed.is_ok() {
+        let promoted = change
+            .promote
+            .iter()
+            .map(|id| format!("promote master {id}"));
+        let removed = change.remove.iter().map(|id| format!("remove master {id}"));
+        audit::record(
+            cx,
+            caller,
+            "change_members",
+            access::audit::list(promoted.chain(removed)),
+        )
+        .await;
+    }
     done(cx, uri, changed)
+}
+
+/// The answer to a change, unless this master leads and the caller may make it.
+async fn not_allowed_here(cx: &ApiCx, caller: &Caller, uri: &Uri) -> Option<Response<Body>> {
+    elsewhere(cx, uri).await.or_else(|| {
+        let denied = caller
+            .authorize(Action::AdministerCluster, Some(operation::MEMBERS))
+            .err()?;
+        Some(refuse(
+            StatusCode::FORBIDDEN,
+            "unauthorized",
+            denied.to_string(),
+        ))
+    })
 }
 
 /// The answer of a master that does not lead.

@@ -6,7 +6,9 @@ use axum::body::Body;
 use axum::extract::{Query, State};
 use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use axum::http::{HeaderValue, Response, StatusCode, Uri};
+use axum::response::IntoResponse as _;
 use futures::Stream;
+use regency_access::{Action, Caller, operation};
 use regency_raft_store::{SaveError, SavedSnapshot};
 
 use crate::api::answer::text;
@@ -22,7 +24,14 @@ const CLUSTER_HEADER: &str = "x-regency-cluster";
 
 /// The answer: what this master has applied, or with `?consistent=true` at least everything that
 /// was committed anywhere before the request.
-pub(crate) async fn get(State(cx): State<ApiCx>, uri: Uri) -> Response<Body> {
+pub(crate) async fn get(State(cx): State<ApiCx>, caller: Caller, uri: Uri) -> Response<Body> {
+    if let Err(denied) = caller.authorize(Action::AdministerCluster, Some(operation::SNAPSHOTS)) {
+        return denied.into_response();
+    }
+    tracing::info!(
+        principal = caller.principal(),
+        "snapshot requested by operator"
+    );
     let consistent = match wants_consistent(&uri) {
         Ok(consistent) => consistent,
         Err(reason) => return text(StatusCode::BAD_REQUEST, reason),

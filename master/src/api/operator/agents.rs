@@ -11,14 +11,14 @@ use regency_wire::v1::master::Call;
 use regency_wire::v1::master::call::{self, Type};
 
 use super::OperatorCx;
+use super::authorized::Operator;
 use super::refused::Refused;
 use super::reply::{bad_request, done};
 use super::teardown::elsewhere;
-use crate::api::answer::no_verdict;
 
 /// Carries out a v1 call about one agent, at the leader.
 pub(super) async fn carry_out<C: OperatorCx>(
-    cx: &C,
+    cx: &Operator<C>,
     uri: &Uri,
     call: &Call,
     call_type: Type,
@@ -45,7 +45,7 @@ pub(super) async fn carry_out<C: OperatorCx>(
         }
         Ok(Err(Refusal::AgentUnknown(_))) => unknown(),
         Ok(Err(refusal)) => bad_request(refusal.to_string()),
-        Err(error) => no_verdict(&error, uri),
+        Err(error) => error.answer(uri),
     }
 }
 

@@ -5,17 +5,18 @@
 
 use axum::Router;
 use axum::body::{Body, Bytes};
-use axum::extract::State;
 use axum::http::header::{ACCEPT, CONTENT_TYPE};
 use axum::http::request::Parts;
 use axum::http::{Method, Response};
 use axum::response::IntoResponse as _;
 use axum::routing::any;
+use regency_access::Action;
 use regency_wire::v1::master::Call;
 use regency_wire::v1::master::call::Type;
 use regency_wire::{ContentType, decode, encode, validate};
 
-use super::consistency::{parameters, view};
+use super::authorized::Operator;
+use super::consistency::{parameters, view, view_with};
 use super::leisure::answer_at_leisure;
 use super::refused::Refused;
 use super::reply::{body, with_age};
@@ -23,6 +24,7 @@ use super::{
     OperatorCx, agents, events, files, logging, maintenance, operations, quota, reads, tasks,
     teardown, weights,
 };
+use crate::access::sight::Sight;
 use crate::api::timed::Called;
 use crate::query::v1;
 
@@ -38,7 +40,7 @@ pub(super) fn routes<C: OperatorCx>(router: Router<C>) -> Router<C> {
 }
 
 async fn call<C: OperatorCx>(
-    State(cx): State<C>,
+    cx: Operator<C>,
     parts: Parts,
     bytes: Bytes,
 ) -> Result<Response<Body>, Refused> {
@@ -61,7 +63,7 @@ async fn call<C: OperatorCx>(
 }
 
 async fn answer<C: OperatorCx>(
-    cx: &C,
+    cx: &Operator<C>,
     parts: &Parts,
     call: Call,
     call_type: Type,
@@ -100,7 +102,7 @@ async fn answer<C: OperatorCx>(
             Ok(weights::update(cx, &parts.uri, part.weight_infos).await)
         }
         Type::Subscribe => events::subscribe(cx, parts, accepted).await,
-        Type::SetLoggingLevel => logging::set_level(call.set_logging_level.as_ref()),
+        Type::SetLoggingLevel => logging::set_level(&cx.caller, call.set_logging_level.as_ref()),
         Type::ListFiles => files::list(cx, call.list_files, accepted).await,
         Type::ReadFile => files::read_file(cx, call.read_file, accepted).await,
         Type::DrainAgent | Type::DeactivateAgent | Type::ReactivateAgent | Type::MarkAgentGone => {
@@ -118,7 +120,7 @@ async fn answer<C: OperatorCx>(
 }
 
 async fn read<C: OperatorCx>(
-    cx: &C,
+    cx: &Operator<C>,
     parts: &Parts,
     call_type: Type,
     accepted: ContentType,
@@ -128,8 +130,17 @@ async fn read<C: OperatorCx>(
     };
     let (view, is_long) = match call_type {
         // Of this process, whatever is applied.
-        Type::GetHealth | Type::GetVersion | Type::GetFlags | Type::GetLoggingLevel => {
+        Type::GetHealth | Type::GetVersion | Type::GetLoggingLevel => (cx.view(), false),
+        Type::GetFlags => {
+            cx.caller.authorize(Action::ViewFlags, None)?;
             (cx.view(), false)
+        }
+        Type::GetQuota => {
+            let sight = Sight::of_quotas(&cx.caller);
+            (
+                view_with(sight, cx, parts, &parameters(parts)?).await?,
+                true,
+            )
         }
         Type::GetMetrics => (reads::measured(cx), false),
         _ => (view(cx, parts, &parameters(parts)?).await?, true),

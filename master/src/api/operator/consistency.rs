@@ -15,8 +15,11 @@ use std::time::Duration;
 use axum::extract::Query;
 use axum::http::request::Parts;
 
+use super::authorized::Operator;
+use super::leisure::at_leisure;
 use super::refused::Refused;
 use super::{OperatorCx, OwnedView};
+use crate::access::sight::Sight;
 
 /// Header of answers: index of the last entry in what is shown.
 pub const INDEX_HEADER: &str = "x-regency-index";
@@ -41,9 +44,19 @@ pub(super) fn parameters(parts: &Parts) -> Result<Parameters, Refused> {
     }
 }
 
-/// What there is to read, as fresh as the request asks for it.
+/// What the caller may read, as fresh as the request asks for it.
 pub(super) async fn view<C: OperatorCx>(
-    cx: &C,
+    cx: &Operator<C>,
+    parts: &Parts,
+    parameters: &Parameters,
+) -> Result<OwnedView, Refused> {
+    view_with(Sight::of(&cx.caller), cx, parts, parameters).await
+}
+
+/// The same with another sight.
+pub(super) async fn view_with<C: OperatorCx>(
+    sight: Sight,
+    cx: &Operator<C>,
     parts: &Parts,
     parameters: &Parameters,
 ) -> Result<OwnedView, Refused> {
@@ -56,7 +69,18 @@ pub(super) async fn view<C: OperatorCx>(
     if let Some(index) = min_index {
         cx.applied(index, MIN_INDEX_WAIT_MAX).await?;
     }
-    Ok(cx.view())
+    let mut view = cx.view();
+    if sight.is_full() {
+        return Ok(view);
+    }
+    let filtered = at_leisure(move || {
+        sight.filter(&mut view.state, &mut view.live, &mut view.identity);
+        view
+    });
+    filtered.await.map_err(|error| {
+        tracing::error!(%error, "cannot filter state");
+        Refused::Failed("cannot filter the state")
+    })
 }
 
 fn wants_consistent(parts: &Parts, parameters: &Parameters) -> Result<bool, Refused> {

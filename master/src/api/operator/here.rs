@@ -7,8 +7,7 @@ use std::time::{Duration, Instant};
 
 use metrics::{gauge, histogram};
 use regency_raft_store::{MemberView, ProposeError};
-use regency_state::{ApplyOperation, Command, TeardownFramework, Verdict};
-use regency_types::FrameworkId;
+use regency_state::{Command, State, Verdict};
 
 use super::{EventHub, LeaderAt, MasterTarget, OperatorCx, OwnedView, ShownFiles, Unavailable};
 use crate::api::ApiCx;
@@ -124,17 +123,11 @@ impl OperatorCx for Here {
         }
     }
 
-    async fn teardown(&self, framework: FrameworkId) -> Result<Verdict, ProposeError> {
-        let command = Command::TeardownFramework(TeardownFramework { framework });
-        self.api.consensus.propose(command).await
+    fn state(&self) -> State {
+        self.api.consensus.state().get().state.clone()
     }
 
-    async fn apply_operation(&self, command: ApplyOperation) -> Result<Verdict, ProposeError> {
-        let command = Command::ApplyOperation(command);
-        self.api.consensus.propose(command).await
-    }
-
-    async fn propose(&self, command: Command) -> Result<Verdict, ProposeError> {
+    async fn propose_authorized(&self, command: Command) -> Result<Verdict, ProposeError> {
         self.api.consensus.propose(command).await
     }
 

@@ -2,10 +2,10 @@
 
 use axum::Router;
 use axum::body::Body;
-use axum::extract::State;
 use axum::http::request::Parts;
 use axum::http::{Response, StatusCode};
 use axum::routing::any;
+use regency_access::{Action, Caller};
 use regency_telemetry::{BadLevel, LogLevelFor, log_level};
 use regency_wire::v1::master::call::SetLoggingLevel;
 
@@ -18,12 +18,13 @@ use crate::api::answer::text;
 pub(super) fn routes<C: OperatorCx>(router: Router<C>) -> Router<C> {
     router.route(
         "/logging/toggle",
-        any(|State(_): State<C>, parts: Parts| async move { toggle(&parts) }),
+        any(|caller: Caller, parts: Parts| async move { toggle(&caller, &parts) }),
     )
 }
 
 /// Without parameters the level, with both of them a change.
-fn toggle(parts: &Parts) -> Result<Response<Body>, Refused> {
+fn toggle(caller: &Caller, parts: &Parts) -> Result<Response<Body>, Refused> {
+    caller.authorize(Action::GetEndpoints, Some("/logging/toggle"))?;
     let parameters = parameters(parts)?;
     let parameter = |name: &str| parameters.get(name).map(String::as_str);
     let wanted = LogLevelFor::of_query(parameter("level"), parameter("duration"));
@@ -34,7 +35,11 @@ fn toggle(parts: &Parts) -> Result<Response<Body>, Refused> {
 }
 
 /// Carries out SET_LOGGING_LEVEL.
-pub(super) fn set_level(call: Option<&SetLoggingLevel>) -> Result<Response<Body>, Refused> {
+pub(super) fn set_level(
+    caller: &Caller,
+    call: Option<&SetLoggingLevel>,
+) -> Result<Response<Body>, Refused> {
+    caller.authorize(Action::SetLogLevel, None)?;
     let missing = || Refused::Malformed("Expecting 'set_logging_level' to be present".to_owned());
     let call = call.ok_or_else(missing)?;
     let wanted = LogLevelFor::of_call(call.level, call.duration.nanoseconds);

@@ -11,7 +11,6 @@ use std::net::IpAddr;
 
 use axum::Router;
 use axum::body::{Body, Bytes};
-use axum::extract::State;
 use axum::http::request::Parts;
 use axum::http::{Method, Response, Uri};
 use axum::response::IntoResponse;
@@ -22,13 +21,14 @@ use regency_wire::v1::master::Call;
 use regency_wire::v1::master::call::Type;
 use regency_wire::{json, v1};
 
+use super::authorized::Operator;
 use super::consistency::{parameters, view};
 use super::jsonp::{Callback, to_json};
 use super::refused::Refused;
 use super::reply::{bad_request, done, not_allowed, with_age};
 use super::teardown::elsewhere;
 use super::{OperatorCx, both};
-use crate::api::answer::{no_verdict, only_post};
+use crate::api::answer::only_post;
 use crate::query::maintenance;
 
 pub(super) fn routes<C: OperatorCx>(router: Router<C>) -> Router<C> {
@@ -39,7 +39,7 @@ pub(super) fn routes<C: OperatorCx>(router: Router<C>) -> Router<C> {
 }
 
 async fn schedule<C: OperatorCx>(
-    State(cx): State<C>,
+    cx: Operator<C>,
     parts: Parts,
     bytes: Bytes,
 ) -> Result<Response<Body>, Refused> {
@@ -57,26 +57,23 @@ async fn schedule<C: OperatorCx>(
     }
 }
 
-async fn status<C: OperatorCx>(
-    State(cx): State<C>,
-    parts: Parts,
-) -> Result<Response<Body>, Refused> {
+async fn status<C: OperatorCx>(cx: Operator<C>, parts: Parts) -> Result<Response<Body>, Refused> {
     match parts.method {
         Method::GET => read(&cx, &parts, |state| to_json(&maintenance::status(state))).await,
         _ => Ok(not_allowed(&parts.method, &["GET"])),
     }
 }
 
-async fn down<C: OperatorCx>(State(cx): State<C>, parts: Parts, bytes: Bytes) -> Response<Body> {
+async fn down<C: OperatorCx>(cx: Operator<C>, parts: Parts, bytes: Bytes) -> Response<Body> {
     machines(&cx, &parts, &bytes, start).await
 }
 
-async fn up<C: OperatorCx>(State(cx): State<C>, parts: Parts, bytes: Bytes) -> Response<Body> {
+async fn up<C: OperatorCx>(cx: Operator<C>, parts: Parts, bytes: Bytes) -> Response<Body> {
     machines(&cx, &parts, &bytes, stop).await
 }
 
 async fn read<C: OperatorCx>(
-    cx: &C,
+    cx: &Operator<C>,
     parts: &Parts,
     answer: impl FnOnce(&regency_state::State) -> Vec<u8>,
 ) -> Result<Response<Body>, Refused> {
@@ -88,7 +85,7 @@ async fn read<C: OperatorCx>(
 }
 
 async fn machines<C: OperatorCx>(
-    cx: &C,
+    cx: &Operator<C>,
     parts: &Parts,
     bytes: &[u8],
     command: fn(&[v1::MachineId]) -> Result<Command, String>,
@@ -107,7 +104,7 @@ async fn machines<C: OperatorCx>(
 
 /// Carries out a v1 call about maintenance, at the leader.
 pub(super) async fn carry_out<C: OperatorCx>(
-    cx: &C,
+    cx: &Operator<C>,
     uri: &Uri,
     call: &Call,
     call_type: Type,
@@ -137,7 +134,7 @@ pub(super) async fn carry_out<C: OperatorCx>(
 }
 
 async fn propose<C: OperatorCx>(
-    cx: &C,
+    cx: &Operator<C>,
     uri: &Uri,
     command: Result<Command, String>,
 ) -> Response<Body> {
@@ -152,7 +149,7 @@ async fn propose<C: OperatorCx>(
             done()
         }
         Ok(Err(refusal)) => bad_request(refusal.to_string()),
-        Err(error) => no_verdict(&error, uri),
+        Err(error) => error.answer(uri),
     }
 }
 

@@ -21,6 +21,7 @@
 //! tests over a state made by hand.
 
 mod agents;
+mod authorized;
 mod calls;
 pub mod consistency;
 pub mod events;
@@ -57,8 +58,7 @@ use axum::body::Body;
 use axum::http::{Response, StatusCode};
 use axum::routing::{MethodRouter, any};
 use regency_raft_store::ProposeError;
-use regency_state::{ApplyOperation, Command, State, Verdict};
-use regency_types::FrameworkId;
+use regency_state::{Command, State, Verdict};
 use tower_http::compression::CompressionLayer;
 use tower_http::compression::Predicate as _;
 use tower_http::compression::predicate::SizeAbove;
@@ -144,20 +144,11 @@ pub trait OperatorCx: Clone + Send + Sync + 'static {
         within: Duration,
     ) -> impl Future<Output = Result<(), Unavailable>> + Send;
 
-    /// Ends a framework; done when that is committed.
-    fn teardown(
-        &self,
-        framework: FrameworkId,
-    ) -> impl Future<Output = Result<Verdict, ProposeError>> + Send;
+    /// The newest state.
+    fn state(&self) -> State;
 
-    /// Changes the resources of an agent; done when that is committed.
-    fn apply_operation(
-        &self,
-        command: ApplyOperation,
-    ) -> impl Future<Output = Result<Verdict, ProposeError>> + Send;
-
-    /// Writes down what an operator decided; done when that is committed.
-    fn propose(
+    /// Proposes what `Operator::propose` has authorized; done when that is committed.
+    fn propose_authorized(
         &self,
         command: Command,
     ) -> impl Future<Output = Result<Verdict, ProposeError>> + Send;

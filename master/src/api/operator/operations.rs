@@ -8,11 +8,10 @@ use std::collections::BTreeMap;
 
 use axum::Router;
 use axum::body::{Body, Bytes};
-use axum::extract::State;
 use axum::http::request::Parts;
 use axum::http::{Method, Response, StatusCode, Uri};
 use axum::response::IntoResponse;
-use regency_state::{ApplyOperation, Refusal};
+use regency_state::{ApplyOperation, Command, Refusal};
 use regency_types::AgentId;
 use regency_wire::v1::master::Call;
 use regency_wire::v1::master::call::Type as CallType;
@@ -21,11 +20,12 @@ use regency_wire::v1::offer::operation::{
 };
 use regency_wire::v1::{Resource, offer};
 
+use super::authorized::Operator;
 use super::refused::Refused;
 use super::reply::{bad_request, not_allowed};
 use super::teardown::{elsewhere, form};
 use super::{OperatorCx, both};
-use crate::api::answer::{accepted, no_verdict, text};
+use crate::api::answer::{accepted, text};
 use crate::api::resource_operation;
 
 const NO_SUCH_AGENT: &str = "No agent found with specified ID";
@@ -40,7 +40,7 @@ static FORMS: [(&str, Type, &str); 4] = [
 
 pub(super) fn routes<C: OperatorCx>(router: Router<C>) -> Router<C> {
     FORMS.iter().fold(router, |router, (path, kind, field)| {
-        let handler = move |State(cx): State<C>, parts: Parts, bytes: Bytes| async move {
+        let handler = move |cx: Operator<C>, parts: Parts, bytes: Bytes| async move {
             match post(&cx, &parts, bytes, *kind, field).await {
                 Ok(response) => response,
                 Err(refused) => refused.into_response(),
@@ -51,7 +51,7 @@ pub(super) fn routes<C: OperatorCx>(router: Router<C>) -> Router<C> {
 }
 
 async fn post<C: OperatorCx>(
-    cx: &C,
+    cx: &Operator<C>,
     parts: &Parts,
     bytes: Bytes,
     kind: Type,
@@ -158,7 +158,7 @@ pub(super) fn of_call(call: &Call, call_type: CallType) -> Option<(String, offer
 
 /// Changes the resources of an agent, at the leader.
 pub(super) async fn carry_out<C: OperatorCx>(
-    cx: &C,
+    cx: &Operator<C>,
     uri: &Uri,
     agent: &str,
     operation: &offer::Operation,
@@ -178,9 +178,9 @@ pub(super) async fn carry_out<C: OperatorCx>(
     let command = ApplyOperation {
         agent: agent.clone(),
         operation,
-        principal: None,
+        principal: cx.caller.principal().map(str::to_owned),
     };
-    match cx.apply_operation(command).await {
+    match cx.propose(Command::ApplyOperation(command)).await {
         Ok(Ok(_)) => {
             tracing::info!(agent_id = %agent, operation = name, "agent resources changed by operator");
             accepted()
@@ -191,6 +191,6 @@ pub(super) async fn carry_out<C: OperatorCx>(
             text(StatusCode::CONFLICT, refusal.to_string())
         }
         Ok(Err(refusal)) => bad_request(refusal.to_string()),
-        Err(error) => no_verdict(&error, uri),
+        Err(error) => error.answer(uri),
     }
 }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use axum::Router;
 use axum::body::{Body, Bytes};
-use axum::extract::{Path, State};
+use axum::extract::Path;
 use axum::http::request::Parts;
 use axum::http::{Method, Response, StatusCode, Uri};
 use axum::response::IntoResponse;
@@ -21,22 +21,24 @@ use regency_wire::v1::master::call;
 use regency_wire::v1::quota::QuotaRequest;
 use regency_wire::v1::value::Scalar;
 
-use super::consistency::{parameters, view};
+use super::authorized::Operator;
+use super::consistency::{parameters, view_with};
 use super::jsonp::Callback;
 use super::refused::Refused;
 use super::reply::{bad_request, done, not_allowed, with_age};
 use super::teardown::elsewhere;
 use super::{OperatorCx, both};
-use crate::api::answer::{no_verdict, text};
+use crate::access::sight::Sight;
+use crate::api::answer::text;
 use crate::query::v1::quota_status;
 
 const METHODS: &[&str] = &["GET", "POST", "DELETE"];
 
 pub(super) fn routes<C: OperatorCx>(router: Router<C>) -> Router<C> {
-    let of_all = |State(cx): State<C>, parts: Parts, bytes: Bytes| async move {
+    let of_all = |cx: Operator<C>, parts: Parts, bytes: Bytes| async move {
         answer(&cx, &parts, &bytes, None).await
     };
-    let of_one = |State(cx): State<C>, Path(role): Path<String>, parts: Parts, bytes: Bytes| async move {
+    let of_one = |cx: Operator<C>, Path(role): Path<String>, parts: Parts, bytes: Bytes| async move {
         answer(&cx, &parts, &bytes, Some(role)).await
     };
     let router = both(router, "/quota", of_all);
@@ -44,7 +46,7 @@ pub(super) fn routes<C: OperatorCx>(router: Router<C>) -> Router<C> {
 }
 
 async fn answer<C: OperatorCx>(
-    cx: &C,
+    cx: &Operator<C>,
     parts: &Parts,
     bytes: &[u8],
     role: Option<String>,
@@ -66,15 +68,15 @@ async fn answer<C: OperatorCx>(
     }
 }
 
-async fn show<C: OperatorCx>(cx: &C, parts: &Parts) -> Result<Response<Body>, Refused> {
+async fn show<C: OperatorCx>(cx: &Operator<C>, parts: &Parts) -> Result<Response<Body>, Refused> {
     let parameters = parameters(parts)?;
     let callback = Callback::of(&parameters)?;
-    let view = view(cx, parts, &parameters).await?;
+    let view = view_with(Sight::of_quotas(&cx.caller), cx, parts, &parameters).await?;
     let json = json::to_vec(&quota_status(&view.view()));
     Ok(with_age(callback.answer(json), &view))
 }
 
-async fn set_from_json<C: OperatorCx>(cx: &C, uri: &Uri, bytes: &[u8]) -> Response<Body> {
+async fn set_from_json<C: OperatorCx>(cx: &Operator<C>, uri: &Uri, bytes: &[u8]) -> Response<Body> {
     if let Some(elsewhere) = elsewhere(cx, uri) {
         return elsewhere;
     }
@@ -92,7 +94,7 @@ async fn set_from_json<C: OperatorCx>(cx: &C, uri: &Uri, bytes: &[u8]) -> Respon
 
 /// UPDATE_QUOTA.
 pub(super) async fn update<C: OperatorCx>(
-    cx: &C,
+    cx: &Operator<C>,
     uri: &Uri,
     part: call::UpdateQuota,
 ) -> Response<Body> {
@@ -128,7 +130,7 @@ pub(super) async fn update<C: OperatorCx>(
             done()
         }
         Ok(Err(refusal)) => invalid(refusal.to_string()),
-        Err(error) => no_verdict(&error, uri),
+        Err(error) => error.answer(uri),
     }
 }
 
@@ -148,7 +150,7 @@ fn amounts(
 /// SET_QUOTA and `POST /quota`. That the cluster has too little is a conflict and not a bad
 /// request, as in Mesos.
 pub(super) async fn set<C: OperatorCx>(
-    cx: &C,
+    cx: &Operator<C>,
     uri: &Uri,
     request: &QuotaRequest,
 ) -> Response<Body> {
@@ -178,7 +180,7 @@ pub(super) async fn set<C: OperatorCx>(
             text(StatusCode::CONFLICT, why)
         }
         Ok(Err(refusal)) => invalid(refusal.to_string()),
-        Err(error) => no_verdict(&error, uri),
+        Err(error) => error.answer(uri),
     }
 }
 
@@ -208,12 +210,21 @@ fn guarantee(request: &QuotaRequest) -> Result<Quantities, String> {
 }
 
 /// REMOVE_QUOTA.
-pub(super) async fn remove<C: OperatorCx>(cx: &C, uri: &Uri, role: String) -> Response<Body> {
+pub(super) async fn remove<C: OperatorCx>(
+    cx: &Operator<C>,
+    uri: &Uri,
+    role: String,
+) -> Response<Body> {
     take_away(cx, uri, role, "Failed to remove quota").await
 }
 
 /// `what` begins the answer when it cannot be.
-async fn take_away<C: OperatorCx>(cx: &C, uri: &Uri, role: String, what: &str) -> Response<Body> {
+async fn take_away<C: OperatorCx>(
+    cx: &Operator<C>,
+    uri: &Uri,
+    role: String,
+    what: &str,
+) -> Response<Body> {
     if let Some(elsewhere) = elsewhere(cx, uri) {
         return elsewhere;
     }
@@ -224,6 +235,6 @@ async fn take_away<C: OperatorCx>(cx: &C, uri: &Uri, role: String, what: &str) -
             done()
         }
         Ok(Err(refusal)) => bad_request(format!("{what}: {refusal}")),
-        Err(error) => no_verdict(&error, uri),
+        Err(error) => error.answer(uri),
     }
 }

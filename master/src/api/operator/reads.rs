@@ -4,12 +4,13 @@
 
 use axum::Router;
 use axum::body::Body;
-use axum::extract::State;
 use axum::http::Response;
 use axum::http::request::Parts;
 use axum::routing::any;
+use regency_access::Action;
 use regency_telemetry::Machine;
 
+use super::authorized::Operator;
 use super::consistency::{Parameters, parameters, view};
 use super::jsonp::{Callback, to_json};
 use super::leisure::answer_at_leisure;
@@ -58,7 +59,7 @@ pub(super) fn routes<C: OperatorCx>(router: Router<C>) -> Router<C> {
     ENDPOINTS.iter().fold(router, |router, (path, endpoint)| {
         let endpoint = *endpoint;
         aliased(router, path, || {
-            any(move |State(cx): State<C>, parts: Parts| async move {
+            any(move |cx: Operator<C>, parts: Parts| async move {
                 read(&cx, endpoint, &parts).await
             })
         })
@@ -66,7 +67,7 @@ pub(super) fn routes<C: OperatorCx>(router: Router<C>) -> Router<C> {
 }
 
 async fn read<C: OperatorCx>(
-    cx: &C,
+    cx: &Operator<C>,
     endpoint: Endpoint,
     parts: &Parts,
 ) -> Result<Response<Body>, Refused> {
@@ -74,8 +75,14 @@ async fn read<C: OperatorCx>(
     let callback = Callback::of(&parameters)?;
     let (view, is_long) = match endpoint {
         // Of this process, whatever is applied: monitoring must see a master that is not ready.
-        Endpoint::Version | Endpoint::Flags => (cx.view(), false),
+        Endpoint::Version => (cx.view(), false),
+        Endpoint::Flags => {
+            cx.caller.authorize(Action::ViewFlags, None)?;
+            (cx.view(), false)
+        }
         Endpoint::MetricsSnapshot => {
+            cx.caller
+                .authorize(Action::GetEndpoints, Some("/metrics/snapshot"))?;
             if let Some(text) = parameters.get("timeout") {
                 // Everything is at hand, so nothing is left out for want of time.
                 duration(text).map_err(|error| {
@@ -115,7 +122,7 @@ fn write(endpoint: Endpoint, view: &OwnedView, parameters: &Parameters) -> Vec<u
 }
 
 /// What there is to read, and what this process measured beside it.
-pub(super) fn measured<C: OperatorCx>(cx: &C) -> OwnedView {
+pub(super) fn measured<C: OperatorCx>(cx: &Operator<C>) -> OwnedView {
     let mut view = cx.view();
     view.live.measured = cx.counted();
     // What cannot be measured is left out.

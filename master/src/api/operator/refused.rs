@@ -46,6 +46,9 @@ pub(super) enum Refused {
     /// It could not be done, for a reason that is in the log.
     #[error("{0}")]
     Failed(&'static str),
+    /// The caller may not.
+    #[error(transparent)]
+    Denied(#[from] regency_access::Denied),
     /// Not now.
     #[error(transparent)]
     Unavailable(#[from] Unavailable),
@@ -54,6 +57,7 @@ pub(super) enum Refused {
 impl IntoResponse for Refused {
     fn into_response(self) -> Response<Body> {
         let code = match &self {
+            Self::Denied(denied) => return denied.clone().into_response(),
             Self::NotPost(method) => return only_post(method),
             Self::ContentType(ContentTypeError::Unsupported) => StatusCode::UNSUPPORTED_MEDIA_TYPE,
             Self::ContentType(ContentTypeError::Missing)

@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 
 use axum::Router;
 use axum::body::Body;
-use axum::extract::State;
 use axum::http::Response;
 use axum::http::request::Parts;
 use axum::routing::get;
@@ -17,6 +16,7 @@ use regency_wire::content::APPLICATION_JSON;
 use serde::Serialize;
 
 use super::OperatorCx;
+use super::authorized::Operator;
 use super::consistency::{Parameters, parameters, view};
 use super::jsonp::to_json;
 use super::refused::Refused;
@@ -51,10 +51,7 @@ pub(super) fn routes<C: OperatorCx>(router: Router<C>) -> Router<C> {
     router.route("/regency/targets", get(targets::<C>))
 }
 
-async fn targets<C: OperatorCx>(
-    State(cx): State<C>,
-    parts: Parts,
-) -> Result<Response<Body>, Refused> {
+async fn targets<C: OperatorCx>(cx: Operator<C>, parts: Parts) -> Result<Response<Body>, Refused> {
     let parameters = parameters(&parts)?;
     let kind = kind(&parameters)?;
     let view = view(&cx, &parts, &parameters).await?;

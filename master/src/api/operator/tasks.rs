@@ -7,13 +7,17 @@ use regency_types::{FrameworkId, TaskId, TaskKey};
 use regency_wire::v1::master::call;
 
 use super::OperatorCx;
+use super::authorized::Operator;
 use super::reply::{bad_request, done};
 use super::teardown::elsewhere;
-use crate::api::answer::no_verdict;
 use crate::api::scheduler::grace;
 
 /// Has a task killed; its framework is sent the end of it as of any other.
-pub(super) async fn kill<C: OperatorCx>(cx: &C, uri: &Uri, part: call::KillTask) -> Response<Body> {
+pub(super) async fn kill<C: OperatorCx>(
+    cx: &Operator<C>,
+    uri: &Uri,
+    part: call::KillTask,
+) -> Response<Body> {
     if let Some(elsewhere) = elsewhere(cx, uri) {
         return elsewhere;
     }
@@ -39,6 +43,6 @@ pub(super) async fn kill<C: OperatorCx>(cx: &C, uri: &Uri, part: call::KillTask)
             done()
         }
         Ok(Err(refusal)) => bad_request(refusal.to_string()),
-        Err(error) => no_verdict(&error, uri),
+        Err(error) => error.answer(uri),
     }
 }

@@ -4,18 +4,19 @@ use std::collections::BTreeMap;
 
 use axum::Router;
 use axum::body::{Body, Bytes};
-use axum::extract::{Form, FromRequest, Request, State};
+use axum::extract::{Form, FromRequest, Request};
 use axum::http::header::CONTENT_TYPE;
 use axum::http::request::Parts;
 use axum::http::{HeaderValue, Method, Response, Uri};
 use axum::response::IntoResponse;
-use regency_state::Refusal;
+use regency_state::{Command, Refusal, TeardownFramework};
 use regency_types::FrameworkId;
 
+use super::authorized::Operator;
 use super::refused::Refused;
 use super::reply::{bad_request, done};
 use super::{LeaderAt, OperatorCx, both};
-use crate::api::answer::{no_leader, no_verdict, only_post, redirect};
+use crate::api::answer::{no_leader, only_post, redirect};
 
 const NO_SUCH_FRAMEWORK: &str = "No framework found with specified ID";
 
@@ -23,11 +24,7 @@ pub(super) fn routes<C: OperatorCx>(router: Router<C>) -> Router<C> {
     both(router, "/teardown", teardown::<C>)
 }
 
-async fn teardown<C: OperatorCx>(
-    State(cx): State<C>,
-    parts: Parts,
-    bytes: Bytes,
-) -> Response<Body> {
+async fn teardown<C: OperatorCx>(cx: Operator<C>, parts: Parts, bytes: Bytes) -> Response<Body> {
     if let Some(elsewhere) = elsewhere(&cx, &parts.uri) {
         return elsewhere;
     }
@@ -59,14 +56,21 @@ pub(super) async fn form(bytes: Bytes) -> Result<BTreeMap<String, String>, Refus
 }
 
 /// Ends the framework with this id, at the leader.
-pub(super) async fn carry_out<C: OperatorCx>(cx: &C, uri: &Uri, id: &str) -> Response<Body> {
+pub(super) async fn carry_out<C: OperatorCx>(
+    cx: &Operator<C>,
+    uri: &Uri,
+    id: &str,
+) -> Response<Body> {
     if let Some(elsewhere) = elsewhere(cx, uri) {
         return elsewhere;
     }
     let Ok(framework) = FrameworkId::new(id) else {
         return bad_request(NO_SUCH_FRAMEWORK);
     };
-    match cx.teardown(framework.clone()).await {
+    let command = TeardownFramework {
+        framework: framework.clone(),
+    };
+    match cx.propose(Command::TeardownFramework(command)).await {
         Ok(Ok(_)) => {
             tracing::info!(framework_id = %framework, "framework torn down by operator");
             done()
@@ -75,12 +79,12 @@ pub(super) async fn carry_out<C: OperatorCx>(cx: &C, uri: &Uri, id: &str) -> Res
             bad_request(NO_SUCH_FRAMEWORK)
         }
         Ok(Err(refusal)) => bad_request(refusal.to_string()),
-        Err(error) => no_verdict(&error, uri),
+        Err(error) => error.answer(uri),
     }
 }
 
 /// The answer of a master that does not lead to what must be written.
-pub(super) fn elsewhere<C: OperatorCx>(cx: &C, uri: &Uri) -> Option<Response<Body>> {
+pub(super) fn elsewhere<C: OperatorCx>(cx: &Operator<C>, uri: &Uri) -> Option<Response<Body>> {
     match cx.leader() {
         LeaderAt::Here => None,
         LeaderAt::There(http) => Some(redirect(&http, uri)),

@@ -2,7 +2,6 @@
 
 use axum::Router;
 use axum::body::{Body, Bytes};
-use axum::extract::State;
 use axum::http::request::Parts;
 use axum::http::{Method, Response, Uri};
 use axum::response::IntoResponse;
@@ -12,13 +11,13 @@ use regency_state::{Command, UpdateWeights};
 use regency_wire::v1::WeightInfo;
 use serde::Serialize;
 
+use super::authorized::Operator;
 use super::consistency::{parameters, view};
 use super::jsonp::Callback;
 use super::refused::Refused;
 use super::reply::{bad_request, done, not_allowed, with_age};
 use super::teardown::elsewhere;
 use super::{OperatorCx, OwnedView, both};
-use crate::api::answer::no_verdict;
 
 /// How an answer to weights that cannot be begins.
 const WHAT: &str = "Failed to validate update weights request JSON";
@@ -27,7 +26,7 @@ pub(super) fn routes<C: OperatorCx>(router: Router<C>) -> Router<C> {
     both(router, "/weights", answer::<C>)
 }
 
-async fn answer<C: OperatorCx>(State(cx): State<C>, parts: Parts, bytes: Bytes) -> Response<Body> {
+async fn answer<C: OperatorCx>(cx: Operator<C>, parts: Parts, bytes: Bytes) -> Response<Body> {
     match parts.method {
         Method::GET => match show(&cx, &parts).await {
             Ok(response) => response,
@@ -49,7 +48,7 @@ async fn answer<C: OperatorCx>(State(cx): State<C>, parts: Parts, bytes: Bytes) 
     }
 }
 
-async fn show<C: OperatorCx>(cx: &C, parts: &Parts) -> Result<Response<Body>, Refused> {
+async fn show<C: OperatorCx>(cx: &Operator<C>, parts: &Parts) -> Result<Response<Body>, Refused> {
     let parameters = parameters(parts)?;
     let callback = Callback::of(&parameters)?;
     let view = view(cx, parts, &parameters).await?;
@@ -76,7 +75,7 @@ fn written(view: &OwnedView) -> Vec<u8> {
 
 /// Gives roles weights, at the leader.
 pub(super) async fn update<C: OperatorCx>(
-    cx: &C,
+    cx: &Operator<C>,
     uri: &Uri,
     given: Vec<WeightInfo>,
 ) -> Response<Body> {
@@ -108,7 +107,7 @@ pub(super) async fn update<C: OperatorCx>(
             done()
         }
         Ok(Err(refusal)) => bad_request(format!("{WHAT}: {refusal}")),
-        Err(error) => no_verdict(&error, uri),
+        Err(error) => error.answer(uri),
     }
 }
 

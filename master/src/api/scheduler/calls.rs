@@ -5,6 +5,7 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::{Response, StatusCode, Uri};
 use prost::Message;
+use regency_access::Caller;
 use regency_runtime::IdMint;
 use regency_state::model::ExecutorKey;
 use regency_state::{
@@ -22,7 +23,7 @@ use regency_wire::v1::scheduler::call::{self, Type};
 use regency_wire::v1::{self, Filters, KillPolicy};
 
 use super::target::Target;
-use super::{counted, launch, same_executor};
+use super::{authorize, counted, launch, same_executor};
 use crate::api::answer;
 use crate::api::cx::ApiCx;
 use crate::leader::{Leader, ToExecutor};
@@ -48,6 +49,7 @@ enum Decision {
 /// Carries out a call of a subscribed framework.
 pub(super) async fn carry_out(
     cx: &ApiCx,
+    caller: &Caller,
     leader: &Arc<Leader>,
     uri: &Uri,
     framework: FrameworkId,
@@ -55,7 +57,10 @@ pub(super) async fn carry_out(
     call_type: Type,
 ) -> Response<Body> {
     let state = leader.state().state.clone();
-    let decision = decide(&state, &*cx.ids, &framework, call, call_type);
+    let mut decision = decide(&state, &*cx.ids, &framework, call, call_type);
+    if let Decision::Propose(Command::AcceptOffers(accept)) = &mut decision {
+        authorize::accept(&cx.access, caller, &state, accept);
+    }
     if !matches!(decision, Decision::Propose(_)) {
         confirm(leader, &state, &framework).await;
     }

@@ -4,6 +4,7 @@
 //! answers. A 202 means that the call was applied; what a framework gets wrong beyond the form of
 //! its call is told by events.
 
+mod authorize;
 mod calls;
 mod counted;
 mod executor;
@@ -21,6 +22,7 @@ use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::http::header::{ACCEPT, CONTENT_TYPE};
 use axum::http::{HeaderMap, Method, Response, StatusCode, Uri};
+use regency_access::Caller;
 use regency_types::{FrameworkId, StreamId};
 use regency_wire::content::ContentTypeError;
 use regency_wire::v1::scheduler::Call;
@@ -39,12 +41,13 @@ const STREAM_ID: &str = "mesos-stream-id";
 /// Any request to the endpoint.
 pub(crate) async fn call(
     State(cx): State<ApiCx>,
+    caller: Caller,
     method: Method,
     uri: Uri,
     headers: HeaderMap,
     body: Bytes,
 ) -> Response<Body> {
-    let (name, response) = handle(&cx, &method, &uri, &headers, body).await;
+    let (name, response) = handle(&cx, &caller, &method, &uri, &headers, body).await;
     let code = response.status().as_str().to_owned();
     ::metrics::counter!(metrics::SCHEDULER_CALLS, metrics::CALL => name, metrics::CODE => code)
         .increment(1);
@@ -53,6 +56,7 @@ pub(crate) async fn call(
 
 async fn handle(
     cx: &ApiCx,
+    caller: &Caller,
     method: &Method,
     uri: &Uri,
     headers: &HeaderMap,
@@ -64,7 +68,8 @@ async fn handle(
         // Only a subscription is worth waiting for: everything else belongs to a stream that is
         // lost anyway.
         Where::Nowhere => {
-            let subscribes = read(method, headers, &body).is_ok_and(|(_, t)| t == Type::Subscribe);
+            let subscribes =
+                read(caller, method, headers, &body).is_ok_and(|(_, t)| t == Type::Subscribe);
             if !subscribes {
                 return ("none", answer::no_leader());
             }
@@ -77,7 +82,7 @@ async fn handle(
             }
         }
     };
-    let (call, call_type) = match read(method, headers, &body) {
+    let (call, call_type) = match read(caller, method, headers, &body) {
         Ok(read) => read,
         Err(response) => return ("invalid", *response),
     };
@@ -86,7 +91,7 @@ async fn handle(
         () = leader.over() => {
             answer::text(StatusCode::SERVICE_UNAVAILABLE, "Leadership was lost; try again")
         }
-        response = dispatch(cx, &leader, uri, headers, call, call_type) => response,
+        response = dispatch(cx, caller, &leader, uri, headers, call, call_type) => response,
     };
     let name = label(call_type);
     Called::note(&mut response, name);
@@ -95,6 +100,7 @@ async fn handle(
 
 /// The call in a request, or the answer to a request that holds none.
 fn read(
+    caller: &Caller,
     method: &Method,
     headers: &HeaderMap,
     body: &Bytes,
@@ -112,13 +118,14 @@ fn read(
     })?;
     let bad = |error: String| Box::new(answer::text(StatusCode::BAD_REQUEST, error));
     let call: Call = decode(content, body).map_err(|error| bad(error.to_string()))?;
-    let call_type =
-        validate::scheduler::check(&call, None).map_err(|error| bad(error.to_string()))?;
+    let call_type = validate::scheduler::check(&call, caller.principal())
+        .map_err(|error| bad(error.to_string()))?;
     Ok((call, call_type))
 }
 
 async fn dispatch(
     cx: &ApiCx,
+    caller: &Caller,
     leader: &Arc<Leader>,
     uri: &Uri,
     headers: &HeaderMap,
@@ -140,16 +147,16 @@ async fn dispatch(
                 "Subscribe calls should not include the 'Mesos-Stream-Id' header",
             );
         }
-        return subscribe::subscribe(cx, leader, uri, content, call).await;
+        return subscribe::subscribe(cx, caller, leader, uri, content, call).await;
     }
-    match caller(leader, headers, &call).await {
+    match framework_of(caller, leader, headers, &call).await {
         Ok(framework) => {
             counted::call(&framework, &leader.state().state, &call, call_type);
             if call_type == Type::UpdateFramework {
                 let call = call.update_framework.unwrap_or_default();
-                return update::update(leader, uri, framework, &call).await;
+                return update::update(cx, caller, leader, uri, framework, &call).await;
             }
-            calls::carry_out(cx, leader, uri, framework, call, call_type).await
+            calls::carry_out(cx, caller, leader, uri, framework, call, call_type).await
         }
         Err(response) => *response,
     }
@@ -159,12 +166,13 @@ async fn dispatch(
 ///
 /// That it is not is told only when this master certainly leads: a leader that was frozen for a
 /// while must not tell a framework that it is not known.
-async fn caller(
+async fn framework_of(
+    caller: &Caller,
     leader: &Leader,
     headers: &HeaderMap,
     call: &Call,
 ) -> Result<FrameworkId, Box<Response<Body>>> {
-    match find_caller(leader, headers, call) {
+    match find_framework(caller, leader, headers, call) {
         Ok(framework) => Ok(framework),
         Err(stranger) => Err(Box::new(match leader.consensus.read_barrier().await {
             Ok(_) => answer::text(stranger.status(), stranger.to_string()),
@@ -178,6 +186,8 @@ async fn caller(
 enum Stranger {
     #[error("Framework cannot be found")]
     Unknown,
+    #[error("{0}")]
+    OtherPrincipal(String),
     #[error("Framework is not subscribed")]
     NotSubscribed,
     #[error("All non-subscribe calls should include the 'Mesos-Stream-Id' header")]
@@ -196,12 +206,19 @@ impl Stranger {
     fn status(&self) -> StatusCode {
         match self {
             Self::NotSubscribed => StatusCode::FORBIDDEN,
-            Self::Unknown | Self::NoStream | Self::OtherStream { .. } => StatusCode::BAD_REQUEST,
+            Self::Unknown | Self::OtherPrincipal(_) | Self::NoStream | Self::OtherStream { .. } => {
+                StatusCode::BAD_REQUEST
+            }
         }
     }
 }
 
-fn find_caller(leader: &Leader, headers: &HeaderMap, call: &Call) -> Result<FrameworkId, Stranger> {
+fn find_framework(
+    caller: &Caller,
+    leader: &Leader,
+    headers: &HeaderMap,
+    call: &Call,
+) -> Result<FrameworkId, Stranger> {
     let id = call
         .framework_id
         .as_ref()
@@ -209,6 +226,8 @@ fn find_caller(leader: &Leader, headers: &HeaderMap, call: &Call) -> Result<Fram
     let framework = id
         .filter(|id| leader.state().state.framework(id).is_some())
         .ok_or(Stranger::Unknown)?;
+    authorize::check_owner(&leader.state().state, &framework, caller)
+        .map_err(Stranger::OtherPrincipal)?;
     let stream = leader
         .streams
         .get(&framework)

@@ -5,14 +5,16 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderValue, Response, StatusCode, Uri};
+use regency_access::Caller;
 use regency_state::{Command, Outcome, SubscribeFramework};
-use regency_types::StreamId;
+use regency_types::{FrameworkId, StreamId};
 use regency_wire::v1::scheduler::call::Type as CallType;
 use regency_wire::v1::scheduler::{Call, Event};
 use regency_wire::{ContentType, encode, recordio};
 
 use super::framework_info::{self, Said};
-use super::{STREAM_ID, update};
+use super::{STREAM_ID, authorize, update};
+use crate::access::needs;
 use crate::api::answer;
 use crate::api::cx::ApiCx;
 use crate::counters::of_framework;
@@ -21,6 +23,7 @@ use crate::query;
 
 pub(super) async fn subscribe(
     cx: &ApiCx,
+    caller: &Caller,
     leader: &Arc<Leader>,
     uri: &Uri,
     content: ContentType,
@@ -35,6 +38,26 @@ pub(super) async fn subscribe(
         Ok(parsed) => parsed,
         Err(error) => return refused(content, stream, &error.to_string()),
     };
+    let subject = authorize::subject(&cx.access, caller, &parsed.spec);
+    if let Err(denied) = needs::of_framework(&subject, &parsed.spec) {
+        return refused(content, stream, &denied.to_string());
+    }
+    // A known id is claimed before its stream is taken over, a new one before anybody is told it.
+    let not_owned = async |id: &FrameworkId| {
+        let claim = authorize::claim(&leader.state().state, id, caller);
+        if let Some(claim) = claim
+            && let Err(error) = leader.consensus.propose(claim).await
+        {
+            return Some(answer::no_verdict(&error, uri));
+        }
+        let why = authorize::check_owner(&leader.state().state, id, caller).err()?;
+        Some(refused(content, stream, &why))
+    };
+    if let Some(id) = &parsed.framework
+        && let Some(refusal) = not_owned(id).await
+    {
+        return refusal;
+    }
     let kept = update::kept(&leader.state().state, &parsed, &leader.config);
     let command = Command::SubscribeFramework(SubscribeFramework {
         framework: parsed.framework,
@@ -52,6 +75,9 @@ pub(super) async fn subscribe(
         Ok(Err(refusal)) => return refused(content, stream, &refusal.to_string()),
         Err(error) => return answer::no_verdict(&error, uri),
     };
+    if let Some(refusal) = not_owned(&framework).await {
+        return refusal;
+    }
     let counts = of_framework(&framework, &leader.state().state);
     counts.call(CallType::Subscribe);
     let master = match leader.state().state.term() {

@@ -4,19 +4,24 @@ use std::collections::BTreeMap;
 
 use axum::body::Body;
 use axum::http::{Response, StatusCode, Uri};
+use regency_access::Caller;
 use regency_allocator::constraints::AgentFacts;
 use regency_state::model::Framework;
 use regency_state::{Command, State, UpdateFramework};
 use regency_types::{AgentId, FrameworkId, OfferId};
 use regency_wire::v1::scheduler::call;
 
+use super::authorize;
 use super::framework_info::{self, Parsed, Said};
-use crate::api::answer;
+use crate::access::needs;
+use crate::api::{ApiCx, answer};
 use crate::leader::{Leader, LeaderConfig, fits};
 use crate::offer_constraints;
 
 /// UPDATE_FRAMEWORK. The one call whose answer tells what became of it: 200 or 400.
 pub(super) async fn update(
+    cx: &ApiCx,
+    caller: &Caller,
     leader: &Leader,
     uri: &Uri,
     framework: FrameworkId,
@@ -26,6 +31,10 @@ pub(super) async fn update(
         Ok(parsed) => parsed,
         Err(error) => return answer::text(StatusCode::BAD_REQUEST, error.to_string()),
     };
+    let subject = authorize::subject(&cx.access, caller, &parsed.spec);
+    if let Err(denied) = needs::of_framework(&subject, &parsed.spec) {
+        return answer::text(StatusCode::FORBIDDEN, denied.to_string());
+    }
     let applied = leader.state();
     let known = applied.state.framework(&framework);
     let kept = known.map_or_else(Vec::new, |known| {

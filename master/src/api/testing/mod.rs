@@ -131,6 +131,8 @@ impl Master {
             agent_files: api::AgentFiles::new(1, 1 << 20),
             ui: flags.ui.clone(),
             http: regency_http::Http::default(),
+            tls: regency_tls::Tls::default(),
+            access: regency_access::Access::default(),
             leader_age_max: Duration::from_secs(1),
         };
         let applied = consensus.state().get();

@@ -45,6 +45,8 @@ struct StateJson<'a, S, F, C> {
     cluster: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     external_log_file: Option<&'a str>,
+    /// None for a reader who may not see them.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     flags: &'a BTreeMap<String, String>,
     slaves: S,
     recovered_slaves: [(); 0],

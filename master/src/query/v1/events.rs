@@ -5,9 +5,9 @@
 use std::sync::Arc;
 
 use prost::Message;
-use regency_state::model::{Capabilities, Framework, StatusReason, Task};
+use regency_state::model::{Capabilities, Executor, Framework, StatusReason, Task};
 use regency_state::{Change, State};
-use regency_types::{TaskState, WallTime};
+use regency_types::{FrameworkId, TaskState, WallTime};
 use regency_wire::events::HEARTBEAT_INTERVAL_SECONDS;
 use regency_wire::v1::TaskStatus;
 use regency_wire::v1::master::Event;
@@ -75,7 +75,52 @@ pub enum Told {
     },
 }
 
+/// Whose an event is, for those who may not see all.
+#[derive(Debug, Clone)]
+pub(crate) struct About {
+    /// Of its framework.
+    pub(crate) user: String,
+    /// Of its task.
+    pub(crate) executor: Option<Arc<Executor>>,
+}
+
 impl Told {
+    pub(crate) fn task(&self) -> Option<&Task> {
+        match self {
+            Self::Event(_) => None,
+            Self::TaskAdded { task, .. } | Self::TaskUpdated { task, .. } => Some(task),
+        }
+    }
+
+    /// By the states before and after it; `None` for an event about an agent.
+    pub(crate) fn about(&self, states: [&State; 2]) -> Option<About> {
+        let id = match self {
+            Self::TaskAdded { task, .. } | Self::TaskUpdated { task, .. } => {
+                task.key.framework.clone()
+            }
+            Self::Event(event) => {
+                let added = event
+                    .framework_added
+                    .as_ref()
+                    .map(|e| &e.framework.framework_info);
+                let updated = event
+                    .framework_updated
+                    .as_ref()
+                    .map(|e| &e.framework.framework_info);
+                let removed = event.framework_removed.as_ref().map(|e| &e.framework_info);
+                FrameworkId::new(&added.or(updated).or(removed)?.id.as_ref()?.value).ok()?
+            }
+        };
+        let framework = states.iter().find_map(|state| state.framework(&id));
+        Some(About {
+            user: framework.map(|f| f.spec.user.clone()).unwrap_or_default(),
+            executor: states
+                .iter()
+                .find_map(|state| state.executor_of(self.task()?))
+                .cloned(),
+        })
+    }
+
     /// About how many bytes it keeps from being freed.
     #[must_use]
     pub fn bytes(&self) -> usize {

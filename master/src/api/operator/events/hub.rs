@@ -12,6 +12,7 @@ use tokio::sync::watch;
 
 use super::position::Position;
 use super::queue::Queue;
+use crate::access::sight::Sight;
 use crate::backlog::{Backlog, Cut, backlog};
 use crate::counters::applied;
 use crate::metrics::{
@@ -19,7 +20,7 @@ use crate::metrics::{
     OPERATOR_STREAMS_CLOSED, REASON,
 };
 use crate::query::Identity;
-use crate::query::v1::events::{Told, heartbeat, told_of};
+use crate::query::v1::events::{About, Told, heartbeat, told_of};
 
 /// What bounds the memory of event streams.
 #[derive(Debug, Clone, Copy)]
@@ -39,6 +40,14 @@ pub struct EventLimits {
 pub(super) struct Kept {
     pub(super) position: Position,
     pub(super) told: Arc<Told>,
+    about: Option<About>,
+}
+
+impl Kept {
+    /// Its record in a stream, unless it is hidden there.
+    pub(super) fn record(&self, form: Form, sight: &Sight) -> Option<Bytes> {
+        Some(form.record(sight.event(&self.told, self.about.as_ref())?, self.position))
+    }
 }
 
 /// How a watcher wants its events.
@@ -88,6 +97,8 @@ struct Inner {
 struct Stream {
     id: u64,
     form: Form,
+    /// `None` if nothing is hidden.
+    sight: Option<Sight>,
     records: Backlog,
 }
 
@@ -175,17 +186,21 @@ impl EventHub {
         }
         let told = told_of(&inner.state, &state, &self.identity);
         applied(&inner.state, &state, &told);
-        inner.state = state;
+        let before = std::mem::replace(&mut inner.state, state);
         inner.index = index;
         for (part, told) in (0..).zip(told) {
             let position = Position { index, part };
             counter!(OPERATOR_EVENTS, EVENT => told.name()).increment(1);
+            let kept = Kept {
+                position,
+                about: told.about([&inner.state, &before]),
+                told: Arc::new(told),
+            };
             if !inner.streams.is_empty() {
-                self.send(&mut inner, position, &told.event());
+                self.send(&mut inner, position, &kept.told.event(), Some(&kept));
             }
-            let told = Arc::new(told);
-            inner.kept_bytes += told.bytes();
-            inner.kept.push_back(Kept { position, told });
+            inner.kept_bytes += kept.told.bytes();
+            inner.kept.push_back(kept);
         }
         while (inner.kept.len() > self.limits.kept || inner.kept_bytes > self.limits.kept_bytes)
             && let Some(dropped) = inner.kept.pop_front()
@@ -215,7 +230,7 @@ impl EventHub {
     pub(super) fn heartbeat(&self) {
         let mut inner = self.lock();
         let position = Position::behind(inner.index);
-        self.send(&mut inner, position, &heartbeat());
+        self.send(&mut inner, position, &heartbeat(), None);
     }
 
     /// Ends all streams.
@@ -225,7 +240,12 @@ impl EventHub {
 
     /// Opens a stream; after `after` where everything since is known, and with everything there is
     /// otherwise.
-    pub(super) fn subscribe(self: &Arc<Self>, form: Form, after: Option<Position>) -> Subscription {
+    pub(super) fn subscribe(
+        self: &Arc<Self>,
+        form: Form,
+        after: Option<Position>,
+        sight: Sight,
+    ) -> Subscription {
         let mut inner = self.lock();
         let end = Position::behind(inner.index);
         // Who knows nothing yet is given the state, not all that ever happened.
@@ -242,7 +262,13 @@ impl EventHub {
         let id = inner.next;
         inner.next += 1;
         let (records, received) = backlog(self.limits.waiting_bytes);
-        inner.streams.push_back(Stream { id, form, records });
+        let sight = Some(sight).filter(|sight| !sight.is_full());
+        inner.streams.push_back(Stream {
+            id,
+            form,
+            sight,
+            records,
+        });
         while inner.streams.len() > self.limits.streams.max(1) {
             inner.streams.pop_front();
             closed(Closed::TooMany);
@@ -263,14 +289,18 @@ impl EventHub {
         count(&inner);
     }
 
-    fn send(&self, inner: &mut Inner, position: Position, event: &Event) {
+    fn send(&self, inner: &mut Inner, position: Position, event: &Event, kept: Option<&Kept>) {
         // Most watchers want it in the same form: it is written once for each.
         let mut written: Vec<(Form, Bytes)> = Vec::new();
         inner.streams.retain(|stream| {
             let found = written.iter().find(|(form, _)| *form == stream.form);
-            let record = match found {
-                Some((_, record)) => record.clone(),
-                None => {
+            let record = match (kept.zip(stream.sight.as_ref()), found) {
+                (Some((kept, sight)), _) => match kept.record(stream.form, sight) {
+                    Some(record) => record,
+                    None => return true,
+                },
+                (None, Some((_, record))) => record.clone(),
+                (None, None) => {
                     let record = stream.form.record(event.clone(), position);
                     written.push((stream.form, record.clone()));
                     record

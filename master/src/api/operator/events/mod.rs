@@ -31,11 +31,13 @@ pub use hub::{EventHub, EventLimits};
 pub use position::{NoPosition, Position};
 
 use self::hub::{Closed, Form, Subscription};
+use super::authorized::Operator;
 use super::consistency::{self, MIN_INDEX_WAIT_MAX, Parameters, parameters};
 use super::leisure::at_leisure;
 use super::refused::Refused;
 use super::reply::{body, with_index};
 use super::{LeaderAt, OperatorCx, Unavailable};
+use crate::access::sight::Sight;
 use crate::api::cx::{ApiCx, Where};
 use crate::counters::operations;
 use crate::journal;
@@ -60,13 +62,16 @@ pub(super) fn ends(_: StatusCode, _: Version, _: &HeaderMap, extensions: &Extens
 
 /// Opens a stream.
 pub(super) async fn subscribe<C: OperatorCx>(
-    cx: &C,
+    cx: &Operator<C>,
     parts: &Parts,
     content: ContentType,
 ) -> Result<Response<Body>, Refused> {
     let parameters = parameters(parts)?;
     let after = after(parts, &parameters)?;
-    let mut index = consistency::view(cx, parts, &parameters).await?.index;
+    // Only its index is read.
+    let mut index = consistency::view_with(Sight::default(), cx, parts, &parameters)
+        .await?
+        .index;
     if let Some(after) = after.filter(|after| after.index > index) {
         cx.applied(after.index, MIN_INDEX_WAIT_MAX).await?;
         index = after.index;
@@ -90,25 +95,37 @@ pub(super) async fn subscribe<C: OperatorCx>(
         content,
         positions: after.is_some(),
     };
+    let sight = Sight::of(&cx.caller);
     let Subscription {
         state,
         position,
         missed,
         queue,
-    } = hub.subscribe(form, after);
+    } = hub.subscribe(form, after, sight.clone());
     // The state may be large.
-    let hub = Arc::clone(hub);
-    let first = move || form.record(subscribed(state.as_ref(), hub.identity()), position);
+    let (hub, visible) = (Arc::clone(hub), sight.clone());
+    let first = move || {
+        let state = state.map(|state| {
+            if visible.is_full() {
+                state
+            } else {
+                state.filtered(&visible)
+            }
+        });
+        form.record(subscribed(state.as_ref(), hub.identity()), position)
+    };
     let first = at_leisure(first).await.map_err(|error| {
         tracing::error!(%error, "cannot encode first event of stream");
         Unavailable("the state could not be written".to_owned())
     })?;
     let first = [first, form.record(heartbeat(), position)];
-    let missed =
-        stream::iter(missed).map(move |kept| form.record(kept.told.event(), kept.position));
+    let missed = missed
+        .into_iter()
+        .filter_map(move |kept| kept.record(form, &sight));
     let records = stream::iter(first)
-        .chain(missed)
+        .chain(stream::iter(missed))
         .chain(queue)
+        .take_until(cx.caller.clone().outdated())
         .map(Ok::<Bytes, std::convert::Infallible>);
     let streaming = body(content.media_type(), Body::from_stream(records));
     let mut response = with_index(streaming, position.index);

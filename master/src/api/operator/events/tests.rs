@@ -6,6 +6,7 @@ use regency_wire::v1::master::Event;
 use regency_wire::v1::master::event::Type;
 
 use super::*;
+use crate::access::sight::Sight;
 use crate::query::fixture::{Cluster, identity};
 
 const JSON: Form = Form {
@@ -73,7 +74,7 @@ fn names(records: &[Bytes]) -> Vec<&'static str> {
 /// The whole stream from behind `index`, record by record.
 fn all(cluster: &Cluster, index: usize) -> Vec<Bytes> {
     let hub = hub(LIMITS, cluster, index);
-    let mut watcher = hub.subscribe(JSON, None);
+    let mut watcher = hub.subscribe(JSON, None, Sight::default());
     feed(&hub, cluster, index + 1);
     let (records, ended) = drain(&mut watcher.queue);
     assert!(!ended);
@@ -114,7 +115,7 @@ fn who_comes_back_gets_exactly_the_rest_wherever_the_stream_broke_and_at_any_mas
         for n in 0..whole.len() {
             let position = event(&whole[n]).regency_position.expect("asked for");
             let after: Position = position.parse().expect("a position");
-            let back = other.subscribe(JSON, Some(after));
+            let back = other.subscribe(JSON, Some(after), Sight::default());
             if after.index < start as u64 {
                 assert!(back.state.is_some(), "{after} is from before its start");
                 continue;
@@ -161,7 +162,7 @@ fn goes_on_only_from_what_is_kept(few: EventLimits, cluster: &Cluster) {
         (Some(Position::behind(end + 1)), false),
         (None, false),
     ] {
-        let watcher = hub.subscribe(JSON, after);
+        let watcher = hub.subscribe(JSON, after, Sight::default());
         assert_eq!(watcher.state.is_none(), goes_on, "{after:?}");
     }
 }
@@ -174,8 +175,8 @@ fn a_watcher_that_does_not_read_is_let_go_and_others_are_not() {
         ..LIMITS
     };
     let hub = hub(narrow, &cluster, 0);
-    let mut slow = hub.subscribe(JSON, None);
-    let mut quick = hub.subscribe(JSON, None);
+    let mut slow = hub.subscribe(JSON, None, Sight::default());
+    let mut quick = hub.subscribe(JSON, None, Sight::default());
     let mut read = Vec::new();
     for (index, state) in cluster.states.iter().enumerate().skip(1) {
         hub.apply(index as u64, state.clone());
@@ -195,11 +196,13 @@ fn a_watcher_that_does_not_read_is_let_go_and_others_are_not() {
 fn one_watcher_too_many_ends_the_oldest_and_who_leaves_makes_room() {
     let cluster = story();
     let hub = hub(LIMITS, &cluster, 0);
-    let mut watchers: Vec<_> = (0..4).map(|_| hub.subscribe(JSON, None)).collect();
+    let mut watchers: Vec<_> = (0..4)
+        .map(|_| hub.subscribe(JSON, None, Sight::default()))
+        .collect();
     let ended: Vec<bool> = watchers.iter_mut().map(|w| drain(&mut w.queue).1).collect();
     assert_eq!(ended, [true, false, false, false]);
     drop(watchers.pop());
-    let _new = hub.subscribe(JSON, None);
+    let _new = hub.subscribe(JSON, None, Sight::default());
     assert!(!drain(&mut watchers[1].queue).1, "there was room");
 }
 
@@ -207,14 +210,18 @@ fn one_watcher_too_many_ends_the_oldest_and_who_leaves_makes_room() {
 fn after_a_gap_everybody_begins_anew() {
     let cluster = story();
     let hub = hub(LIMITS, &cluster, 0);
-    let mut watcher = hub.subscribe(JSON, None);
+    let mut watcher = hub.subscribe(JSON, None, Sight::default());
     feed(&hub, &cluster, 1);
     let end = cluster.states.len() as u64 + 100;
     hub.restart(end, cluster.state.clone());
     assert!(drain(&mut watcher.queue).1);
     let behind = Position::behind(cluster.states.len() as u64 - 1);
-    assert!(hub.subscribe(JSON, Some(behind)).state.is_some());
-    let next = hub.subscribe(JSON, Some(Position::behind(end)));
+    assert!(
+        hub.subscribe(JSON, Some(behind), Sight::default())
+            .state
+            .is_some()
+    );
+    let next = hub.subscribe(JSON, Some(Position::behind(end)), Sight::default());
     assert!(next.state.is_none());
 }
 
@@ -247,12 +254,12 @@ fn an_end_that_another_update_waits_for_is_told_with_its_own() {
 fn heartbeats_say_how_far_a_watcher_is() {
     let cluster = story();
     let hub = hub(LIMITS, &cluster, 5);
-    let mut watcher = hub.subscribe(JSON, None);
+    let mut watcher = hub.subscribe(JSON, None, Sight::default());
     let plain = Form {
         positions: false,
         ..JSON
     };
-    let mut as_in_mesos = hub.subscribe(plain, None);
+    let mut as_in_mesos = hub.subscribe(plain, None, Sight::default());
     hub.heartbeat();
     let (records, _) = drain(&mut watcher.queue);
     let beat = event(&records[0]);

@@ -6,11 +6,11 @@ mod shown;
 
 use axum::Router;
 use axum::body::Body;
-use axum::extract::State;
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_LENGTH, CONTENT_TYPE};
 use axum::http::request::Parts;
 use axum::http::{HeaderValue, Response};
 use axum::routing::any;
+use regency_access::Action;
 use regency_wire::legacy::whole_characters;
 use regency_wire::v1::master::call::{ListFiles, ReadFile};
 use regency_wire::v1::master::{Response as Answer, response};
@@ -21,6 +21,7 @@ use shown::FileError;
 pub use shown::ShownFiles;
 
 use super::OperatorCx;
+use super::authorized::Operator;
 use super::consistency::{Parameters, parameters};
 use super::jsonp::Callback;
 use super::refused::Refused;
@@ -30,10 +31,10 @@ use super::reply::body;
 const PIECE_BYTES: usize = 64 * 1024;
 
 pub(super) fn routes<C: OperatorCx>(router: Router<C>) -> Router<C> {
-    let browse = |State(cx): State<C>, parts: Parts| async move { browse(&cx, &parts).await };
-    let read = |State(cx): State<C>, parts: Parts| async move { read(&cx, &parts).await };
-    let download = |State(cx): State<C>, parts: Parts| async move { download(&cx, &parts).await };
-    let debug = |State(cx): State<C>, parts: Parts| async move { debug(&cx, &parts) };
+    let browse = |cx: Operator<C>, parts: Parts| async move { browse(&cx, &parts).await };
+    let read = |cx: Operator<C>, parts: Parts| async move { read(&cx, &parts).await };
+    let download = |cx: Operator<C>, parts: Parts| async move { download(&cx, &parts).await };
+    let debug = |cx: Operator<C>, parts: Parts| async move { debug(&cx, &parts) };
     let router = ["", ".json"].iter().fold(router, |router, suffix| {
         router
             .route(&format!("/files/browse{suffix}"), any(browse))
@@ -63,9 +64,10 @@ impl From<FileError> for Refused {
 
 /// Does something with files on a thread that may wait for a disk.
 async fn on_disk<C: OperatorCx, T: Send + 'static>(
-    cx: &C,
+    cx: &Operator<C>,
     work: impl FnOnce(&ShownFiles) -> Result<T, FileError> + Send + 'static,
 ) -> Result<T, Refused> {
+    cx.caller.authorize(Action::AccessMesosLogs, None)?;
     let files = cx.files();
     match regency_runtime::spawn_blocking(move || work(&files)).await {
         Ok(done) => Ok(done?),
@@ -85,7 +87,7 @@ fn path(parameters: &Parameters) -> Result<String, Refused> {
     }
 }
 
-async fn browse<C: OperatorCx>(cx: &C, parts: &Parts) -> Result<Response<Body>, Refused> {
+async fn browse<C: OperatorCx>(cx: &Operator<C>, parts: &Parts) -> Result<Response<Body>, Refused> {
     let parameters = parameters(parts)?;
     let callback = Callback::of(&parameters)?;
     let path = path(&parameters)?;
@@ -101,7 +103,7 @@ struct Piece {
     data: String,
 }
 
-async fn read<C: OperatorCx>(cx: &C, parts: &Parts) -> Result<Response<Body>, Refused> {
+async fn read<C: OperatorCx>(cx: &Operator<C>, parts: &Parts) -> Result<Response<Body>, Refused> {
     let parameters = parameters(parts)?;
     let callback = Callback::of(&parameters)?;
     let path = path(&parameters)?;
@@ -138,7 +140,10 @@ fn number(parameters: &Parameters, name: &str) -> Result<Option<u64>, Refused> {
     }
 }
 
-async fn download<C: OperatorCx>(cx: &C, parts: &Parts) -> Result<Response<Body>, Refused> {
+async fn download<C: OperatorCx>(
+    cx: &Operator<C>,
+    parts: &Parts,
+) -> Result<Response<Body>, Refused> {
     let path = path(&parameters(parts)?)?;
     let opened = on_disk(cx, move |files| files.open(&path)).await?;
     let file = tokio::fs::File::from_std(opened.file);
@@ -162,14 +167,16 @@ async fn download<C: OperatorCx>(cx: &C, parts: &Parts) -> Result<Response<Body>
     Ok(response)
 }
 
-fn debug<C: OperatorCx>(cx: &C, parts: &Parts) -> Result<Response<Body>, Refused> {
+fn debug<C: OperatorCx>(cx: &Operator<C>, parts: &Parts) -> Result<Response<Body>, Refused> {
+    cx.caller
+        .authorize(Action::GetEndpoints, Some("/files/debug"))?;
     let callback = Callback::of(&parameters(parts)?)?;
     Ok(callback.answer_with(&cx.files().places()))
 }
 
 /// Carries out LIST_FILES.
 pub(super) async fn list<C: OperatorCx>(
-    cx: &C,
+    cx: &Operator<C>,
     call: Option<ListFiles>,
     accepted: ContentType,
 ) -> Result<Response<Body>, Refused> {
@@ -185,7 +192,7 @@ pub(super) async fn list<C: OperatorCx>(
 
 /// Carries out READ_FILE.
 pub(super) async fn read_file<C: OperatorCx>(
-    cx: &C,
+    cx: &Operator<C>,
     call: Option<ReadFile>,
     accepted: ContentType,
 ) -> Result<Response<Body>, Refused> {

@@ -1,0 +1,72 @@
+//! What the audit trail keeps of a write: ids, names and amounts, never the description of a task.
+
+use std::fmt::Display;
+
+use regency_state::{Audited, Command, FEATURE_LEVEL_ACCESS, ResourceOperation, State};
+
+/// The command of an operator with its record, as soon as every master can read that.
+pub(crate) fn audited(state: &State, principal: Option<&str>, command: Command) -> Command {
+    if state.feature_level() < FEATURE_LEVEL_ACCESS {
+        return command;
+    }
+    let (action, object) = describe(&command);
+    Command::Audited(Audited {
+        principal: principal.map(str::to_owned),
+        action: action.to_owned(),
+        object,
+        command: Some(Box::new(command)),
+    })
+}
+
+fn describe(command: &Command) -> (&'static str, String) {
+    let object = match command {
+        Command::TeardownFramework(c) => c.framework.to_string(),
+        Command::KillTask(c) => c.task.to_string(),
+        Command::UpdateQuota(c) => list(c.configs.iter().map(|config| &config.role)),
+        Command::SetQuota(c) => c.role.clone(),
+        Command::RemoveQuota(c) => c.role.clone(),
+        Command::UpdateWeights(c) => list(
+            c.weights
+                .iter()
+                .map(|(role, weight)| format!("{role}={weight}")),
+        ),
+        Command::UpdateMaintenance(c) => list(c.windows.iter().flat_map(|window| &window.machines)),
+        Command::StartMaintenance(c) => list(&c.machines),
+        Command::StopMaintenance(c) => list(&c.machines),
+        Command::DrainAgent(c) => c.agent.to_string(),
+        Command::DeactivateAgent(c) => c.agent.to_string(),
+        Command::ReactivateAgent(c) => c.agent.to_string(),
+        Command::MarkAgentGone(c) => c.agent.to_string(),
+        Command::ApplyOperation(c) => {
+            let (action, resources) = match &c.operation {
+                ResourceOperation::Reserve(resources)
+                | ResourceOperation::ReserveAnew { resources, .. } => {
+                    ("reserve_resources", resources)
+                }
+                ResourceOperation::Unreserve(resources) => ("unreserve_resources", resources),
+                ResourceOperation::Create(volumes) => ("create_volumes", volumes),
+                ResourceOperation::Destroy(volumes) => ("destroy_volumes", volumes),
+                ResourceOperation::GrowVolume { volume, .. } => ("grow_volume", volume),
+                ResourceOperation::ShrinkVolume { volume, .. } => ("shrink_volume", volume),
+            };
+            return (action, format!("{}: {resources}", c.agent));
+        }
+        _ => String::new(),
+    };
+    (command.name(), object)
+}
+
+/// The first few, and how many follow.
+pub(crate) fn list(items: impl IntoIterator<Item = impl Display>) -> String {
+    const NAMED_MAX: usize = 12;
+    let mut items = items.into_iter();
+    let named: Vec<String> = items
+        .by_ref()
+        .take(NAMED_MAX)
+        .map(|item| item.to_string())
+        .collect();
+    match items.count() {
+        0 => named.join(", "),
+        n => format!("{} and {n} more", named.join(", ")),
+    }
+}

@@ -1,0 +1,81 @@
+//! Whose files a path on an agent names. The agent decides again, by its own ACLs.
+
+use std::collections::BTreeSet;
+
+use regency_access::{Action, Caller, Denied};
+use regency_state::State;
+use regency_state::model::Task;
+use regency_types::AgentId;
+use regency_wire::v1::executor_info::Type;
+
+use super::needs::{executor_user, task_user};
+use crate::query;
+
+/// Authorizes reading a path. One that cannot be attributed needs the right to all that it could be.
+pub(crate) fn authorize(
+    caller: &Caller,
+    state: &State,
+    agent: &AgentId,
+    path: &str,
+) -> Result<(), Denied> {
+    let parts: Vec<&str> = path
+        .split('/')
+        .filter(|part| !matches!(*part, "" | "."))
+        .collect();
+    if let ["slave" | "agent", "log"] = parts[..] {
+        return caller.authorize(Action::AccessMesosLogs, None);
+    }
+    let from = parts
+        .iter()
+        .position(|part| *part == "frameworks")
+        .filter(|_| !parts.contains(&".."));
+    let Some([_, framework, "executors", executor, ..]) = from.map(|from| &parts[from..]) else {
+        caller.authorize_all(Action::AccessSandboxes)?;
+        return caller.authorize(Action::AccessMesosLogs, None);
+    };
+    if caller.may_all(Action::AccessSandboxes) {
+        return Ok(());
+    }
+    let users = users(state, agent, framework, executor);
+    if users.is_empty() {
+        return caller.authorize_all(Action::AccessSandboxes);
+    }
+    users
+        .iter()
+        .try_for_each(|user| caller.authorize(Action::AccessSandboxes, Some(user)))
+}
+
+/// Of all known runs of an executor; a task with a command is its own. None if any is unknown.
+fn users(state: &State, agent: &AgentId, framework: &str, executor: &str) -> BTreeSet<String> {
+    let completed = state.completed_frameworks().map(|ended| &ended.framework);
+    let mut frameworks = state.frameworks().map(AsRef::as_ref).chain(completed);
+    let Some(framework) = frameworks.find(|known| known.id.as_str() == framework) else {
+        return BTreeSet::new();
+    };
+    let tasks = state
+        .tasks_of(framework)
+        .chain(&framework.completed_tasks)
+        .filter(|task| {
+            let id = task
+                .executor
+                .as_ref()
+                .map_or(task.key.task.as_str(), |its| its.executor.as_str());
+            task.agent == *agent && id == executor
+        });
+    let default = &framework.spec.user;
+    let user = |task: &Task| {
+        let info = query::task::info(task);
+        let executor = match (state.executor_of(task), &info.executor) {
+            (_, None) => return Some(task_user(&info, default).to_owned()),
+            (Some(running), _) => &query::executor::info(running),
+            (None, Some(named)) if named.r#type() == Type::Default => named,
+            // Its command, and the user in it, left the state with it.
+            (None, Some(_)) => return None,
+        };
+        Some(executor_user(executor, default).to_owned())
+    };
+    tasks
+        .map(|task| user(task))
+        .collect::<Option<_>>()
+        .unwrap_or_default()
+}

@@ -1,0 +1,173 @@
+//! What a caller may see. The state is filtered before any view reads it, so that no view can forget to.
+
+use std::sync::Arc;
+
+use regency_access::{Action, Caller, Denied};
+use regency_state::model::{Executor, Framework, Task};
+use regency_state::{State, Visibility};
+use regency_wire::v1::master::Event;
+
+use super::needs::{executor_user, framework_user, task_user};
+use crate::query::v1::events::{About, Told};
+use crate::query::{self, Identity, Live, View};
+
+/// The lists that hide frameworks and what they have.
+const OF_WORKLOAD: [Action; 3] = [
+    Action::ViewFrameworks,
+    Action::ViewTasks,
+    Action::ViewExecutors,
+];
+
+/// What one caller may see. The default sees everything.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Sight {
+    caller: Caller,
+    /// Whether `get_quotas` decides about roles, in the place of `view_roles`.
+    of_quotas: bool,
+}
+
+impl Sight {
+    pub(crate) fn of(caller: &Caller) -> Self {
+        Self {
+            caller: caller.clone(),
+            of_quotas: false,
+        }
+    }
+
+    /// For the view of quotas.
+    pub(crate) fn of_quotas(caller: &Caller) -> Self {
+        Self {
+            caller: caller.clone(),
+            of_quotas: true,
+        }
+    }
+
+    fn roles(&self) -> Action {
+        if self.of_quotas {
+            Action::GetQuotas
+        } else {
+            Action::ViewRoles
+        }
+    }
+
+    /// Whether nothing is hidden.
+    pub(crate) fn is_full(&self) -> bool {
+        let others = [
+            self.roles(),
+            Action::ViewFlags,
+            Action::GetMaintenanceSchedules,
+            Action::GetMaintenanceStatuses,
+        ];
+        OF_WORKLOAD
+            .into_iter()
+            .chain(others)
+            .all(|action| self.caller.may_all(action))
+    }
+
+    /// For an answer that may name any framework or role, and cannot be filtered.
+    pub(crate) fn require_all(&self) -> Result<(), Denied> {
+        OF_WORKLOAD
+            .into_iter()
+            .chain([self.roles()])
+            .try_for_each(|action| self.caller.authorize_all(action))
+    }
+
+    /// Takes out what is hidden. Unless the sight is full, that costs O(size of the state).
+    pub(crate) fn filter(&self, state: &mut State, live: &mut Live, identity: &mut Arc<Identity>) {
+        if self.is_full() {
+            return;
+        }
+        *state = state.filtered(self);
+        let roles = query::role::totals(&View {
+            state,
+            live,
+            identity,
+        })
+        .into_keys();
+        live.hidden_roles = roles
+            .filter(|role| !self.role(role))
+            .map(str::to_owned)
+            .collect();
+        if !self.caller.may(Action::ViewFlags, None) {
+            Arc::make_mut(identity).flags.clear();
+        }
+    }
+
+    /// The event as this caller may see it.
+    pub(crate) fn event(&self, told: &Told, about: Option<&About>) -> Option<Event> {
+        let is_visible = about.is_none_or(|About { user, executor }| {
+            self.shows_framework(user)
+                && told
+                    .task()
+                    .is_none_or(|task| self.shows_task(user, task, executor.as_ref()))
+        });
+        let mut event = is_visible.then(|| told.event())?;
+        if let Some(added) = &mut event.agent_added {
+            let agent = &mut added.agent;
+            for resources in [
+                &mut agent.agent_info.resources,
+                &mut agent.total_resources,
+                &mut agent.allocated_resources,
+                &mut agent.offered_resources,
+            ] {
+                resources.retain(|resource| {
+                    let reserved = resource
+                        .reservations
+                        .last()
+                        .map(|reservation| reservation.role());
+                    let allocated = resource.allocation_info.as_ref().map(|info| info.role());
+                    reserved
+                        .into_iter()
+                        .chain(allocated)
+                        .all(|role| self.role(role))
+                });
+            }
+        }
+        Some(event)
+    }
+
+    fn shows_framework(&self, user: &str) -> bool {
+        self.caller
+            .may(Action::ViewFrameworks, Some(framework_user(user)))
+    }
+
+    fn shows_task(&self, user: &str, task: &Task, executor: Option<&Arc<Executor>>) -> bool {
+        if self.caller.may_all(Action::ViewTasks) {
+            return true;
+        }
+        let mut info = query::task::info(task);
+        info.executor = executor.map(|executor| query::executor::info(executor));
+        self.caller
+            .may(Action::ViewTasks, Some(task_user(&info, user)))
+    }
+}
+
+impl Visibility for Sight {
+    fn framework(&self, framework: &Framework) -> bool {
+        self.shows_framework(&framework.spec.user)
+    }
+
+    fn task(&self, framework: &Framework, task: &Task, executor: Option<&Arc<Executor>>) -> bool {
+        self.shows_task(&framework.spec.user, task, executor)
+    }
+
+    fn executor(&self, framework: &Framework, executor: &Executor) -> bool {
+        let info = query::executor::info(executor);
+        self.caller.may(
+            Action::ViewExecutors,
+            Some(executor_user(&info, &framework.spec.user)),
+        )
+    }
+
+    fn role(&self, role: &str) -> bool {
+        self.caller.may(self.roles(), Some(role))
+    }
+
+    fn maintenance_schedule(&self) -> bool {
+        self.caller.may(Action::GetMaintenanceSchedules, None)
+    }
+
+    fn maintenance_status(&self) -> bool {
+        self.caller.may(Action::GetMaintenanceStatuses, None)
+    }
+}

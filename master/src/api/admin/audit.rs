@@ -1,0 +1,72 @@
+//! `GET /regency/audit?after=INDEX`: what operators changed, and what this master refused.
+
+use std::time::Duration;
+
+use axum::Json;
+use axum::extract::{Query, State};
+use regency_access::{Action, Caller, Denied, operation};
+use regency_state::{Audited, Command, FEATURE_LEVEL_ACCESS};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use crate::api::ApiCx;
+
+/// How long a change of the members waits for its record.
+const RECORD_WAIT: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Parameters {
+    after: Option<u64>,
+}
+
+pub(super) async fn get(
+    State(cx): State<ApiCx>,
+    caller: Caller,
+    Query(asked): Query<Parameters>,
+) -> Result<Json<Value>, Denied> {
+    caller.authorize(Action::AdministerCluster, Some(operation::AUDIT))?;
+    let applied = cx.consensus.state().get();
+    let records = applied
+        .state
+        .audit_trail()
+        .filter(|record| Some(record.index) > asked.after);
+    let records = records.map(|record| {
+        json!({
+            "index": record.index,
+            "time_ms": record.wall.0,
+            "principal": record.principal,
+            "action": record.action,
+            "object": record.object,
+        })
+    });
+    Ok(Json(
+        json!({"records": Value::from_iter(records), "refusals": cx.access.refusals()}),
+    ))
+}
+
+/// Records what is no command of the state. A cluster that takes no writes must still be repairable, so the
+/// master's log has to do then.
+pub(super) async fn record(cx: &ApiCx, caller: &Caller, action: &str, object: String) {
+    let principal = caller.principal();
+    tracing::info!(
+        principal,
+        action,
+        object,
+        "cluster administered by operator"
+    );
+    if cx.consensus.state().get().state.feature_level() < FEATURE_LEVEL_ACCESS {
+        return;
+    }
+    let record = Audited {
+        principal: principal.map(str::to_owned),
+        action: action.to_owned(),
+        object,
+        command: None,
+    };
+    let recorded =
+        tokio::time::timeout(RECORD_WAIT, cx.consensus.propose(Command::Audited(record))).await;
+    if !matches!(recorded, Ok(Ok(Ok(_)))) {
+        tracing::warn!(principal, action, result = ?recorded, "audit record may not be committed");
+    }
+}

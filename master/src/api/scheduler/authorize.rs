@@ -1,0 +1,119 @@
+//! Who may use a framework's id, and what it may do with offers.
+
+use prost::Message as _;
+use regency_access::{Access, Action, Caller, Denied};
+use regency_state::model::{FrameworkSpec, Owned};
+use regency_state::{
+    AcceptOffers, Command, FEATURE_LEVEL_ACCESS, InvalidOperation, LaunchSpec, Operation, SetOwner,
+    State,
+};
+use regency_types::FrameworkId;
+use regency_wire::v1::TaskInfo;
+
+use crate::access::needs;
+
+/// Whom the ACLs are asked about: who authenticated. Where frameworks need not, their word is taken, as in Mesos.
+pub(super) fn subject(access: &Access, caller: &Caller, spec: &FrameworkSpec) -> Caller {
+    access.caller(caller.principal().or(spec.principal.as_deref()))
+}
+
+/// Refuses an authenticated caller the id of another principal's framework.
+pub(super) fn check_owner(
+    state: &State,
+    framework: &FrameworkId,
+    caller: &Caller,
+) -> Result<(), String> {
+    match caller
+        .principal()
+        .zip(state.owner(&Owned::Framework(framework.clone())))
+    {
+        Some((principal, owner)) if principal != owner => Err(format!(
+            "Authenticated principal '{principal}' does not match principal '{owner}' of framework {framework}"
+        )),
+        _ => Ok(()),
+    }
+}
+
+/// The command that makes the caller the owner of a framework that has none.
+pub(super) fn claim(state: &State, framework: &FrameworkId, caller: &Caller) -> Option<Command> {
+    state.framework(framework)?;
+    let (owned, principal) = (
+        Owned::Framework(framework.clone()),
+        caller.principal()?.to_owned(),
+    );
+    let is_due = state.feature_level() >= FEATURE_LEVEL_ACCESS && state.owner(&owned).is_none();
+    is_due.then_some(Command::SetOwner(SetOwner { owned, principal }))
+}
+
+/// Marks the tasks and operations of an ACCEPT that are not allowed. The rest is carried out, as in Mesos.
+pub(super) fn accept(access: &Access, caller: &Caller, state: &State, accept: &mut AcceptOffers) {
+    // Apply refuses the whole call of a framework that has ended.
+    let Some(framework) = state.framework(&accept.framework) else {
+        return;
+    };
+    let caller = &subject(access, caller, &framework.spec);
+    let denial = |task: &LaunchSpec| match task {
+        LaunchSpec::Valid(spec) if !caller.may_all(Action::RunTasks) => {
+            let mut info = TaskInfo::decode(spec.info.clone()).expect("this master encoded it");
+            // The task only names its executor.
+            info.executor = spec
+                .executor
+                .as_ref()
+                .map(|its| prost::Message::decode(its.info.clone()).expect("a master encoded it"));
+            needs::of_task(caller, &framework.spec, &info).err()
+        }
+        _ => None,
+    };
+    for operation in &mut accept.operations {
+        match operation {
+            Operation::Launch(tasks) => {
+                for task in tasks {
+                    if let Some(denied) = denial(task) {
+                        refuse(state, task, &denied);
+                    }
+                }
+            }
+            Operation::LaunchGroup(tasks) => {
+                if let Some(denied) = tasks.iter().find_map(denial) {
+                    tasks
+                        .iter_mut()
+                        .for_each(|task| refuse(state, task, &denied));
+                }
+            }
+            Operation::Convert(spec) => {
+                if let Ok(operation) = &spec.operation
+                    && let Err(denied) = needs::of_operation(caller, operation)
+                {
+                    spec.operation = Err(InvalidOperation {
+                        kind: Some(operation.into()),
+                        message: denied.to_string(),
+                    });
+                }
+            }
+        }
+    }
+}
+
+fn refuse(state: &State, task: &mut LaunchSpec, denied: &Denied) {
+    let LaunchSpec::Valid(spec) = task else {
+        return;
+    };
+    let (task_id, agent, message) = (
+        spec.task.to_string(),
+        Some(spec.agent.clone()),
+        denied.to_string(),
+    );
+    *task = if state.feature_level() >= FEATURE_LEVEL_ACCESS {
+        LaunchSpec::Unauthorized {
+            task_id,
+            agent,
+            message,
+        }
+    } else {
+        LaunchSpec::Invalid {
+            task_id,
+            agent,
+            message,
+        }
+    };
+}

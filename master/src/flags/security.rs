@@ -1,0 +1,62 @@
+//! Flags of TLS, authentication and authorization.
+
+use std::net::IpAddr;
+
+use anyhow::ensure;
+use clap::ArgAction::Set;
+use regency_access::{Access, AccessFlags, Program};
+use regency_tls::{Mode, Tls, TlsFlags};
+
+/// Who gets in.
+#[derive(Debug, Clone, clap::Args)]
+pub struct SecurityFlags {
+    /// Certificates.
+    #[command(flatten, next_help_heading = "TLS")]
+    pub tls: TlsFlags,
+
+    /// Most connections to the port for agents that have not shown a certificate yet.
+    #[arg(long, default_value_t = regency_rpc::HANDSHAKES_MAX, value_name = "N", value_parser = clap::builder::RangedU64ValueParser::<usize>::new().range(1..=1 << 20))]
+    pub agent_handshakes_max: usize,
+
+    /// What agents have, too.
+    #[command(flatten, next_help_heading = "Authentication and authorization")]
+    pub access: AccessFlags,
+
+    /// Require authentication for the scheduler API.
+    #[arg(long, alias = "authenticate_http_frameworks", action = Set, num_args = 0..=1, default_value_t = false, default_missing_value = "true", value_name = "BOOL")]
+    pub authenticate_http_frameworks: bool,
+
+    /// The same. In Mesos it is for the native driver, whose frameworks use the scheduler API here.
+    #[arg(long, alias = "authenticate_frameworks", action = Set, num_args = 0..=1, default_value_t = false, default_missing_value = "true", value_name = "BOOL")]
+    pub authenticate_frameworks: bool,
+
+    /// Refuse agents without a certificate also with --tls=offer.
+    #[arg(long, alias = "authenticate_agents", action = Set, num_args = 0..=1, default_value_t = false, default_missing_value = "true", value_name = "BOOL")]
+    pub authenticate_agents: bool,
+
+    /// Accepted for the command lines of Mesos.
+    #[arg(long, alias = "http_framework_authenticators", default_value = "basic", value_parser = ["basic"], value_name = "NAME")]
+    pub http_framework_authenticators: String,
+}
+
+impl SecurityFlags {
+    /// Reads all files, for the master with this id that listens on `ip`.
+    pub(crate) fn load(&self, id: u64, ip: IpAddr) -> anyhow::Result<(Tls, Access)> {
+        let tls = self.tls.for_master(id)?;
+        ensure!(
+            !self.authenticate_agents || tls.mode() != Mode::Off,
+            "--authenticate-agents is set, and agents authenticate by certificate; add --tls-cert, --tls-key and --tls-ca"
+        );
+        let authenticate_frameworks =
+            self.authenticate_http_frameworks || self.authenticate_frameworks;
+        let access = Access::start(
+            &self.access,
+            Program::Master {
+                authenticate_frameworks,
+            },
+            ip,
+            tls.mode(),
+        )?;
+        Ok((tls, access))
+    }
+}

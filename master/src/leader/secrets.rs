@@ -1,0 +1,76 @@
+//! Takes the values of secrets out of completed tasks, so that later snapshots and backups do not hold them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use prost::Message as _;
+use regency_state::model::Task;
+use regency_state::{Command, FEATURE_LEVEL_ACCESS, RemoveSecrets, State};
+use regency_types::{FrameworkId, Generation};
+use regency_wire::v1::TaskInfo;
+
+use super::Leader;
+
+const PERIOD: Duration = Duration::from_secs(1);
+const PROPOSALS_IN_FLIGHT_MAX: usize = 32;
+
+/// The newest completed task of each framework that was looked at.
+type Seen = BTreeMap<FrameworkId, Generation>;
+
+/// Until the term ends.
+pub(crate) async fn run(leader: Arc<Leader>) {
+    let mut seen = Seen::new();
+    loop {
+        tokio::time::sleep(PERIOD).await;
+        if leader.state().state.feature_level() < FEATURE_LEVEL_ACCESS {
+            continue;
+        }
+        let (commands, newest) = due(&leader.state().state, &seen);
+        let proposals = stream::iter(commands).map(|command| leader.consensus.propose(command));
+        match proposals
+            .buffer_unordered(PROPOSALS_IN_FLIGHT_MAX)
+            .try_collect::<Vec<_>>()
+            .await
+        {
+            Ok(_) => seen = newest,
+            Err(error) => {
+                tracing::debug!(%error, "cannot remove secrets of completed tasks; retrying")
+            }
+        }
+    }
+}
+
+/// Decodes only the tasks that completed since `seen`.
+fn due(state: &State, seen: &Seen) -> (Vec<Command>, Seen) {
+    let (mut commands, mut newest) = (Vec::new(), Seen::new());
+    let completed = state.completed_frameworks().map(|ended| &ended.framework);
+    for framework in state.frameworks().map(AsRef::as_ref).chain(completed) {
+        let (tasks, known) = (&framework.completed_tasks, seen.get(&framework.id));
+        let new = tasks
+            .iter()
+            .rev()
+            .take_while(|task| Some(&task.generation) != known);
+        commands.extend(new.filter_map(|task| removal(task)));
+        newest.extend(
+            tasks
+                .last()
+                .map(|task| (framework.id.clone(), task.generation)),
+        );
+    }
+    (commands, newest)
+}
+
+fn removal(task: &Task) -> Option<Command> {
+    let info = TaskInfo::decode(task.info.clone()).ok()?;
+    let bytes = info.encoded_len();
+    let info = info.without_secrets();
+    (info.encoded_len() < bytes).then(|| {
+        Command::RemoveSecrets(RemoveSecrets {
+            task: task.key.clone(),
+            generation: task.generation,
+            info: info.encode_to_vec().into(),
+        })
+    })
+}

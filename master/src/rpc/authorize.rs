@@ -1,0 +1,73 @@
+//! Which agent may attach. It is the name in its certificate: id and epoch are in the environment of every task, and
+//! prove nothing.
+
+use regency_access::Access;
+use regency_leader_core::session::Attach;
+use regency_state::model::Owned;
+use regency_state::{Command, FEATURE_LEVEL_ACCESS, SetOwner, State};
+use regency_types::AgentId;
+
+use crate::access::needs;
+
+/// What agents are held against.
+#[derive(Debug, Clone)]
+pub(crate) struct AgentAccess {
+    pub(crate) access: Access,
+    /// `--authenticate-agents`.
+    pub(crate) needs_certificate: bool,
+}
+
+impl AgentAccess {
+    /// Why the agent with this name in its certificate may not attach, for its log.
+    pub(super) fn check(
+        &self,
+        state: &State,
+        name: Option<&str>,
+        attach: &Attach,
+    ) -> Result<(), String> {
+        if name.is_none() && self.needs_certificate {
+            return Err("the masters run with --authenticate-agents; give this agent --tls-cert, --tls-key and --tls-ca".to_owned());
+        }
+        needs::of_agent(&self.access.caller(name), &attach.spec.total)
+            .map_err(|denied| denied.to_string())?;
+        // While plain connections are taken, an agent may go back to one.
+        let Some(name) = name else { return Ok(()) };
+        let by_epoch = state.agent_of_epoch(attach.epoch);
+        let mut claimed: Vec<&AgentId> = attach
+            .agent
+            .iter()
+            .chain(by_epoch.map(|agent| &agent.id))
+            .collect();
+        if by_epoch.is_none_or(|agent| agent.spec.address != attach.spec.address) {
+            // It would supersede these, and end their tasks.
+            let there = state
+                .agents()
+                .filter(|agent| agent.spec.address == attach.spec.address);
+            claimed.extend(there.map(|agent| &agent.id));
+        }
+        for id in claimed {
+            if let Some(owner) = state
+                .owner(&Owned::Agent(id.clone()))
+                .filter(|owner| *owner != name)
+            {
+                return Err(format!(
+                    "agent {id} belongs to the certificate name '{owner}', not '{name}'; use a certificate with that name, \
+                     or mark that agent gone and start with an empty --work-dir"
+                ));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The command that binds an agent to the name in its certificate, unless it is.
+pub(super) fn claim(state: &State, agent: &AgentId, name: &str) -> Option<Command> {
+    let owned = Owned::Agent(agent.clone());
+    let is_due = state.feature_level() >= FEATURE_LEVEL_ACCESS && state.owner(&owned) != Some(name);
+    is_due.then(|| {
+        Command::SetOwner(SetOwner {
+            owned,
+            principal: name.to_owned(),
+        })
+    })
+}
