@@ -41,8 +41,6 @@ regency_telemetry::catalogue! {
     STREAM_BYTES_MAX = "regency_master_framework_stream_bytes_max", Gauge, Process;
     /// Size of unread events at which the stream of a framework is closed.
     STREAM_LIMIT_BYTES = "regency_master_framework_stream_limit_bytes", Gauge, Process;
-    /// Web pages that this master keeps up to date because somebody looks at them.
-    PAGES_WATCHED = "regency_master_pages_watched", FromZero, Process;
     /// Agents attached to this master.
     AGENTS_ATTACHED = "regency_master_agents_attached", FromZero, Process;
     /// Agents removed from the registry: gone or unreachable for too long, or too many.
@@ -103,6 +101,7 @@ regency_telemetry::catalogue! {
 pub const CATALOGUE: &[&[Metric]] = &[
     METRICS,
     crate::figures::METRICS,
+    crate::web::METRICS,
     crate::leader_metrics::METRICS,
     regency_telemetry::build_info::METRICS,
     regency_telemetry::process::METRICS,

@@ -10,16 +10,12 @@
 //! answered includes all writes that were answered before.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
-use axum::body::{Body, Bytes};
+use axum::body::Body;
 use axum::extract::{Query, State};
 use axum::http::header::CONTENT_TYPE;
-use axum::http::uri::InvalidUri;
 use axum::http::{HeaderValue, Response, StatusCode, Uri};
 use axum::response::IntoResponse as _;
-use http_body_util::BodyExt as _;
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use regency_access::Caller;
 
 use super::answer::{redirect, text};
@@ -27,9 +23,6 @@ use super::cx::{ApiCx, Where};
 use super::operator::leisure::answer_at_leisure;
 use crate::access::sight::Sight;
 use crate::query::explain::{Outlook, Question};
-
-/// How long another master may take to answer.
-const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) async fn explain(State(cx): State<ApiCx>, caller: Caller, uri: Uri) -> Response<Body> {
     // The reason why one waits is often another.
@@ -59,36 +52,6 @@ pub(super) async fn explain(State(cx): State<ApiCx>, caller: Caller, uri: Uri) -
     };
     let live = cx.live();
     answer_at_leisure(move || answer(&leader.outlook(live, now), &question)).await
-}
-
-/// The answer to a question about a framework as JSON, from wherever the leader is.
-///
-/// # Errors
-/// Why there is none, in words.
-pub(crate) async fn why_no_offers(cx: &ApiCx, framework: &str) -> Result<Bytes, String> {
-    let framework = utf8_percent_encode(framework, NON_ALPHANUMERIC);
-    let path = format!("/regency/explain?framework={framework}");
-    let (code, body) = match cx.leader() {
-        Where::There(leader) => {
-            let answer = cx.http.get(&leader.http, &path, LEADER_TIMEOUT).await;
-            let answer = answer.map_err(|error| error.to_string())?;
-            (answer.status, answer.body)
-        }
-        Where::Here(_) | Where::Nowhere => {
-            let uri = path
-                .parse()
-                .map_err(|error: InvalidUri| error.to_string())?;
-            let (head, body) = explain(State(cx.clone()), Caller::default(), uri)
-                .await
-                .into_parts();
-            let body = body.collect().await.map_err(|error| error.to_string())?;
-            (head.status, body.to_bytes())
-        }
-    };
-    match code {
-        StatusCode::OK => Ok(body),
-        _ => Err(String::from_utf8_lossy(&body).trim().to_owned()),
-    }
 }
 
 fn answer(outlook: &Outlook, question: &Question) -> Response<Body> {

@@ -3,6 +3,7 @@
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::header::ACCEPT;
+use axum::http::request::Parts;
 use axum::http::{HeaderMap, Response, StatusCode};
 
 use super::answer::text;
@@ -35,9 +36,9 @@ const PATHS: [(&str, &str); 9] = [
     ("/api/v1/scheduler", "calls of frameworks (POST)"),
 ];
 
-pub(super) async fn index(State(cx): State<ApiCx>, headers: HeaderMap) -> Response<Body> {
-    if cx.ui.ui != Ui::Off && is_browser(&headers) {
-        return web::home(cx).await;
+pub(super) async fn index(State(cx): State<ApiCx>, head: Parts) -> Response<Body> {
+    if cx.ui.ui != Ui::Off && is_browser(&head.headers) {
+        return web::first_page(cx, head).await;
     }
     let leader = match cx.leader() {
         Where::Here(_) => "this master leads".to_owned(),

@@ -51,7 +51,6 @@ use crate::web;
 pub(crate) use agent_files::{AgentFiles, agent_file};
 pub(crate) use answer::text;
 pub(crate) use cx::{ApiCx, Where};
-pub(crate) use explain::why_no_offers;
 pub(crate) use operator::leisure::{answer_at_leisure, at_leisure};
 
 /// Everything this master answers over HTTP.
