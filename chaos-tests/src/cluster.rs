@@ -12,6 +12,8 @@ use nix::unistd::Pid;
 use regency_chaos::driver::Process;
 use regency_chaos::process::observe;
 use regency_client::{Http, MasterStatus};
+use regency_tls::issue::Authority;
+use regency_tls::{Identity, Mode, Tls};
 use serde::Deserialize;
 use serde_json::Value;
 use tempfile::TempDir;
@@ -120,7 +122,7 @@ impl Cluster {
             .context("regency local says nothing")
             .and_then(|line| Ok(serde_json::from_value(line)?))
             .expect("a first line that tells who is there");
-        Self {
+        let mut cluster = Self {
             local,
             ready,
             events,
@@ -129,7 +131,32 @@ impl Cluster {
             http: Http::default(),
             tmp,
             _turn: turn,
+        };
+        if flags.contains(&"--tls") {
+            let files = cluster
+                .authority()
+                .files(&Identity::Client("admin".to_owned()));
+            cluster.http =
+                Http::new(&Tls::client(Mode::Require, files).expect("the files of admin"));
         }
+        cluster
+    }
+
+    /// The CAs of a cluster that was started with `--tls`.
+    #[must_use]
+    pub fn authority(&self) -> Authority {
+        Authority::at(&self.dir().join("tls"))
+    }
+
+    /// A client for the masters; with `--tls` it has the certificate of the principal `admin`.
+    #[must_use]
+    pub fn http(&self) -> Http {
+        self.http.clone()
+    }
+
+    /// Asks the masters with this client from now on.
+    pub fn set_http(&mut self, http: Http) {
+        self.http = http;
     }
 
     /// `host:port` of all masters, in the order of their numbers.

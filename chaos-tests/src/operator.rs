@@ -11,6 +11,7 @@ use crate::wait::{PATIENCE, until};
 #[derive(Debug, Clone)]
 pub struct Operator {
     masters: String,
+    flags: Vec<String>,
 }
 
 impl Operator {
@@ -19,7 +20,14 @@ impl Operator {
     pub fn of(masters: impl IntoIterator<Item = String>) -> Self {
         Self {
             masters: masters.into_iter().collect::<Vec<_>>().join(","),
+            flags: Vec::new(),
         }
+    }
+
+    /// The same, who adds these flags to each command.
+    #[must_use]
+    pub fn with_flags(self, flags: Vec<String>) -> Self {
+        Self { flags, ..self }
     }
 
     /// Types `regency members`.
@@ -40,6 +48,7 @@ impl Operator {
             .arg(command)
             .args(args)
             .args(["--masters", &self.masters])
+            .args(&self.flags)
             .stdin(Stdio::null());
         let output = tokio::time::timeout(PATIENCE, process.output()).await;
         let output = output.unwrap_or_else(|_| panic!("{args:?} takes too long"));

@@ -28,7 +28,9 @@ impl Watcher {
     /// When it is not within [`PATIENCE`].
     pub async fn start(master: &str, after: &str) -> Self {
         let mut stream = until("events of a master", || async {
-            EventStream::open(master, after).await.ok()
+            EventStream::open(&regency_client::Http::default(), master, after)
+                .await
+                .ok()
         })
         .await;
         Self {

@@ -116,6 +116,12 @@ impl CommandDriver {
         })
     }
 
+    /// The same, for a cluster that asks for the TLS and credentials of `http`.
+    #[must_use]
+    pub fn with_http(self, http: Http) -> Self {
+        Self { http, ..self }
+    }
+
     fn of(&self, member: Member) -> anyhow::Result<&Commands> {
         let all = match member.kind {
             Kind::Master => &self.file.master,
@@ -159,13 +165,23 @@ impl CommandDriver {
         false
     }
 
-    async fn answers(&self, http: &str) -> bool {
+    async fn answers(&self, kind: Kind, address: &str) -> bool {
         // Agents and masters both have this path.
-        self.http.get(http, "/health", ANSWER_TIMEOUT).await.is_ok()
+        let http = Http::new(self.http.tls());
+        let http = if kind == Kind::Agent {
+            http.for_agents()
+        } else {
+            http
+        };
+        http.get(address, "/health", ANSWER_TIMEOUT).await.is_ok()
     }
 }
 
 impl Driver for CommandDriver {
+    fn http(&self) -> Http {
+        self.http.clone()
+    }
+
     fn members(&self) -> Vec<Place> {
         let places = |all: &[Commands], make: fn(u64) -> Member| -> Vec<Place> {
             let place = |one: &Commands| Place {
@@ -180,6 +196,11 @@ impl Driver for CommandDriver {
     }
 
     fn unavailable(&self, nemesis: Nemesis) -> Option<String> {
+        if nemesis == Nemesis::SlowReader
+            && (self.http.uses_tls() || self.http.credentials().is_some())
+        {
+            return Some("its clients have neither TLS nor credentials".to_owned());
+        }
         let unavailable = |why: &str| Some(why.to_owned());
         match nemesis {
             Nemesis::LeaderFreeze if self.file.master.iter().any(|one| one.freeze.is_none()) => {
@@ -262,7 +283,7 @@ impl Driver for CommandDriver {
                 ),
             };
         }
-        if self.answers(&commands.http).await {
+        if self.answers(member.kind, &commands.http).await {
             Ok(Process::Runs)
         } else if self.frozen.contains(&member) {
             Ok(Process::Frozen)

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
+use regency_client::Http;
 use serde::{Deserialize, Serialize};
 
 use crate::disk::FaultyDisk;
@@ -137,6 +138,11 @@ pub trait Driver: Send {
         let masters = self.members().into_iter();
         let masters = masters.filter(|place| place.member.kind == Kind::Master);
         masters.map(|place| place.http).collect()
+    }
+
+    /// A client that the masters let in.
+    fn http(&self) -> Http {
+        Http::default()
     }
 
     /// `--framework-grace` of the masters.

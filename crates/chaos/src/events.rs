@@ -4,7 +4,9 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use regency_client::Http;
 use regency_runtime::net::TcpStream;
+use regency_tls::{Expected, Stream};
 use serde_json::Value;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 
@@ -14,7 +16,7 @@ const HEAD_TIMEOUT: Duration = Duration::from_secs(5);
 /// A stream from one master.
 #[derive(Debug)]
 pub struct EventStream {
-    body: BufReader<TcpStream>,
+    body: BufReader<Stream>,
     /// `get_state` of SUBSCRIBED; none if the stream was resumed.
     pub state: Option<Value>,
     /// The last received position.
@@ -26,14 +28,20 @@ impl EventStream {
     ///
     /// # Errors
     /// When the master does not answer, or not as it should.
-    pub async fn open(master: &str, after: &str) -> Result<Self> {
-        let opened = tokio::time::timeout(HEAD_TIMEOUT, Self::open_slowly(master, after));
+    pub async fn open(http: &Http, master: &str, after: &str) -> Result<Self> {
+        let opened = tokio::time::timeout(HEAD_TIMEOUT, Self::open_slowly(http, master, after));
         opened.await.context("timeout")?
     }
 
-    async fn open_slowly(master: &str, after: &str) -> Result<Self> {
-        let mut stream = TcpStream::connect(master).await?;
-        stream.write_all(request(master, after).as_bytes()).await?;
+    async fn open_slowly(http: &Http, master: &str, after: &str) -> Result<Self> {
+        let connector = http.tls().connector(Expected::Master);
+        let mut stream = connector
+            .connect(master, || TcpStream::connect(master))
+            .await?;
+        stream
+            .write_all(request(http, master, after).as_bytes())
+            .await?;
+        stream.flush().await?;
         let mut body = BufReader::new(stream);
         let mut head = String::new();
         while !head.ends_with("\r\n\r\n") {
@@ -93,12 +101,16 @@ impl EventStream {
 
 /// The request for such a stream.
 #[must_use]
-pub fn request(master: &str, after: &str) -> String {
+pub fn request(http: &Http, master: &str, after: &str) -> String {
     let call = r#"{"type":"SUBSCRIBE"}"#;
+    let authorization = http
+        .credentials()
+        .map(|it| format!("Authorization: {}\r\n", it.expose()))
+        .unwrap_or_default();
     format!(
         "POST /api/v1 HTTP/1.1\r\nHost: {master}\r\nContent-Type: application/json\r\n\
          Accept: application/json\r\nAccept-Encoding: gzip\r\nX-Regency-After: {after}\r\n\
-         Content-Length: {}\r\n\r\n{call}",
+         {authorization}Content-Length: {}\r\n\r\n{call}",
         call.len()
     )
 }

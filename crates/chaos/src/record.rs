@@ -5,6 +5,8 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
+use regency_client::Http;
+
 use crate::driver::{Kind, Member, ProcessExit};
 use crate::finding::Finding;
 use crate::history::{FrameworkEvent, Happened, History, Operation, Outcome};
@@ -13,6 +15,7 @@ use crate::history::{FrameworkEvent, Happened, History, Operation, Outcome};
 #[derive(Debug)]
 pub struct Record {
     origin: Instant,
+    http: Http,
     history: Mutex<History>,
     masters: Mutex<BTreeMap<u64, MasterAt>>,
     /// Successful and failed operations.
@@ -51,6 +54,7 @@ impl Record {
         let masters = masters.into_iter();
         Self {
             origin: Instant::now(),
+            http: Http::default(),
             history: Mutex::default(),
             masters: Mutex::new(
                 masters
@@ -61,6 +65,18 @@ impl Record {
             unanswered: AtomicU64::new(0),
             values: AtomicU64::new(0),
         }
+    }
+
+    /// The same, for clients with the TLS and credentials of `http`.
+    #[must_use]
+    pub fn with_http(self, http: Http) -> Self {
+        Self { http, ..self }
+    }
+
+    /// A client with connections of its own.
+    #[must_use]
+    pub fn http(&self) -> Http {
+        self.http.with_own_connections()
     }
 
     /// Microseconds since the start of the run.

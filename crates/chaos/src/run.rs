@@ -80,9 +80,9 @@ pub struct Plan {
 pub async fn run<D: Driver>(plan: &Plan, driver: &mut D) -> Report {
     let masters = driver.members().into_iter();
     let masters = masters.filter(|place| place.member.kind == Kind::Master);
-    let record = Arc::new(Record::new(
-        masters.map(|place| (place.member.id, place.http)),
-    ));
+    let record = Arc::new(
+        Record::new(masters.map(|place| (place.member.id, place.http))).with_http(driver.http()),
+    );
     for place in driver.members() {
         record.runs_old(place.member, driver.is_old(place.member));
     }
@@ -116,7 +116,7 @@ pub async fn run<D: Driver>(plan: &Plan, driver: &mut D) -> Report {
         let mut injector = FaultInjector {
             driver,
             record: Arc::clone(&record),
-            http: Http::default(),
+            http: record.http(),
             program: plan.program.clone(),
             scratch: plan.scratch.clone(),
         };
@@ -320,7 +320,7 @@ async fn wait_for_recovery<D: Driver>(
 ) -> anyhow::Result<()> {
     let since = record.now_us();
     let deadline = Instant::now() + plan.scenario.heal_within;
-    let http = Http::default();
+    let http = record.http();
     clients.wind_down_tasks();
     loop {
         let pending = pending_recovery(driver, record, clients, &http, since).await?;

@@ -88,6 +88,11 @@ enum Command {
     Weights(commands::roles::weights::Flags),
     /// List agents; drain, deactivate, reactivate them, or mark them gone.
     Agents(commands::agents::Flags),
+    /// Show who changed what, and whose requests were refused.
+    Audit(commands::audit::Flags),
+    /// Make CAs and certificates for TLS.
+    #[command(subcommand)]
+    Tls(commands::tls::Tls),
     /// Write a bundle for support: how all masters and some agents are, without secrets.
     Debug(commands::debug::Flags),
     /// Inspect or convert the data directory of a stopped master.
@@ -146,6 +151,8 @@ fn main() -> ExitCode {
         Command::Quota(flags) => commands::roles::quota::run(flags),
         Command::Weights(flags) => commands::roles::weights::run(flags),
         Command::Agents(flags) => commands::agents::run(flags),
+        Command::Audit(flags) => commands::audit::run(flags),
+        Command::Tls(command) => commands::tls::run(command),
         Command::Debug(flags) => commands::debug::run(flags),
         Command::Raft(command) => commands::raft::run(command),
         Command::Recover(flags) => commands::recover::run(&flags),

@@ -68,7 +68,7 @@ fn the_address_of_a_master_may_come_from_a_browser() {
     let list = ["members", "list", "--masters"];
     for (wrong, part) in [
         ("h", "no port"),
-        ("https://h:1", "plain HTTP"),
+        ("ftp://h:1", "scheme"),
         ("zk://h:1", "ZooKeeper"),
     ] {
         assert_refused(

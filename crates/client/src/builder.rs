@@ -15,7 +15,8 @@ use crate::event::{Event, Events};
 use crate::leader::Masters;
 use crate::session::{Description, Session};
 use crate::subscription::Subscription;
-use regency_http::Http;
+use regency_http::{Credentials, Http};
+use regency_tls::Tls;
 
 /// Events that wait to be read before the master is made to wait.
 const EVENTS_WAITING_MAX: usize = 1024;
@@ -42,8 +43,10 @@ pub enum BuildError {
     /// No masters were given.
     #[error("no masters given: expected at least one host:port")]
     NoMasters,
-    /// An address is not a host and a port.
-    #[error("invalid master address '{0}': expected host:port")]
+    /// An address is not a host and a port, or its scheme contradicts [`FrameworkBuilder::tls`].
+    #[error(
+        "invalid master address '{0}': expected host:port, https://host:port with TLS, or http://host:port without"
+    )]
     BadAddress(String),
 }
 
@@ -57,6 +60,8 @@ pub struct FrameworkBuilder {
     acknowledge: Acknowledge,
     content_type: ContentType,
     call_timeout: Duration,
+    tls: Tls,
+    credentials: Option<Credentials>,
 }
 
 impl FrameworkBuilder {
@@ -73,13 +78,59 @@ impl FrameworkBuilder {
             acknowledge: Acknowledge::default(),
             content_type: ContentType::Protobuf,
             call_timeout: CALL_TIMEOUT,
+            tls: Tls::default(),
+            credentials: None,
         }
     }
 
-    /// The masters, as `host:port` or `http://host:port`. Some are enough; a leader that is not among them is found
+    /// The masters, as `host:port` or as URLs. Some are enough; a leader that is not among them is found
     /// through the others.
     pub fn masters<A: Into<String>>(mut self, addresses: impl IntoIterator<Item = A>) -> Self {
         self.masters.extend(addresses.into_iter().map(Into::into));
+        self
+    }
+
+    /// Connects with TLS, and authenticates with the client certificate if there is one. The files are read
+    /// again when they change.
+    ///
+    /// ```no_run
+    /// use regency_client::tls::{Files, Mode, Tls};
+    /// use regency_client::{Credentials, Framework};
+    ///
+    /// # fn example() -> Result<(), Box<dyn std::error::Error>> {
+    /// let tls = Tls::client(Mode::Require, Files { ca: "ca.pem".into(), own: None })?;
+    /// let (framework, events) = Framework::builder("hello")
+    ///     .masters(["https://m1.example:5050"])
+    ///     .tls(&tls)
+    ///     .credentials(Credentials::bearer(std::fs::read_to_string("token")?.trim())?)
+    ///     .connect()?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// If TLS fails with every master before the first subscription, the framework gets [`Event::Refused`].
+    /// Later it keeps trying, because it has tasks to lose.
+    pub fn tls(mut self, tls: &Tls) -> Self {
+        self.tls = tls.clone();
+        self
+    }
+
+    /// Authenticates with a bearer token, or with principal and secret.
+    pub fn credentials(mut self, credentials: Credentials) -> Self {
+        self.credentials = Some(credentials);
+        self
+    }
+
+    /// Takes both TLS and credentials from a client.
+    pub fn http(mut self, http: Http) -> Self {
+        self.credentials = http.credentials().cloned();
+        self.tls(http.tls())
+    }
+
+    /// Sets `FrameworkInfo.principal`, which must be who authenticates. It can never be changed: leave it out
+    /// for a framework that first subscribed without.
+    pub fn principal(mut self, principal: impl Into<String>) -> Self {
+        self.framework_info.principal = Some(principal.into());
         self
     }
 
@@ -158,8 +209,13 @@ impl FrameworkBuilder {
         if self.masters.is_empty() {
             return Err(BuildError::NoMasters);
         }
+        let mut http = Http::new(&self.tls);
+        if let Some(credentials) = &self.credentials {
+            http = http.with_credentials(credentials);
+        }
         let masters = self.masters.into_iter().map(|address| {
-            address::host_port(&address, None).map_err(|_| BuildError::BadAddress(address))
+            address::for_client(&address, http.uses_tls())
+                .map_err(|_| BuildError::BadAddress(address))
         });
         let masters = masters.collect::<Result<Vec<_>, _>>()?;
         let framework_id = self.framework_info.id.clone();
@@ -168,7 +224,6 @@ impl FrameworkBuilder {
             offer_constraints: self.offer_constraints,
             suppressed_roles: BTreeSet::new(),
         }));
-        let http = Http::default();
         let framework = Framework {
             session: Arc::clone(&session),
             http: http.clone(),

@@ -502,8 +502,11 @@ impl Framework {
         Ok(
             if status == StatusCode::ACCEPTED || status == StatusCode::OK {
                 Reply::Done
-            } else if status.is_redirection() || status.is_server_error() {
-                // It is no longer the leader, has no quorum, or does not know the outcome.
+            } else if status.is_redirection()
+                || status.is_server_error()
+                || status == StatusCode::TOO_MANY_REQUESTS
+            {
+                // It is no longer the leader, has no quorum, does not know the outcome, or a proxy limits the rate.
                 Reply::TryAgain(format!("{status}: {message}"))
             } else {
                 Reply::No { status, message }

@@ -7,8 +7,8 @@ use regency_runtime::Backoff;
 use tokio::task::JoinSet;
 
 use crate::status::{MasterStatus, StatusError};
-use regency_http::Http;
 use regency_http::client::redirected_to;
+use regency_http::{Denial, Http};
 
 /// Timeout for the status of one master.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -62,11 +62,21 @@ impl Masters {
         self.backoff.wait().await;
     }
 
-    /// Repeats until a master names a leader.
-    pub(crate) async fn find(&mut self) -> Leader {
+    /// Repeats until a master names a leader. Fails when TLS does not fit with any of them, unless it is to
+    /// `persist` until somebody has repaired that.
+    pub(crate) async fn find(&mut self, persist: bool) -> Result<Leader, String> {
+        let mut warned = false;
         loop {
-            if let Some(leader) = self.ask_all().await {
-                return leader;
+            let mut mismatches = Vec::new();
+            if let Some(leader) = self.ask_all(&mut mismatches).await {
+                return Ok(leader);
+            }
+            if !persist && mismatches.len() == self.addresses.len() {
+                return Err(mismatches.swap_remove(0));
+            }
+            if let Some(error) = mismatches.first().filter(|_| !warned) {
+                tracing::warn!(%error, "cannot connect to master");
+                warned = true;
             }
             self.pause().await;
         }
@@ -74,7 +84,7 @@ impl Masters {
 
     /// One round: returns the first master that leads, or the first one that names another leader than the
     /// failed one.
-    async fn ask_all(&self) -> Option<Leader> {
+    async fn ask_all(&self, mismatches: &mut Vec<String>) -> Option<Leader> {
         let mut asked = JoinSet::new();
         for address in &self.addresses {
             let (http, address) = (self.http.clone(), address.clone());
@@ -88,6 +98,7 @@ impl Masters {
                 {
                     return Some(leader);
                 }
+                Ok(Some(Named::Mismatch(why))) => mismatches.push(why),
                 Ok(_) => {}
                 Err(error) => tracing::warn!(%error, "cannot ask master for the leader"),
             }
@@ -105,6 +116,7 @@ impl Masters {
             .collect();
         let address = others.get(turn % others.len().max(1))?;
         match ask(&self.http, address).await? {
+            Named::Mismatch(_) => None,
             Named::ByItself(leader) | Named::ByAnother(leader) => {
                 (leader.term > current.term && leader.address != current.address).then_some(leader)
             }
@@ -116,6 +128,8 @@ impl Masters {
 enum Named {
     ByItself(Leader),
     ByAnother(Leader),
+    /// None, because its TLS and ours do not fit.
+    Mismatch(String),
 }
 
 async fn ask(http: &Http, address: &str) -> Option<Named> {
@@ -131,8 +145,20 @@ async fn ask(http: &Http, address: &str) -> Option<Named> {
                 term: status.term,
             }))
         }),
-        // A Mesos master has no such page, but redirects.
-        Err(StatusError::NotOk { status, .. }) if status == StatusCode::NOT_FOUND => {
+        Err(
+            error @ StatusError::Denied {
+                denial: Denial::NeedsTls | Denial::Tls(_),
+                ..
+            },
+        ) => Some(Named::Mismatch(error.to_string())),
+        // A Mesos master has no such page, and a framework may not be allowed to read it. All may be redirected.
+        Err(
+            StatusError::NotOk {
+                status: StatusCode::NOT_FOUND,
+                ..
+            }
+            | StatusError::Denied { .. },
+        ) => {
             let answer = http
                 .get(address, "/master/redirect", ANSWER_TIMEOUT)
                 .await

@@ -53,6 +53,8 @@
 //! Status updates are acknowledged when the framework reads the next event, or explicitly with
 //! [`Acknowledge::Manual`]. A larger example is `examples/demo`, the demo framework of `regency local`.
 //!
+//! For a cluster with TLS and authentication see [`FrameworkBuilder::tls`] and [`FrameworkBuilder::credentials`].
+//!
 //! Start with [`FrameworkBuilder`], [`Framework`] for the calls, and [`Event`], or implement [`Scheduler`]. Use
 //! [`OfferExt`], [`TaskBuilder`], [`reserve`] and [`create`] for resources, and [`MasterStatus`] in operators' tools. The
 //! messages ([`v1`]) are those of the Mesos v1 API.
@@ -73,10 +75,15 @@ mod task;
 pub use builder::{Acknowledge, BuildError, FrameworkBuilder};
 pub use calls::{CallError, Framework};
 pub use event::{Event, Events};
-pub use regency_http::{Answer, Http, RequestError};
+pub use regency_http::{Answer, Credentials, CredentialsError, Denial, Http, RequestError};
 pub use regency_wire::{ContentType, v1};
 pub use resources::{OfferExt, create, destroy, ports, reserve, reserved, unreserve, volume};
 pub use scheduler::{RunError, Scheduler, run};
 pub use session::{Break, Description};
 pub use status::{LeaderAddress, MasterStatus, Role, StatusError};
 pub use task::{TaskBuilder, is_terminal, scalar};
+
+/// TLS for [`FrameworkBuilder::tls`] and [`Http::new`].
+pub mod tls {
+    pub use regency_tls::{ConnectError, Files, KeyFiles, Mode, Tls, TlsError};
+}

@@ -5,7 +5,7 @@ use std::time::Duration;
 use http::StatusCode;
 use serde::Deserialize;
 
-use regency_http::{Http, RequestError};
+use regency_http::{Denial, Http, RequestError};
 
 /// Path of a master's status.
 const STATUS_PATH: &str = "/regency/status";
@@ -85,6 +85,14 @@ pub enum StatusError {
     /// It does not answer.
     #[error(transparent)]
     NoAnswer(#[from] RequestError),
+    /// It does not let this caller in.
+    #[error("{address}: {denial}")]
+    Denied {
+        /// The address.
+        address: String,
+        /// Why not.
+        denial: Denial,
+    },
     /// It answers something else.
     #[error("{address} returned {status} for {STATUS_PATH}")]
     NotOk {
@@ -110,7 +118,12 @@ impl MasterStatus {
     /// # Errors
     /// When it does not answer within `timeout`, or is not a Regency master.
     pub async fn get(http: &Http, address: &str, timeout: Duration) -> Result<Self, StatusError> {
-        let answer = http.get(address, STATUS_PATH, timeout).await?;
+        let answer = http.get(address, STATUS_PATH, timeout).await;
+        if let Some(denial) = Denial::of(&answer) {
+            let address = address.to_owned();
+            return Err(StatusError::Denied { address, denial });
+        }
+        let answer = answer?;
         if answer.status != StatusCode::OK {
             return Err(StatusError::NotOk {
                 address: address.to_owned(),

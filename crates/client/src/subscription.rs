@@ -88,7 +88,10 @@ impl Subscription {
             // asked.
             let leader = match known.take() {
                 Some(leader) => leader,
-                None => self.masters.find().await,
+                None => match self.masters.find(self.generation > 0).await {
+                    Ok(leader) => leader,
+                    Err(mismatch) => return Some(mismatch),
+                },
             };
             let opened = self.open(leader.clone()).await;
             let (leader, stream, stream_id) = match opened {
@@ -164,11 +167,13 @@ impl Subscription {
                 status => {
                     let answer = read_whole(&leader.address, response);
                     let text = answer.await.map_err(for_now)?.text();
-                    return Err(if status.is_client_error() {
-                        NotSubscribed::Refused(format!("{status}: {text}"))
-                    } else {
-                        NotSubscribed::ForNow(format!("{status}: {text}"))
-                    });
+                    return Err(
+                        if status.is_client_error() && status != StatusCode::TOO_MANY_REQUESTS {
+                            NotSubscribed::Refused(format!("{status}: {text}"))
+                        } else {
+                            NotSubscribed::ForNow(format!("{status}: {text}"))
+                        },
+                    );
                 }
             }
         }

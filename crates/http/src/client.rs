@@ -2,6 +2,8 @@
 
 mod connector;
 mod credentials;
+mod denial;
+mod error;
 mod forward;
 
 use std::time::Duration;
@@ -13,10 +15,12 @@ use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
-use regency_tls::{ConnectError, Expected, Tls};
+use regency_tls::{Expected, Mode, Tls};
 
 use self::connector::Connector;
 pub use self::credentials::{Credentials, CredentialsError};
+pub use self::denial::Denial;
+pub use self::error::RequestError;
 
 /// How long opening a connection may take. A machine that is gone does not refuse, it is silent.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -32,61 +36,8 @@ pub struct Http {
     client: Client<Connector, Full<Bytes>>,
     /// Connections are pooled by address, so those that were verified to be to agents are kept apart.
     agents: Client<Connector, Full<Bytes>>,
+    tls: Tls,
     credentials: Option<Credentials>,
-}
-
-/// Why a request has no answer.
-#[derive(Debug, thiserror::Error)]
-pub enum RequestError {
-    /// The address or path cannot be part of a URL.
-    #[error("'{url}' is not a URL")]
-    BadUrl {
-        /// The address.
-        url: String,
-        /// Why it is invalid.
-        #[source]
-        source: http::Error,
-    },
-    /// No connection could be opened: the request was certainly not received.
-    #[error("cannot connect to {address}")]
-    Connect {
-        /// The address.
-        address: String,
-        /// Why not.
-        #[source]
-        source: hyper_util::client::legacy::Error,
-    },
-    /// The connection was lost; the request may or may not have been received.
-    #[error("connection to {address} lost")]
-    Lost {
-        /// The address.
-        address: String,
-        /// Why.
-        #[source]
-        source: Box<dyn std::error::Error + Send + Sync>,
-    },
-    /// No answer in time; the request may or may not have been received.
-    #[error("no response from {address} within {timeout_ms} ms")]
-    Timeout {
-        /// The address.
-        address: String,
-        /// For how long.
-        timeout_ms: u128,
-    },
-}
-
-impl RequestError {
-    /// Whether the other side certainly never saw the request.
-    #[must_use]
-    pub fn was_not_sent(&self) -> bool {
-        matches!(self, Self::Connect { .. } | Self::BadUrl { .. })
-    }
-
-    /// What stands in the way of TLS, if that is the reason. Trying again does not help then.
-    #[must_use]
-    pub fn tls(&self) -> Option<&ConnectError> {
-        ConnectError::find(self)
-    }
 }
 
 /// An answer that was read as a whole.
@@ -127,6 +78,7 @@ impl Http {
         Self {
             client: client(Expected::Master),
             agents: client(Expected::Agent),
+            tls: tls.clone(),
             credentials: None,
         }
     }
@@ -147,6 +99,33 @@ impl Http {
             credentials: Some(credentials.clone()),
             ..self.clone()
         }
+    }
+
+    /// The same client for masters, with connections of its own.
+    #[must_use]
+    pub fn with_own_connections(&self) -> Self {
+        Self {
+            credentials: self.credentials.clone(),
+            ..Self::new(&self.tls)
+        }
+    }
+
+    /// How it connects.
+    #[must_use]
+    pub const fn tls(&self) -> &Tls {
+        &self.tls
+    }
+
+    /// Whether it tries TLS.
+    #[must_use]
+    pub fn uses_tls(&self) -> bool {
+        self.tls.mode() != Mode::Off
+    }
+
+    /// What it authenticates with, besides a certificate.
+    #[must_use]
+    pub const fn credentials(&self) -> Option<&Credentials> {
+        self.credentials.as_ref()
     }
 
     /// `GET http://<address><path>`, read as a whole.
@@ -204,6 +183,17 @@ impl Http {
         timeout: Duration,
     ) -> Result<Response<Incoming>, RequestError> {
         let request = request(Method::POST, address, path, headers, body)?;
+        within(timeout, address, self.head(address, request)).await
+    }
+
+    /// Like [`Self::get`], but returns when the response head has arrived.
+    pub async fn get_for_stream(
+        &self,
+        address: &str,
+        path: &str,
+        timeout: Duration,
+    ) -> Result<Response<Incoming>, RequestError> {
+        let request = request(Method::GET, address, path, &[], Bytes::new())?;
         within(timeout, address, self.head(address, request)).await
     }
 

@@ -7,4 +7,4 @@ pub mod client;
 pub mod metrics;
 pub mod server;
 
-pub use client::{Answer, Credentials, CredentialsError, Http, RequestError};
+pub use client::{Answer, Credentials, CredentialsError, Denial, Http, RequestError};

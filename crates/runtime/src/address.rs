@@ -9,9 +9,15 @@ pub enum AddressError {
     /// It names ZooKeeper.
     #[error("'{0}' is a ZooKeeper address; give the addresses of the masters")]
     ZooKeeper(String),
-    /// A URL with another scheme than HTTP.
-    #[error("'{0}' is not plain HTTP, the only protocol of masters")]
+    /// A URL with a scheme that has no meaning here.
+    #[error("'{0}' has a scheme that cannot be used here")]
     Scheme(String),
+    /// It asks for TLS, and the client has none.
+    #[error("'{0}' asks for TLS, but no CA is given")]
+    NoTls(String),
+    /// It asks for plain HTTP, and the client uses TLS.
+    #[error("'{0}' asks for plain HTTP, but a CA for TLS is given")]
+    NotPlain(String),
     /// It is a URL with more than a host and a port.
     #[error("'{0}' has a path after the port")]
     Path(String),
@@ -71,6 +77,21 @@ pub fn host_port(text: &str, default_port: Option<u16>) -> Result<String, Addres
     Ok(format!("{host}:{port}"))
 }
 
+/// As [`host_port`] for a client with or without `tls`: a scheme, if there is one, must agree with that.
+///
+/// # Errors
+/// What is wrong with it.
+pub fn for_client(text: &str, tls: bool) -> Result<String, AddressError> {
+    let text = text.trim();
+    let (scheme, rest) = text.split_once("://").unwrap_or_default();
+    match (scheme.to_ascii_lowercase().as_str(), tls) {
+        ("https", true) => host_port(rest, None),
+        ("https", false) => Err(AddressError::NoTls(text.to_owned())),
+        ("http", true) => Err(AddressError::NotPlain(text.to_owned())),
+        _ => host_port(text, None),
+    }
+}
+
 /// Whether this can be the host of an address: a name, an IPv4 address, or an IPv6 address in brackets.
 #[must_use]
 pub fn is_host(host: &str) -> bool {
@@ -115,7 +136,7 @@ mod tests {
             ("", "empty"),
             ("http://", "empty"),
             ("zk://z:2181/mesos", "ZooKeeper"),
-            ("https://m1:5050", "plain HTTP"),
+            ("ftp://m1:5050", "scheme"),
             ("http://m1:5050/mesos", "path"),
             ("m1", "no port"),
             (":5050", "host"),

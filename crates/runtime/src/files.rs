@@ -10,19 +10,17 @@ pub const OWNER_FILE: u32 = 0o600;
 /// The mode of a directory that only its owner enters.
 pub const OWNER_DIR: u32 = 0o700;
 
-/// Creates or truncates a file that only its owner can read.
+/// Creates a file that only its owner can read. One that exists is truncated, and keeps its mode.
 ///
 /// # Errors
 /// When the system refuses.
 pub fn create_private(path: &Path) -> io::Result<File> {
-    let file = File::options()
+    File::options()
         .write(true)
         .create(true)
         .truncate(true)
         .mode(OWNER_FILE)
-        .open(path)?;
-    make_private(path)?;
-    Ok(file)
+        .open(path)
 }
 
 /// Takes all permissions for a file or directory from group and others.

@@ -115,6 +115,7 @@ pub fn restore_snapshot(
     };
     std::fs::create_dir_all(dir).map_err(io_error(dir))?;
     check_unused(dir)?;
+    crate::data_dir::private::restrict(dir);
 
     let member = Member {
         node: request.member.id,

@@ -10,6 +10,7 @@
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Seek as _, SeekFrom, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use regency_log_engine::durable::{self, is_full, synced};
@@ -155,6 +156,7 @@ impl SnapshotStore {
         let mut file = OpenOptions::new()
             .create(true)
             .truncate(false)
+            .mode(regency_runtime::files::OWNER_FILE)
             .write(true)
             .open(&path)
             .map_err(io_error("make", &path))?;

@@ -8,6 +8,7 @@ use std::time::Instant;
 
 use regency_log_engine::durable::{self, synced};
 use regency_log_engine::failpoint;
+use regency_runtime::files::create_private;
 use regency_state::State;
 use regency_types::ClusterId;
 
@@ -114,7 +115,7 @@ impl SnapshotStore {
         let begun = Instant::now();
         let path = self.path_of(meta.last_log_id.as_ref());
         let aside = path.with_extension(ASIDE);
-        let mut file = File::create(&aside).map_err(io_error("make", &aside))?;
+        let mut file = create_private(&aside).map_err(io_error("make", &aside))?;
         failpoint!("snapshot.write.begun");
         let written = format::write(
             &mut file,

@@ -12,7 +12,7 @@ use regency_types::NodeId;
 use super::error::StartError;
 use crate::config::{Config, LogConfig};
 use crate::data_dir::identity::Identity;
-use crate::data_dir::log_dir;
+use crate::data_dir::{log_dir, private};
 use crate::health::{StartProgress, Step};
 use crate::level;
 use crate::snapshot::{Loaded, SnapshotFile, SnapshotStore};
@@ -89,6 +89,7 @@ fn open(
     progress.begin(Step::Snapshot);
     let snapshots =
         SnapshotStore::open(&dir.join("snapshots"), version)?.keeping(log.snapshots_kept);
+    private::restrict(dir);
     let newest = snapshots.load_newest(identity.cluster())?;
     let read_in = begun.elapsed();
     let snapshot = newest

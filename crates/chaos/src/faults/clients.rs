@@ -39,7 +39,10 @@ impl<D: Driver> FaultInjector<'_, D> {
         let mut open = Vec::new();
         for address in self.record.addresses() {
             let states = format!("GET /state HTTP/1.1\r\nHost: {address}\r\n\r\n");
-            let asks = [request(&address, "0"), states.repeat(UNREAD_ANSWERS)];
+            let asks = [
+                request(&self.http, &address, "0"),
+                states.repeat(UNREAD_ANSWERS),
+            ];
             for ask in asks.iter().cycle().take(SLOW_READERS) {
                 let Ok(mut stream) = connect_small(&address).await else {
                     continue;

@@ -4,8 +4,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use regency_client::Http;
-
 use crate::history::{Digest, Leader};
 use crate::record::Record;
 use crate::status::{Status, leader};
@@ -15,7 +13,7 @@ const PAUSE: Duration = Duration::from_millis(150);
 
 /// Never returns.
 pub(super) async fn observe(record: Arc<Record>) {
-    let http = Http::default();
+    let http = record.http();
     let mut known: BTreeSet<Digest> = BTreeSet::new();
     let mut last: Option<(Option<u64>, u64)> = None;
     loop {

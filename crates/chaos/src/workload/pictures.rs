@@ -4,8 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use regency_client::Http;
-
 use super::settings;
 use crate::history::{Picture, Shown};
 use crate::record::Record;
@@ -16,7 +14,7 @@ const PAUSE: Duration = Duration::from_millis(60);
 
 /// Never returns.
 pub(super) async fn take(record: Arc<Record>, run: String) {
-    let http = Http::default();
+    let http = record.http();
     let role = settings::role(&run);
     // What each master showed last of each kind.
     let mut last: BTreeMap<(u64, usize), Shown> = BTreeMap::new();

@@ -64,7 +64,7 @@ struct Weight {
 impl Client {
     /// Never returns.
     pub(super) async fn run(mut self) {
-        let http = Http::default();
+        let http = self.record.http();
         let record = Arc::clone(&self.record);
         let mut master = self.any();
         loop {

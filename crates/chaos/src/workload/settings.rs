@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use rand::Rng;
 use rand::rngs::StdRng;
-use regency_client::Http;
 use serde_json::json;
 
 use super::operator;
@@ -26,7 +25,7 @@ pub(super) fn role(run: &str) -> String {
 
 /// Never returns.
 pub(super) async fn set(record: Arc<Record>, run: String, mut rng: StdRng) {
-    let http = Http::default();
+    let http = record.http();
     // No value is set twice, because an unanswered change may take effect late.
     for value in 1_u64.. {
         let quota = value % 2 == 0;

@@ -91,6 +91,7 @@ pub(super) async fn run(
 ) -> anyhow::Result<()> {
     let (framework, mut events) = Framework::builder(name)
         .masters(options.addresses)
+        .http(record.http())
         .role("chaos")
         .capability(framework_info::capability::Type::PartitionAware)
         .failover_timeout(Duration::from_secs(3600))

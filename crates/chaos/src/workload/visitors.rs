@@ -50,6 +50,7 @@ async fn one_visit(
 ) -> anyhow::Result<Option<FrameworkId>> {
     let mut builder = Framework::builder(format!("{run}-visitor"))
         .masters(addresses.iter().cloned())
+        .http(record.http())
         .role("chaos-visitor")
         .failover_timeout(TIMEOUT);
     if let Some(id) = id.clone() {

@@ -29,7 +29,7 @@ pub(super) async fn watch(record: Arc<Record>, reader: u32, mut rng: StdRng) {
         let Some((id, at)) = masters.iter().nth(n) else {
             continue;
         };
-        let Ok(mut stream) = EventStream::open(&at.http, &after).await else {
+        let Ok(mut stream) = EventStream::open(&record.http(), &at.http, &after).await else {
             tokio::time::sleep(BACKOFF).await;
             continue;
         };

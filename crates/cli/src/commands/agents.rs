@@ -89,7 +89,7 @@ pub(crate) fn run(flags: Flags) -> anyhow::Result<ExitCode> {
 async fn act(action: Action) -> anyhow::Result<()> {
     match action {
         Action::List { common } => {
-            let operator = Operator::new(&common.masters.list());
+            let operator = Operator::new(common.masters.connection()?);
             let answer = all(&operator).await?;
             if common.json {
                 print(&answer)
@@ -103,7 +103,7 @@ async fn act(action: Action) -> anyhow::Result<()> {
             wait,
             one,
         } => {
-            let operator = one.operator();
+            let operator = one.operator()?;
             let mut call = one.call("DRAIN_AGENT");
             call["drain_agent"]["mark_gone"] = json!(mark_gone);
             if let Some(grace) = max_grace {
@@ -157,8 +157,8 @@ fn unreachable_of(targets: &Value) -> Vec<[String; 3]> {
 }
 
 impl One {
-    fn operator(&self) -> Operator {
-        Operator::new(&self.common.masters.list())
+    fn operator(&self) -> anyhow::Result<Operator> {
+        self.common.masters.connection().map(Operator::new)
     }
 
     /// A call about this agent.
@@ -168,7 +168,7 @@ impl One {
     }
 
     async fn change(&self, name: &str, done: &str) -> anyhow::Result<()> {
-        let operator = self.operator();
+        let operator = self.operator()?;
         match operator.write(&self.call(name)).await {
             // All but this one may be repeated. It was done by an attempt whose answer was lost.
             Err(Failure::Refused {

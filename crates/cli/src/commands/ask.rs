@@ -5,8 +5,10 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Context;
-use regency_client::{Answer, Http, RequestError};
+use regency_client::{Answer, Denial, Http, RequestError};
 use serde_json::Value;
+
+use super::{Connection, Denied};
 
 /// The v1 operator API.
 const CALLS: &str = "/api/v1";
@@ -49,17 +51,17 @@ pub(super) enum Failure {
         /// An earlier attempt got no response, and may have succeeded.
         may_be_done: bool,
     },
+    /// The caller is not let in.
+    #[error(transparent)]
+    Denied(#[from] Denied),
     /// Something that is no Regency master.
     #[error("unexpected response from {0}; is it a Regency master?")]
     UnexpectedResponse(String),
 }
 
 impl Operator {
-    pub(super) fn new(masters: &[String]) -> Self {
-        Self {
-            masters: masters.to_vec(),
-            http: Http::default(),
-        }
+    pub(super) fn new(Connection { masters, http }: Connection) -> Self {
+        Self { masters, http }
     }
 
     /// A linearizable read of a path.
@@ -100,11 +102,28 @@ impl Operator {
         let mut why = "no masters given".to_owned();
         let mut may_be_done = false;
         loop {
+            let mut denials = Vec::new();
             for master in &self.masters {
                 let mut address = master.clone();
                 // A redirect can be outdated during an election.
                 for _ in 0..3 {
-                    let answer = match self.send(&address, path, call).await {
+                    let answer = self.send(&address, path, call).await;
+                    match Denial::of(&answer) {
+                        None => {}
+                        Some(Denial::RateLimited) if begun.elapsed() < ABSENT_AFTER => {
+                            deadline = begun + PATIENCE;
+                            break;
+                        }
+                        // While a cluster is switched to TLS, another master may fit.
+                        Some(denial @ (Denial::NeedsTls | Denial::Tls(_))) => {
+                            let denied = Denied::new(&address, denial);
+                            why = denied.to_string();
+                            denials.push(denied);
+                            break;
+                        }
+                        Some(denial) => return Err(Denied::new(&address, denial).into()),
+                    }
+                    let answer = match answer {
                         Ok(answer) => answer,
                         Err(error) => {
                             may_be_done |= !error.was_not_sent();
@@ -139,6 +158,11 @@ impl Operator {
                     }
                 }
             }
+            if denials.len() == self.masters.len()
+                && let Some(denied) = denials.pop()
+            {
+                return Err(denied.into());
+            }
             if tokio::time::Instant::now() >= deadline {
                 return Err(Failure::NoAnswer {
                     asked: self.masters.join(","),
@@ -170,43 +194,45 @@ impl Operator {
     }
 }
 
-/// These masters, and those that the first of them to answer names beside it: more of them live through
-/// more failures.
-pub(super) async fn with_members(http: &Http, masters: &[String]) -> Vec<String> {
-    let mut all = masters.to_vec();
-    for master in masters {
-        let Ok(answer) = http.get(master, STATUS, STATUS_TIMEOUT).await else {
-            continue;
+impl Connection {
+    /// With the other members, too: more masters live through more failures.
+    pub(super) async fn with_members(mut self) -> Result<Self, Denied> {
+        self.masters.extend(self.members().await?);
+        let mut seen = std::collections::BTreeSet::new();
+        self.masters.retain(|master| seen.insert(master.clone()));
+        Ok(self)
+    }
+
+    /// The members that the first master to answer names. Fails only when TLS does not fit: a caller who may
+    /// not read the status may still be allowed what it came for.
+    pub(super) async fn members(&self) -> Result<Vec<String>, Denied> {
+        let status = match self.any_status().await {
+            Ok(status) => status,
+            Err(Failure::Denied(denied)) if denied.is_about_tls() => return Err(denied),
+            Err(_) => return Ok(Vec::new()),
         };
-        // What is no status of a Regency master names nobody.
-        let status: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
         let members = status["members"].as_array().into_iter().flatten();
         let addresses = members.filter_map(|member| member["http"].as_str());
-        all.extend(addresses.map(str::to_owned));
-        break;
+        Ok(addresses.map(str::to_owned).collect())
     }
-    let mut seen = std::collections::BTreeSet::new();
-    all.retain(|master| seen.insert(master.clone()));
-    all
-}
 
-/// What the first of these masters to respond says of itself and of the cluster, whether there is a leader or not.
-pub(super) async fn any_status(masters: &[String]) -> Result<Value, Failure> {
-    let http = Http::default();
-    let mut why = "no masters given".to_owned();
-    for master in masters {
-        match http.get(master, STATUS, STATUS_TIMEOUT).await {
-            Ok(answer) => {
-                let status = serde_json::from_slice(&answer.body);
-                return status.map_err(|_| Failure::UnexpectedResponse(master.clone()));
+    /// What the first master to respond says of itself and of the cluster, whether there is a leader or not.
+    pub(super) async fn any_status(&self) -> Result<Value, Failure> {
+        let (mut why, mut denied) = ("no masters given".to_owned(), None);
+        for master in &self.masters {
+            let answer = self.http.get(master, STATUS, STATUS_TIMEOUT).await;
+            match (Denial::of(&answer), answer) {
+                (Some(denial), _) => denied = Some(Denied::new(master, denial)),
+                (None, Ok(answer)) => {
+                    let status = serde_json::from_slice(&answer.body);
+                    return status.map_err(|_| Failure::UnexpectedResponse(master.clone()));
+                }
+                (None, Err(error)) => why = error.to_string(),
             }
-            Err(error) => why = error.to_string(),
         }
+        let asked = self.masters.join(",");
+        Err(denied.map_or(Failure::NoAnswer { asked, why }, Failure::Denied))
     }
-    Err(Failure::NoAnswer {
-        asked: masters.join(","),
-        why,
-    })
 }
 
 /// The master that a redirect names.

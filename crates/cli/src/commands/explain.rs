@@ -70,7 +70,7 @@ async fn explain(subject: Subject) -> anyhow::Result<()> {
             (question.collect(), common)
         }
     };
-    let operator = Operator::new(&common.masters.list());
+    let operator = Operator::new(common.masters.connection()?);
     let answer = operator.read_value(&path(&question), None).await?;
     if common.json {
         return print(answer);

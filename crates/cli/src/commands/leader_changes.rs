@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 use serde::Deserialize;
 
 use super::Common;
-use super::ask::{any_status, print};
+use super::ask::print;
 use super::table::lines;
 
 /// What masters say of their leaders. Those of older versions do not.
@@ -49,7 +49,7 @@ struct Stages {
 
 /// Prints all changes that the masters remember; any master knows them.
 pub(super) async fn list(common: &Common) -> anyhow::Result<()> {
-    let mut status = any_status(&common.masters.list()).await?;
+    let mut status = common.masters.connection()?.any_status().await?;
     if common.json {
         return print(status["leader_changes"].take());
     }

@@ -3,8 +3,10 @@
 pub(crate) mod agent;
 pub(crate) mod agents;
 mod ask;
+pub(crate) mod audit;
 pub(crate) mod chaos;
 pub(crate) mod completions;
+mod connection;
 pub(crate) mod debug;
 pub(crate) mod explain;
 mod leader_changes;
@@ -14,15 +16,18 @@ pub(crate) mod raft;
 pub(crate) mod recover;
 pub(crate) mod roles;
 pub(crate) mod run;
+mod security;
 pub(crate) mod snapshot;
 pub(crate) mod status;
 mod table;
 pub(crate) mod tasks;
+pub(crate) mod tls;
 pub(crate) mod version;
 
 use anyhow::Context;
 use regency_runtime::address::{self, AddressError};
 
+use self::connection::{Connection, ConnectionFlags, Denied};
 use crate::LogFlags;
 
 /// A master on this machine, with the port that it has by default.
@@ -41,17 +46,25 @@ pub(crate) struct Masters {
         env = "REGENCY_MASTERS"
     )]
     masters: Vec<String>,
+
+    #[command(flatten)]
+    connection: ConnectionFlags,
 }
 
 impl Masters {
-    /// The list, in which somebody may have left a comma too many. One of commas alone is none.
-    pub(crate) fn list(&self) -> Vec<String> {
-        let masters = self.masters.iter().filter(|master| !master.is_empty());
-        let masters: Vec<String> = masters.cloned().collect();
+    /// Reads the files of the flags. The list may have a comma too many; one of commas alone is none.
+    pub(crate) fn connection(&self) -> anyhow::Result<Connection> {
+        let http = self.connection.http()?;
+        let given = self.masters.iter().filter(|master| !master.is_empty());
+        let masters: Result<Vec<_>, _> = given
+            .map(|master| address::for_client(master, http.uses_tls()))
+            .collect();
+        let mut masters =
+            masters.map_err(|error| anyhow::anyhow!("{error}; check --masters and --tls-ca"))?;
         if masters.is_empty() {
-            return vec![LOCAL.to_owned()];
+            masters.push(LOCAL.to_owned());
         }
-        masters
+        Ok(Connection { masters, http })
     }
 }
 
@@ -68,11 +81,14 @@ pub(crate) struct Common {
 
 /// One master of a list, which may have empty entries from extra commas.
 fn master(text: &str) -> Result<String, String> {
-    match address::host_port(text, None) {
-        Err(AddressError::Empty) => Ok(String::new()),
-        read => read
-            .map_err(|error| format!("{error}; expected HOST:HTTP_PORT, such as m1.example:5050")),
-    }
+    // Whether the scheme fits is known only with all flags.
+    let read = match address::for_client(text, false) {
+        Err(AddressError::Empty) => return Ok(String::new()),
+        Err(AddressError::NoTls(_)) => address::for_client(text, true),
+        read => read,
+    };
+    read.map(|_| text.to_owned())
+        .map_err(|error| format!("{error}; expected HOST:HTTP_PORT, such as m1.example:5050"))
 }
 
 /// Runs a component in its own async runtime, with logs and metrics set up, until it returns.

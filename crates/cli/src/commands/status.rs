@@ -3,12 +3,14 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
+use regency_runtime::{Clock as _, SystemClock};
 use serde::Deserialize;
 
 use super::Common;
 use super::ask::{block_on, block_on_status, print};
 use super::leader_changes::{self, History};
 use super::members::api::{Cluster, Failure, Health, Member};
+use super::security;
 use super::table::table;
 
 /// How long a leader is looked for.
@@ -49,17 +51,21 @@ pub(crate) fn run(flags: Flags) -> anyhow::Result<ExitCode> {
 }
 
 async fn show(common: Common) -> anyhow::Result<ExitCode> {
-    let cluster = Cluster::new(common.masters.list()).patient_for(PATIENCE);
-    let health = match cluster.health().await {
+    let connection = common.masters.connection()?;
+    let cluster = Cluster::new(connection.clone()).patient_for(PATIENCE);
+    let mut health = match cluster.health().await {
         Ok(health) => health,
         Err(failure) => return leaderless(&common, &cluster, failure).await,
     };
+    let security = security::collect(&connection.http, &health.members.members).await;
     if common.json {
+        health.members.raw["security"] = serde_json::to_value(security)?;
         print(&health.members.raw)?;
     } else {
         let counts = Counts::deserialize(&health.members.raw)?;
         let history = History::deserialize(&health.members.raw)?;
-        print(text(&health, &counts, &history))?;
+        let security = security::rows(&security, SystemClock::default().wall().0);
+        print(text(&health, &counts, &history, security))?;
     }
     Ok(match health.healthy {
         true => ExitCode::SUCCESS,
@@ -105,7 +111,7 @@ async fn leaderless(
     Ok(ExitCode::FAILURE)
 }
 
-fn text(health: &Health, counts: &Counts, history: &History) -> String {
+fn text(health: &Health, counts: &Counts, history: &History, security: Vec<[String; 2]>) -> String {
     let writes = match counts.writable {
         Some(false) => NOT_COMMITTED,
         _ => "committed",
@@ -146,6 +152,7 @@ fn text(health: &Health, counts: &Counts, history: &History) -> String {
         .notes
         .iter()
         .map(|text| ["note".to_owned(), text.clone()]);
+    rows.extend(security);
     rows.extend(problems.chain(notes));
     let state = if health.healthy {
         "healthy"
@@ -210,7 +217,7 @@ mod tests {
         let health = Health::deserialize(&answer).expect("a health");
         let counts = Counts::deserialize(&answer).expect("counts");
         let history = History::deserialize(&answer).expect("a history");
-        let text = text(&health, &counts, &history);
+        let text = text(&health, &counts, &history, Vec::new());
         for part in [
             "NOT HEALTHY",
             "master 2 at m2:5050, for 1m 1s",

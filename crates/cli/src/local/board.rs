@@ -73,22 +73,22 @@ impl Board {
             Show::Lines => {
                 for master in &ready.masters {
                     self.print(&format!(
-                        "master {} at http://{} (pid {})",
+                        "master {} at {} (pid {})",
                         master.id,
-                        master.http,
+                        master.url(),
                         master.pid.unwrap_or_default()
                     ));
                 }
                 for agent in &ready.agents {
                     self.print(&format!(
-                        "agent {} at http://{} (pid {})",
+                        "agent {} at {} (pid {})",
                         agent.id,
-                        agent.http,
+                        agent.url(),
                         agent.pid.unwrap_or_default()
                     ));
                 }
                 self.print(&format!("data and logs in {}", ready.dir.display()));
-                for step in next_steps(&ready.masters) {
+                for step in next_steps(&ready.masters, &ready.dir) {
                     self.print(&format!("try in another terminal: {step}"));
                 }
             }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use nix::sys::signal::Signal;
+use regency_client::Http;
 use serde::Serialize;
 
 use super::flags::LocalFlags;
@@ -13,6 +14,7 @@ use super::netns::Netns;
 use super::ports::{MASTERS_MAX, Ports};
 use super::process::{Launch, Process, was_killed};
 use super::reap;
+use super::secure::Secure;
 use crate::LogFlags;
 
 pub(crate) const HOST: &str = "127.0.0.1";
@@ -45,6 +47,8 @@ pub(crate) struct Member {
     pub(crate) id: u16,
     /// `host:port` for clients.
     pub(crate) http: String,
+    /// Whether it speaks TLS there.
+    tls: bool,
     /// Masters only: `host:port` for agents, and for other masters.
     pub(crate) grpc: Option<String>,
     pub(crate) raft: Option<String>,
@@ -61,6 +65,7 @@ pub(crate) struct Member {
 pub(crate) struct MemberInfo {
     pub(crate) id: u16,
     pub(crate) http: String,
+    pub(crate) tls: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) grpc: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -71,6 +76,13 @@ pub(crate) struct MemberInfo {
     pub(crate) dir: PathBuf,
     pub(crate) log: PathBuf,
     pub(crate) argv: Vec<String>,
+}
+
+impl MemberInfo {
+    pub(crate) fn url(&self) -> String {
+        let scheme = if self.tls { "https" } else { "http" };
+        format!("{scheme}://{}", self.http)
+    }
 }
 
 /// An unexpected exit of a member.
@@ -98,6 +110,7 @@ impl Member {
         MemberInfo {
             id: self.id,
             http: self.http.clone(),
+            tls: self.tls,
             grpc: self.grpc.clone(),
             raft: self.raft.clone(),
             zk: self.zk.clone(),
@@ -179,6 +192,7 @@ pub(crate) struct Cluster {
     pub(crate) agents: Vec<Member>,
     netns: Netns,
     ports: Ports,
+    secure: Option<Secure>,
 }
 
 impl Cluster {
@@ -192,12 +206,14 @@ impl Cluster {
         // Checked once here, instead of by each master in its own log.
         flags.timing.timing()?;
         let ports = Ports::claim(flags.port_base, flags.masters, flags.agents)?;
+        let secure = flags.tls.then(|| Secure::create(dir)).transpose()?;
         let layout = Layout {
             dir,
             program,
             flags,
             logs,
             ports: &ports,
+            secure: secure.as_ref(),
         };
         let masters = (1..=flags.masters).map(|id| layout.master(id));
         let masters = masters.collect::<anyhow::Result<_>>()?;
@@ -209,7 +225,15 @@ impl Cluster {
             agents,
             netns: flags.netns.clone(),
             ports,
+            secure,
         })
+    }
+
+    /// A client that is `principal` if the cluster asks for one.
+    pub(super) fn http(&self, principal: &str) -> anyhow::Result<Http> {
+        self.secure
+            .as_ref()
+            .map_or_else(|| Ok(Http::default()), |secure| secure.http(principal))
     }
 
     pub(crate) fn start(&mut self) -> anyhow::Result<()> {
@@ -262,6 +286,7 @@ impl Cluster {
             argv[place + 1] = value;
         }
         self.masters.push(Member {
+            tls: false,
             kind: Kind::Master,
             id,
             http: format!("{host}:{http}"),
@@ -341,6 +366,7 @@ struct Layout<'a> {
     flags: &'a LocalFlags,
     logs: &'a LogFlags,
     ports: &'a Ports,
+    secure: Option<&'a Secure>,
 }
 
 impl Layout<'_> {
@@ -385,8 +411,11 @@ impl Layout<'_> {
             launch.argv.extend(["--zk-facade-port".to_owned(), port]);
         }
         launch.argv.extend(self.flags.timing.args());
-        launch.argv.extend(self.flags.master_flag.iter().cloned());
+        launch
+            .argv
+            .extend(self.last_flags(Kind::Master, id, &self.flags.master_flag)?);
         Ok(Member {
+            tls: self.flags.tls,
             kind: Kind::Master,
             id,
             http: format!("{host}:{http}"),
@@ -421,8 +450,11 @@ impl Layout<'_> {
             .into_iter()
             .map(str::to_owned),
         );
-        launch.argv.extend(self.flags.agent_flag.iter().cloned());
+        launch
+            .argv
+            .extend(self.last_flags(Kind::Agent, id, &self.flags.agent_flag)?);
         Ok(Member {
+            tls: self.flags.tls,
             kind: Kind::Agent,
             id,
             http: format!("{HOST}:{http}"),
@@ -433,6 +465,12 @@ impl Layout<'_> {
             launch,
             process: None,
         })
+    }
+
+    /// Those of `--tls`, and those that the user has `given`.
+    fn last_flags(&self, kind: Kind, id: u16, given: &[String]) -> anyhow::Result<Vec<String>> {
+        let secure = self.secure.map(|secure| secure.flags(kind, id, given));
+        Ok([&secure.transpose()?.unwrap_or_default(), given].concat())
     }
 
     /// Creates the directory of a member, and returns it with the first part of the command line.
@@ -475,6 +513,7 @@ mod tests {
             kind: Kind::Master,
             id: 1,
             http: String::new(),
+            tls: false,
             grpc: None,
             raft: None,
             zk: None,

@@ -326,9 +326,11 @@ pub(crate) async fn observe(http: Http, addresses: Vec<String>, board: Arc<Board
         {
             known = Some((leader.term, leader.node_id));
             let address = leader.leader.map(|leader| leader.http).unwrap_or_default();
+            let scheme = if http.uses_tls() { "https" } else { "http" };
             board.emit(Event::Leader {
                 id: leader.node_id,
                 term: leader.term,
+                url: format!("{scheme}://{address}"),
                 http: address,
             });
         }

@@ -14,7 +14,12 @@ use super::failover::Failover;
 #[serde(tag = "event", rename_all = "snake_case")]
 pub(crate) enum Event {
     /// Another master leads, or the same in a later term.
-    Leader { id: u64, term: u64, http: String },
+    Leader {
+        id: u64,
+        term: u64,
+        http: String,
+        url: String,
+    },
     /// A process was killed by us.
     Killed { kind: Kind, id: u16, pid: i32 },
     /// A process exited unexpectedly, or was killed by somebody else.
@@ -72,8 +77,8 @@ impl Event {
 impl fmt::Display for Event {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Leader { id, term, http } => {
-                write!(f, "master {id} at http://{http} leads term {term}")
+            Self::Leader { id, term, url, .. } => {
+                write!(f, "master {id} at {url} leads term {term}")
             }
             Self::Killed { kind, id, pid } => {
                 write!(f, "killed {} {id} (kill -9 {pid})", kind.name())

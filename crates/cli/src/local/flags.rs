@@ -47,6 +47,10 @@ pub(crate) struct LocalFlags {
     #[arg(long)]
     pub(crate) json: bool,
 
+    /// Require TLS and authentication everywhere, and enforce ACLs, with certificates and secrets made for this run.
+    #[arg(long)]
+    pub(crate) tls: bool,
+
     /// Start the cluster without the demo framework.
     #[arg(long)]
     pub(crate) no_demo: bool,

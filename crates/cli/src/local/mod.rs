@@ -3,7 +3,7 @@
 //! Masters and agents are processes of this binary on loopback, with data in a temporary directory. This
 //! process starts, watches, kills and restarts them, and runs a demo framework. It uses only public APIs.
 //!
-//! Reading order: `flags`, this file, `cluster` (processes, on top of `ports`, `process`, `reap`),
+//! Reading order: `flags`, this file, `cluster` (processes, on top of `ports`, `process`, `reap`, `secure`),
 //! `conductor` (the course of a run) with `failover`, `demo` with `accounts`, then the output: `event`,
 //! `board`, `view`.
 
@@ -24,6 +24,7 @@ pub(crate) mod ports;
 mod process;
 pub(crate) mod reap;
 pub(crate) mod run_dir;
+mod secure;
 mod view;
 
 use std::collections::VecDeque;
@@ -100,7 +101,7 @@ async fn run(flags: &LocalFlags, program: &Path, logs: &LogFlags) -> anyhow::Res
 async fn in_cluster(flags: &LocalFlags, mut cluster: Cluster, dir: &Path) -> anyhow::Result<bool> {
     let interrupted = stop_signal();
     tokio::pin!(interrupted);
-    let http = Http::default();
+    let (http, demo_http) = (cluster.http(secure::ADMIN)?, cluster.http(secure::DEMO)?);
     let started = tokio::select! {
         started = conductor::start(&mut cluster, &http) => started.map(|()| true),
         signal = &mut interrupted => signal.map(|_| false).map_err(Into::into),
@@ -126,7 +127,13 @@ async fn in_cluster(flags: &LocalFlags, mut cluster: Cluster, dir: &Path) -> any
     ]);
     let mut demo = match flags.no_demo {
         true => None,
-        false => Some(RunningDemo::start(addresses, dir, &board, &mut background)?),
+        false => Some(RunningDemo::start(
+            addresses,
+            demo_http,
+            dir,
+            &board,
+            &mut background,
+        )?),
     };
     let mut conductor = Conductor {
         cluster,
@@ -206,6 +213,7 @@ struct RunningDemo {
 impl RunningDemo {
     fn start(
         masters: Vec<String>,
+        http: Http,
         dir: &Path,
         board: &Arc<Board>,
         background: &mut Background,
@@ -213,7 +221,7 @@ impl RunningDemo {
         let ledger = dir.join(LEDGER);
         let told = Arc::clone(board);
         let notify = move |happened| told.emit(Event::of_demo(happened));
-        let demo = Demo::start(masters, ledger.clone(), notify)?;
+        let demo = Demo::start(masters, http, ledger.clone(), notify)?;
         let (accounts, sight) = (demo.accounts(), demo.sight());
         let (stop, stopped) = watch::channel(None);
         let report = tokio::spawn(report(Arc::clone(&accounts), Arc::clone(board)));

@@ -185,8 +185,13 @@ fn lines(model: &Model, elapsed: Duration) -> Vec<String> {
             "  to kill the leader: kill -9 {pid}    to stop: Ctrl-C"
         ));
     }
-    let steps = next_steps(&model.masters).join("    ");
-    lines.push(format!("  in another terminal: {steps}"));
+    let steps = next_steps(&model.masters, &model.dir);
+    if model.masters.iter().any(|master| master.tls) {
+        lines.push("  in another terminal:".to_owned());
+        lines.extend(steps.iter().map(|step| format!("    {step}")));
+    } else {
+        lines.push(format!("  in another terminal: {}", steps.join("    ")));
+    }
     lines.push(format!("  data and logs: {}", model.dir.display()));
     lines
 }
@@ -231,7 +236,7 @@ fn master(member: &MemberInfo, status: Option<&MasterStatus>) -> String {
             )
         }
     };
-    format!("  master {}  http://{}  {part}", member.id, member.http)
+    format!("  master {}  {}  {part}", member.id, member.url())
 }
 
 #[cfg(test)]
@@ -242,6 +247,7 @@ mod tests {
         MemberInfo {
             id,
             http: format!("127.0.0.1:{id}"),
+            tls: false,
             grpc: None,
             raft: None,
             zk: None,

@@ -102,6 +102,7 @@ impl Demo {
     /// Subscribes at these masters. Tasks append to `ledger`, and `notify` is called with events.
     pub(crate) fn start(
         masters: impl IntoIterator<Item = String>,
+        http: regency_client::Http,
         ledger: PathBuf,
         notify: impl Fn(DemoEvent) + Send + 'static,
     ) -> anyhow::Result<Self> {
@@ -109,6 +110,7 @@ impl Demo {
             .with_context(|| format!("cannot write {}", ledger.display()))?;
         let (framework, events) = Framework::builder("regency-local-demo")
             .masters(masters)
+            .http(http)
             .role(ROLE)
             .capability(v1::framework_info::capability::Type::PartitionAware)
             .failover_timeout(FAILOVER_TIMEOUT)

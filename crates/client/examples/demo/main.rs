@@ -18,6 +18,7 @@ mod framework;
 use std::time::{Duration, Instant};
 
 use anyhow::bail;
+use regency_client::Http;
 use tokio::sync::watch;
 
 use accounts::Ending;
@@ -36,7 +37,7 @@ async fn main() -> anyhow::Result<()> {
     }
     let ledger = std::env::temp_dir().join(format!("regency-demo-{}", std::process::id()));
     let began = Instant::now();
-    let demo = Demo::start(masters, ledger.clone(), move |told| {
+    let demo = Demo::start(masters, Http::default(), ledger.clone(), move |told| {
         let at = began.elapsed().as_secs_f64();
         match told {
             DemoEvent::Subscribed { master, resumed } => {

@@ -45,6 +45,12 @@ impl Credentials {
         ))
     }
 
+    /// The value of the header, secret included, for who writes requests by hand.
+    #[must_use]
+    pub fn expose(&self) -> &str {
+        self.0.to_str().expect("printable ASCII")
+    }
+
     fn new(scheme: &str, word: &str) -> Self {
         let mut value = HeaderValue::try_from(format!("{scheme} {word}")).expect("printable ASCII");
         value.set_sensitive(true);

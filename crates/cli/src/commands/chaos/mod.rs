@@ -94,6 +94,9 @@ pub(crate) struct CommonFlags {
     #[arg(long, value_name = "FILE")]
     cluster: Option<PathBuf>,
 
+    #[command(flatten)]
+    connection: super::ConnectionFlags,
+
     /// Write the report as one HTML page.
     #[arg(long, value_name = "FILE")]
     report: Option<PathBuf>,
@@ -293,7 +296,7 @@ async fn carry_out(flags: &CommonFlags, plan: &Plan, logs: &LogFlags) -> anyhow:
     )?;
     match &flags.cluster {
         Some(file) => {
-            let mut driver = CommandDriver::read(file)?;
+            let mut driver = CommandDriver::read(file)?.with_http(flags.connection.http()?);
             let report = until_interrupted(plan, &mut driver).await;
             if let Err(error) = &report {
                 // A run that completed has undone its faults itself.

@@ -9,7 +9,8 @@ use serde::Deserialize;
 
 use super::bundle::Entry;
 use super::redact;
-use crate::commands::ask::with_members;
+use crate::commands::Connection;
+use crate::commands::ask::Failure;
 
 /// How long one part may take.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -71,9 +72,15 @@ struct Piece {
 ///
 /// # Errors
 /// When no master answers.
-pub(super) async fn everything(masters: &[String], agents: usize) -> anyhow::Result<Vec<Entry>> {
-    let http = Http::default();
-    let masters = with_members(&http, masters).await;
+pub(super) async fn everything(
+    connection: Connection,
+    agents: usize,
+) -> anyhow::Result<Vec<Entry>> {
+    // A bundle of nothing but refusals helps nobody.
+    if let Err(Failure::Denied(denied)) = connection.any_status().await {
+        return Err(denied.into());
+    }
+    let Connection { masters, http } = connection.with_members().await?;
     let asked = masters
         .iter()
         .map(|address| process(&http, "master", address, &OF_MASTER));
@@ -86,6 +93,8 @@ pub(super) async fn everything(masters: &[String], agents: usize) -> anyhow::Res
     }
     let (listed, addresses) = list_agents(&http, &masters, agents).await;
     entries.push(listed);
+    // Only the certificate: whoever has taken over an agent could use a token or secret at the masters.
+    let http = Http::new(http.tls()).for_agents();
     let asked = addresses
         .iter()
         .map(|address| process(&http, "agent", address, &OF_AGENT));

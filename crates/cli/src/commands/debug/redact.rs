@@ -84,7 +84,10 @@ fn clean(value: Value) -> Value {
                 .flatten();
             let named = names.filter_map(Value::as_str).any(is_secret);
             let cleaned = fields.into_iter().map(|(name, value)| {
-                let value = match is_secret(&name) || (named && name == "value") {
+                // The mode of ACLs, not the header.
+                let is_mode = name == "authorization"
+                    && matches!(value.as_str(), Some("off" | "report" | "enforce"));
+                let value = match (is_secret(&name) && !is_mode) || (named && name == "value") {
                     true => REMOVED.into(),
                     false => clean(value),
                 };

@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use regency_client::{Http, MasterStatus, RequestError};
+use regency_client::{Denial, Http, MasterStatus, RequestError, StatusError};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use crate::commands::ask::{self, redirect_target};
+use crate::commands::{Connection, Denied};
 
 const PATH: &str = "/regency/members";
 /// Timeout for the status of a master.
@@ -116,6 +117,9 @@ pub(in crate::commands) enum Failure {
         /// Why, and what to do.
         message: String,
     },
+    /// The caller is not let in.
+    #[error(transparent)]
+    Denied(#[from] Denied),
     /// The outcome is unknown.
     #[error("outcome unknown: {0}; check 'regency members list' and repeat the command")]
     Unknown(String),
@@ -161,6 +165,8 @@ enum Found {
     NoLeader,
     /// None answers; with the last error.
     NoAnswer(String),
+    /// Those that answer do not let the caller in.
+    Denied(String, Denial),
 }
 
 /// What to do after one attempt.
@@ -175,10 +181,10 @@ enum Attempt {
 }
 
 impl Cluster {
-    pub(in crate::commands) fn new(masters: Vec<String>) -> Self {
+    pub(in crate::commands) fn new(Connection { masters, http }: Connection) -> Self {
         Self {
             masters,
-            http: Http::default(),
+            http,
             patience: PATIENCE,
         }
     }
@@ -209,11 +215,15 @@ impl Cluster {
         let others = self.masters.iter().cloned();
         let leader = match leader {
             Found::Leader(address) => Some(address),
+            Found::Denied(address, denial) => return Err(Denied::new(&address, denial).into()),
             Found::NoLeader | Found::NoAnswer(_) => None,
         };
         for address in leader.into_iter().chain(others) {
             let answer = self.http.get(&address, PATH, STATUS_TIMEOUT).await;
             if let Ok(answer) = answer {
+                if let Some(denial) = answer.denial() {
+                    return Err(Denied::new(&address, denial).into());
+                }
                 return members(read_ok(
                     &address,
                     PATH,
@@ -285,6 +295,7 @@ impl Cluster {
             };
             let attempt = match found {
                 Found::Leader(address) => self.attempt(&address, &path, body).await,
+                Found::Denied(address, denial) => retry_if_limited(&address, denial),
                 Found::NoLeader => Ok(Attempt::NotDone("no known leader".to_owned())),
                 Found::NoAnswer(why)
                     if since.elapsed() >= ask::ABSENT_AFTER && unknown.is_none() =>
@@ -342,6 +353,9 @@ impl Cluster {
                     .await
             }
         };
+        if let Some(denial) = Denial::of(&answer) {
+            return retry_if_limited(address, denial);
+        }
         let answer = match answer {
             Ok(answer) => answer,
             Err(error) if error.was_not_sent() => {
@@ -400,6 +414,9 @@ impl Cluster {
                     Some(leader) => Found::Leader(leader.http),
                     None => Found::NoLeader,
                 },
+                (Err(StatusError::Denied { address, denial }), Found::NoAnswer(_)) => {
+                    Found::Denied(address, denial)
+                }
                 (Err(error), Found::NoAnswer(_)) => Found::NoAnswer(error.to_string()),
                 (Err(_), found) => found,
             };
@@ -413,6 +430,12 @@ impl Cluster {
             why,
         }
     }
+}
+
+fn retry_if_limited(address: &str, denial: Denial) -> Result<Attempt, Failure> {
+    let why = denial.to_string();
+    Denied::check(address, Some(denial))?;
+    Ok(Attempt::NotDone(why))
 }
 
 /// The body of a successful response, or the error it contains.

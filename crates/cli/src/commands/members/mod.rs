@@ -127,11 +127,11 @@ pub(crate) fn run(flags: Flags) -> anyhow::Result<ExitCode> {
 async fn act(action: Action) -> anyhow::Result<ExitCode> {
     match action {
         Action::List { common } => {
-            let cluster = Cluster::new(common.masters.list());
+            let cluster = Cluster::new(common.masters.connection()?);
             show(&common, &cluster.list().await?, "")
         }
         Action::Health { common } => {
-            let cluster = Cluster::new(common.masters.list());
+            let cluster = Cluster::new(common.masters.connection()?);
             show_health(&common, &cluster.health().await?)
         }
         Action::Add {
@@ -139,7 +139,7 @@ async fn act(action: Action) -> anyhow::Result<ExitCode> {
             promote,
             common,
         } => {
-            let cluster = Cluster::new(common.masters.list());
+            let cluster = Cluster::new(common.masters.connection()?);
             let members = add(&cluster, &master, promote).await?;
             let id = master.id;
             let done = if promote {
@@ -157,7 +157,7 @@ async fn act(action: Action) -> anyhow::Result<ExitCode> {
             change,
             common,
         } => {
-            let cluster = Cluster::new(common.masters.list());
+            let cluster = Cluster::new(common.masters.connection()?);
             let body = json!({"ids": ids, "force": change.force});
             let members = when_ready(&cluster, "promote", &body, change.wait).await?;
             show(
@@ -171,7 +171,7 @@ async fn act(action: Action) -> anyhow::Result<ExitCode> {
             change,
             common,
         } => {
-            let cluster = Cluster::new(common.masters.list());
+            let cluster = Cluster::new(common.masters.connection()?);
             let body = json!({"ids": ids, "force": change.force});
             let members = cluster.change("remove", &body).await?;
             let done = format!("removed {}; the process exits automatically", named(&ids));
@@ -183,7 +183,7 @@ async fn act(action: Action) -> anyhow::Result<ExitCode> {
             change,
             common,
         } => {
-            let cluster = Cluster::new(common.masters.list());
+            let cluster = Cluster::new(common.masters.connection()?);
             replace(&cluster, old, &new, &change)
                 .await
                 .and_then(|members| {
@@ -192,7 +192,7 @@ async fn act(action: Action) -> anyhow::Result<ExitCode> {
                 })
         }
         Action::TransferLeader { to, common } => {
-            let cluster = Cluster::new(common.masters.list());
+            let cluster = Cluster::new(common.masters.connection()?);
             let members = cluster.transfer_leader(to).await?;
             show(&common, &members, "leadership transferred")
         }

@@ -108,18 +108,26 @@ async fn change(common: &Common, config: &Value, force: bool) -> anyhow::Result<
         "type": "UPDATE_QUOTA",
         "update_quota": {"force": force, "quota_configs": [config]},
     });
-    Operator::new(&common.masters.list()).write(&call).await?;
+    Operator::new(common.masters.connection()?)
+        .write(&call)
+        .await?;
     show(common).await
 }
 
 async fn read<T: serde::de::DeserializeOwned>(common: &Common) -> anyhow::Result<T> {
-    let roles = Operator::new(&common.masters.list()).read("/roles").await?;
+    let roles = Operator::new(common.masters.connection()?)
+        .read("/roles")
+        .await?;
     Ok(serde_json::from_value(roles)?)
 }
 
 async fn show(common: &Common) -> anyhow::Result<()> {
     if common.json {
-        return print(Operator::new(&common.masters.list()).read("/quota").await?);
+        return print(
+            Operator::new(common.masters.connection()?)
+                .read("/quota")
+                .await?,
+        );
     }
     let roles: Roles = read(common).await?;
     if roles.with_quota().next().is_none() {

@@ -53,14 +53,16 @@ async fn act(action: Action) -> anyhow::Result<()> {
                 "type": "UPDATE_WEIGHTS",
                 "update_weights": {"weight_infos": infos},
             });
-            Operator::new(&common.masters.list()).write(&call).await?;
+            Operator::new(common.masters.connection()?)
+                .write(&call)
+                .await?;
             show(&common).await
         }
     }
 }
 
 async fn show(common: &Common) -> anyhow::Result<()> {
-    let weights = Operator::new(&common.masters.list())
+    let weights = Operator::new(common.masters.connection()?)
         .read("/weights")
         .await?;
     if common.json {

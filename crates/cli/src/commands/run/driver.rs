@@ -17,9 +17,9 @@ use tokio::time::{Instant, interval, timeout};
 
 use super::launches::{Change, Launches};
 use super::spec::Spec;
-use crate::commands::ask;
 use crate::commands::tasks::DETACHED;
 use crate::commands::tasks::sandbox::{CopyError, Reader, Sandbox};
+use crate::commands::{Connection, ask};
 
 /// How long tasks outlive this process if it is killed.
 const ORPHANED: Duration = Duration::from_secs(60);
@@ -52,12 +52,12 @@ pub(super) struct Order {
 }
 
 /// Runs it, and gives the exit status.
-pub(super) async fn run(masters: &[String], order: Order) -> anyhow::Result<ExitCode> {
-    let http = Http::default();
-    let masters = ask::with_members(&http, masters).await;
+pub(super) async fn run(connection: Connection, order: Order) -> anyhow::Result<ExitCode> {
+    let Connection { masters, http } = connection.with_members().await?;
     let lives_on = if order.detach { FOR_EVER } else { ORPHANED };
     let mut builder = Framework::builder(format!("run {}", order.spec.name))
         .masters(masters.clone())
+        .http(http.clone())
         .user(order.user)
         .role(order.role)
         .capability(capability::Type::PartitionAware)

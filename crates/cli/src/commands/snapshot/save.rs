@@ -4,9 +4,10 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
 use regency_raft_store::verify_snapshot;
+use regency_runtime::files::create_private;
 
 use super::{fetch, show};
-use crate::commands::Masters;
+use crate::commands::{Denied, Masters};
 
 /// Flags of the command.
 #[derive(Debug, Clone, clap::Args)]
@@ -37,13 +38,14 @@ pub(super) fn run(flags: Flags) -> anyhow::Result<String> {
 
 async fn save(flags: &Flags) -> anyhow::Result<String> {
     let mut failures = Vec::new();
-    for master in &flags.masters.list() {
+    let connection = flags.masters.connection()?;
+    for master in &connection.masters {
         let partial = Partial::new(&flags.file)?;
         let saved = async {
-            let mut file = tokio::fs::File::create(&partial.path)
-                .await
+            let mut file = create_private(&partial.path)
+                .map(tokio::fs::File::from_std)
                 .with_context(|| format!("cannot create {}", partial.path.display()))?;
-            fetch::fetch(master, flags.consistent, &mut file).await?;
+            fetch::fetch(&connection.http, master, flags.consistent, &mut file).await?;
             file.sync_all().await?;
             verify_snapshot(&partial.path).context("received a damaged snapshot")
         };
@@ -56,6 +58,7 @@ async fn save(flags: &Flags) -> anyhow::Result<String> {
                     show::line(&facts)
                 ));
             }
+            Err(error) if error.is::<Denied>() => return Err(error),
             Err(error) => failures.push(format!("{master}: {error:#}")),
         }
     }

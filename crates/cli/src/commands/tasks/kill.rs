@@ -39,7 +39,7 @@ pub(crate) fn run(flags: Flags) -> anyhow::Result<ExitCode> {
 }
 
 async fn kill(flags: Flags) -> anyhow::Result<()> {
-    let operator = Operator::new(&flags.masters.list());
+    let operator = Operator::new(flags.masters.connection()?);
     for id in &flags.tasks {
         let task = find(&operator, id, flags.framework.as_deref()).await?;
         let (id, framework) = (&task.task_id.value, &task.framework_id.value);

@@ -3,7 +3,6 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
-use regency_client::Http;
 use tokio::sync::watch;
 
 use super::sandbox::{CopyError, Reader};
@@ -39,13 +38,12 @@ pub(crate) fn run(flags: Flags) -> anyhow::Result<ExitCode> {
 }
 
 async fn show(flags: Flags) -> anyhow::Result<()> {
-    let http = Http::default();
-    let masters = ask::with_members(&http, &flags.masters.list()).await;
-    let operator = Operator::new(&masters);
+    let connection = flags.masters.connection()?.with_members().await?;
+    let operator = Operator::new(connection.clone());
     let task = find(&operator, &flags.task, flags.framework.as_deref()).await?;
     let sandbox = task.sandbox();
     let (ended, watched) = watch::channel(!flags.follow);
-    let reader = |file| Reader::new(&http, &masters, &sandbox, file);
+    let reader = |file| Reader::new(&connection.http, &connection.masters, &sandbox, file);
     let stdout = reader("stdout").copy(watched.clone(), tokio::io::stdout());
     let stderr = reader("stderr").copy(watched, tokio::io::stderr());
     let copied = async { tokio::try_join!(stdout, stderr).map(drop) };

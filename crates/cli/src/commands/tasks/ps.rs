@@ -33,7 +33,7 @@ pub(crate) fn run(flags: Flags) -> anyhow::Result<ExitCode> {
 }
 
 async fn show(flags: Flags) -> anyhow::Result<()> {
-    let operator = Operator::new(&flags.common.masters.list());
+    let operator = Operator::new(flags.common.masters.connection()?);
     let wanted = |task: &Task| {
         let framework = flags.framework.as_ref();
         (flags.all || !task.has_ended())

@@ -9,6 +9,8 @@ use tokio::io::{AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::commands::Denied;
+
 /// Bytes that are asked for at once.
 const PIECE_BYTES: u64 = 1024 * 1024;
 /// How long a master may take to answer.
@@ -75,6 +77,8 @@ enum Look {
     NothingNew,
     /// Not now: why.
     Failed(String),
+    /// Not for this caller.
+    Denied(Denied),
 }
 
 impl Reader {
@@ -113,6 +117,10 @@ impl Reader {
                 }
                 Look::NothingNew if was_over => return Ok(()),
                 Look::NothingNew => failing_since = None,
+                Look::Denied(denied) => {
+                    let (file, why) = (self.file, denied.to_string());
+                    return Err(CopyError::Unreadable { file, why });
+                }
                 Look::Failed(why) => {
                     tracing::debug!(file = self.file, why, "cannot read output yet");
                     self.turn += 1;
@@ -145,6 +153,9 @@ impl Reader {
             Ok(answer) => answer,
             Err(error) => return Look::Failed(error.to_string()),
         };
+        if let Err(denied) = Denied::check(master, answer.denial()) {
+            return Look::Denied(denied);
+        }
         match answer.status.as_u16() {
             // The whole file, which an agent gives where it does not know ranges.
             200 if self.offset > 0 => Look::NothingNew,

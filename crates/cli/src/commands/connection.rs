@@ -1,0 +1,140 @@
+//! How commands connect to a cluster and say who they are.
+//!
+//! Secrets come from files: arguments can be read by every user of the machine.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, anyhow, ensure};
+use regency_client::{Credentials, Denial, Http};
+use regency_runtime::text;
+use regency_tls::{Files, KeyFiles, Mode, Tls};
+use serde_json::Value;
+
+const HEADING: &str = "TLS and authentication";
+
+/// Flags of every command that talks to a cluster.
+#[derive(Debug, Clone, clap::Args)]
+pub(crate) struct ConnectionFlags {
+    /// Use TLS, and trust the CAs in this file.
+    #[arg(long, value_name = "FILE", env = "REGENCY_TLS_CA", help_heading = HEADING)]
+    tls_ca: Option<PathBuf>,
+
+    /// Authenticate with this client certificate.
+    #[arg(long, value_name = "FILE", env = "REGENCY_TLS_CERT", help_heading = HEADING)]
+    tls_cert: Option<PathBuf>,
+
+    /// Private key of the client certificate.
+    #[arg(long, value_name = "FILE", env = "REGENCY_TLS_KEY", help_heading = HEADING)]
+    tls_key: Option<PathBuf>,
+
+    /// Authenticate with the bearer token in this file.
+    #[arg(long, value_name = "FILE", env = "REGENCY_TOKEN_FILE", hide_env_values = true, help_heading = HEADING)]
+    token_file: Option<PathBuf>,
+
+    /// Authenticate with the principal and secret in this file, as in Mesos: {"principal": "…", "secret": "…"}.
+    #[arg(long, value_name = "FILE", env = "REGENCY_CREDENTIAL", hide_env_values = true, help_heading = HEADING)]
+    credential: Option<String>,
+}
+
+/// Masters, and the client for them.
+#[derive(Debug, Clone)]
+pub(crate) struct Connection {
+    pub(crate) masters: Vec<String>,
+    pub(crate) http: Http,
+}
+
+impl ConnectionFlags {
+    pub(crate) fn http(&self) -> anyhow::Result<Http> {
+        let http = Http::new(&self.tls()?);
+        let credentials = match (&self.token_file, &self.credential) {
+            (None, None) => return Ok(http),
+            (Some(file), None) => {
+                token(file).with_context(|| format!("--token-file {}", file.display()))?
+            }
+            (None, Some(file)) => {
+                ensure!(
+                    !file.contains('{'),
+                    "--credential takes a file, not the JSON itself"
+                );
+                let path = Path::new(file.strip_prefix("file://").unwrap_or(file));
+                credential(path).with_context(|| format!("--credential {file}"))?
+            }
+            (Some(_), Some(_)) => anyhow::bail!(
+                "both --token-file and --credential are given (or their variables); choose one"
+            ),
+        };
+        Ok(http.with_credentials(&credentials))
+    }
+
+    fn tls(&self) -> anyhow::Result<Tls> {
+        ensure!(
+            self.tls_cert.is_some() == self.tls_key.is_some(),
+            "--tls-cert and --tls-key need each other; give both"
+        );
+        let own = self.tls_cert.clone().zip(self.tls_key.clone());
+        let own = own.map(|(cert, key)| KeyFiles { cert, key });
+        let Some(ca) = self.tls_ca.clone() else {
+            ensure!(
+                own.is_none(),
+                "--tls-cert needs --tls-ca, the CAs of the cluster"
+            );
+            return Ok(Tls::default());
+        };
+        Ok(Tls::client(Mode::Require, Files { ca, own })?)
+    }
+}
+
+fn token(file: &Path) -> anyhow::Result<Credentials> {
+    Ok(Credentials::bearer(text::read_file(file)?.trim())?)
+}
+
+fn credential(file: &Path) -> anyhow::Result<Credentials> {
+    const EXPECTED: &str = r#"expected {"principal": "…", "secret": "…"}"#;
+    // Not into a struct: serde's errors of types repeat the value.
+    let json: Value = serde_json::from_str(&text::read_file(file)?)
+        .map_err(|error| anyhow!("{error}; {EXPECTED}"))?;
+    let field = |name: &str| {
+        json[name]
+            .as_str()
+            .with_context(|| format!("no string '{name}'; {EXPECTED}"))
+    };
+    Ok(Credentials::basic(field("principal")?, field("secret")?)?)
+}
+
+/// A denial, with the flags that help.
+#[derive(Debug, thiserror::Error)]
+#[error("{address}: {denial}{}", advice(.denial))]
+pub(crate) struct Denied {
+    address: String,
+    denial: Denial,
+}
+
+impl Denied {
+    pub(crate) fn new(address: &str, denial: Denial) -> Self {
+        Self {
+            address: address.to_owned(),
+            denial,
+        }
+    }
+
+    pub(crate) const fn is_about_tls(&self) -> bool {
+        matches!(self.denial, Denial::NeedsTls | Denial::Tls(_))
+    }
+
+    /// Fails for a denial that waiting does not cure.
+    pub(crate) fn check(address: &str, denial: Option<Denial>) -> Result<(), Self> {
+        match denial {
+            None | Some(Denial::RateLimited) => Ok(()),
+            Some(denial) => Err(Self::new(address, denial)),
+        }
+    }
+}
+
+const fn advice(denial: &Denial) -> &'static str {
+    match denial {
+        Denial::NeedsTls => "; give --tls-ca",
+        Denial::Unauthenticated => "; give --tls-cert and --tls-key, --token-file, or --credential",
+        Denial::RateLimited => "; try again later",
+        Denial::Tls(_) | Denial::Forbidden(_) => "",
+    }
+}

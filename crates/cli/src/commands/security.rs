@@ -1,0 +1,207 @@
+//! The lines of `regency status` about TLS and ACLs, which each master knows only of itself.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures::future::join_all;
+use regency_client::Http;
+use regency_tls::{Mode, PlainPeer};
+use serde::{Deserialize, Serialize};
+
+use super::members::api::Member;
+
+const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
+/// Plain peers of one master that the table names; `--json` has all.
+const PEERS_SHOWN: usize = 8;
+
+/// `security` in `GET /regency/status`.
+#[derive(Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
+pub(super) struct Security {
+    tls: regency_tls::Status,
+    insecure: Option<String>,
+    acls_digest: Option<String>,
+    authorization: Option<String>,
+    /// Why the master did not tell.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    unknown: Option<String>,
+}
+
+/// By node id.
+pub(super) type OfMasters = BTreeMap<u64, Security>;
+
+/// Asks all members.
+pub(super) async fn collect(http: &Http, members: &[Member]) -> OfMasters {
+    let asked = members.iter().map(async |member| {
+        let unknown = |why: anyhow::Error| Security {
+            unknown: Some(why.to_string()),
+            ..Security::default()
+        };
+        (
+            member.id,
+            ask(http, &member.http).await.unwrap_or_else(unknown),
+        )
+    });
+    join_all(asked).await.into_iter().collect()
+}
+
+async fn ask(http: &Http, address: &str) -> anyhow::Result<Security> {
+    #[derive(Deserialize)]
+    struct Status {
+        /// Older versions have none.
+        #[serde(default)]
+        security: Security,
+    }
+    let answer = http.get(address, "/regency/status", STATUS_TIMEOUT).await?;
+    if let Some(denial) = answer.denial() {
+        return Err(denial.into());
+    }
+    Ok(serde_json::from_slice::<Status>(&answer.body)?.security)
+}
+
+/// Rows of the table; none for a cluster on loopback that uses none of this.
+pub(super) fn rows(all: &OfMasters, now_ms: u64) -> Vec<[String; 2]> {
+    let mut rows = Vec::new();
+    let mut add = |name: &str, text: String| rows.push([name.to_owned(), text]);
+    let uses_tls = all.values().any(|one| one.tls.mode != Mode::Off);
+    let uses_acls = all.values().any(|one| one.acls_digest.is_some());
+    if uses_tls {
+        let ends = all
+            .values()
+            .flat_map(|one| [one.tls.expires_ms, one.tls.ca_expires_ms]);
+        let left_ms = ends.flatten().min().unwrap_or(0).saturating_sub(now_ms);
+        let modes = summary(all, |one| one.tls.mode.to_string());
+        add(
+            "tls",
+            format!(
+                "{modes}; certificates of masters valid for {} more days",
+                left_ms / 86_400_000
+            ),
+        );
+    }
+    if uses_acls {
+        add(
+            "acls",
+            summary(all, |one| {
+                one.authorization
+                    .clone()
+                    .unwrap_or_else(|| "off".to_owned())
+            }),
+        );
+    }
+    for (id, one) in all
+        .iter()
+        .filter(|(_, one)| !one.tls.plain_peers.is_empty())
+    {
+        add(
+            "plain",
+            format!("master {id}: {}", plain(&one.tls.plain_peers)),
+        );
+    }
+    let digest = |one: &Security| one.acls_digest.clone().unwrap_or_else(|| "none".to_owned());
+    if grouped(all, |one| one.unknown.is_none().then(|| digest(one))).len() > 1 {
+        add(
+            "warning",
+            format!(
+                "ACLs differ: {}; give all masters the same file",
+                summary(all, digest)
+            ),
+        );
+    }
+    let warnings = [
+        grouped(all, |one| one.tls.expiry_warning(now_ms)),
+        grouped(all, |one| {
+            Some(format!(
+                "TLS files not reloaded: {}",
+                one.tls.files_invalid.as_ref()?
+            ))
+        }),
+        grouped(all, |one| {
+            Some(format!("insecure: {}", one.insecure.as_ref()?))
+        }),
+        grouped(all, |one| {
+            let why = one.unknown.as_ref().filter(|_| uses_tls || uses_acls)?;
+            Some(format!("TLS and ACLs unknown: {why}"))
+        }),
+    ];
+    for (text, masters) in warnings.into_iter().flatten() {
+        add("warning", format!("{masters}: {text}"));
+    }
+    rows
+}
+
+/// Each value with the masters that have it.
+fn grouped(all: &OfMasters, value: impl Fn(&Security) -> Option<String>) -> Vec<(String, String)> {
+    let mut groups = BTreeMap::<String, Vec<String>>::new();
+    for (id, one) in all {
+        if let Some(value) = value(one) {
+            groups.entry(value).or_default().push(id.to_string());
+        }
+    }
+    let named = groups.into_iter().map(|(value, ids)| {
+        let noun = if ids.len() == 1 { "master" } else { "masters" };
+        (value, format!("{noun} {}", ids.join(", ")))
+    });
+    named.collect()
+}
+
+/// The value that all have, or who has which.
+fn summary(all: &OfMasters, value: impl Fn(&Security) -> String) -> String {
+    match grouped(all, |one| one.unknown.is_none().then(|| value(one))).as_slice() {
+        [(value, _)] => value.clone(),
+        groups => {
+            let each: Vec<_> = groups
+                .iter()
+                .map(|(value, masters)| format!("{value} ({masters})"))
+                .collect();
+            each.join(", ")
+        }
+    }
+}
+
+fn plain(peers: &[PlainPeer]) -> String {
+    let shown = peers.iter().take(PEERS_SHOWN);
+    let mut names: Vec<_> = shown
+        .map(|peer| format!("{} ({})", peer.address, peer.port))
+        .collect();
+    if peers.len() > PEERS_SHOWN {
+        names.push(format!("{} more in --json", peers.len() - PEERS_SHOWN));
+    }
+    names.join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn text(all: &str) -> String {
+        let rows = rows(&serde_json::from_str(all).unwrap(), 0);
+        rows.iter().map(|row| row.join(" ") + "\n").collect()
+    }
+
+    #[test]
+    fn differences_and_dangers_name_their_masters() {
+        let shown = text(
+            r#"{"1": {"acls_digest": "aa", "authorization": "enforce", "insecure": "no TLS"},
+                "2": {"acls_digest": "bb", "authorization": "enforce", "insecure": "no TLS", "tls": {"mode": "offer",
+                      "expires_ms": 172800000, "ca_expires_ms": 9972800000,
+                      "plain_peers": [{"port": "raft", "address": "10.0.0.1", "connections": 2}]}},
+                "3": {"unknown": "timeout"}}"#,
+        );
+        assert_eq!(
+            shown,
+            "tls off (master 1), offer (master 2); certificates of masters valid for 2 more days\n\
+             acls enforce\n\
+             plain master 2: 10.0.0.1 (raft)\n\
+             warning ACLs differ: aa (master 1), bb (master 2); give all masters the same file\n\
+             warning master 2: certificate expires at 1970-01-03T00:00:00Z; replace it\n\
+             warning masters 1, 2: insecure: no TLS\n\
+             warning master 3: TLS and ACLs unknown: timeout\n"
+        );
+    }
+
+    #[test]
+    fn a_plain_cluster_on_loopback_has_no_rows() {
+        assert_eq!(text(r#"{"1": {}, "2": {"unknown": "timeout"}}"#), "");
+    }
+}

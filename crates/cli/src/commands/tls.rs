@@ -1,0 +1,114 @@
+//! `regency tls`: makes CAs and certificates.
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use anyhow::Context;
+use clap::value_parser;
+use regency_tls::Identity;
+use regency_tls::issue::{Authority, Validity};
+
+use super::ask::print;
+
+/// What to make.
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum Tls {
+    /// Make the two CAs of a cluster: one for masters and clients, one for agents.
+    Ca {
+        /// A word for the cluster; its members accept only certificates with this name.
+        #[arg(long, value_name = "NAME")]
+        cluster: String,
+
+        /// Where to write the files.
+        #[arg(long, default_value = ".")]
+        dir: PathBuf,
+
+        /// How long the CAs are valid.
+        #[arg(long, default_value_t = 3650, value_name = "N", value_parser = value_parser!(u16).range(1..))]
+        days: u16,
+    },
+    /// Make a key and a certificate for a master, an agent or a client.
+    Cert(CertFlags),
+}
+
+/// Flags of `regency tls cert`.
+#[derive(Debug, clap::Args)]
+#[command(group = clap::ArgGroup::new("identity").required(true))]
+pub(crate) struct CertFlags {
+    /// For the master with this node id.
+    #[arg(long, value_name = "ID", group = "identity", value_parser = value_parser!(u64).range(1..))]
+    master: Option<u64>,
+
+    /// For an agent. Give each its own name, and keep that when you renew.
+    #[arg(long, value_name = "NAME", group = "identity")]
+    agent: Option<String>,
+
+    /// For a framework, tool or person with this principal.
+    #[arg(long, value_name = "PRINCIPAL", group = "identity")]
+    client: Option<String>,
+
+    /// DNS name or IP address by which curl, browsers and other clients reach the master or agent; may be repeated.
+    #[arg(long, value_delimiter = ',', conflicts_with = "client")]
+    host: Vec<String>,
+
+    /// Where the CAs are, and where to write the files.
+    #[arg(long, default_value = ".")]
+    dir: PathBuf,
+
+    /// How long the certificate is valid.
+    #[arg(long, default_value_t = 365, value_name = "N", value_parser = value_parser!(u16).range(1..))]
+    days: u16,
+
+    /// Replace an existing key and certificate.
+    #[arg(long)]
+    renew: bool,
+}
+
+/// Writes the files, and says how to use them.
+pub(crate) fn run(command: Tls) -> anyhow::Result<ExitCode> {
+    match command {
+        Tls::Ca { cluster, dir, days } => {
+            let authority = Authority::create(&dir, &cluster, Validity::days(days))?;
+            print(format_args!(
+                "made the CAs of cluster '{cluster}', valid for {days} days\n\
+                 give {} to everybody; keep master-ca.key and agent-ca.key off the cluster's machines",
+                authority.bundle().display()
+            ))?;
+        }
+        Tls::Cert(flags) => certificate(flags)?,
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn certificate(flags: CertFlags) -> anyhow::Result<()> {
+    let identity = (flags.master.map(Identity::Master))
+        .or(flags.agent.map(Identity::Agent))
+        .or(flags.client.map(Identity::Client))
+        .context("give --master, --agent or --client")?;
+    let authority = Authority::at(&flags.dir);
+    if let Some(own) = authority
+        .files(&identity)
+        .own
+        .filter(|own| own.key.exists() && !flags.renew)
+    {
+        anyhow::bail!("{} exists already; --renew replaces it", own.key.display());
+    }
+    let hosts = flags
+        .host
+        .iter()
+        .map(|host| host.trim().trim_matches(['[', ']']));
+    let hosts: Vec<_> = hosts
+        .filter(|host| !host.is_empty())
+        .map(str::to_owned)
+        .collect();
+    let files = authority.issue(&identity, &hosts, Validity::days(flags.days))?;
+    print(format_args!(
+        "made the certificate of {identity}, valid for {} days; use it with\n  {}",
+        flags.days,
+        files.flags().join(" ")
+    ))?;
+    if hosts.is_empty() && !matches!(identity, Identity::Client(_)) {
+        print("without --host only Regency's own programs accept it; curl and browsers do not")?;
+    }
+    Ok(())
+}

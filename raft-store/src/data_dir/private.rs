@@ -1,0 +1,59 @@
+//! The log and the snapshots hold the secrets of tasks, so only their owner may read them.
+
+use std::io;
+use std::path::Path;
+
+use regency_runtime::files::make_private;
+
+/// Takes all permissions for a master's data from group and others. A failure is logged and no more: a master
+/// that ran on somebody else's volume before keeps running.
+pub(crate) fn restrict(dir: &Path) {
+    if let Err(error) = try_restrict(dir) {
+        tracing::warn!(dir = %dir.display(), %error, "cannot make the data directory private; it holds secrets, chmod 700 it");
+    }
+}
+
+fn try_restrict(dir: &Path) -> io::Result<()> {
+    let mut shared = false;
+    for entry in std::fs::read_dir(dir)? {
+        let entry = entry?;
+        if !entry.path().is_dir() {
+            continue;
+        }
+        match entry.file_name().to_string_lossy().split(['.', '-']).next() {
+            Some("log" | "snapshots" | "recover") => make_private(&entry.path())?,
+            Some("lost+found") => {}
+            _ => shared = true,
+        }
+    }
+    // An agent may work in the same directory, and its tasks must reach their sandboxes.
+    if shared { Ok(()) } else { make_private(dir) }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs::{Permissions, create_dir_all, set_permissions};
+    use std::os::unix::fs::PermissionsExt as _;
+
+    use super::*;
+
+    fn modes_after<const N: usize>(names: [&str; N]) -> [u32; N] {
+        let dir = tempfile::tempdir().unwrap();
+        let paths = names.map(|name| dir.path().join(name));
+        for path in &paths {
+            create_dir_all(path).unwrap();
+            set_permissions(path, Permissions::from_mode(0o755)).unwrap();
+        }
+        restrict(dir.path());
+        paths.map(|path| path.metadata().unwrap().permissions().mode() & 0o777)
+    }
+
+    #[test]
+    fn the_data_becomes_private_and_what_belongs_to_others_stays_reachable() {
+        assert_eq!(
+            modes_after(["", "log", "log.sled", "snapshots"]),
+            [0o700; 4]
+        );
+        assert_eq!(modes_after(["", "log", "slaves"]), [0o755, 0o700, 0o755]);
+    }
+}
