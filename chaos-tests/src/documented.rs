@@ -110,6 +110,14 @@ impl Reader {
         )?;
         for block in blocks {
             let mut text = block.text.clone();
+            // Pages show the secure form; a reader without a CA has a plain cluster.
+            if self
+                .variables
+                .iter()
+                .all(|(name, _)| name != "REGENCY_TLS_CA")
+            {
+                text = text.replace("https://", "http://");
+            }
             for (written, meant) in &self.replace {
                 text = text.replace(written, meant);
             }

@@ -118,6 +118,13 @@ impl Prometheus {
             ("alerts.yml", "alerts.yml"),
         ] {
             let mut text = std::fs::read_to_string(shipped.join(from)).context(from)?;
+            // The cluster of the drill has no TLS; the example says what to leave out then.
+            let is_of_tls = |line: &str| line.contains("tls_config:") || line.contains("scheme:");
+            text = text
+                .split_inclusive('\n')
+                .filter(|line| !is_of_tls(line))
+                .collect();
+            text = text.replace("url: https://", "url: http://");
             for (written, meant) in targets.examples() {
                 text = text.replace(&written, &meant);
             }
