@@ -52,8 +52,13 @@ fn users(state: &State, agent: &AgentId, framework: &str, executor: &str) -> BTr
     let Some(framework) = frameworks.find(|known| known.id.as_str() == framework) else {
         return BTreeSet::new();
     };
-    let tasks = state
-        .tasks_of(framework)
+    let there = state
+        .agent(agent)
+        .into_iter()
+        .flat_map(|agent| &agent.tasks);
+    let tasks = there
+        .filter(|key| key.framework == framework.id)
+        .filter_map(|key| state.task(key))
         .chain(&framework.completed_tasks)
         .filter(|task| {
             let id = task
