@@ -21,7 +21,7 @@ fn try_restrict(dir: &Path) -> io::Result<()> {
             continue;
         }
         match entry.file_name().to_string_lossy().split(['.', '-']).next() {
-            Some("log" | "snapshots" | "recover") => make_private(&entry.path())?,
+            Some("log" | "snapshots" | "recovery") => make_private(&entry.path())?,
             Some("lost+found") => {}
             _ => shared = true,
         }
