@@ -9,10 +9,12 @@ use anyhow::Context;
 use super::Docker;
 use super::arguments::Arguments;
 use super::image::get_image;
+use super::log_limit;
 use crate::files;
 use crate::form::Version;
 use crate::launcher::{LaunchContext, ShimFolder};
 use crate::protocol::docker::{DockerClient, DockerSpec};
+use crate::protocol::spec::OutputLimits;
 use crate::protocol::words::{CONTAINER_FILE, INSPECTED_FILE};
 
 /// How long Docker may take to create a container.
@@ -72,7 +74,7 @@ async fn create_when_answered(
     let client = &docker.client;
     loop {
         let created = match get_image(context, docker, folder, order).await {
-            Ok(()) => create_once(client, order).await,
+            Ok(()) => create_once(client, order, context.output).await,
             Err(error) => Err(error),
         };
         let Err(error) = created else {
@@ -96,11 +98,17 @@ async fn create_when_answered(
     }
 }
 
-async fn create_once(client: &DockerClient, order: &Order) -> anyhow::Result<String> {
+async fn create_once(
+    client: &DockerClient,
+    order: &Order,
+    output: OutputLimits,
+) -> anyhow::Result<String> {
+    let log_limit = log_limit::options(client, order.arguments.log_driver.as_deref(), output).await;
     let mut command = client.command();
     command
         .stdout(Stdio::piped())
         .arg("create")
+        .args(log_limit)
         .args(&order.arguments.list)
         .envs(order.arguments.environment.iter().cloned());
     let said = client.finish(command, CREATE_TIMEOUT).await?;

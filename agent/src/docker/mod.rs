@@ -6,7 +6,7 @@
 //!
 //! * [`client`]: calls of the client, each with a time limit. [`inspect`]: what it says of a container.
 //! * [`arguments`]: from the description of a task to what the client is told. [`labels`]: whose a container is.
-//! * [`create`]: from an order to a container that was created, with its [`image`].
+//! * [`create`]: from an order to a container that was created, with its [`image`] and its [`log_limit`].
 //! * [`follow`]: a container from its start to its end. [`describe`]: what frameworks are told of it.
 //! * [`grace`]: how long a container may take to end. [`orphans`]: containers that belong to nobody any more.
 
@@ -19,6 +19,7 @@ mod grace;
 mod image;
 mod inspect;
 mod labels;
+mod log_limit;
 pub(crate) mod orphans;
 
 use std::path::{Path, PathBuf};

@@ -51,6 +51,8 @@ pub(crate) struct Arguments {
     pub(crate) list: Vec<String>,
     /// Variables that the list only names: the client takes them from its own environment, which others cannot read.
     pub(crate) environment: Vec<(String, String)>,
+    /// The log driver that the list names.
+    pub(crate) log_driver: Option<String>,
 }
 
 /// Whether Docker has to run a container.
@@ -101,7 +103,11 @@ pub(crate) fn of_task(task: &v1::TaskInfo, given: &Given) -> Result<Arguments, S
     list.extend(labels.map(|(name, value)| format!("--label={name}={value}")));
     list.push(image.to_owned());
     list.extend(arguments);
-    Ok(Arguments { list, environment })
+    Ok(Arguments {
+        list,
+        environment,
+        log_driver: parameters.log_driver,
+    })
 }
 
 /// The image of a container.

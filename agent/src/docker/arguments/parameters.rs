@@ -9,6 +9,8 @@ pub(super) struct Parameters {
     pub(super) options: Vec<String>,
     /// The network, which replaces that of the description.
     pub(super) network: Option<String>,
+    /// The log driver among the options.
+    pub(super) log_driver: Option<String>,
 }
 
 /// Whether an option can be called that. Anything else could be another one with its value.
@@ -22,6 +24,9 @@ pub(super) fn of(docker: &DockerInfo) -> Result<Parameters, String> {
     for parameter in &docker.parameters {
         let (key, value) = (parameter.key.as_str(), parameter.value.as_str());
         let refused = |why: &str| Err(format!("'container.docker.parameters': '{key}' {why}"));
+        if key == "log-driver" {
+            parameters.log_driver = Some(value.to_owned());
+        }
         match key {
             _ if !is_name(key) => {
                 return refused("is no option of 'docker create'");

@@ -1,7 +1,9 @@
 //! Tasks in Docker containers, with an engine of their own.
 
 mod deaths;
+mod images;
 mod refusals;
+mod registry;
 mod tasks;
 
 use regency_chaos_tests::docker::{Engine, IMAGE};
@@ -24,9 +26,22 @@ impl Docker {
 
     /// Starts both with a number of masters, and further flags of `dockerd`.
     async fn with(n_masters: &str, flags: &[&str]) -> Self {
-        let engine = Engine::start(flags);
+        Self::on(Engine::start(flags), n_masters, &[]).await
+    }
+
+    /// Ends the cluster.
+    fn into_engine(self) -> Engine {
+        self.engine
+    }
+
+    /// Starts a cluster on an engine, with `more` flags of `regency local`.
+    async fn on(engine: Engine, n_masters: &str, more: &[&str]) -> Self {
         let flags = engine.flags_of_local();
-        let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
+        let flags: Vec<&str> = flags
+            .iter()
+            .map(String::as_str)
+            .chain(more.iter().copied())
+            .collect();
         Self {
             world: World::with_masters(n_masters, &flags).await,
             engine,

@@ -1,0 +1,116 @@
+//! Images from a registry, and what Docker keeps on its own disk.
+
+use std::path::PathBuf;
+
+use regency_chaos_tests::cluster::Member;
+use regency_chaos_tests::docker::Engine;
+use regency_client::v1::{Offer, TaskState, TaskStatus};
+use serde_json::{Value, json};
+
+use super::registry::{self, run};
+use super::{Docker, within};
+
+impl Docker {
+    /// Runs a script in a container with these members of `DockerInfo`, to its end.
+    async fn end_of(&mut self, id: &str, info: Value, script: &str) -> TaskStatus {
+        let (container, task) = (self.container(&info), self.world.ledger.task(id, script));
+        self.world
+            .launch(|offer: &Offer| vec![within(&container, task, offer)])
+            .await;
+        self.world.ended(id).await
+    }
+
+    async fn assert_pull_fails(&mut self, id: &str, image: &str, cause: &str) {
+        let end = self.end_of(id, json!({ "image": image }), "true").await;
+        assert_eq!(end.state(), TaskState::TaskFailed, "{end:?}");
+        assert!(
+            end.message().contains(image) && end.message().contains(cause),
+            "{end:?}"
+        );
+    }
+
+    fn data_root(&self) -> PathBuf {
+        self.engine
+            .printed(&["info", "--format", "{{.DockerRootDir}}"])
+            .trim()
+            .into()
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs root and a Docker engine"]
+async fn a_pull_needs_credentials_time_and_space_and_says_which_it_lacks() {
+    let engine = Engine::start(&[]);
+    let address = registry::take_image(&engine).await;
+    let image = |tag: &str| format!("{address}/app:{tag}");
+    let config = json!({"auths": {&address: {"auth": registry::AUTH}}});
+    let config = format!("--agent-flag=--docker-config={config}");
+
+    let mut docker = Docker::on(engine, "1", &[]).await;
+    docker
+        .assert_pull_fails("stranger", &image("1"), "credentials")
+        .await;
+
+    let mut docker = Docker::on(
+        docker.into_engine(),
+        "1",
+        &[&config, "--agent-flag=--docker-pull-timeout=2s"],
+    )
+    .await;
+    docker
+        .assert_pull_fails("stalled", &image("stalled"), "--docker-pull-timeout")
+        .await;
+
+    let mut docker = Docker::on(docker.into_engine(), "1", &[&config]).await;
+    docker
+        .assert_pull_fails("missing", &image("2"), "not found")
+        .await;
+    // Where the engine downloads layers to. It unmounts what is left below its directory when it ends.
+    let root = docker.data_root();
+    run(
+        &root,
+        &["mount", "-t", "tmpfs", "-o", "size=64k", "small", "tmp"],
+    );
+    docker
+        .assert_pull_fails("full", &image("1"), "no space left")
+        .await;
+    run(&root, &["umount", "--lazy", "tmp"]);
+    let end = docker
+        .end_of("pulled", json!({"image": image("1")}), "true")
+        .await;
+    assert_eq!(end.state(), TaskState::TaskFinished, "{end:?}");
+    let work_dir = &docker.world.cluster.info(Member::Agent(1)).dir;
+    let progress = run(work_dir, &["grep", "-rl", "Pull complete", "slaves"]);
+    assert!(
+        progress.contains("/executors/pulled/") && progress.ends_with("/stderr\n"),
+        "{progress}"
+    );
+}
+
+#[tokio::test]
+#[ignore = "needs root and a Docker engine"]
+async fn dockers_own_copy_of_the_output_is_limited_too() {
+    let flags = [
+        "--agent-flag=--max-stdout-size=8KB",
+        "--agent-flag=--max-stderr-size=8KB",
+    ];
+    let mut docker = Docker::on(Engine::start(&[]), "1", &flags).await;
+    // A driver that would refuse the options of a limit.
+    let socket = docker.world.dir.path().join("syslog");
+    let other = json!({"parameters": [{"key": "log-driver", "value": "syslog"},
+        {"key": "log-opt", "value": format!("syslog-address=unixgram://{}", socket.display())}]});
+    let _syslog = std::os::unix::net::UnixDatagram::bind(socket).expect("a socket");
+    for (id, info, script) in [("talks", json!({}), "seq 5000"), ("other", other, "true")] {
+        let end = docker.end_of(id, info, script).await;
+        assert_eq!(end.state(), TaskState::TaskFinished, "{end:?}");
+    }
+    let kept = run(
+        &docker.data_root(),
+        &["sh", "-c", "cat containers/*/*-json.log*"],
+    );
+    assert!(
+        kept.contains(r#""5000\n""#) && kept.len() < 20_000,
+        "{} bytes",
+        kept.len()
+    );
+}
