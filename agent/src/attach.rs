@@ -76,6 +76,7 @@ impl Attempt {
 /// Keeps a stream to the leader until nobody listens to `events` any more.
 pub(crate) async fn keep_attached(
     masters: Vec<String>,
+    settings: ChannelSettings,
     backoff_max: Duration,
     events: mpsc::Sender<Event>,
     mut leaves: mpsc::Receiver<Leave>,
@@ -96,8 +97,15 @@ pub(crate) async fn keep_attached(
             let mut stood = false;
             while let Some(address) = next.take() {
                 last_stream = StreamNo(last_stream.0 + 1);
-                let attempt =
-                    attempt(&address, last_stream, &events, &mut leaves, &mut search).await;
+                let attempt = attempt(
+                    &address,
+                    &settings,
+                    last_stream,
+                    &events,
+                    &mut leaves,
+                    &mut search,
+                )
+                .await;
                 stood = attempt.stood;
                 let why = attempt.why.unwrap_or_else(|| "the stream ended".to_owned());
                 if stood {
@@ -125,6 +133,7 @@ pub(crate) async fn keep_attached(
 
 async fn attempt(
     address: &str,
+    settings: &ChannelSettings,
     stream: StreamNo,
     events: &mpsc::Sender<Event>,
     leaves: &mut mpsc::Receiver<Leave>,
@@ -137,7 +146,7 @@ async fn attempt(
         return attempt;
     }
     let talk = talk(
-        address,
+        (address, settings),
         stream,
         inbound,
         events,
@@ -154,7 +163,7 @@ async fn attempt(
 }
 
 async fn talk(
-    address: &str,
+    (address, settings): (&str, &ChannelSettings),
     stream: StreamNo,
     outbound: mpsc::Receiver<rpc::AgentMessage>,
     events: &mpsc::Sender<Event>,
@@ -162,8 +171,7 @@ async fn talk(
     attempt: &mut Attempt,
     search: &mut Search,
 ) -> Result<(), String> {
-    let settings = ChannelSettings::default();
-    let channel = regency_rpc::channel(address, &settings).map_err(|error| error.to_string())?;
+    let channel = regency_rpc::channel(address, settings).map_err(|error| error.to_string())?;
     let mut client = AgentAttachmentClient::new(channel)
         .max_decoding_message_size(regency_rpc::MESSAGE_BYTES_MAX)
         .max_encoding_message_size(regency_rpc::MESSAGE_BYTES_MAX);

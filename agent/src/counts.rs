@@ -7,7 +7,8 @@ use regency_agent_core::{Command, Durable, Executor, InstanceId, MasterMessage, 
 
 use crate::metrics::{
     EXECUTORS_ENDED_TOTAL, FRAMEWORK_MESSAGES_TOTAL, LAUNCH_FAILURES_TOTAL, LAUNCHES_TOTAL, LIMIT,
-    LIMITS_EXCEEDED_TOTAL, RESULT, STATE, UPDATES_REFUSED_TOTAL, UPDATES_TOTAL,
+    LIMITS_EXCEEDED_TOTAL, REASON, REQUESTS_REFUSED_TOTAL, RESULT, STATE, UPDATES_REFUSED_TOTAL,
+    UPDATES_TOTAL,
 };
 
 /// What a master said; `is_open` tells whether an executor can be told something.
@@ -96,4 +97,9 @@ pub(crate) fn records(records: &[Record], durable: &Durable) {
             _ => {}
         }
     }
+}
+
+/// A request was refused by one of the checks that only agents make.
+pub(crate) fn refusal(reason: &'static str) {
+    counter!(REQUESTS_REFUSED_TOTAL, REASON => reason).increment(1);
 }

@@ -6,6 +6,8 @@
 //! <work_dir>/meta/agent/resources        what was detected at its first start
 //! <work_dir>/meta/agent/hostname         its address, and the host name found for that
 //! <work_dir>/meta/agent/isolation        what containers are limited by when no flag says so
+//! <work_dir>/meta/agent/token-key        signs the tokens of executors
+//! <work_dir>/meta/agent/dropped-output   how much output of commands was dropped
 //! <work_dir>/meta/tasks/<container>/     of the process beside each command
 //! <work_dir>/meta/containers/<container>/[containers/<nested>/…]   of those that somebody launched
 //! <work_dir>/containers/<container>/     sandboxes of standalone ones
@@ -92,6 +94,10 @@ impl WorkDirectory {
         self.root.join("meta/agent/checkpoint.log")
     }
 
+    pub(crate) fn token_key(&self) -> PathBuf {
+        self.root.join("meta/agent/token-key")
+    }
+
     pub(crate) fn remembered(&self) -> Remembered {
         let agent = self.root.join("meta/agent");
         Remembered {
@@ -146,6 +152,11 @@ impl Paths {
     /// Sandboxes of standalone containers.
     pub(crate) fn standalone(&self) -> PathBuf {
         self.root.join("containers")
+    }
+
+    /// Where shims count the output that they drop.
+    pub(crate) fn dropped_output(&self) -> PathBuf {
+        self.root.join("meta/agent/dropped-output")
     }
 
     /// Folders of all shims.

@@ -6,6 +6,7 @@ mod docker;
 mod isolation;
 mod operator;
 mod output;
+mod security;
 mod shown;
 mod updates;
 mod values;
@@ -25,6 +26,7 @@ pub use docker::{DockerConfig, DockerFlags};
 pub use isolation::IsolationFlags;
 pub use operator::OperatorFlags;
 pub use output::OutputFlags;
+pub use security::SecurityFlags;
 pub use shown::ShownFlags;
 pub use updates::UpdateFlags;
 use values::{byte_size, interval};
@@ -246,6 +248,14 @@ pub struct AgentFlags {
     /// How much operators may ask at once.
     #[command(flatten)]
     pub operator: OperatorFlags,
+
+    /// How many connections the HTTP port takes, and how large their headers may be.
+    #[command(flatten)]
+    pub capacity: regency_http::server::Capacity,
+
+    /// Who may use this agent.
+    #[command(flatten)]
+    pub security: SecurityFlags,
 
     /// Program that provides the hidden subcommand for tasks. Default: this program.
     #[arg(long, hide = true)]

@@ -3,19 +3,22 @@
 //! The paths below `/slave(1)/` and those that end in `.json` are what Mesos and its tools call
 //! the same things.
 
+use std::sync::Arc;
+
 use axum::Router;
-use axum::middleware::map_request;
-use regency_http::server::{Limits, serve as serve_http};
-use regency_runtime::net::TcpListener;
+use axum::middleware::{from_fn_with_state, map_request};
+use regency_http::server::{Limits, Listener, serve as serve_http};
 
 use crate::http_error::HttpError;
+use crate::security::guard::{self, Guard};
 use crate::url::plain_path;
 
 /// Serves for ever.
-pub(crate) async fn serve(listener: TcpListener, limits: Limits, routes: Router) {
-    // Around all routes, so that it comes before one is chosen.
+pub(crate) async fn serve(listener: Listener, limits: Limits, guard: Guard, routes: Router) {
+    // Around all routes, so that the guard and the router read the same path.
     let routes = Router::new()
         .fallback_service(routes.fallback(not_found))
+        .layer(from_fn_with_state(Arc::new(guard), guard::check))
         .layer(map_request(plain_path));
     let never = std::future::pending;
     serve_http(listener, routes, limits, never, never()).await;

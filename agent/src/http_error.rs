@@ -1,9 +1,10 @@
 //! Why a request to the agent's HTTP port is not carried out: a status and words for people.
 
 use axum::body::Body;
-use axum::http::header::ALLOW;
+use axum::http::header::{ALLOW, WWW_AUTHENTICATE};
 use axum::http::{HeaderValue, Method, Response, StatusCode};
 use axum::response::IntoResponse;
+use regency_access::Denied;
 use regency_wire::content::{ContentTypeError, NotAcceptable};
 
 /// Why a call is not carried out.
@@ -69,6 +70,13 @@ impl From<ContentTypeError> for HttpError {
     }
 }
 
+/// Of a refusal by the ACLs. Those of admission have headers, and are responses themselves.
+impl From<Denied> for HttpError {
+    fn from(denied: Denied) -> Self {
+        Self::new(StatusCode::FORBIDDEN, denied)
+    }
+}
+
 impl From<NotAcceptable> for HttpError {
     fn from(error: NotAcceptable) -> Self {
         Self::new(StatusCode::NOT_ACCEPTABLE, error)
@@ -81,6 +89,11 @@ impl IntoResponse for HttpError {
         if self.code == StatusCode::METHOD_NOT_ALLOWED {
             let only = HeaderValue::from_static("POST");
             response.headers_mut().insert(ALLOW, only);
+        }
+        // Operators get their challenge from `Denied`.
+        if self.code == StatusCode::UNAUTHORIZED {
+            let challenge = HeaderValue::from_static("Bearer realm=\"mesos-agent-executor\"");
+            response.headers_mut().insert(WWW_AUTHENTICATE, challenge);
         }
         response
     }

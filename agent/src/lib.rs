@@ -10,6 +10,7 @@
 //!   time is set.
 //! * `protocol`: what agent and shims say to each other. `shim`: the process beside each command.
 //! * `isolation`: what keeps containers apart, and limits them.
+//! * `tokens`: by which executors prove who they are.
 //! * `launcher`: the agent's side of it, for everything that runs: sandboxes, shims, signals, ends.
 //! * `fetch` and `volumes`: files and persistent data that commands find in their sandboxes.
 //! * `docker`: containers that Docker runs for tasks.
@@ -19,7 +20,8 @@
 //! * `attach`: the stream to whichever master leads; `convert`: the messages on it.
 //! * `executors`: the executor API, for the processes of frameworks that run tasks themselves.
 //! * `driver`, and `host`: what it does to the machine that it is on, so that a simulator can be one.
-//! * `view` and `history`: what there is to see. `operator`: who may see it; `http`: the port.
+//! * `view` and `history`: what there is to see. `security`: who gets in. `operator`: what they may ask;
+//!   `http`: the port.
 //! * `quota`: how much disk containers use.
 //! * `flags`, `description`, `hostname` and `abilities`: what the operator and the machine say about this agent.
 //!
@@ -60,16 +62,18 @@ mod quota;
 mod removal;
 mod resync;
 mod run;
+mod security;
 pub mod shim;
 #[cfg(feature = "simulation")]
 pub mod simulation;
 mod tasks;
+mod tokens;
 mod url;
 mod view;
 mod volumes;
 
 pub use flags::{
     AgentFlags, ContainerDns, Dns, DockerConfig, DockerFlags, IsolationFlags, NetworkDns,
-    NetworkMode, OperatorFlags, OutputFlags, ShownFlags, UpdateFlags, VolumeFlags,
+    NetworkMode, OperatorFlags, OutputFlags, SecurityFlags, ShownFlags, UpdateFlags, VolumeFlags,
 };
 pub use run::{run, run_until};

@@ -3,13 +3,16 @@
 use regency_telemetry::catalogue::Metric;
 use regency_types::TaskState;
 
+use crate::protocol::dropped_file::Cause;
+
 /// Label: `health_check` or `check`.
 pub const KIND: &str = "kind";
 /// Label: how it went.
 pub const RESULT: &str = "result";
 /// Label: the state's name in `mesos.v1.TaskState`, such as `TASK_RUNNING`.
 pub const STATE: &str = "state";
-const REASON: &str = "reason";
+/// Label: why.
+pub(crate) const REASON: &str = "reason";
 /// Label: the role that resources were allocated to.
 pub(crate) const ROLE: &str = "role";
 /// Label: what was limited.
@@ -105,6 +108,11 @@ regency_telemetry::catalogue! {
     /// Connections of HTTP clients closed by this agent after a timeout.
     HTTP_CLOSED_TOTAL = "regency_agent_http_connections_closed_total", Counter, Process,
         [REASON => ["no_request", "idle", "unread"]];
+    /// Requests refused for being plain under `--tls=require`, or for the token of an executor; see also `regency_access_refusals_total`.
+    REQUESTS_REFUSED_TOTAL = "regency_agent_requests_refused_total", Counter, Process,
+        [REASON => ["plain", "executor_unauthenticated", "executor_unauthorized"]];
+    /// Bytes of `stdout` and `stderr` that are gone: `rotated` beyond `--max-rotated-files`, or `unwritten`, as on a full disk.
+    OUTPUT_DROPPED_BYTES_TOTAL = "regency_agent_output_dropped_bytes_total", Counter, Process, [REASON => Cause::NAMES];
     /// Bytes of sandboxes and logs that operators read.
     FILE_BYTES_TOTAL = "regency_agent_file_bytes_total", Counter, Process;
 
@@ -119,6 +127,9 @@ regency_telemetry::catalogue! {
 /// All metrics of an agent.
 pub const CATALOGUE: &[&[Metric]] = &[
     METRICS,
+    regency_access::metrics::METRICS,
+    regency_http::metrics::METRICS,
+    regency_tls::metrics::METRICS,
     regency_telemetry::build_info::METRICS,
     regency_telemetry::process::METRICS,
 ];

@@ -10,9 +10,12 @@ use std::time::Duration;
 
 use anyhow::Context;
 use regency_agent_core::{Core, Timing};
+use regency_http::server::Listener;
+use regency_rpc::ChannelSettings;
 use regency_runtime::net::TcpListener;
 use regency_runtime::{IdMint, RandomIds, TaskSet};
 use regency_telemetry::catalogue;
+use regency_tls::{Expected, Port};
 use regency_types::{AgentEpoch, DurationMs};
 use tokio::sync::mpsc;
 
@@ -40,7 +43,10 @@ use crate::launcher::{LaunchContext, ShimProgram, strays};
 use crate::metrics;
 use crate::operator;
 use crate::process;
+use crate::protocol::dropped_file;
 use crate::quota;
+use crate::security::Security;
+use crate::security::guard::Guard;
 use crate::tasks::{self, Tasks};
 use crate::volumes;
 
@@ -81,9 +87,11 @@ pub async fn run_until(
     regency_telemetry::build_info("agent", env!("CARGO_PKG_VERSION"));
     let begun = std::time::Instant::now();
     process::check_kernel()?;
+    let security = Security::start(&flags)?;
     let shim = shim_program(&flags)?;
     let docker = Docker::new(&flags, description::memory_bytes())?;
     let directory = WorkDirectory::open(&flags.work_dir)?;
+    let token_key = security.token_key(&flags.security, &directory)?;
     if flags.switch_user
         && nix::unistd::geteuid().is_root()
         && let Some(closed) = files::impassable(directory.root())
@@ -137,6 +145,8 @@ pub async fn run_until(
         shutdown_grace: flags.executor_shutdown_grace_period,
         recovery_timeout: flags.recovery_timeout,
         backoff_max: flags.executor_reregistration_timeout.min(BACKOFF_MAX),
+        token_key,
+        requires_tokens: flags.security.authenticate_http_executors,
         docker,
         output: flags.output.limits(),
         creatable: flags.volumes.host_path_volume_force_creation.clone(),
@@ -167,6 +177,9 @@ pub async fn run_until(
         // Before anything needs space.
         if let Err(error) = gc::free_if_full(&looking.paths, rules, &looked_at) {
             tracing::warn!(error = format!("{error:#}"), "cannot free the disk");
+        }
+        if let Err(error) = dropped_file::create(&looking.paths.dropped_output()) {
+            tracing::warn!(%error, "cannot count dropped output");
         }
         volumes::remove(&volumes::leftovers(looking.paths.root()));
         anyhow::Ok(found)
@@ -222,6 +235,7 @@ pub async fn run_until(
         abilities: abilities::of_agent(&context.isolation, context.docker.is_some()),
         waiting_status_bytes_max: flags.updates.max_waiting_status_bytes,
     };
+    let guard = Guard::new(&security, &context, &durable);
     let core = Core::new(durable, timing(&flags));
     let history = History::new(flags.operator.max_completed_tasks);
     let mut driver = Driver::new(
@@ -254,14 +268,30 @@ pub async fn run_until(
         let looking = docker::orphans::run(Arc::clone(&context), docker, view_requests.clone());
         around.spawn_endless("docker", looking);
     }
-    let answers = operator::Answers::new(description, context, containers, &flags, view_requests)?;
+    let answers = operator::Answers::new(
+        description,
+        context,
+        containers,
+        &flags,
+        security.clone(),
+        view_requests,
+    )?;
     let routes = operator::routes(answers).merge(executors::api::routes(calls, &flags.updates));
     let limits = http_limits(&flags.operator);
-    around.spawn_endless("http", http::serve(listener, limits, routes));
+    let listener = Listener::new(
+        listener,
+        security.tls.acceptor(Port::AgentHttp),
+        flags.capacity,
+    );
+    around.spawn_endless("http", http::serve(listener, limits, guard, routes));
     around.spawn_endless(
         "attach",
         attach::keep_attached(
             flags.master,
+            ChannelSettings {
+                connector: security.tls.connector(Expected::Master),
+                ..ChannelSettings::default()
+            },
             flags.registration_backoff_factor,
             stream_events,
             leaves_rx,

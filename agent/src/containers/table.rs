@@ -303,6 +303,13 @@ impl Containers {
         })
     }
 
+    /// Whom the standalone container runs as that `name` is or lies in; `None` for the agent's user, or if there is none.
+    pub(crate) fn uid_of_root(&self, name: &Name) -> Option<u32> {
+        let root = std::iter::successors(Some(name.clone()), Name::parent).last()?;
+        let (uid, _) = self.find(&root).ok()?.state().config.as_ref()?.owner?;
+        Some(uid)
+    }
+
     /// All that run.
     pub(crate) fn list(&self) -> Vec<ContainerInfo> {
         let table = self.table();

@@ -28,10 +28,10 @@ impl<H: Host> Driver<H> {
                 && id.key.task.as_str() == call.executor
                 && executor.is_started()
         });
-        own.map(|(id, _)| id)
-            .max_by_key(|id| id.generation)
-            .cloned()
-            .ok_or(CallError::Executor)
+        let newest = own.max_by_key(|(id, _)| id.generation);
+        let (id, executor) = newest.ok_or(CallError::Executor)?;
+        call.instances.check_instance(id, executor.container)?;
+        Ok(id.clone())
     }
 
     /// Follows a call of an executor; it is answered when the step is carried out.

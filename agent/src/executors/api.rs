@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use axum::Router;
 use axum::body::{Body, Bytes};
 use axum::extract::{DefaultBodyLimit, State};
 use axum::http::header::{ACCEPT, CONTENT_TYPE};
 use axum::http::{HeaderMap, Method, Response, StatusCode};
 use axum::response::IntoResponse;
 use axum::routing::any;
+use axum::{Extension, Router};
 use regency_types::TaskId;
 use regency_wire::v1::TaskStatus;
 use regency_wire::v1::executor::call::Type;
@@ -17,7 +17,7 @@ use regency_wire::{ContentType, decode, encode, recordio, validate};
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 
-use super::call::{CallError, ExecutorCall, Request};
+use super::call::{CallError, ExecutorCall, Instances, Request};
 use super::{event, status};
 use crate::counts;
 use crate::flags::UpdateFlags;
@@ -34,6 +34,14 @@ impl From<CallError> for HttpError {
         let code = match error {
             CallError::Framework | CallError::Executor => StatusCode::BAD_REQUEST,
             CallError::NotSubscribed => StatusCode::FORBIDDEN,
+            CallError::NoToken => {
+                counts::refusal("executor_unauthenticated");
+                StatusCode::UNAUTHORIZED
+            }
+            CallError::OtherToken => {
+                counts::refusal("executor_unauthorized");
+                StatusCode::FORBIDDEN
+            }
             CallError::TooManyUpdates | CallError::TooManyBytes { .. } => {
                 StatusCode::SERVICE_UNAVAILABLE
             }
@@ -65,6 +73,7 @@ pub(crate) fn routes(calls: mpsc::Sender<ExecutorCall>, flags: &UpdateFlags) -> 
 
 async fn answer(
     State(endpoint): State<Endpoint>,
+    Extension(instances): Extension<Instances>,
     method: Method,
     headers: HeaderMap,
     body: Bytes,
@@ -77,6 +86,7 @@ async fn answer(
     let call: Call = decode(content, &body).map_err(HttpError::bad)?;
     let call_type = validate::executor::check(&call).map_err(HttpError::bad)?;
     let (framework, executor) = (call.framework_id.value, call.executor_id.value);
+    instances.check_ids(&framework, &executor)?;
     let Endpoint {
         calls,
         status_bytes_max,
@@ -84,6 +94,7 @@ async fn answer(
     let call_with = |request| ExecutorCall {
         framework,
         executor,
+        instances,
         request,
     };
     match call_type {

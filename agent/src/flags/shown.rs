@@ -63,6 +63,16 @@ fn text(matches: &ArgMatches, name: &str) -> Option<String> {
         .or_else(|| typed(matches, name, Variables::to_string))
         .or_else(|| typed(matches, name, DockerConfig::to_string))
         .or_else(|| typed(matches, name, ContainerDns::to_string))
+        // As it was given. A flag whose value is a secret needs a type above that hides it.
+        .or_else(|| {
+            Some(
+                matches
+                    .get_raw(name)?
+                    .next()?
+                    .to_string_lossy()
+                    .into_owned(),
+            )
+        })
 }
 
 /// `None` when the flag has no value, or one of another type.
@@ -99,6 +109,14 @@ mod tests {
             "--docker_config={}",
             "--docker_stop_timeout=5s",
             "--default_container_dns={}",
+            "--tls=offer",
+            "--tls-cert=/c",
+            "--tls-key=/k",
+            "--tls-ca=/a",
+            "--http_credentials=/c",
+            "--tokens=/t",
+            "--acls=/a",
+            "--jwt_secret_key=/j",
         ];
         let matches = command.clone().try_get_matches_from(given);
         let flags = AgentFlags::from_arg_matches(&matches.expect("good flags"));
@@ -116,6 +134,8 @@ mod tests {
             ("gc_disk_headroom", "0.1"),
             ("switch_user", "true"),
             ("attributes", ""),
+            ("tls", "offer"),
+            ("docker_config", "(hidden)"),
             ("executor_environment_variables", "{}"),
         ] {
             assert_eq!(shown[name], value, "{name}");

@@ -13,6 +13,7 @@ use crate::directory::Paths;
 use crate::docker::Docker;
 use crate::isolation::{DiskUsages, Isolation};
 use crate::protocol::spec::OutputLimits;
+use crate::tokens::TokenKey;
 
 /// Known when the agent starts, and the same until it ends.
 #[derive(Debug)]
@@ -34,6 +35,10 @@ pub(crate) struct LaunchContext {
     pub(crate) recovery_timeout: Duration,
     /// What executors are told of how often to try to subscribe again.
     pub(crate) backoff_max: Duration,
+    /// Signs the tokens of executors, if they get any.
+    pub(crate) token_key: Option<TokenKey>,
+    /// Whether executors that are started now must send theirs.
+    pub(crate) requires_tokens: bool,
     /// Runs Docker tasks, when this agent does (`--containerizers`).
     pub(crate) docker: Option<Arc<Docker>>,
     /// How much of a command's output is kept.

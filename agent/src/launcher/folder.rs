@@ -9,7 +9,7 @@ use super::context::LaunchContext;
 use super::marks::Marks;
 use super::strays;
 use crate::protocol::confinement::Confinement;
-use crate::protocol::words::{CONTAINER_FILE, INSPECTED_FILE};
+use crate::protocol::words::{CONTAINER_FILE, INSPECTED_FILE, TOKEN_REQUIRED_FILE};
 use crate::protocol::{confinement_file, exit_file, limit_file};
 
 /// How a command ended.
@@ -76,6 +76,14 @@ impl ShimFolder {
             true => self.path.join(INSPECTED_FILE).exists(),
             false => self.was_started(),
         }
+    }
+
+    /// Whether its executor must send a token. In doubt it must.
+    pub(crate) fn requires_token(&self) -> bool {
+        self.path
+            .join(TOKEN_REQUIRED_FILE)
+            .try_exists()
+            .unwrap_or(true)
     }
 
     /// Whether the shim is that of a Docker container.

@@ -21,8 +21,8 @@ use crate::files;
 use crate::process::{PidFd, start_ticks};
 use crate::protocol::confinement::Confinement;
 use crate::protocol::spec::ShimSpec;
-use crate::protocol::words::{LOG_FILE, LOG_FORMAT, READY, SHIM_MARK};
-use crate::protocol::{confinement_file, exit_file, limit_file};
+use crate::protocol::words::{LOG_FILE, LOG_FORMAT, READY, SHIM_MARK, TOKEN_REQUIRED_FILE};
+use crate::protocol::{confinement_file, dropped_file, exit_file, limit_file};
 
 /// How long a shim may take to start on a busy machine.
 pub(crate) const START_TIMEOUT: Duration = Duration::from_secs(30);
@@ -50,6 +50,7 @@ pub(crate) fn shim_command(context: &LaunchContext, marks: &Marks) -> Command {
         .env_clear()
         .env("PATH", PATH_DEFAULT)
         .env(SHIM_MARK, "1")
+        .env(dropped_file::VARIABLE, context.paths.dropped_output())
         .env(LOG_FORMAT, regency_telemetry::log_format().to_string())
         .envs(marks.variables());
     command
@@ -67,7 +68,7 @@ pub(crate) fn start<S: ShimSpec>(
     let path = folder.path();
     std::fs::create_dir_all(path).with_context(|| format!("cannot make {}", path.display()))?;
     let log = files::create_private(&path.join(LOG_FILE))
-        .and_then(|log| leave(path, spec).map(|()| log))
+        .and_then(|log| leave(context, path, spec).map(|()| log))
         .with_context(|| format!("cannot write in {}", path.display()))?;
     let mut line = serde_json::to_vec(spec)?;
     line.push(b'\n');
@@ -98,8 +99,12 @@ pub(crate) fn start<S: ShimSpec>(
 }
 
 /// Leaves in the folder of a shim what is to be found there, and the space for what the shim has to say.
-fn leave(path: &Path, spec: &impl ShimSpec) -> io::Result<()> {
+fn leave(context: &LaunchContext, path: &Path, spec: &impl ShimSpec) -> io::Result<()> {
     exit_file::reserve(path)?;
+    if context.requires_tokens {
+        // Not synced: what loses it ends the executor, too.
+        files::create_private(&path.join(TOKEN_REQUIRED_FILE))?;
+    }
     match spec.confinement() {
         // Most commands enter nothing, and no limit can end them.
         Some(confinement) if *confinement == Confinement::default() => Ok(()),

@@ -10,13 +10,13 @@ use regency_telemetry::Metrics;
 use regency_types::WallTime;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
-use super::files::Files;
 use crate::containers::Containers;
 use crate::description::Description;
 use crate::directory::Paths;
-use crate::flags::AgentFlags;
+use crate::flags::{AgentFlags, OperatorFlags};
 use crate::http_error::HttpError;
 use crate::launcher::LaunchContext;
+use crate::security::Security;
 use crate::view::{View, ViewRequest};
 
 /// How long the agent's loop may take to answer before the agent counts as unhealthy. It answers
@@ -31,7 +31,10 @@ pub(crate) struct Answers {
     pub(crate) containers: Arc<Containers>,
     /// As they are shown.
     pub(crate) flags: BTreeMap<String, String>,
-    pub(crate) files: Arc<Files>,
+    pub(crate) operator_flags: OperatorFlags,
+    /// Of files.
+    pub(crate) downloads: Arc<Semaphore>,
+    pub(crate) security: Security,
     pub(crate) metrics: Metrics,
     pub(crate) started: WallTime,
     view_requests: mpsc::Sender<ViewRequest>,
@@ -46,22 +49,19 @@ impl Answers {
         context: Arc<LaunchContext>,
         containers: Arc<Containers>,
         flags: &AgentFlags,
+        security: Security,
         view_requests: mpsc::Sender<ViewRequest>,
     ) -> Result<Arc<Self>, regency_telemetry::MetricsError> {
         let clock = SystemClock::default();
-        let files = Files {
-            work_dir: context.paths.root().to_owned(),
-            log: flags.operator.external_log_file.clone(),
-            read_bytes_max: flags.operator.files_read_max,
-            downloads: Arc::new(Semaphore::new(flags.operator.files_downloads_max)),
-        };
         Ok(Arc::new(Self {
             description,
             paths: context.paths.clone(),
             context,
             containers,
             flags: flags.shown.0.clone(),
-            files: Arc::new(files),
+            operator_flags: flags.operator.clone(),
+            downloads: Arc::new(Semaphore::new(flags.operator.files_downloads_max)),
+            security,
             metrics: regency_telemetry::install_metrics()?,
             started: clock.wall(),
             view_requests,

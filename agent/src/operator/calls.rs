@@ -2,10 +2,12 @@
 
 use std::sync::Arc;
 
+use axum::Extension;
 use axum::body::{Body, Bytes};
 use axum::extract::{Request, State};
 use axum::http::header::{ACCEPT, CONTENT_TYPE};
 use axum::http::{HeaderMap, Method, Response, StatusCode};
+use regency_access::{Action, Caller};
 use regency_telemetry::log_level;
 use regency_wire::content::{APPLICATION_RECORDIO, ContentTypeError};
 use regency_wire::v1::agent::call::Type;
@@ -13,16 +15,19 @@ use regency_wire::v1::agent::{Call, Response as Answer, response};
 use regency_wire::{ContentType, decode, v1, validate};
 
 use super::answers::Answers;
+use super::files::{self, Files};
 use super::reply::message;
 use super::streams::{self, Form, MESSAGE_CONTENT_TYPE};
-use super::{containers, drain, files, logging, model, shown, version};
+use super::{containers, drain, logging, model, permission, shown, version, visible};
 use crate::http_error::HttpError;
+use crate::security::guard::Client;
 
 /// Most bytes of a call.
 const CALL_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 pub(super) async fn call(
     State(answers): State<Arc<Answers>>,
+    Extension(client): Extension<Client>,
     request: Request,
 ) -> Result<Response<Body>, HttpError> {
     let (parts, body) = request.into_parts();
@@ -34,7 +39,7 @@ pub(super) async fn call(
     let content_type = content_type.map(|value| value.to_str().unwrap_or("?"));
     if content_type == Some(APPLICATION_RECORDIO) {
         let of_records = message_content_type(&parts.headers)?;
-        return streams::attach_input(&answers, of_records, body).await;
+        return streams::attach_input(&answers, &client, of_records, body).await;
     }
     let content = ContentType::of_request(content_type)?;
     let bytes = whole(body).await?;
@@ -49,15 +54,27 @@ pub(super) async fn call(
         }
         Type::AttachContainerOutput => {
             let form = Form::accepted(&parts.headers)?;
-            streams::attach_output(&answers, call, form).await
+            streams::attach_output(&answers, &client, call, form).await
         }
         Type::LaunchNestedContainerSession => {
             let form = Form::accepted(&parts.headers)?;
-            streams::session(&answers, call, form).await
+            streams::session(&answers, &client, call, form).await
+        }
+        Type::LaunchContainer
+        | Type::LaunchNestedContainer
+        | Type::WaitContainer
+        | Type::WaitNestedContainer
+        | Type::KillContainer
+        | Type::KillNestedContainer
+        | Type::RemoveContainer
+        | Type::RemoveNestedContainer => {
+            let accepted = accepted(&parts.headers)?;
+            containers::carry_out(&answers, &client, call, call_type, accepted).await
         }
         _ => {
             let accepted = accepted(&parts.headers)?;
-            carry_out(&answers, call, call_type, accepted).await
+            let caller = permission::operator(&client)?;
+            carry_out(&answers, caller, call, call_type, accepted).await
         }
     }
 }
@@ -97,6 +114,7 @@ fn accepted(headers: &HeaderMap) -> Result<ContentType, HttpError> {
 
 async fn carry_out(
     answers: &Arc<Answers>,
+    caller: &Caller,
     call: Call,
     call_type: Type,
     accepted: ContentType,
@@ -109,6 +127,7 @@ async fn carry_out(
             response::Type::GetHealth
         }
         Type::GetFlags => {
+            caller.authorize(Action::ViewFlags, None)?;
             let flags = answers.flags.iter().map(|(name, value)| v1::Flag {
                 name: name.clone(),
                 value: Some(value.clone()),
@@ -137,22 +156,24 @@ async fn carry_out(
             response::Type::GetLoggingLevel
         }
         Type::SetLoggingLevel => {
+            caller.authorize(Action::SetLogLevel, None)?;
             return logging::set_level(&call.set_logging_level.unwrap_or_default());
         }
         Type::ListFiles => {
             let path = call.list_files.unwrap_or_default().path;
-            let files = Arc::clone(&answers.files);
+            let files = Files::of(answers, caller).await?;
             let file_infos = answers.run_blocking(move || files.list(&path)).await??;
             answer.list_files = Some(response::ListFiles { file_infos });
             response::Type::ListFiles
         }
         Type::ReadFile => {
-            answer.read_file = Some(read_file(answers, call.read_file.unwrap_or_default()).await?);
+            answer.read_file =
+                Some(read_file(answers, caller, call.read_file.unwrap_or_default()).await?);
             response::Type::ReadFile
         }
         Type::GetState => {
             let view = answers.view().await?;
-            let frameworks = model::frameworks(&view, &answers.paths);
+            let frameworks = visible::frameworks(model::frameworks(&view, &answers.paths), caller);
             answer.get_state = Some(response::GetState {
                 get_tasks: Some(tasks(&frameworks)),
                 get_executors: Some(executors(&frameworks)),
@@ -162,7 +183,7 @@ async fn carry_out(
         }
         Type::GetFrameworks | Type::GetExecutors | Type::GetTasks => {
             let view = answers.view().await?;
-            let frameworks = model::frameworks(&view, &answers.paths);
+            let frameworks = visible::frameworks(model::frameworks(&view, &answers.paths), caller);
             match call_type {
                 Type::GetFrameworks => {
                     answer.get_frameworks = Some(frameworks_of(&frameworks));
@@ -179,7 +200,7 @@ async fn carry_out(
             }
         }
         Type::GetContainers => {
-            let all = containers::list(answers, call.get_containers).await?;
+            let all = containers::list(answers, caller, call.get_containers).await?;
             let containers = all.into_iter().map(shown::message).collect();
             answer.get_containers = Some(response::GetContainers { containers });
             response::Type::GetContainers
@@ -207,6 +228,7 @@ async fn carry_out(
             response::Type::GetResourceProviders
         }
         Type::PruneImages => {
+            caller.authorize(Action::PruneImages, None)?;
             let words = "PRUNE_IMAGES: there are no container images on this agent";
             return Err(HttpError::not_implemented(words));
         }
@@ -220,7 +242,7 @@ async fn carry_out(
             );
             return Err(HttpError::not_implemented(words));
         }
-        _ => return containers::carry_out(answers, call, call_type, accepted).await,
+        _ => return Err(containers::not_implemented(call_type)),
     };
     answer.r#type = Some(kind as i32);
     Ok(message(accepted, &answer))
@@ -228,9 +250,10 @@ async fn carry_out(
 
 async fn read_file(
     answers: &Arc<Answers>,
+    caller: &Caller,
     call: v1::agent::call::ReadFile,
 ) -> Result<response::ReadFile, HttpError> {
-    let files = Arc::clone(&answers.files);
+    let files = Files::of(answers, caller).await?;
     let wanted = call.offset;
     let part = answers.run_blocking(move || files.read(&call.path, Some(wanted), call.length));
     let files::Part { size, offset, data } = part.await??;
@@ -251,9 +274,9 @@ fn frameworks_of(frameworks: &Frameworks) -> response::GetFrameworks {
         let shown = response::get_frameworks::Framework {
             framework_info: framework.info.clone(),
         };
-        match framework.executors.is_empty() {
-            true => answer.completed_frameworks.push(shown),
-            false => answer.frameworks.push(shown),
+        match framework.is_active {
+            true => answer.frameworks.push(shown),
+            false => answer.completed_frameworks.push(shown),
         }
     }
     answer

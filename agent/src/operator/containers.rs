@@ -5,6 +5,7 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::{Response, StatusCode};
 use axum::response::IntoResponse;
+use regency_access::Caller;
 use regency_agent_core::Exit;
 use regency_resources::Resources;
 use regency_wire::v1::agent::call::{GetContainers, Type};
@@ -14,6 +15,7 @@ use regency_wire::{ContentType, v1};
 use super::answers::Answers;
 use super::launch::{Wanted, launch};
 use super::model;
+use super::permission::{self, Operation};
 use super::reply::message;
 use super::shown::{self, Owner, Shown};
 use super::usage::Processes;
@@ -22,6 +24,7 @@ use crate::containers::{ContainerError, Launched};
 use crate::convert::status;
 use crate::http_error::HttpError;
 use crate::launcher::End;
+use crate::security::guard::Client;
 
 impl From<ContainerError> for HttpError {
     fn from(error: ContainerError) -> Self {
@@ -39,6 +42,7 @@ impl From<ContainerError> for HttpError {
 /// Carries out a call about containers that does not stream.
 pub(super) async fn carry_out(
     answers: &Arc<Answers>,
+    client: &Client,
     call: Call,
     call_type: Type,
     accepted: ContentType,
@@ -46,12 +50,13 @@ pub(super) async fn carry_out(
     let done = || Ok(StatusCode::OK.into_response());
     match call_type {
         Type::WaitNestedContainer | Type::WaitContainer => {
-            wait(answers, call, call_type, accepted).await
+            wait(answers, client, call, call_type, accepted).await
         }
         Type::KillNestedContainer => {
             let call = call.kill_nested_container.unwrap_or_default();
             kill(
                 answers,
+                client,
                 "kill_nested_container",
                 &call.container_id,
                 call.signal,
@@ -61,7 +66,14 @@ pub(super) async fn carry_out(
         }
         Type::KillContainer => {
             let call = call.kill_container.unwrap_or_default();
-            kill(answers, "kill_container", &call.container_id, call.signal).await?;
+            kill(
+                answers,
+                client,
+                "kill_container",
+                &call.container_id,
+                call.signal,
+            )
+            .await?;
             done()
         }
         Type::RemoveNestedContainer => {
@@ -69,38 +81,50 @@ pub(super) async fn carry_out(
                 .remove_nested_container
                 .unwrap_or_default()
                 .container_id;
-            remove(answers, "remove_nested_container", &id).await?;
+            remove(answers, client, "remove_nested_container", &id).await?;
             done()
         }
         Type::RemoveContainer => {
             let id = call.remove_container.unwrap_or_default().container_id;
-            remove(answers, "remove_container", &id).await?;
+            remove(answers, client, "remove_container", &id).await?;
             done()
         }
         Type::LaunchNestedContainer | Type::LaunchContainer => {
-            let launched = launch(answers, Wanted::of(call, call_type)).await?;
+            let launched = launch(answers, client, Wanted::of(call, call_type)).await?;
             Ok(match launched {
                 Launched::Now => StatusCode::OK,
                 Launched::Before => StatusCode::ACCEPTED,
             }
             .into_response())
         }
-        _ => {
-            let words = format!("the call {} is not implemented", call_type.as_str_name());
-            Err(HttpError::not_implemented(words))
-        }
+        _ => Err(not_implemented(call_type)),
     }
+}
+
+pub(super) fn not_implemented(call_type: Type) -> HttpError {
+    let words = format!("the call {} is not implemented", call_type.as_str_name());
+    HttpError::not_implemented(words)
 }
 
 /// The id in a call that ends a container or waits for its end. Those of tasks and executors are
 /// refused: they are the masters' business.
 async fn name_of(
     answers: &Arc<Answers>,
+    client: &Client,
+    operation: Operation,
     field: &str,
     id: &v1::ContainerId,
 ) -> Result<Name, HttpError> {
     let name = Name::of(&format!("{field}.container_id"), id)?;
     let view = answers.view().await?;
+    let request = permission::Request {
+        answers,
+        view: &view,
+        client,
+        operation,
+        name: &name,
+    };
+    request.authorize()?;
     if model::running(&view, &name).is_some() {
         let words = format!(
             "'{field}.container_id': {name} is the container of a task or an executor; it is killed and \
@@ -113,26 +137,29 @@ async fn name_of(
 
 async fn kill(
     answers: &Arc<Answers>,
+    client: &Client,
     field: &str,
     id: &v1::ContainerId,
     signal: Option<i32>,
 ) -> Result<(), HttpError> {
-    let name = name_of(answers, field, id).await?;
+    let name = name_of(answers, client, Operation::Kill, field, id).await?;
     let signal = signal.unwrap_or(nix::libc::SIGKILL);
     Ok(answers.containers.kill(&name, signal)?)
 }
 
 async fn remove(
     answers: &Arc<Answers>,
+    client: &Client,
     field: &str,
     id: &v1::ContainerId,
 ) -> Result<(), HttpError> {
-    let name = name_of(answers, field, id).await?;
+    let name = name_of(answers, client, Operation::Remove, field, id).await?;
     Ok(answers.containers.remove(&name).await?)
 }
 
 async fn wait(
     answers: &Arc<Answers>,
+    client: &Client,
     call: Call,
     call_type: Type,
     accepted: ContentType,
@@ -147,7 +174,7 @@ async fn wait(
             call.wait_container.unwrap_or_default().container_id,
         ),
     };
-    let name = name_of(answers, field, &id).await?;
+    let name = name_of(answers, client, Operation::Wait, field, &id).await?;
     let End { exit, limitation } = answers.containers.wait(&name).await?;
     let exit_status = status::wait_status(exit);
     let text = match (&limitation, exit) {
@@ -192,6 +219,7 @@ async fn wait(
 /// The containers that GET_CONTAINERS asks for.
 pub(super) async fn list(
     answers: &Arc<Answers>,
+    caller: &Caller,
     call: Option<GetContainers>,
 ) -> Result<Vec<Shown>, HttpError> {
     let call = call.unwrap_or_default();
@@ -230,5 +258,6 @@ pub(super) async fn list(
             id,
         });
     }
+    all.retain(|shown| shown.is_visible_to(caller));
     answers.with_groups(all).await
 }

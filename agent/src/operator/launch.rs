@@ -9,6 +9,7 @@ use tokio::sync::mpsc;
 
 use super::answers::Answers;
 use super::model;
+use super::permission::{self, Operation};
 use crate::containers::name::{BadName, Name};
 use crate::containers::{
     ContainerConfig, LaunchError, LaunchRequest, Launched, ParentContainer, Place,
@@ -16,6 +17,7 @@ use crate::containers::{
 use crate::http_error::HttpError;
 use crate::launcher::ShimFolder;
 use crate::protocol::spec::Io;
+use crate::security::guard::Client;
 use crate::tasks::of_running;
 use crate::view::View;
 
@@ -101,7 +103,11 @@ impl Wanted {
 }
 
 /// Launches what is wanted.
-pub(super) async fn launch(answers: &Arc<Answers>, wanted: Wanted) -> Result<Launched, HttpError> {
+pub(super) async fn launch(
+    answers: &Arc<Answers>,
+    client: &Client,
+    wanted: Wanted,
+) -> Result<Launched, HttpError> {
     let field = wanted.field;
     let name = Name::of(&format!("{field}.container_id"), &wanted.id)?;
     if wanted.must_be_nested && !name.is_nested() {
@@ -130,6 +136,18 @@ pub(super) async fn launch(answers: &Arc<Answers>, wanted: Wanted) -> Result<Lau
         .resources;
     let resources_json = serde_json::to_string(&wanted.resources).map_err(|error| bad(&error))?;
     let view = answers.view().await?;
+    let operation = match is_session {
+        true => Operation::LaunchSession,
+        false => Operation::Launch,
+    };
+    let asked = permission::Request {
+        answers,
+        view: &view,
+        client,
+        operation,
+        name: &name,
+    };
+    asked.authorize()?;
     let place = match name.parent() {
         None => {
             if model::running(&view, &name).is_some() {
@@ -140,6 +158,7 @@ pub(super) async fn launch(answers: &Arc<Answers>, wanted: Wanted) -> Result<Lau
         }
         Some(parent) => {
             let around = around(answers, &view, &parent)?;
+            asked.authorize_user(&command, around.config.owner.map(|(uid, _)| uid))?;
             match is_session {
                 true => Place::Beside(around),
                 false => Place::Within(around),
@@ -155,6 +174,11 @@ pub(super) async fn launch(answers: &Arc<Answers>, wanted: Wanted) -> Result<Lau
         (None, true) => Io::Pipes,
         (None, false) => Io::Files,
     };
+    if let Client::Operator(caller) = client
+        && let Some(principal) = caller.principal()
+    {
+        tracing::info!(principal, container_id = %name, "launching container for operator");
+    }
     let request = LaunchRequest {
         name,
         command,

@@ -7,11 +7,12 @@
 //! | `/logging/toggle` | how much it logs | `logging` |
 //! | `/files/browse` `/files/read` `/files/download` `/files/debug` | sandboxes and the log | [`files`] |
 //! | `/api/v1` | v1 calls | `calls`, `containers`, `launch`, `streams` |
+//! | `/regency/security` `/regency/audit` | how it is secured; what it refused | `reads` |
 //! | `/metrics` | for Prometheus | `reads` |
 //!
 //! Any method reads, as in Mesos: only calls must be POSTed.
 //!
-//! What runs and ran is arranged by [`model`].
+//! What runs and ran is arranged by [`model`]. Who may see it: `visible`; who may use containers: `permission`.
 
 mod answers;
 mod calls;
@@ -21,6 +22,7 @@ pub(crate) mod files;
 mod launch;
 mod logging;
 pub(crate) mod model;
+mod permission;
 mod reads;
 mod reply;
 mod shown;
@@ -29,6 +31,7 @@ mod state;
 mod streams;
 mod usage;
 mod version;
+mod visible;
 
 use std::sync::Arc;
 
@@ -47,7 +50,7 @@ const COMPRESSED_BYTES_MIN: u16 = 1024;
 
 /// All routes.
 pub(crate) fn routes(answers: Arc<Answers>) -> Router {
-    let endpoints: [(&str, MethodRouter<Arc<Answers>>); 15] = [
+    let endpoints: [(&str, MethodRouter<Arc<Answers>>); 17] = [
         ("/health", any(reads::health)),
         ("/version", any(reads::version)),
         ("/state", any(reads::state)),
@@ -63,6 +66,8 @@ pub(crate) fn routes(answers: Arc<Answers>) -> Router {
         ("/files/download", any(files::http::download)),
         ("/files/debug", any(files::http::debug)),
         ("/metrics", any(reads::metrics)),
+        ("/regency/security", any(reads::security)),
+        ("/regency/audit", any(reads::audit)),
     ];
     let mut router = Router::new();
     for (path, handler) in endpoints {

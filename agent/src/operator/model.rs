@@ -18,6 +18,7 @@ use regency_wire::{resources, v1};
 use crate::containers::name::Name;
 use crate::convert::status;
 use crate::directory::Paths;
+use crate::process::user_name;
 use crate::tasks::role;
 use crate::view::View;
 
@@ -25,6 +26,8 @@ use crate::view::View;
 #[derive(Debug, Default)]
 pub(crate) struct Framework {
     pub(crate) info: v1::FrameworkInfo,
+    /// It has executors that are not gone, whether or not a caller may see them.
+    pub(crate) is_active: bool,
     /// Running, or with an end the masters do not know yet.
     pub(crate) executors: Vec<Executor>,
     /// Gone.
@@ -61,6 +64,11 @@ pub(crate) struct Member {
 }
 
 impl Executor {
+    /// The user that its command names.
+    pub(crate) fn user(&self) -> Option<&str> {
+        self.info.command.as_ref()?.user.as_deref()
+    }
+
     /// What the executor itself and its tasks were given.
     pub(crate) fn allocated(&self) -> Resources {
         let tasks = self.queued.iter().chain(&self.launched);
@@ -94,6 +102,14 @@ impl Executor {
     }
 }
 
+/// The user that ACLs are asked for: the one that is named, else the framework's, else the agent's own, as at a launch.
+pub(crate) fn user_or_default(named: Option<&str>, framework: &v1::FrameworkInfo) -> String {
+    let mut users = named.into_iter().chain([framework.user.as_str()]);
+    users
+        .find(|user| !user.is_empty())
+        .map_or_else(|| user_name(None), str::to_owned)
+}
+
 /// Resources that cannot be read count as none: they were when they were launched.
 pub(crate) fn sum(list: &[v1::Resource]) -> Resources {
     resources::from_wire(list).map_or_else(|_| Resources::empty(), |read| read.resources)
@@ -108,6 +124,9 @@ pub(crate) fn frameworks(view: &View, paths: &Paths) -> BTreeMap<FrameworkId, Fr
     };
     found.executors();
     found.tasks();
+    for framework in found.frameworks.values_mut() {
+        framework.is_active = !framework.executors.is_empty();
+    }
     found.frameworks
 }
 

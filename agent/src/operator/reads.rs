@@ -1,5 +1,6 @@
 //! The older endpoints that only read.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -7,6 +8,7 @@ use axum::body::Body;
 use axum::extract::{Query, State};
 use axum::http::{Response, StatusCode, header};
 use axum::response::IntoResponse;
+use regency_access::{Action, Caller, operation};
 use regency_telemetry::{Gauges, Machine};
 use serde_json::{Value as Json, json};
 
@@ -16,6 +18,7 @@ use super::usage::Processes;
 use super::{shown, snapshot, state, version};
 use crate::http_error::HttpError;
 use crate::metrics;
+use crate::protocol::dropped_file::{self, Cause};
 
 type Answer = Result<Response<Body>, HttpError>;
 
@@ -35,7 +38,10 @@ pub(super) async fn version(Query(parameters): Query<Parameters>) -> Answer {
 pub(super) async fn metrics(State(answers): State<Arc<Answers>>) -> impl IntoResponse {
     let content_type = "text/plain; version=0.0.4; charset=utf-8";
     let context = Arc::clone(&answers.context);
-    let roles = answers.run_blocking(move || context.isolation.by_role());
+    let roles = answers.run_blocking(move || {
+        count_dropped_output(&context.paths.dropped_output());
+        context.isolation.by_role()
+    });
     // Without them the rest is still worth reading.
     let roles = roles.await.unwrap_or_default();
     let mut gauges = Gauges::new(metrics::METRICS);
@@ -52,7 +58,41 @@ pub(super) async fn metrics(State(answers): State<Arc<Answers>>) -> impl IntoRes
     ([(header::CONTENT_TYPE, content_type)], text)
 }
 
+/// Takes over what the shims have counted. Blocks.
+fn count_dropped_output(file: &Path) {
+    for (cause, name) in Cause::ALL.into_iter().zip(Cause::NAMES) {
+        let total =
+            ::metrics::counter!(metrics::OUTPUT_DROPPED_BYTES_TOTAL, metrics::REASON => name);
+        match dropped_file::read(file, cause) {
+            Ok(bytes) => total.absolute(bytes),
+            Err(error) => tracing::debug!(%error, "cannot read how much output was dropped"),
+        }
+    }
+}
+
+/// What a master has as `security` in its status.
+pub(super) async fn security(
+    State(answers): State<Arc<Answers>>,
+    Query(parameters): Query<Parameters>,
+) -> Answer {
+    let mut status = json!(answers.security.access.status());
+    status["tls"] = json!(answers.security.tls.status());
+    json_answer(&parameters, &status)
+}
+
+/// What this agent refused, or would have without `--authorization=report`.
+pub(super) async fn audit(
+    caller: Caller,
+    State(answers): State<Arc<Answers>>,
+    Query(parameters): Query<Parameters>,
+) -> Answer {
+    caller.authorize(Action::AdministerCluster, Some(operation::AUDIT))?;
+    let refusals = answers.security.access.refusals();
+    json_answer(&parameters, &json!({ "refusals": refusals }))
+}
+
 pub(super) async fn state(
+    caller: Caller,
     State(answers): State<Arc<Answers>>,
     Query(parameters): Query<Parameters>,
 ) -> Answer {
@@ -63,13 +103,15 @@ pub(super) async fn state(
         started: answers.started,
         flags: &answers.flags,
     };
-    json_answer(&parameters, &state::state(&about, &view))
+    json_answer(&parameters, &state::state(&about, &view, &caller))
 }
 
 pub(super) async fn flags(
+    caller: Caller,
     State(answers): State<Arc<Answers>>,
     Query(parameters): Query<Parameters>,
 ) -> Answer {
+    caller.authorize(Action::ViewFlags, None)?;
     json_answer(&parameters, &json!({ "flags": answers.flags }))
 }
 
@@ -95,10 +137,11 @@ pub(super) async fn machine(Query(parameters): Query<Parameters>) -> Answer {
 
 /// The containers of tasks and executors; `container_id` asks for one of them.
 pub(super) async fn containers(
+    caller: Caller,
     State(answers): State<Arc<Answers>>,
     Query(parameters): Query<Parameters>,
 ) -> Answer {
-    let mut all = answers.containers_of_frameworks().await?;
+    let mut all = answers.containers_of_frameworks(&caller).await?;
     if let Some(wanted) = parameters.get("container_id") {
         all.retain(|shown| shown.id.value == *wanted);
     }
@@ -107,10 +150,11 @@ pub(super) async fn containers(
 }
 
 pub(super) async fn statistics(
+    caller: Caller,
     State(answers): State<Arc<Answers>>,
     Query(parameters): Query<Parameters>,
 ) -> Answer {
-    let all = answers.containers_of_frameworks().await?;
+    let all = answers.containers_of_frameworks(&caller).await?;
     let all: Vec<Json> = all.iter().map(|one| shown::legacy(one, true)).collect();
     json_answer(&parameters, &json!(all))
 }
@@ -151,13 +195,16 @@ impl Answers {
         ))
     }
 
-    pub(super) async fn containers_of_frameworks(&self) -> Result<Vec<shown::Shown>, HttpError> {
+    pub(super) async fn containers_of_frameworks(
+        &self,
+        caller: &Caller,
+    ) -> Result<Vec<shown::Shown>, HttpError> {
         let view = self.view().await?;
         let processes = self.run_blocking(Processes::read).await?;
         let now = self.now().as_secs_f64();
         let mut all = shown::of_frameworks(&view, &self.paths, &processes, now);
         shown::add_disk(&mut all, &self.context.disk);
-        all.retain(|shown| shown.id.parent.is_none());
+        all.retain(|shown| shown.id.parent.is_none() && shown.is_visible_to(caller));
         self.with_groups(all).await
     }
 

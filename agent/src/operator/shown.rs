@@ -1,6 +1,7 @@
 //! Containers with what they use: `/containers`, `/monitor/statistics` and GET_CONTAINERS.
 
 use prost::Message as _;
+use regency_access::{Action, Caller};
 use regency_resources::Resources;
 use regency_wire::v1;
 use regency_wire::v1::agent::response::get_containers::Container;
@@ -24,6 +25,15 @@ pub(super) struct Shown {
     pub(super) statistics: v1::ResourceStatistics,
 }
 
+impl Shown {
+    pub(super) fn is_visible_to(&self, caller: &Caller) -> bool {
+        match &self.owner {
+            Some(owner) => caller.may(Action::ViewContainers, Some(&owner.user)),
+            None => caller.may(Action::ViewStandaloneContainers, None),
+        }
+    }
+}
+
 /// Whose container it is.
 #[derive(Debug, Clone)]
 pub(super) struct Owner {
@@ -31,6 +41,7 @@ pub(super) struct Owner {
     pub(super) executor: String,
     pub(super) name: String,
     pub(super) source: String,
+    user: String,
 }
 
 /// The containers of all running tasks and executors, those of tasks of groups within their
@@ -63,6 +74,7 @@ pub(super) fn of_frameworks(
                 executor: info.executor_id.value.clone(),
                 name: info.name.clone().unwrap_or_default(),
                 source: info.source.clone().unwrap_or_default(),
+                user: model::user_or_default(executor.user(), &has.info),
             });
             let usage = all
                 .into_iter()

@@ -1,5 +1,6 @@
 //! `/state` in the form that Mesos' web UI and tools read.
 
+use regency_access::{Action, Caller};
 use regency_resources::Resources;
 use regency_types::WallTime;
 use regency_wire::legacy::{Attributes, Limits, Model, agent_capabilities};
@@ -7,9 +8,9 @@ use regency_wire::resources::{ResourceFormat, to_wire};
 use regency_wire::{WireMessage, v1};
 use serde_json::{Value as Json, json};
 
-use super::drain;
 use super::model::{self, Executor, Framework};
 use super::version::{self, MESOS_VERSION};
+use super::{drain, visible};
 use crate::description::Description;
 use crate::directory::{Paths, container_name};
 use crate::tasks::role;
@@ -24,20 +25,19 @@ pub(super) struct About<'a> {
     pub(super) flags: &'a std::collections::BTreeMap<String, String>,
 }
 
-pub(super) fn state(about: &About<'_>, view: &View) -> Json {
+pub(super) fn state(about: &About<'_>, view: &View, caller: &Caller) -> Json {
     let description = about.description;
     let total = &description.resources;
     let mut allocated = Resources::empty();
     let (mut frameworks, mut completed) = (Vec::new(), Vec::new());
-    for framework in model::frameworks(view, about.paths).values() {
-        for executor in &framework.executors {
-            allocated += &executor.allocated();
-        }
-        let shown = shown_framework(framework);
-        if framework.executors.is_empty() {
-            completed.push(shown);
-        } else {
-            frameworks.push(shown);
+    let all = model::frameworks(view, about.paths);
+    for executor in all.values().flat_map(|framework| &framework.executors) {
+        allocated += &executor.allocated();
+    }
+    for framework in visible::frameworks(all, caller).values() {
+        match framework.is_active {
+            true => frameworks.push(shown_framework(framework)),
+            false => completed.push(shown_framework(framework)),
         }
     }
     let capabilities = agent_capabilities(&view.constants.abilities).into_iter();
@@ -51,17 +51,16 @@ pub(super) fn state(about: &About<'_>, view: &View) -> Json {
         "hostname": description.info.hostname,
         "capabilities": capabilities,
         "resources": sums(total),
-        "reserved_resources": by_role(total, sums),
+        "reserved_resources": by_role(total, caller, sums),
         "unreserved_resources": sums(&total.unreserved()),
-        "reserved_resources_full": by_role(total, |part| json!(full(part))),
+        "reserved_resources_full": by_role(total, caller, |part| json!(full(part))),
         "unreserved_resources_full": full(&total.unreserved()),
-        "reserved_resources_allocated": by_role(&allocated, sums),
+        "reserved_resources_allocated": by_role(&allocated, caller, sums),
         "unreserved_resources_allocated": sums(&allocated.unreserved()),
         "resource_providers": [],
         "attributes": Attributes::new(description.info.attributes.clone()),
         "attached": view.attached_to.is_some(),
         "term": view.durable.highest_term.0,
-        "flags": about.flags,
         "frameworks": frameworks,
         "completed_frameworks": completed,
     });
@@ -75,8 +74,11 @@ pub(super) fn state(about: &About<'_>, view: &View) -> Json {
     if let Some(domain) = &description.info.domain {
         state["domain"] = as_json(domain);
     }
-    if let Some(file) = about.flags.get("external_log_file") {
-        state["external_log_file"] = json!(file);
+    if caller.may(Action::ViewFlags, None) {
+        state["flags"] = json!(about.flags);
+        if let Some(file) = about.flags.get("external_log_file") {
+            state["external_log_file"] = json!(file);
+        }
     }
     state
 }
@@ -86,10 +88,11 @@ fn sums(resources: &Resources) -> Json {
     json!(Model(resources.clone()))
 }
 
-fn by_role(resources: &Resources, show: impl Fn(&Resources) -> Json) -> Json {
+fn by_role(resources: &Resources, caller: &Caller, show: impl Fn(&Resources) -> Json) -> Json {
     let by_role = resources.reservations();
     let shown = by_role
         .iter()
+        .filter(|(role, _)| caller.may(Action::ViewRoles, Some(role)))
         .map(|(role, part)| (role.clone(), show(part)));
     Json::Object(shown.collect())
 }

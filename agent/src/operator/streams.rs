@@ -25,10 +25,12 @@ use tokio_stream::wrappers::ReceiverStream;
 use super::answers::Answers;
 use super::launch::{Wanted, launch, window};
 use super::model;
+use super::permission::{self, Operation};
 use crate::containers::name::Name;
 use crate::containers::talk::{Input, Output};
 use crate::containers::{Attachment, ContainerError};
 use crate::http_error::HttpError;
+use crate::security::guard::Client;
 
 /// Header with the type of a request's records.
 pub(super) const MESSAGE_CONTENT_TYPE: &str = "message-content-type";
@@ -86,19 +88,21 @@ impl Form {
 /// Launches a container that lives as long as this response is read, and its command.
 pub(super) async fn session(
     answers: &Arc<Answers>,
+    client: &Client,
     call: Call,
     form: Form,
 ) -> Result<Response<Body>, HttpError> {
     let attachment = answers.containers.attachment()?;
     let (sender, output) = mpsc::channel(answers.containers.output_messages_max());
     // It ends when `output` is dropped, wherever that happens.
-    launch(answers, Wanted::session(call, sender)).await?;
+    launch(answers, client, Wanted::session(call, sender)).await?;
     Ok(stream(output, form, attachment))
 }
 
 /// What a container says from now on.
 pub(super) async fn attach_output(
     answers: &Arc<Answers>,
+    client: &Client,
     call: Call,
     form: Form,
 ) -> Result<Response<Body>, HttpError> {
@@ -106,7 +110,14 @@ pub(super) async fn attach_output(
         .attach_container_output
         .unwrap_or_default()
         .container_id;
-    let name = attached(answers, "attach_container_output", &id).await?;
+    let name = attached(
+        answers,
+        client,
+        Operation::AttachOutput,
+        "attach_container_output",
+        &id,
+    )
+    .await?;
     let attachment = answers.containers.attachment()?;
     let output = answers.containers.attach_output(&name)?;
     Ok(stream(output, form, attachment))
@@ -115,11 +126,21 @@ pub(super) async fn attach_output(
 /// The container that is to be attached to. Tasks and executors write into files.
 async fn attached(
     answers: &Arc<Answers>,
+    client: &Client,
+    operation: Operation,
     field: &str,
     id: &v1::ContainerId,
 ) -> Result<Name, HttpError> {
     let name = Name::of(&format!("{field}.container_id"), id)?;
     let view = answers.view().await?;
+    let request = permission::Request {
+        answers,
+        view: &view,
+        client,
+        operation,
+        name: &name,
+    };
+    request.authorize()?;
     match model::running(&view, &name) {
         Some(_) => Err(ContainerError::NoStreams.into()),
         None => Ok(name),
@@ -179,6 +200,7 @@ fn heartbeat() -> ProcessIo {
 /// Hands what the body of a request says to a container. Answered when the body ends.
 pub(super) async fn attach_input(
     answers: &Arc<Answers>,
+    client: &Client,
     content: ContentType,
     body: Body,
 ) -> Result<Response<Body>, HttpError> {
@@ -200,7 +222,14 @@ pub(super) async fn attach_input(
             return Err(HttpError::bad(words));
         }
     };
-    let name = attached(answers, "attach_container_input", &id).await?;
+    let name = attached(
+        answers,
+        client,
+        Operation::AttachInput,
+        "attach_container_input",
+        &id,
+    )
+    .await?;
     let _attachment = answers.containers.attachment()?;
     let input = answers.containers.attach_input(&name)?;
     while let Some(record) = records.next().await? {

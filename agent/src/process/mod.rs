@@ -10,4 +10,4 @@ mod user;
 
 pub(crate) use identity::{all_pids, boot_id, start_ticks, stat};
 pub(crate) use pidfd::{PidFd, check_kernel, register};
-pub(crate) use user::{Identity, run_as};
+pub(crate) use user::{Identity, run_as, user_name};

@@ -4,6 +4,7 @@ use std::ffi::CString;
 use std::io;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
+use std::sync::LazyLock;
 
 use nix::unistd::{Gid, Uid, User, getgrouplist, setgid, setgroups, setuid};
 
@@ -49,6 +50,16 @@ impl Identity {
 pub(crate) fn run_as(command: &mut Command, owner: (u32, u32)) -> io::Result<()> {
     run_with(command, Identity::of(owner)?);
     Ok(())
+}
+
+/// The name of a user, or its number if it has none. `None` is the user that the agent runs as.
+pub(crate) fn user_name(uid: Option<u32>) -> String {
+    static OWN: LazyLock<String> = LazyLock::new(|| user_name(Some(Uid::effective().as_raw())));
+    let Some(uid) = uid else {
+        return OWN.clone();
+    };
+    let user = User::from_uid(Uid::from_raw(uid)).ok().flatten();
+    user.map_or_else(|| uid.to_string(), |user| user.name)
 }
 
 /// All groups of a user whose own is `group`.

@@ -17,6 +17,7 @@ pub(crate) mod command_file;
 pub(crate) mod confinement;
 pub(crate) mod confinement_file;
 pub(crate) mod docker;
+pub(crate) mod dropped_file;
 pub(crate) mod exit_file;
 pub(crate) mod frame;
 pub(crate) mod limit_file;

@@ -38,6 +38,8 @@ pub(crate) const EXIT_FILE: &str = "exit";
 pub(crate) const LIMIT_FILE: &str = "limit";
 /// In the shim's folder, only of a command that entered something: what that was.
 pub(crate) const CONFINEMENT_FILE: &str = "confinement";
+/// In the shim's folder, empty: it was started under `--authenticate-http-executors`.
+pub(crate) const TOKEN_REQUIRED_FILE: &str = "token-required";
 /// In the shim's folder: what the shim itself had to say.
 pub(crate) const LOG_FILE: &str = "shim.log";
 /// In the shim's folder: the command's process, as "pid start". Only where others look for it: beside a

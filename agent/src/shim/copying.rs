@@ -11,8 +11,9 @@ use std::time::{Duration, Instant};
 
 use rustix::event::{PollFd, PollFlags, poll};
 
-use super::output::say;
+use super::output::{count_dropped, say};
 use crate::files;
+use crate::protocol::dropped_file::Cause;
 
 /// Bytes that are read at once; as much as a pipe holds.
 const BUFFER_BYTES: usize = 64 * 1024;
@@ -126,6 +127,7 @@ impl<W: Write> Copy<W> {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) if files::is_full(&error) && self.may_wait() => {}
                 Err(error) => {
+                    count_dropped(Cause::Unwritten, bytes.len() as u64);
                     let before = self.dropped.take().map_or(0, |(n, _)| n);
                     self.dropped = Some((before + bytes.len() as u64, error));
                     return;

@@ -9,6 +9,7 @@ use std::io::{self, Write};
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::Path;
+use std::sync::Once;
 
 use cap_std::ambient_authority;
 use cap_std::fs::Dir;
@@ -19,6 +20,7 @@ use nix::sys::stat::Mode;
 use super::copying::Copying;
 use super::rotation::{Limit, RotatedFile};
 use crate::protocol::docker::DockerSpec;
+use crate::protocol::dropped_file::{self, Cause};
 use crate::protocol::spec::{CommandSpec, ContainerSpec, OutputLimits, Program};
 
 /// Mode of a new file.
@@ -142,6 +144,16 @@ pub(super) fn of_task(spec: &CommandSpec, name: &str) -> io::Result<File> {
 /// As [`append`], and when there is no such directory.
 pub(super) fn of_container(spec: &ContainerSpec, name: &str) -> io::Result<File> {
     append(directory(spec)?, name, spec.owner)
+}
+
+/// Counts output that is gone, for the agent's metrics.
+pub(super) fn count_dropped(cause: Cause, bytes: u64) {
+    static SAID: Once = Once::new();
+    if let Some(file) = std::env::var_os(dropped_file::VARIABLE)
+        && let Err(error) = dropped_file::add(Path::new(&file), cause, bytes)
+    {
+        SAID.call_once(|| say(&format!("cannot count dropped output: {error}")));
+    }
 }
 
 fn directory(spec: &ContainerSpec) -> io::Result<Dir> {

@@ -14,8 +14,9 @@ use nix::sys::stat::Mode;
 use rustix::fs::{AtFlags, renameat, statat, unlinkat};
 use rustix::io::Errno;
 
-use super::output::append;
+use super::output::{append, count_dropped};
 use crate::files;
+use crate::protocol::dropped_file::Cause;
 use crate::protocol::offsets::Offsets;
 use crate::protocol::spec::OutputLimits;
 
@@ -120,7 +121,9 @@ impl RotatedFile {
             // The user put something in the way: what this file has goes, for the limit holds.
             Err(error) if !files::is_full(&error) => {
                 self.remove(&Offsets::file(&self.name))?;
-                self.file.set_len(0)
+                self.file.set_len(0)?;
+                count_dropped(Cause::Rotated, size);
+                Ok(())
             }
             other => other,
         }
@@ -129,9 +132,16 @@ impl RotatedFile {
     fn rotate(&mut self, size: u64) -> io::Result<()> {
         let name = |n| Offsets::rotated(&self.name, n);
         let kept = self.limit.rotated;
-        if kept > 0 {
+        if kept > 0
+            && let Ok(oldest) = statat(&self.dir, name(kept), AtFlags::SYMLINK_NOFOLLOW)
+        {
             // First, since the rest may need its space.
             self.remove(&name(kept))?;
+            // Its user may have put a file of any size there.
+            count_dropped(
+                Cause::Rotated,
+                oldest.st_size.unsigned_abs().min(self.limit.bytes),
+            );
         }
         let aside = format!(".{}.new", self.name);
         let next = self.create(&aside)?;
@@ -148,6 +158,9 @@ impl RotatedFile {
         }
         renameat(&self.dir, &aside, &self.dir, &self.name)?;
         (self.file, self.inode) = (next, inode);
+        if kept == 0 {
+            count_dropped(Cause::Rotated, size);
+        }
         Ok(())
     }
 

@@ -18,6 +18,7 @@
 //! | `MESOS_EXECUTOR_SHUTDOWN_GRACE_PERIOD` | such a span |
 //! | `MESOS_HTTP_COMMAND_EXECUTOR`, `LIBPROCESS_PORT` | 0 |
 //! | the command's own variables, first the secret ones | |
+//! | `MESOS_EXECUTOR_AUTHENTICATION_TOKEN` | only of executors, on an agent with TLS, authentication or ACLs |
 //! | `MESOS_TASK_ID`, `MESOS_CONTAINER_IP` | only of tasks; the agent's address |
 //! | `MESOS_ALLOCATION_ROLE` | only of tasks: the role it was launched for |
 //!
@@ -36,6 +37,7 @@ use crate::directory::container_name;
 use crate::docker::arguments::SANDBOX;
 use crate::launcher::environment::{named, of_all, own};
 use crate::launcher::{LaunchContext, Marks};
+use crate::tokens::{self, Claims};
 
 /// Whose container it is, and where.
 fn of_container(
@@ -91,6 +93,12 @@ pub(super) fn of_executor(
     command: &v1::CommandInfo,
 ) -> Vec<(String, String)> {
     let grace = Duration::from_millis(executor.shutdown_grace.0);
+    let token = context.token_key.as_ref().map(|key| {
+        (
+            tokens::VARIABLE.to_owned(),
+            key.issue(&Claims::of(id, executor.container)),
+        )
+    });
     of_all(context)
         .chain(of_container(
             context,
@@ -101,6 +109,7 @@ pub(super) fn of_executor(
         ))
         .chain(of_executor_api(context, grace))
         .chain(own(command))
+        .chain(token)
         .chain(Marks::of_task(context, executor.container).variables())
         .collect()
 }

@@ -134,6 +134,8 @@ pub(crate) mod tests {
         let folder = tempfile::tempdir().expect("a folder");
         let directory = WorkDirectory::open(folder.path()).expect("a work directory");
         let context = LaunchContext {
+            token_key: None,
+            requires_tokens: false,
             paths: directory.paths(),
             shim: ShimProgram::at("/nowhere".into()),
             epoch: AgentEpoch(1),

@@ -19,6 +19,7 @@ use crate::launcher::environment::own;
 use crate::launcher::{LaunchContext, Marks, ShimFolder};
 use crate::protocol::confinement::Confinement;
 use crate::protocol::spec::CommandSpec;
+use crate::tokens;
 use crate::volumes::{Asker, VolumePlan, Way};
 
 /// What to prepare.
@@ -159,7 +160,12 @@ pub(crate) fn of_running(
     let executor = durable.executors.get(id);
     let setup = executor.map(|executor| of_executor(context, agent_id, id, executor, info));
     Ok(setup.transpose()?.and_then(|setup| match setup.work {
-        Work::Command(spec, _) => Some(spec),
+        Work::Command(mut spec, _) => {
+            // Who may open a session is not the executor.
+            spec.environment
+                .retain(|(name, _)| name != tokens::VARIABLE);
+            Some(spec)
+        }
         Work::Docker(_) => None,
     }))
 }

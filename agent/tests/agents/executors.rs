@@ -42,6 +42,17 @@ pub(super) fn launch_executor_with(
     script: &str,
     resources: Vec<v1::Resource>,
 ) -> u64 {
+    launch_executor_as(master, id, script, resources, None)
+}
+
+/// As [`launch_executor_with`], as this user.
+pub(super) fn launch_executor_as(
+    master: &Master,
+    id: &str,
+    script: &str,
+    resources: Vec<v1::Resource>,
+    user: Option<&str>,
+) -> u64 {
     let n = master.with(|memory| {
         memory.next_generation += 1;
         memory.next_generation
@@ -52,6 +63,7 @@ pub(super) fn launch_executor_with(
         },
         command: Some(v1::CommandInfo {
             value: Some(script.to_owned()),
+            user: user.map(str::to_owned),
             ..v1::CommandInfo::default()
         }),
         resources,
@@ -126,7 +138,7 @@ fn launch_group_in(master: &Master, ids: &[&str], executor: &str, n: u64) -> Vec
     generations
 }
 
-async fn exits(master: &Master, n: usize) -> Vec<rpc::executor_exits::Exit> {
+pub(super) async fn exits(master: &Master, n: usize) -> Vec<rpc::executor_exits::Exit> {
     eventually("the end of an executor", || async {
         master.with(|memory| (memory.exits.len() >= n).then(|| memory.exits.clone()))
     })

@@ -15,5 +15,6 @@ mod operator;
 mod output;
 mod released;
 mod restarts;
+mod security;
 mod tasks;
 mod volumes;

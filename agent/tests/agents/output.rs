@@ -79,6 +79,11 @@ async fn what_is_not_kept_is_left_out_and_the_rest_stays_where_it_was() {
     let (first, kept) = read(&agent, &master, 0).await.expect("its output");
     assert!(first > 0 && kept.len() <= 2 * 4096, "from {first}");
     assert_eq!(kept, expected()[first..]);
+    // Metrics are those of the process, in which no other test drops output.
+    let dropped =
+        format!("regency_agent_output_dropped_bytes_total{{reason=\"rotated\"}} {first}\n");
+    let (_, metrics) = agent.get(&master, "/metrics").await;
+    assert!(metrics.contains(&dropped), "{dropped} in {metrics}");
     let run = format!("/frameworks/{FRAMEWORK}/executors/t/runs/latest");
     let path = format!("/files/download?path={run}/stdout");
     let (status, headers, _) = get(&agent, &master, &path, &[("Range", "bytes=0-9")]).await;

@@ -12,6 +12,7 @@ use regency_rpc::proto::regency::agent::v1 as rpc;
 use regency_rpc::proto::regency::agent::v1::agent_attachment_server::{
     AgentAttachment, AgentAttachmentServer,
 };
+use regency_tls::{Port, Tls};
 use regency_wire::v1;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
@@ -133,15 +134,30 @@ impl Drop for Master {
 impl Master {
     /// A leader of term 1 that acknowledges what it hears.
     pub(crate) fn leader() -> Self {
+        Self::leader_with(&Tls::default())
+    }
+
+    /// The same, with TLS.
+    pub(crate) fn leader_with(tls: &Tls) -> Self {
         let memory = Arc::new(Mutex::new(Memory {
             acknowledges: true,
             ..Memory::default()
         }));
-        Self::start(1, memory, None)
+        Self::start_with(1, memory, None, tls)
     }
 
     pub(crate) fn start(node: u64, memory: Arc<Mutex<Memory>>, leader: Option<String>) -> Self {
+        Self::start_with(node, memory, leader, &Tls::default())
+    }
+
+    fn start_with(
+        node: u64,
+        memory: Arc<Mutex<Memory>>,
+        leader: Option<String>,
+        tls: &Tls,
+    ) -> Self {
         let listener = regency_rpc::Listener::bind(([127, 0, 0, 1], 0).into()).expect("a port");
+        let listener = listener.with_tls(tls.acceptor(Port::Agent));
         let address = listener.local_addr().expect("an address");
         let (manner, watched) = watch::channel(Manner {
             term: 1,

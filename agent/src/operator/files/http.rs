@@ -10,18 +10,19 @@ use axum::http::header::{
 };
 use axum::http::{HeaderMap, HeaderValue, Response, StatusCode};
 use axum::response::IntoResponse;
+use regency_access::Caller;
 use regency_wire::legacy::whole_characters;
 use regency_wire::v1;
 use serde_json::{Value as Json, json};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-use super::place;
+use super::{Files, place};
 use crate::http_error::HttpError;
 use crate::metrics;
 use crate::operator::answers::Answers;
-use crate::operator::model;
 use crate::operator::reply::{Parameters, json_answer};
+use crate::operator::{model, visible};
 
 /// Bytes of a download that are read at once.
 const CHUNK_BYTES: usize = 64 * 1024;
@@ -35,10 +36,11 @@ fn path(parameters: &Parameters) -> Result<&String, HttpError> {
 
 pub(crate) async fn browse(
     State(answers): State<Arc<Answers>>,
+    caller: Caller,
     Query(parameters): Query<Parameters>,
 ) -> Result<Response<Body>, HttpError> {
     let path = path(&parameters)?.clone();
-    let files = Arc::clone(&answers.files);
+    let files = Files::of(&answers, &caller).await?;
     let listed = answers.run_blocking(move || files.list(&path)).await??;
     let shown: Vec<Json> = listed.iter().map(shown).collect();
     json_answer(&parameters, &json!(shown))
@@ -77,13 +79,14 @@ fn mode(mode: u32) -> String {
 
 pub(crate) async fn read(
     State(answers): State<Arc<Answers>>,
+    caller: Caller,
     Query(parameters): Query<Parameters>,
 ) -> Result<Response<Body>, HttpError> {
     let path = path(&parameters)?.clone();
     // -1 stands for none of both; the offset is -1 when it is not said.
     let offset = number(&parameters, "offset")?;
     let length = number(&parameters, "length")?;
-    let files = Arc::clone(&answers.files);
+    let files = Files::of(&answers, &caller).await?;
     let wanted = offset.filter(|_| length != Some(0));
     let part = answers.run_blocking(move || files.read(&path, wanted, length));
     let part = part.await??;
@@ -107,17 +110,18 @@ fn number(parameters: &Parameters, name: &str) -> Result<Option<u64>, HttpError>
 
 pub(crate) async fn download(
     State(answers): State<Arc<Answers>>,
+    caller: Caller,
     Query(parameters): Query<Parameters>,
     headers: HeaderMap,
 ) -> Result<Response<Body>, HttpError> {
     let path = path(&parameters)?.clone();
-    let permit = Arc::clone(&answers.files.downloads).try_acquire_owned();
+    let permit = Arc::clone(&answers.downloads).try_acquire_owned();
     let permit = permit.map_err(|_| {
         HttpError::full(
             "as many downloads as --files-downloads-max allows are under way; try later",
         )
     })?;
-    let (files, wanted) = (Arc::clone(&answers.files), path.clone());
+    let (files, wanted) = (Files::of(&answers, &caller).await?, path.clone());
     let file = answers.run_blocking(move || files.open(&wanted)).await??;
     let (first, size) = (file.first(), file.size());
     let range = headers.get(RANGE).and_then(|range| range.to_str().ok());
@@ -211,14 +215,15 @@ fn parse_range(text: &str, size: u64) -> Option<Result<(u64, u64), Unsatisfiable
 
 pub(crate) async fn debug(
     State(answers): State<Arc<Answers>>,
+    caller: Caller,
     Query(parameters): Query<Parameters>,
 ) -> Result<Response<Body>, HttpError> {
     let view = answers.view().await?;
     let mut shown: BTreeMap<String, String> = BTreeMap::new();
-    if let Some(log) = &answers.files.log {
+    if let Some(log) = &answers.operator_flags.external_log_file {
         shown.insert(place::LOG.to_owned(), log.display().to_string());
     }
-    for (framework, has) in model::frameworks(&view, &answers.paths) {
+    for (framework, has) in visible::frameworks(model::frameworks(&view, &answers.paths), &caller) {
         for executor in has.completed.iter().chain(&has.executors) {
             let real = executor.directory.display().to_string();
             let id = &executor.info.executor_id.value;

@@ -1,41 +1,44 @@
 //! Files that operators may see: sandboxes and the agent's log. Nothing else of the machine.
 //!
 //! * [`place`]: which file a path means. [`opened`]: a file, or all files of a rotated output as one.
+//! * [`reader`]: who may read which.
 //! * [`http`]: the older endpoints. The v1 calls are in `operator::calls`.
 
 pub(super) mod http;
 mod opened;
 pub(crate) mod place;
+mod reader;
 
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use cap_std::ambient_authority;
 use cap_std::fs::{Dir, Metadata, MetadataExt, OpenOptions, OpenOptionsExt};
-use nix::unistd::{Gid, Group, Uid, User};
+use nix::unistd::{Gid, Group};
+use regency_access::{Caller, Denied};
 use regency_wire::v1;
-use tokio::sync::Semaphore;
 
+use super::answers::Answers;
 use crate::http_error::HttpError;
 use crate::metrics;
+use crate::process::user_name;
 use opened::Opened;
 use place::{NoPlace, Place, Sandbox};
+use reader::Reader;
 
 /// Most entries of a directory that are listed; the rest is left out.
 const ENTRIES_MAX: usize = 10_000;
 
-/// What the file calls reach.
+/// What the file calls of one caller reach.
 #[derive(Debug)]
-pub(crate) struct Files {
-    pub(crate) work_dir: PathBuf,
-    pub(crate) log: Option<PathBuf>,
+pub(super) struct Files {
+    work_dir: PathBuf,
+    log: Option<PathBuf>,
     /// Most bytes of one read.
-    pub(crate) read_bytes_max: u64,
-    /// Of downloads.
-    pub(crate) downloads: Arc<Semaphore>,
+    read_bytes_max: u64,
+    reader: Reader,
 }
 
 /// Why there is no file to show.
@@ -43,6 +46,8 @@ pub(crate) struct Files {
 pub(super) enum FileError {
     #[error(transparent)]
     NoPlace(#[from] NoPlace),
+    #[error(transparent)]
+    Denied(#[from] Denied),
     #[error("there is no log to show; --external-log-file names one")]
     NoLog,
     #[error("there is no '{0}'")]
@@ -82,7 +87,9 @@ impl From<FileError> for HttpError {
             FileError::NoPlace(NoPlace::Unknown(_)) | FileError::NoLog | FileError::Missing(_) => {
                 StatusCode::NOT_FOUND
             }
-            FileError::Outside(_) | FileError::NoFile(_) => StatusCode::FORBIDDEN,
+            FileError::Denied(_) | FileError::Outside(_) | FileError::NoFile(_) => {
+                StatusCode::FORBIDDEN
+            }
             FileError::Io { .. } => StatusCode::INTERNAL_SERVER_ERROR,
         };
         Self::new(code, error)
@@ -100,6 +107,15 @@ pub(super) struct Part {
 }
 
 impl Files {
+    pub(super) async fn of(answers: &Answers, caller: &Caller) -> Result<Self, HttpError> {
+        Ok(Self {
+            work_dir: answers.paths.root().to_owned(),
+            log: answers.operator_flags.external_log_file.clone(),
+            read_bytes_max: answers.operator_flags.files_read_max,
+            reader: Reader::new(answers, caller).await?,
+        })
+    }
+
     /// What is in a directory, by path. Of a file: nothing, as in Mesos.
     pub(super) fn list(&self, path: &str) -> Result<Vec<v1::FileInfo>, FileError> {
         let Place::Sandbox { sandbox, within } = Place::of(path, &self.work_dir)? else {
@@ -134,6 +150,7 @@ impl Files {
     pub(super) fn open(&self, path: &str) -> Result<Opened, FileError> {
         match Place::of(path, &self.work_dir)? {
             Place::Log => {
+                self.reader.authorize_log()?;
                 let log = self.log.as_ref().ok_or(FileError::NoLog)?;
                 Opened::one(plain(path, File::open(log))?, path)
             }
@@ -162,13 +179,21 @@ impl Files {
         Ok(Part { size, offset, data })
     }
 
+    /// Opens a sandbox, if the caller may. There is no other way to its files.
     fn sandbox(&self, path: &str, sandbox: &Sandbox) -> Result<Dir, FileError> {
-        let open = |at: &Path| Dir::open_ambient_dir(at, ambient_authority());
-        let opened = match sandbox {
-            Sandbox::At(at) => open(at),
-            Sandbox::OfAnyAgent(run) => self.newest(run).and_then(|at| open(&at)),
+        let failed = |error| FileError::of(path, error);
+        let mut at = match sandbox {
+            Sandbox::At(at) => at.clone(),
+            Sandbox::OfAnyAgent(run) => self.newest(run).map_err(failed)?,
         };
-        opened.map_err(|error| FileError::of(path, error))
+        // Followed once: a moment later `latest` may lead to the run of another user.
+        if at.symlink_metadata().map_err(failed)?.is_symlink() {
+            at = at.with_file_name(at.read_link().map_err(failed)?);
+        }
+        let dir = Dir::open_ambient_dir(&at, ambient_authority()).map_err(failed)?;
+        let uid = dir.dir_metadata().map_err(failed)?.uid();
+        self.reader.authorize_sandbox(&at, uid)?;
+        Ok(dir)
     }
 
     /// The directory of that run below the agent that ran it last. A work directory has had more than
@@ -224,10 +249,7 @@ struct Names {
 impl Names {
     /// The number where there is no name.
     fn user(&mut self, id: u32) -> String {
-        let name = || {
-            let user = User::from_uid(Uid::from_raw(id)).ok().flatten();
-            user.map_or_else(|| id.to_string(), |user| user.name)
-        };
+        let name = || user_name(Some(id));
         self.users.entry(id).or_insert_with(name).clone()
     }
 
@@ -273,7 +295,7 @@ mod tests {
             work_dir: work_dir.to_owned(),
             log: None,
             read_bytes_max: 4,
-            downloads: Arc::new(Semaphore::new(1)),
+            reader: Reader::default(),
         }
     }
 

@@ -1,0 +1,67 @@
+//! Who gets in at the HTTP port. What they may do there is decided in `operator::permission` and `operator::visible`.
+//!
+//! * [`guard`]: stands before all routes, and finds out who sent a request.
+//! * [`routes`]: the realm of each path. [`local`]: which addresses are this machine's.
+
+pub(crate) mod guard;
+mod local;
+mod routes;
+
+use std::path::Path;
+
+use anyhow::{Context as _, ensure};
+use regency_access::{Access, Program};
+use regency_tls::{Mode, Tls};
+
+use crate::directory::WorkDirectory;
+use crate::flags::{AgentFlags, SecurityFlags};
+use crate::tokens::TokenKey;
+
+/// Certificates, principals and ACLs, each following its files. Cheap to clone.
+#[derive(Debug, Clone)]
+pub(crate) struct Security {
+    pub(crate) tls: Tls,
+    pub(crate) access: Access,
+}
+
+impl Security {
+    /// # Errors
+    /// When a check that the flags ask for cannot be made.
+    pub(crate) fn start(flags: &AgentFlags) -> anyhow::Result<Self> {
+        ensure!(
+            flags.security.credential.is_none(),
+            "--credential is not supported: agents authenticate with a certificate; make one with 'regency tls cert \
+             --agent NAME', and give --tls-cert, --tls-key and --tls-ca instead"
+        );
+        let tls = flags.security.tls.for_agent()?;
+        let access = Access::start(&flags.security.access, Program::Agent, flags.ip, tls.mode())?;
+        Ok(Self { tls, access })
+    }
+
+    /// The key of executors' tokens, unless the agent lets everybody do everything.
+    ///
+    /// # Errors
+    /// When it cannot be read or made.
+    pub(crate) fn token_key(
+        &self,
+        flags: &SecurityFlags,
+        directory: &WorkDirectory,
+    ) -> anyhow::Result<Option<TokenKey>> {
+        if let Some(given) = &flags.jwt_secret_key {
+            let key = TokenKey::read(Path::new(given.strip_prefix("file://").unwrap_or(given)));
+            return key
+                .map(Some)
+                .with_context(|| format!("cannot use --jwt-secret-key {given}"));
+        }
+        // With any of these an executor needs a token, at least for the containers within its own.
+        let is_needed = flags.authenticate_http_executors
+            || flags.access.authenticate_http_readwrite
+            || flags.access.acls.is_some()
+            || self.tls.mode() != Mode::Off;
+        let path = directory.token_key();
+        let key = is_needed
+            .then(|| TokenKey::read_or_create(&path))
+            .transpose();
+        key.with_context(|| format!("cannot use the key of executor tokens {}", path.display()))
+    }
+}
