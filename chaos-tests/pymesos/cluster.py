@@ -3,6 +3,7 @@
 import json
 import os
 import signal
+import ssl
 import subprocess
 import time
 from urllib.request import urlopen
@@ -74,11 +75,29 @@ class Cluster(object):
             print('-- master %d says %s; its log ends:\n%s' % (
                 master['id'], self.status(master), ''.join(end)), flush=True)
 
+    def tls_file(self, name):
+        """A file that `--tls` made."""
+        return os.path.join(self.dir, 'tls', name)
+
+    def credential(self):
+        """Principal and secret of the administrator that `--tls` made."""
+        with open(self.tls_file('admin.credential')) as file:
+            credential = json.load(file)
+        return credential['principal'], credential['secret']
+
+    def get(self, master, path, timeout=PATIENCE_SECONDS):
+        """The JSON at a path of a master; with `--tls`, as its administrator."""
+        scheme, context = 'http', None
+        if '--tls' in self._flags:
+            scheme, context = 'https', ssl.create_default_context(cafile=self.tls_file('ca.pem'))
+            context.load_cert_chain(self.tls_file('client-admin.pem'), self.tls_file('client-admin.key'))
+        with urlopen('%s://%s%s' % (scheme, master['http'], path), timeout=timeout, context=context) as answer:
+            return json.loads(answer.read().decode())
+
     def status(self, master):
         """What a master says about itself; None when it does not answer."""
         try:
-            answer = urlopen('http://%s/regency/status' % master['http'], timeout=1)
-            return json.loads(answer.read().decode())
+            return self.get(master, '/regency/status', timeout=1)
         except (OSError, ValueError):
             return None
 

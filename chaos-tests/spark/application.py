@@ -64,7 +64,7 @@ class Application(object):
 
     def tasks(self):
         """The tasks that the leader knows to be running; None while the framework is not connected."""
-        state = get('http://%s/state' % self._cluster.leader()['http'])
+        state = self._cluster.get(self._cluster.leader(), '/state')
         assert not state['completed_frameworks'] or self.id not in [
             one['id'] for one in state['completed_frameworks']], 'the framework was removed'
         for framework in state['frameworks']:

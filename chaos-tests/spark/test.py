@@ -181,7 +181,16 @@ def dynamic(cluster):
     print('dynamic allocation: executors came and went', flush=True)
 
 
-def page(cluster):
+def secured(cluster):
+    """The first job of docs/spark.md, where TLS, a principal and ACLs are required."""
+    principal, secret = cluster.credential()
+    page(cluster, REGENCY_TLS_CA=cluster.tls_file('master-ca.pem'), SPARK_MESOS_PRINCIPAL=principal, SPARK_MESOS_SECRET=secret)
+    state = cluster.get(cluster.leader(), '/state')
+    principals = [one['principal'] for one in state['frameworks'] + state['completed_frameworks']]
+    assert principals == [principal], principals
+
+
+def page(cluster, **variables):
     """The commands of docs/spark.md, as a reader types them."""
     script = ''.join(block for why_not, block in re.findall(
         r'^(<!-- not run: [^\n]*\n)?```sh\n(.*?)^```$', PAGE, re.DOTALL | re.MULTILINE) if not why_not)
@@ -194,13 +203,13 @@ def page(cluster):
             for name, value in SETTINGS.items():
                 if name != 'spark.driver.extraClassPath':
                     defaults.write('%s %s\n' % (name, value))
-        environment = dict(os.environ, SPARK_CONF_DIR=os.path.join(folder, 'conf'))
+        environment = dict(os.environ, SPARK_CONF_DIR=os.path.join(folder, 'conf'), **variables)
         done = subprocess.run(['bash', '-euo', 'pipefail', '-c', script], cwd=folder, env=environment,
                               stdout=subprocess.PIPE, check=True)
     assert '499500' in done.stdout.decode().splitlines(), done.stdout.decode()
 
 
-SCENARIOS = [leaders, accepts, agent, dispatcher, dynamic, page]
+SCENARIOS = [leaders, accepts, agent, dispatcher, dynamic, page, secured]
 
 
 def main(binary, names):
@@ -211,7 +220,7 @@ def main(binary, names):
     for name in names or known:
         begun = time.time()
         print('== %s: %s' % (name, known[name].__doc__), flush=True)
-        with Cluster(binary, *CALM, *AGENT) as cluster:
+        with Cluster(binary, *CALM, *AGENT, *(['--tls'] if name == 'secured' else [])) as cluster:
             known[name](cluster)
         print('== %s: done in %.0f s\n' % (name, time.time() - begun), flush=True)
 

@@ -253,7 +253,7 @@ public final class DriverTest {
     }
 
     private static void invalidMasters() throws Exception {
-        for (String bad : Arrays.asList("", "localhost", "host:5050,:5050", "host:99999", "https://host:5050")) {
+        for (String bad : Arrays.asList("", "localhost", "host:5050,:5050", "host:99999", "ftp://host:5050")) {
             Recorder scheduler = new Recorder();
             MesosSchedulerDriver driver = new MesosSchedulerDriver(scheduler, INFO, bad);
             check(driver.run(), Status.DRIVER_ABORTED);

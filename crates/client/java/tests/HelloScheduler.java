@@ -6,6 +6,7 @@ import java.util.List;
 import java.util.Set;
 import org.apache.mesos.MesosSchedulerDriver;
 import org.apache.mesos.Protos.CommandInfo;
+import org.apache.mesos.Protos.Credential;
 import org.apache.mesos.Protos.Environment;
 import org.apache.mesos.Protos.ExecutorID;
 import org.apache.mesos.Protos.Filters;
@@ -27,7 +28,8 @@ import org.apache.mesos.SchedulerDriver;
 
 /**
  * Says hello on every offer: {@code HelloScheduler MASTERS N [COMMAND]} runs N tasks, one for each offer, and prints
- * what it is told. A task finds its id in {@code TASK_ID}.
+ * what it is told. A task finds its id in {@code TASK_ID}. It authenticates if {@code HELLO_PRINCIPAL} and
+ * {@code HELLO_SECRET} are set.
  */
 public final class HelloScheduler implements Scheduler {
     private final String command;
@@ -45,7 +47,15 @@ public final class HelloScheduler implements Scheduler {
         String command = args.length > 2 ? args[2] : "echo hello";
         HelloScheduler scheduler = new HelloScheduler(Integer.parseInt(args[1]), command);
         FrameworkInfo framework = FrameworkInfo.newBuilder().setUser("").setName("hello").build();
-        Status status = new MesosSchedulerDriver(scheduler, framework, args[0]).run();
+        SchedulerDriver driver = new MesosSchedulerDriver(scheduler, framework, args[0]);
+        String principal = System.getenv("HELLO_PRINCIPAL");
+        if (principal != null) {
+            Credential credential =
+                    Credential.newBuilder().setPrincipal(principal).setSecret(System.getenv("HELLO_SECRET")).build();
+            framework = framework.toBuilder().setPrincipal(principal).build();
+            driver = new MesosSchedulerDriver(scheduler, framework, args[0], credential);
+        }
+        Status status = driver.run();
         System.out.println(status);
         System.exit(status == Status.DRIVER_STOPPED ? 0 : 1);
     }

@@ -31,7 +31,7 @@ def check(holds, text):
         raise AssertionError(text)
 
 
-def say_hello(class_path, masters, strike, may_be_lost=()):
+def say_hello(class_path, masters, strike, may_be_lost=(), **variables):
     """Runs all tasks, while something happens to the leader."""
     descriptor, ledger = tempfile.mkstemp()
     os.close(descriptor)
@@ -40,7 +40,7 @@ def say_hello(class_path, masters, strike, may_be_lost=()):
     command = 'echo hello; echo $TASK_ID >> %s; sleep 0.3' % ledger
     scheduler = subprocess.Popen(
         ['java', '-cp', class_path, 'HelloScheduler', masters, str(N_TASKS), command],
-        stdout=subprocess.PIPE, universal_newlines=True)
+        stdout=subprocess.PIPE, universal_newlines=True, env=dict(os.environ, **variables))
     try:
         deadline = time.time() + LIMIT_SECONDS
         while len(runs(ledger)) < RUN_BEFORE:
@@ -65,7 +65,49 @@ def say_hello(class_path, masters, strike, may_be_lost=()):
     check(not bad, 'unexpected: %s' % bad)
 
 
+def expect_refusal(class_path, masters, words, **variables):
+    """Until the scheduler or its driver says `words`; it never subscribes."""
+    command = ['timeout', str(PATIENCE_SECONDS), 'java', '-cp', class_path, 'HelloScheduler', masters, '1']
+    said = ''
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, universal_newlines=True,
+                          env=dict(os.environ, **variables)) as scheduler:
+        for line in scheduler.stdout:
+            said += line
+            if words in line:
+                scheduler.terminate()
+    check(words in said and 'registered' not in said, 'expected %r; it said:\n%s' % (words, said))
+
+
+def secured(binary, class_path):
+    with Cluster(binary, '--timing', 'wan', '--tls') as cluster:
+        masters = ','.join('https://' + master['http'] for master in cluster.masters)
+        principal, secret = cluster.credential()
+        good = dict(REGENCY_TLS_CA=cluster.tls_file('master-ca.pem'), HELLO_PRINCIPAL=principal, HELLO_SECRET=secret)
+        leader = cluster.leader()
+        for words, changes in [
+            ('refused the framework: 401', dict(HELLO_SECRET='wrong')),
+            ('PKIX path', dict(REGENCY_TLS_CA=cluster.tls_file('agent-ca.pem'))),
+            ('cannot read CA certificates', dict(REGENCY_TLS_CA=cluster.tls_file('acls.json'))),
+        ]:
+            expect_refusal(class_path, masters, words, **dict(good, **changes))
+        with tempfile.NamedTemporaryFile('w') as hosts:
+            print('127.0.0.1 other.test', file=hosts, flush=True)
+            expect_refusal(class_path, masters.replace('127.0.0.1', 'other.test'), 'No subject alternative',
+                           JAVA_TOOL_OPTIONS='-Djdk.net.hosts.file=' + hosts.name, **good)
+        with_frozen_leader(class_path, masters, cluster.pid(leader), **good)
+        print('%d tasks ran once each, with TLS and a secret; the leader was frozen' % N_TASKS, flush=True)
+
+
+def with_frozen_leader(class_path, masters, pid, **variables):
+    try:
+        # That another one leads may be noticed so late that the offers are rescinded.
+        say_hello(class_path, masters, lambda: os.kill(pid, signal.SIGSTOP), ('TASK_LOST',), **variables)
+    finally:
+        os.kill(pid, signal.SIGCONT)
+
+
 def main(binary, class_paths):
+    secured(binary, class_paths[0])
     for class_path in class_paths:
         # On a busy machine, masters with the usual timing find no leader that lasts.
         with Cluster(binary, '--timing', 'wan') as cluster:
@@ -81,13 +123,7 @@ def main(binary, class_paths):
                   % N_TASKS, flush=True)
             cluster.restart(leader)
 
-            leader = cluster.leader()
-            pid = cluster.pid(leader)
-            try:
-                # That another one leads may be noticed so late that the offers are rescinded.
-                say_hello(class_path, masters, lambda: os.kill(pid, signal.SIGSTOP), ('TASK_LOST',))
-            finally:
-                os.kill(pid, signal.SIGCONT)
+            with_frozen_leader(class_path, masters, cluster.pid(cluster.leader()))
             print('%d tasks ran once each; the leader was frozen' % N_TASKS, flush=True)
 
 

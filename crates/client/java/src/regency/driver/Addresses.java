@@ -19,7 +19,7 @@ final class Addresses {
     static List<String> list(String text) {
         List<String> addresses = new ArrayList<>();
         for (String part : text.split(",")) {
-            String address = part.trim().replaceFirst("^http://", "").replaceFirst("/$", "");
+            String address = part.trim().replaceFirst("^https?://", "").replaceFirst("/$", "");
             check(address);
             addresses.add(address);
         }

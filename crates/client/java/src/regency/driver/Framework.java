@@ -1,11 +1,8 @@
 package regency.driver;
 
-import java.nio.charset.StandardCharsets;
-import java.util.Base64;
 import java.util.Collection;
 import java.util.HashMap;
 import java.util.Map;
-import org.apache.mesos.Protos.Credential;
 import org.apache.mesos.Protos.FrameworkInfo;
 import org.apache.mesos.Protos.SlaveID;
 import org.apache.mesos.Protos.TaskStatus;
@@ -25,33 +22,22 @@ public final class Framework {
     private final Subscriber subscriber;
     private final Caller caller;
 
-    /** Prepares a framework. {@code credential} may be null. */
+    /** Prepares a framework. */
     public Framework(
             SchedulerDriver driver,
             Scheduler scheduler,
             Masters masters,
             FrameworkInfo info,
             Collection<String> suppressedRoles,
-            boolean implicitAcknowledgements,
-            Credential credential) {
+            boolean implicitAcknowledgements) {
         Map<String, String> headers = new HashMap<>();
         headers.put("Content-Type", "application/x-protobuf");
         headers.put("Accept", "application/x-protobuf");
-        if (credential != null) {
-            headers.put("Authorization", basic(credential));
-        }
         session = new Session(info.hasId() ? info.getId().toByteArray() : new byte[0]);
         callbacks = new Callbacks(scheduler, driver, session, implicitAcknowledgements);
         description = new Description(info.toByteArray(), suppressedRoles, new byte[0]);
         subscriber = new Subscriber(masters, session, callbacks, headers, description);
         caller = new Caller(session, headers, callbacks);
-    }
-
-    private static String basic(Credential credential) {
-        // Old copies of Credential have the secret as bytes, newer ones as text.
-        Fields fields = new Fields(credential.toByteArray());
-        String pair = fields.text(1) + ":" + fields.text(2);
-        return "Basic " + Base64.getEncoder().encodeToString(pair.getBytes(StandardCharsets.UTF_8));
     }
 
     /** Subscribes, and goes on until {@link #stop}. */

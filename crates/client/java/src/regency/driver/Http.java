@@ -6,6 +6,7 @@ import java.io.Closeable;
 import java.io.EOFException;
 import java.io.IOException;
 import java.io.InputStream;
+import java.io.OutputStream;
 import java.net.InetSocketAddress;
 import java.net.Socket;
 import java.net.SocketTimeoutException;
@@ -46,12 +47,16 @@ final class Http implements Closeable {
     }
 
     private final String address;
+    private final Connector connector;
+    /** Below TLS, if there is any: closing that would wait for a master that is frozen. */
     private final Socket socket = new Socket();
     private final InputStream in;
+    private final OutputStream out;
 
     /** Connects to a {@code host:port}. */
-    Http(String address, Patience patience) throws IOException {
+    Http(String address, Connector connector, Patience patience) throws IOException {
         this.address = address;
+        this.connector = connector;
         InetSocketAddress target = Addresses.resolve(address);
         if (target.isUnresolved()) {
             throw new UnknownHostException("unknown host");
@@ -59,12 +64,19 @@ final class Http implements Closeable {
         try {
             socket.connect(target, CONNECT_TIMEOUT_MS);
             socket.setTcpNoDelay(true);
-            socket.setSoTimeout(SILENCE_TICK_MS);
-            in = new BufferedInputStream(new PatientStream(socket.getInputStream(), patience));
+            Socket opened = connector.open(socket, target.getHostString());
+            opened.setSoTimeout(SILENCE_TICK_MS);
+            in = new BufferedInputStream(new PatientStream(opened.getInputStream(), patience));
+            out = opened.getOutputStream();
         } catch (IOException e) {
             socket.close();
             throw e;
         }
+    }
+
+    /** Another connection to the same master. */
+    Http another(Patience patience) throws IOException {
+        return new Http(address, connector, patience);
     }
 
     boolean isClosed() {
@@ -87,12 +99,15 @@ final class Http implements Closeable {
                 .append(method).append(' ').append(path).append(" HTTP/1.1\r\n")
                 .append("Host: ").append(address).append("\r\n")
                 .append("Content-Length: ").append(body.length).append("\r\n");
+        if (connector.authorization != null) {
+            head.append("Authorization: ").append(connector.authorization).append("\r\n");
+        }
         headers.forEach((name, value) -> head.append(name).append(": ").append(value).append("\r\n"));
         head.append("\r\n");
         ByteArrayOutputStream request = new ByteArrayOutputStream();
         request.write(head.toString().getBytes(StandardCharsets.ISO_8859_1));
         request.write(body);
-        request.writeTo(socket.getOutputStream());
+        request.writeTo(out);
         return new Answer();
     }
 

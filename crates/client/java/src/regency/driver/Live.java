@@ -33,7 +33,7 @@ final class Live implements Closeable {
                 return calls;
             }
         }
-        Http opened = new Http(address, patience);
+        Http opened = events.another(patience);
         synchronized (this) {
             if (closed) {
                 opened.close();

@@ -15,7 +15,8 @@ final class MasterList extends Masters {
 
     private final List<String> addresses;
 
-    MasterList(List<String> addresses) {
+    MasterList(List<String> addresses, Connector connector) {
+        super(connector);
         this.addresses = addresses;
     }
 
@@ -49,8 +50,8 @@ final class MasterList extends Masters {
         return new Leader(leader.group(1), term);
     }
 
-    private static String status(String address) throws IOException {
-        try (Http http = new Http(address, Http.Patience.of(STATUS_TIMEOUT_MS))) {
+    private String status(String address) throws IOException {
+        try (Http http = new Http(address, connector, Http.Patience.of(STATUS_TIMEOUT_MS))) {
             return http.request("GET", STATUS_PATH, Collections.emptyMap(), new byte[0]).text();
         }
     }

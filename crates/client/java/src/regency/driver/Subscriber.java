@@ -101,7 +101,7 @@ final class Subscriber implements Runnable {
         String address = candidate;
         for (int redirects = 0; redirects <= REDIRECTS_MAX; redirects++) {
             Stream stream = new Stream(address);
-            try (Http http = new Http(address, stream)) {
+            try (Http http = new Http(address, masters.connector, stream)) {
                 if (!session.open(http)) {
                     return false;
                 }

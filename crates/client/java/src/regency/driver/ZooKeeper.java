@@ -40,7 +40,8 @@ final class ZooKeeper extends Masters {
     /** Whom to ask for a subscription. */
     private Leader found = new Leader("", 0);
 
-    ZooKeeper(String url) {
+    ZooKeeper(String url, Connector connector) {
+        super(connector);
         Matcher parts = URL.matcher(url);
         if (!parts.matches()) {
             throw new IllegalArgumentException(

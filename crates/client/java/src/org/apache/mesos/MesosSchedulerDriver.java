@@ -27,7 +27,8 @@ import regency.driver.Wire;
  *
  * <p>It is put on the class path before the class of the same name in the Mesos jar, and has the constructors and
  * methods of all versions of that. The masters are given as {@code host:port,host:port,…} or
- * {@code zk://host:port,…/path}.
+ * {@code zk://host:port,…/path}. It speaks TLS if an address begins with {@code https://}, or if the property
+ * {@code regency.tls.ca} or the variable {@code REGENCY_TLS_CA} names a file of CA certificates.
  *
  * <p>Unlike the native driver it loses no call while a leader is replaced: calls wait, and are sent again until they
  * are answered. So there is no TASK_LOST for tasks that were launched during that time.
@@ -150,11 +151,10 @@ public class MesosSchedulerDriver implements SchedulerDriver {
                 framework = new Framework(
                         this,
                         scheduler,
-                        Masters.of(master),
+                        Masters.of(master, credential),
                         complete(info),
                         suppressedRoles,
-                        implicitAcknowledgements,
-                        credential);
+                        implicitAcknowledgements);
                 framework.start();
                 status = Status.DRIVER_RUNNING;
                 return status;
