@@ -122,6 +122,19 @@ groups:
             logged.
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/poison-entry.md'
 
+      # By the last value, and also during an outage: Prometheus itself refuses an expired certificate.
+      - alert: RegencyCertificateExpired
+        expr: >-
+          count(count by (instance) ((last_over_time(regency_tls_expiry_timestamp_seconds[1h]) > 0) < time()))
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: 'certificates of {{ $value }} masters or agents have expired'
+          description: >-
+            Clients refuse them now, and masters will in 30 days. Make new ones with `regency tls cert` and copy them
+            over the old files; no restart is needed.
+          runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/certificate-expired.md'
+
       - record: regency:page:firing
         expr: count(ALERTS{alertstate="firing", severity="critical", alertname=~"Regency.+"})
 
@@ -380,3 +393,53 @@ groups:
             `regency status` shows whether a framework is disconnected. Restart its scheduler, or tear the framework down
             if it is not used any more.
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/updates-unacknowledged.md'
+
+      # One alert for all that were made together. Without TLS the value is 0.
+      - alert: RegencyCertificateExpires
+        expr: >-
+          min by (certificate) (regency_tls_expiry_timestamp_seconds > 0) - time() < 14 * 86400
+          unless on() regency:page:firing
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'a certificate ({{ $labels.certificate }}) expires in {{ $value | humanizeDuration }}'
+          description: >-
+            Make new ones with `regency tls` and copy them over the old files; no restart is needed.
+          runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/certificate-expires.md'
+
+      # Time to copy a file to all of them.
+      - alert: RegencyAclsDiffer
+        expr: >-
+          count(count_values("digest", regency_acls_digest{job="regency-master"})) > 1
+          unless on() regency:page:firing
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: 'masters have {{ $value }} different sets of ACLs'
+          description: >-
+            What a principal may do depends on the master that answers. Copy the same file to all masters.
+          runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/acls-differ.md'
+
+      - alert: RegencyFileInvalid
+        expr: >-
+          (regency_tls_files_invalid > 0 or regency_access_files_invalid > 0)
+          unless on() regency:page:firing
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.instance }} cannot load changed certificates, credentials or ACLs'
+          description: >-
+            It goes on with the previous content, and would not start again. Its log names the file and the reason.
+          runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/file-invalid.md'
+
+      - alert: RegencyInsecureListener
+        expr: >-
+          sum by (job) (regency_insecure) > 0
+          unless on() regency:page:firing
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $value }} processes of {{ $labels.job }} listen without TLS or authentication'
+          description: >-
+            Their logs name the flags that are missing. Add them, or acknowledge the risk with --insecure.
+          runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/insecure-listener.md'

@@ -58,6 +58,9 @@ fn start(root: &Path, unit: &str, settings: &[(&str, &str)]) -> Service {
         .find_map(|line| line.strip_prefix("EnvironmentFile="));
     let file = file.expect("a file of settings").trim_start_matches('/');
     let example = std::fs::read_to_string(root.join(file)).expect("it is installed");
+    let example = example
+        .replace("\\\n", " ")
+        .replace(" /etc/", &format!(" {}/etc/", root.display()));
     let lines = example.lines().filter(|line| !line.starts_with('#'));
     let mut variables: BTreeMap<&str, &str> =
         lines.filter_map(|line| line.split_once('=')).collect();
@@ -71,13 +74,15 @@ fn start(root: &Path, unit: &str, settings: &[(&str, &str)]) -> Service {
         .expect("a command line")
         .split_whitespace()
         .flat_map(|word| {
-            // A variable in braces is one word, one without as many as it has.
+            // A variable in braces is one word, one without as many as it has, or none if it is not set.
             let braced = word
                 .strip_prefix("${")
                 .and_then(|name| name.strip_suffix('}'));
             match (braced, word.strip_prefix('$')) {
                 (Some(name), _) => vec![variables[name].to_owned()],
-                (None, Some(name)) => variables[name]
+                (None, Some(name)) => variables
+                    .get(name)
+                    .unwrap_or(&"")
                     .split_whitespace()
                     .map(str::to_owned)
                     .collect(),
@@ -96,6 +101,40 @@ fn start(root: &Path, unit: &str, settings: &[(&str, &str)]) -> Service {
     Service(child.expect("the installed program runs"))
 }
 
+/// Makes the certificate of a master or an agent in `dir`, and puts it where deploy/README.md says.
+fn certify(dir: &Path, root: &Path, unit: &str, name: &str) {
+    tls(dir, &["cert", &format!("--{unit}"), name]);
+    let copy = |from: &str, to: &str| {
+        std::fs::copy(dir.join(from), root.join("etc/regency").join(to)).expect("copied")
+    };
+    copy("ca.pem", "ca.pem");
+    for kind in ["pem", "key"] {
+        copy(&format!("{unit}-{name}.{kind}"), &format!("{unit}.{kind}"));
+    }
+}
+
+fn tls(dir: &Path, args: &[&str]) {
+    done(
+        Command::new(binary::regency())
+            .arg("tls")
+            .args(args)
+            .arg("--dir")
+            .arg(dir),
+    );
+}
+
+/// Leaves the settings that earlier releases had, as an upgrade does.
+fn keep_earlier_settings(root: &Path) {
+    let file = root.join("etc/regency/regency.env");
+    let text = std::fs::read_to_string(&file)
+        .expect("it is installed")
+        .replace("\\\n", " ");
+    let earlier = text
+        .split_inclusive('\n')
+        .filter(|line| !line.contains("_SECURITY="));
+    std::fs::write(file, earlier.collect::<String>()).expect("written");
+}
+
 #[tokio::test]
 #[ignore = "needs root and dpkg"]
 async fn the_package_runs_masters_and_agents_from_its_units() {
@@ -106,7 +145,14 @@ async fn the_package_runs_masters_and_agents_from_its_units() {
     let mut packages = packages.map(|entry| entry.path());
     let package = packages.find(|path| path.extension().is_some_and(|e| e == "deb"));
     let package = package.expect("a package");
+    let certificates = dir.path().join("tls");
+    tls(&certificates, &["ca", "--cluster", "production"]);
+    tls(&certificates, &["cert", "--client", "admin"]);
+    run_cluster(&package, &dir.path().join("new"), Some(&certificates)).await;
+    run_cluster(&package, &dir.path().join("upgraded"), None).await;
+}
 
+async fn run_cluster(package: &Path, dir: &Path, certificates: Option<&Path>) {
     let peers: Vec<String> = (1..=3)
         .map(|id| format!("{id}={}:5060:5050:5061", HOSTS[id - 1]))
         .collect();
@@ -115,10 +161,10 @@ async fn the_package_runs_masters_and_agents_from_its_units() {
         .map(|host| format!("{host}:5061"))
         .collect();
     let (peers, agents_at) = (peers.join(","), agents_at.join(","));
-    let roots: Vec<PathBuf> = HOSTS.iter().map(|host| dir.path().join(host)).collect();
+    let roots: Vec<PathBuf> = HOSTS.iter().map(|host| dir.join(host)).collect();
     let mut services = Vec::new();
     for (at, (root, host)) in roots.iter().zip(HOSTS).enumerate() {
-        install(&package, root);
+        install(package, root);
         let id = (at + 1).to_string();
         let settings = [
             ("REGENCY_PEERS", peers.as_str()),
@@ -127,6 +173,10 @@ async fn the_package_runs_masters_and_agents_from_its_units() {
             ("REGENCY_IP", host),
         ];
         let unit = if at < 3 { "master" } else { "agent" };
+        match certificates {
+            Some(dir) => certify(dir, root, unit, &id),
+            None => keep_earlier_settings(root),
+        }
         services.push(start(root, unit, &settings));
     }
 
@@ -136,6 +186,13 @@ async fn the_package_runs_masters_and_agents_from_its_units() {
         command
             .args(args)
             .env("REGENCY_MASTERS", format!("{}:5050", HOSTS[1]));
+        for (name, file) in [
+            ("CA", "ca.pem"),
+            ("CERT", "client-admin.pem"),
+            ("KEY", "client-admin.key"),
+        ] {
+            command.envs(certificates.map(|dir| (format!("REGENCY_TLS_{name}"), dir.join(file))));
+        }
         async {
             tokio::task::spawn_blocking(move || command.output())
                 .await
@@ -152,6 +209,16 @@ async fn the_package_runs_masters_and_agents_from_its_units() {
         .await
         .expect("it runs");
     assert_eq!(String::from_utf8_lossy(&hello.stdout), "hello\n");
+    let mut stranger = Command::new(&regency);
+    stranger
+        .args(["agents", "list", "--masters", &format!("{}:5050", HOSTS[1])])
+        .envs(certificates.map(|dir| ("REGENCY_TLS_CA", dir.join("ca.pem"))));
+    let answer = stranger.output().expect("it runs");
+    assert_eq!(
+        answer.status.success(),
+        certificates.is_none(),
+        "a client without a certificate: {answer:?}"
+    );
     let pages = roots[0].join("usr/share/man/man1");
     assert!(
         pages.join("regency-run.1.gz").exists(),

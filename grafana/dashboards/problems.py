@@ -52,6 +52,11 @@ def _process(metric):
     return f"{metric}{{{MASTER}}}"
 
 
+def _of_all(metric):
+    return f"({_process(metric)} or {metric}{{{AGENT}}})"
+
+
+_EXPIRY = _of_all("regency_tls_expiry_timestamp_seconds")
 _UNREACHABLE = cluster("regency_cluster_agents", where='state="unreachable"')
 _KNOWN = "sum(" + cluster("regency_cluster_agents", by="state", where='state!="gone"') + ")"
 
@@ -197,5 +202,33 @@ PROBLEMS = [
         f"{cluster('regency_cluster_update_age_max_seconds')} > 10 * 60",
         "updates-unacknowledged",
         open=FRAMEWORKS_UID,
+    ),
+    Problem(
+        TICKET,
+        "A certificate expires within 14 days, or has expired",
+        f"min by (certificate) ({_EXPIRY} > 0) - time() < 14 * 86400",
+        "certificate-expires",
+        where=("certificate",),
+    ),
+    Problem(
+        TICKET,
+        "Masters have different ACLs",
+        f'count(count_values("digest", {_process("regency_acls_digest")})) > 1',
+        "acls-differ",
+    ),
+    Problem(
+        TICKET,
+        "Changed certificates, credentials or ACLs cannot be loaded",
+        f"{_of_all('regency_tls_files_invalid')} > 0 or {_of_all('regency_access_files_invalid')} > 0",
+        "file-invalid",
+        where=("instance",),
+    ),
+    Problem(
+        TICKET,
+        "Ports are open without TLS or authentication",
+        f"sum({_of_all('regency_insecure')}) > 0",
+        "insecure-listener",
+        where=COUNT,
+        shown="processes: $1",
     ),
 ]
