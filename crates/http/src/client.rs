@@ -152,7 +152,7 @@ impl Http {
         headers: &[(&'static str, &str)],
         timeout: Duration,
     ) -> Result<Answer, RequestError> {
-        self.whole(Method::GET, address, path, headers, Bytes::new(), timeout)
+        self.request(Method::GET, address, path, headers, Bytes::new(), timeout)
             .await
     }
 
@@ -168,7 +168,7 @@ impl Http {
         body: Bytes,
         timeout: Duration,
     ) -> Result<Answer, RequestError> {
-        self.whole(Method::POST, address, path, headers, body, timeout)
+        self.request(Method::POST, address, path, headers, body, timeout)
             .await
     }
 
@@ -197,7 +197,11 @@ impl Http {
         within(timeout, address, self.head(address, request)).await
     }
 
-    async fn whole(
+    /// A request with any method, read as a whole.
+    ///
+    /// # Errors
+    /// When there is no answer; an answer that says "no" is not an error here.
+    pub async fn request(
         &self,
         method: Method,
         address: &str,

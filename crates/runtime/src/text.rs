@@ -30,7 +30,11 @@ pub fn given(value: Option<&str>) -> Option<&str> {
     value.map(str::trim).filter(|value| !value.is_empty())
 }
 
-fn text_of(bytes: &[u8]) -> io::Result<String> {
+/// The text in the bytes of a file.
+///
+/// # Errors
+/// When they are neither UTF-8 nor UTF-16 with a byte-order mark.
+pub fn text_of(bytes: &[u8]) -> io::Result<String> {
     let text = match bytes {
         [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes)?,
         [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes)?,
