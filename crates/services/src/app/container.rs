@@ -1,0 +1,188 @@
+//! Containers, their networks and their volumes.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use super::port::PortMapping;
+use super::{App, Labels};
+use crate::error::Violations;
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(crate) struct Container {
+    pub(super) r#type: Containerizer,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) docker: Option<Docker>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) port_mappings: Option<Vec<PortMapping>>,
+    pub(crate) volumes: Vec<Volume>,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "UPPERCASE")]
+pub(super) enum Containerizer {
+    #[default]
+    Docker,
+    Mesos,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(crate) struct Docker {
+    pub(crate) image: String,
+    pub(crate) force_pull_image: bool,
+    pub(crate) privileged: bool,
+    pub(crate) parameters: Vec<Parameter>,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Parameter {
+    pub(crate) key: String,
+    pub(crate) value: String,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(crate) struct Volume {
+    pub(crate) container_path: String,
+    pub(crate) mode: Mode,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) host_path: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    persistent: Option<Persistent>,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "UPPERCASE")]
+pub(crate) enum Mode {
+    Ro,
+    #[default]
+    Rw,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+struct Persistent {
+    /// In MiB.
+    size: u32,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    r#type: Option<String>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Network {
+    pub(crate) mode: NetworkMode,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) name: Option<String>,
+    #[serde(skip_serializing_if = "Labels::is_empty")]
+    pub(crate) labels: Labels,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum NetworkMode {
+    Host,
+    #[serde(rename = "container/bridge")]
+    Bridge,
+    #[default]
+    Container,
+}
+
+impl App {
+    /// Its Docker image.
+    #[must_use]
+    pub fn image(&self) -> Option<&str> {
+        Some(&self.container.as_ref()?.docker.as_ref()?.image)
+    }
+
+    pub(crate) fn network_mode(&self) -> NetworkMode {
+        self.networks
+            .first()
+            .map_or(NetworkMode::Host, |network| network.mode)
+    }
+
+    /// Path in the sandbox and size in MiB of each persistent volume.
+    pub(crate) fn persistent_volumes(&self) -> impl Iterator<Item = (&str, u32)> {
+        let volumes = self.container.iter().flat_map(|it| &it.volumes);
+        volumes.filter_map(|it| Some((it.container_path.as_str(), it.persistent.as_ref()?.size)))
+    }
+
+    /// Whether persistent volumes tie its instances to their agents.
+    pub(crate) fn is_resident(&self) -> bool {
+        self.persistent_volumes().next().is_some()
+    }
+}
+
+pub(super) fn validate(app: &App, wrong: &mut Violations) {
+    if app.networks.len() > 1 {
+        wrong.add("/networks", "a container can join one network only");
+    }
+    if app.network_mode() != NetworkMode::Host && app.image().is_none() {
+        wrong.add(
+            "/networks(0)/mode",
+            "must be 'host' without a Docker container",
+        );
+    }
+    if app
+        .networks
+        .first()
+        .is_some_and(|it| (it.mode == NetworkMode::Container) != it.name.is_some())
+    {
+        wrong.add(
+            "/networks(0)/name",
+            "is required for the mode 'container', and allowed for no other",
+        );
+    }
+    let Some(container) = &app.container else {
+        return;
+    };
+    match (container.r#type, app.image()) {
+        (Containerizer::Docker, None | Some("")) => {
+            wrong.add("/container/docker/image", "is required for the type DOCKER");
+        }
+        (Containerizer::Mesos, Some(_)) => {
+            wrong.add(
+                "/container/type",
+                "agents run images with Docker only; use the type DOCKER",
+            );
+        }
+        _ => {}
+    }
+    let mut paths = BTreeSet::new();
+    for (n, volume) in container.volumes.iter().enumerate() {
+        let mut add =
+            |field, message: &str| wrong.add(format!("/container/volumes({n}){field}"), message);
+        let path = volume.container_path.as_str();
+        if path.is_empty() || !paths.insert(path) {
+            add(
+                "/containerPath",
+                &format!("'{path}' is empty or used twice"),
+            );
+        }
+        if volume.host_path.is_some() == volume.persistent.is_some() {
+            add("", "needs either 'hostPath' or 'persistent'");
+        }
+        let Some(persistent) = &volume.persistent else {
+            continue;
+        };
+        if path.contains(['/', '\0']) || matches!(path, "." | "..") {
+            add(
+                "/containerPath",
+                &format!("'{path}' must be a name in the sandbox, without slashes"),
+            );
+        }
+        if volume.mode != Mode::Rw {
+            add("/mode", "must be RW for a persistent volume");
+        }
+        if persistent.size == 0 {
+            add("/persistent/size", "must be 1 or more");
+        }
+        if let Some(kind) = persistent.r#type.as_ref().filter(|kind| *kind != "root") {
+            add(
+                "/persistent/type",
+                &format!("is '{kind}'; only 'root' is supported"),
+            );
+        }
+    }
+}

@@ -1,0 +1,247 @@
+//! The definition of an app, with the field names and defaults of Marathon 1.11.
+//!
+//! These types are the JSON of the API and the stored form at once. Fields that are not set are left out:
+//! Marathon's Python client fails on keys that it does not know.
+
+mod check;
+mod container;
+mod legacy;
+mod port;
+mod read;
+#[cfg(test)]
+mod tests;
+mod validate;
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+pub(crate) use self::check::{HealthCheck, HealthProtocol, ReadinessCheck};
+pub(crate) use self::container::{Container, Mode, Network, NetworkMode};
+use self::port::PortDefinition;
+pub use self::port::SERVICE_PORTS;
+pub(crate) use self::read::{object, read};
+use crate::{PathId, RunAs, framework};
+
+pub(crate) type Labels = BTreeMap<String, String>;
+
+/// What to run, how often and where.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct App {
+    /// Its path.
+    pub id: PathId,
+    /// A command for the shell.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cmd: Option<String>,
+    /// A program with its arguments, or arguments for the entry point of the image.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub args: Vec<String>,
+    /// The user of its tasks.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub user: Option<String>,
+    /// The role that its resources are allocated to.
+    pub role: String,
+    /// How many are to run.
+    pub instances: u32,
+    /// Processors of each instance.
+    pub cpus: f64,
+    /// Memory of each instance, in MiB.
+    pub mem: f64,
+    /// Disk of each sandbox, in MiB.
+    pub disk: f64,
+    /// GPUs of each instance.
+    pub gpus: u32,
+    /// For load balancers and other tools.
+    pub labels: BTreeMap<String, String>,
+    /// Field, operator and value of each rule of placement.
+    pub constraints: Vec<Vec<String>>,
+    /// Apps and groups that are deployed before it.
+    pub dependencies: Vec<PathId>,
+    pub(crate) env: Labels,
+    pub(crate) executor: String,
+    pub(crate) fetch: Vec<Artifact>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) resource_limits: BTreeMap<String, Limit>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) accepted_resource_roles: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) container: Option<Container>,
+    pub(crate) networks: Vec<Network>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) port_definitions: Option<Vec<PortDefinition>>,
+    pub(crate) require_ports: bool,
+    pub(crate) health_checks: Vec<HealthCheck>,
+    pub(crate) readiness_checks: Vec<ReadinessCheck>,
+    pub(crate) backoff_seconds: f64,
+    pub(crate) backoff_factor: f64,
+    pub(crate) max_launch_delay_seconds: f64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) task_kill_grace_period_seconds: Option<u32>,
+    pub(crate) kill_selection: KillSelection,
+    pub(crate) upgrade_strategy: UpgradeStrategy,
+    pub(crate) unreachable_strategy: UnreachableStrategy,
+}
+
+impl Default for App {
+    fn default() -> Self {
+        Self {
+            id: PathId::root(),
+            cmd: None,
+            args: Vec::new(),
+            user: None,
+            role: regency_resources::role::DEFAULT.to_owned(),
+            instances: 1,
+            cpus: 1.0,
+            mem: 128.0,
+            disk: 0.0,
+            gpus: 0,
+            labels: Labels::new(),
+            constraints: Vec::new(),
+            dependencies: Vec::new(),
+            env: Labels::new(),
+            executor: String::new(),
+            fetch: Vec::new(),
+            resource_limits: BTreeMap::new(),
+            accepted_resource_roles: Vec::new(),
+            container: None,
+            networks: Vec::new(),
+            port_definitions: None,
+            require_ports: false,
+            health_checks: Vec::new(),
+            readiness_checks: Vec::new(),
+            backoff_seconds: 1.0,
+            backoff_factor: 1.15,
+            max_launch_delay_seconds: 300.0,
+            task_kill_grace_period_seconds: None,
+            kill_selection: KillSelection::YoungestFirst,
+            upgrade_strategy: UpgradeStrategy::default(),
+            unreachable_strategy: UnreachableStrategy::After(Timeouts::default()),
+        }
+    }
+}
+
+impl App {
+    /// What the ACLs look at.
+    #[must_use]
+    pub fn run_as(&self) -> RunAs {
+        RunAs {
+            user: self.user.as_deref().unwrap_or(framework::USER).to_owned(),
+            role: self.role.clone(),
+            has_volumes: self.is_resident(),
+        }
+    }
+
+    /// Whether running instances of `other` need no restart to be instances of this.
+    pub(crate) fn has_config_of(&self, other: &Self) -> bool {
+        let instances = self.instances;
+        *self
+            == Self {
+                instances,
+                ..other.clone()
+            }
+    }
+
+    /// The bounds of an upgrade. They always leave room to replace one instance.
+    pub(crate) fn capacity(&self) -> Capacity {
+        let strategy = &self.upgrade_strategy;
+        let healthy_min = times(self.instances, strategy.minimum_health_capacity).ceil() as usize;
+        let extra = times(self.instances, strategy.maximum_over_capacity).floor() as usize;
+        let mut capacity = Capacity {
+            healthy_min,
+            active_max: self.instances as usize + extra,
+        };
+        if healthy_min == capacity.active_max {
+            match self.is_resident() {
+                // The new instance needs the volumes of the old one.
+                true => capacity.healthy_min = healthy_min.saturating_sub(1),
+                false => capacity.active_max += 1,
+            }
+        }
+        capacity
+    }
+}
+
+/// A product that can be rounded: in floating point, 100 times 0.07 is more than 7.
+pub(crate) fn times(instances: u32, factor: f64) -> f64 {
+    (f64::from(instances) * factor * 1e6).round() / 1e6
+}
+
+/// How many instances must serve during an upgrade, and how many may exist.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Capacity {
+    pub(crate) healthy_min: usize,
+    pub(crate) active_max: usize,
+}
+
+/// A file that is downloaded into the sandbox.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Artifact {
+    pub(crate) uri: String,
+    #[serde(default = "yes")]
+    pub(crate) extract: bool,
+    #[serde(default)]
+    pub(crate) executable: bool,
+    #[serde(default)]
+    pub(crate) cache: bool,
+    #[serde(alias = "outputFile", skip_serializing_if = "Option::is_none")]
+    pub(crate) dest_path: Option<String>,
+}
+
+fn yes() -> bool {
+    true
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[serde(
+    rename_all = "lowercase",
+    expecting = "expected a number or \"unlimited\""
+)]
+pub(crate) enum Limit {
+    Unlimited,
+    #[serde(untagged)]
+    Amount(f64),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "SCREAMING_SNAKE_CASE")]
+pub(crate) enum KillSelection {
+    YoungestFirst,
+    OldestFirst,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(crate) struct UpgradeStrategy {
+    minimum_health_capacity: f64,
+    maximum_over_capacity: f64,
+}
+
+impl Default for UpgradeStrategy {
+    fn default() -> Self {
+        Self {
+            minimum_health_capacity: 1.0,
+            maximum_over_capacity: 1.0,
+        }
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[serde(
+    rename_all = "lowercase",
+    expecting = "expected \"disabled\", or inactiveAfterSeconds and expungeAfterSeconds as whole numbers"
+)]
+pub(crate) enum UnreachableStrategy {
+    Disabled,
+    #[serde(untagged)]
+    After(Timeouts),
+}
+
+/// When an unreachable instance is replaced, and when it is given up.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(crate) struct Timeouts {
+    pub(crate) inactive_after_seconds: u32,
+    pub(crate) expunge_after_seconds: u32,
+}

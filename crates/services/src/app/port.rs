@@ -1,0 +1,211 @@
+//! Ports: `portDefinitions` on the network of the host, `container.portMappings` on any other.
+
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
+
+use serde::{Deserialize, Serialize};
+
+use super::{App, Labels, NetworkMode};
+use crate::Error;
+use crate::error::Violations;
+use crate::id::is_dns_label;
+
+/// Where service ports are taken from. They are numbers for load balancers; no agent opens them.
+pub const SERVICE_PORTS: RangeInclusive<u16> = 10_000..=20_000;
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Protocol {
+    #[default]
+    Tcp,
+    Udp,
+    #[serde(rename = "udp,tcp", alias = "tcp,udp")]
+    Both,
+}
+
+impl Protocol {
+    fn names(self) -> &'static [&'static str] {
+        match self {
+            Self::Tcp => &["tcp"],
+            Self::Udp => &["udp"],
+            Self::Both => &["udp", "tcp"],
+        }
+    }
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct PortDefinition {
+    port: u16,
+    protocol: Protocol,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    name: Option<String>,
+    labels: Labels,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(super) struct PortMapping {
+    container_port: u16,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    host_port: Option<u16>,
+    service_port: u16,
+    protocol: Protocol,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    name: Option<String>,
+    labels: Labels,
+}
+
+/// A port of either kind.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Port<'a> {
+    /// The port that it needs on the agent; 0 for any.
+    pub(crate) host: Option<u16>,
+    /// The port in the container; 0 for the same as on the agent.
+    pub(crate) container: u16,
+    pub(crate) service: u16,
+    pub(crate) protocols: &'static [&'static str],
+    pub(crate) name: Option<&'a String>,
+    pub(crate) labels: &'a Labels,
+}
+
+impl App {
+    fn port_mappings(&self) -> impl Iterator<Item = &PortMapping> {
+        self.container
+            .iter()
+            .flat_map(|it| &it.port_mappings)
+            .flatten()
+    }
+
+    pub(crate) fn ports(&self) -> Vec<Port<'_>> {
+        let defined = self.port_definitions.iter().flatten().map(|it| Port {
+            host: Some(if self.require_ports { it.port } else { 0 }),
+            container: 0,
+            service: it.port,
+            protocols: it.protocol.names(),
+            name: it.name.as_ref(),
+            labels: &it.labels,
+        });
+        let mapped = self.port_mappings().map(|it| Port {
+            host: it.host_port,
+            container: it.container_port,
+            service: it.service_port,
+            protocols: it.protocol.names(),
+            name: it.name.as_ref(),
+            labels: &it.labels,
+        });
+        defined.chain(mapped).collect()
+    }
+
+    pub(crate) fn service_ports(&self) -> Vec<u16> {
+        self.ports().iter().map(|port| port.service).collect()
+    }
+
+    /// Gives an app that says nothing of ports one, where the network has ports on the agent.
+    pub(super) fn complete_ports(&mut self) {
+        let name = Some("default".to_owned());
+        match (self.network_mode(), &mut self.container) {
+            (NetworkMode::Host, _) => {
+                self.port_definitions.get_or_insert_with(|| {
+                    vec![PortDefinition {
+                        name,
+                        ..PortDefinition::default()
+                    }]
+                });
+            }
+            (NetworkMode::Bridge, Some(container)) => {
+                let default = || {
+                    vec![PortMapping {
+                        name,
+                        ..PortMapping::default()
+                    }]
+                };
+                for mapping in container.port_mappings.get_or_insert_with(default) {
+                    mapping.host_port.get_or_insert(0);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Replaces each service port 0: by the one at its place in `before`, so that the same file changes
+    /// nothing when it is applied again, or else by one that is not `taken`.
+    pub(crate) fn assign_service_ports(
+        &mut self,
+        before: &[u16],
+        taken: &mut BTreeSet<u16>,
+    ) -> Result<(), Error> {
+        let given = self.service_ports();
+        taken.extend(&given);
+        let defined = self
+            .port_definitions
+            .iter_mut()
+            .flatten()
+            .map(|it| &mut it.port);
+        let mappings = self
+            .container
+            .iter_mut()
+            .flat_map(|it| &mut it.port_mappings);
+        let ports = defined.chain(mappings.flatten().map(|it| &mut it.service_port));
+        let mut free = SERVICE_PORTS.filter(|port| taken.insert(*port));
+        for (n, port) in ports.enumerate().filter(|(_, port)| **port == 0) {
+            let kept = before.get(n).copied().filter(|port| !given.contains(port));
+            *port = kept.or_else(|| free.next()).ok_or_else(|| {
+                let (first, last) = SERVICE_PORTS.into_inner();
+                Error::invalid(
+                    "/",
+                    format!("all service ports from {first} to {last} are taken; name one"),
+                )
+            })?;
+        }
+        Ok(())
+    }
+}
+
+pub(super) fn validate(app: &App, wrong: &mut Violations) {
+    let on_host = app.network_mode() == NetworkMode::Host;
+    if on_host && app.port_mappings().next().is_some() {
+        return wrong.add(
+            "/container/portMappings",
+            "need a network of the mode 'container/bridge' or 'container'",
+        );
+    }
+    if !on_host && app.port_definitions.iter().flatten().next().is_some() {
+        return wrong.add(
+            "/portDefinitions",
+            "are for the network of the host; use container.portMappings",
+        );
+    }
+    let list = if on_host {
+        "/portDefinitions"
+    } else {
+        "/container/portMappings"
+    };
+    let (mut names, mut numbers) = (BTreeSet::new(), BTreeSet::new());
+    for (n, port) in app.ports().into_iter().enumerate() {
+        let mut add = |field, message: &str| wrong.add(format!("{list}({n}){field}"), message);
+        if let Some(name) = port
+            .name
+            .filter(|name| !is_dns_label(name) || !names.insert(*name))
+        {
+            add(
+                "/name",
+                &format!("'{name}' must be unique, and of lowercase letters, digits and hyphens"),
+            );
+        }
+        let number = if on_host {
+            port.service
+        } else {
+            port.host.unwrap_or(0)
+        };
+        if number != 0 && !port.protocols.iter().all(|it| numbers.insert((number, it))) {
+            add("", &format!("port {number} is used twice"));
+        }
+        if on_host && app.require_ports && number == 0 {
+            add("/port", "must not be 0 with requirePorts");
+        }
+        if port.host.is_none() && port.container == 0 {
+            add("/containerPort", "must not be 0 without a hostPort");
+        }
+    }
+}

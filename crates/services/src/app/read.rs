@@ -1,0 +1,151 @@
+//! From the JSON of a request to a complete, valid app.
+
+use serde_json::{Map, Value, json};
+
+use super::{
+    App, Network, NetworkMode, Timeouts, UnreachableStrategy, UpgradeStrategy, legacy, validate,
+};
+use crate::error::{Violations, typed};
+use crate::{Error, PathId};
+
+/// Fields that are absent from the JSON of an app that does not set them.
+const OPTIONAL: [&str; 9] = [
+    "acceptedResourceRoles",
+    "args",
+    "cmd",
+    "container",
+    "portDefinitions",
+    "portMappings",
+    "resourceLimits",
+    "taskKillGracePeriodSeconds",
+    "user",
+];
+
+/// The members of an object. A null is the same as an absent member, and 2.0 the same as 2.
+pub(crate) fn object(value: &Value) -> Result<Map<String, Value>, Error> {
+    match simplified(value) {
+        Value::Object(members) => Ok(members),
+        _ => Err(Error::malformed("/", "expected an object")),
+    }
+}
+
+fn simplified(value: &Value) -> Value {
+    match value {
+        Value::Object(members) => {
+            let set = members.iter().filter(|(_, member)| !member.is_null());
+            set.map(|(key, member)| (key.clone(), simplified(member)))
+                .collect()
+        }
+        Value::Array(items) => items.iter().map(simplified).collect(),
+        _ => match value.as_f64() {
+            Some(number) if f64::from(number as u32) == number => json!(number as u32),
+            _ => value.clone(),
+        },
+    }
+}
+
+/// Reads the app `id`. Fields that `body` lacks are those of `base`, or else the defaults.
+pub(crate) fn read(
+    id: &PathId,
+    body: &Value,
+    base: Option<&App>,
+    default_role: &str,
+) -> Result<App, Error> {
+    let mut given = object(body)?;
+    legacy::refuse_unsupported(body)?;
+    legacy::translate(&mut given)?;
+    given.insert("id".to_owned(), json!(id));
+    if let Some(Value::Array(dependencies)) = given.get_mut("dependencies") {
+        for (n, dependency) in dependencies.iter_mut().enumerate() {
+            if let Value::String(text) = dependency {
+                let invalid = |why| Error::invalid(format!("/dependencies({n})"), why);
+                *text = id.parent().join(text).map_err(invalid)?.to_string();
+            }
+        }
+    }
+    if let Some(Value::Array(constraints)) = given.get_mut("constraints") {
+        let values = constraints.iter_mut().filter_map(|it| it.get_mut(2));
+        values
+            .filter(|it| it.is_number())
+            .for_each(|it| *it = it.to_string().into());
+    }
+    let mut merged = base.map_or_else(|| json!({"role": default_role}), |base| json!(base));
+    for (key, value) in &given {
+        merged[key] = value.clone();
+    }
+    let mut app: App = typed(&merged)?;
+    if app.network_mode() != NetworkMode::Host && !given.contains_key("portDefinitions") {
+        app.port_definitions = None;
+    }
+    complete(&mut app, &merged);
+    let mut wrong = Violations::default();
+    find_misspelt("", &merged, &json!(app), &mut wrong);
+    validate::app(&app, &mut wrong);
+    wrong.into_result()?;
+    validate::task(&app)?;
+    Ok(app)
+}
+
+/// Fills in the defaults that depend on other fields.
+fn complete(app: &mut App, given: &Value) {
+    app.cmd.take_if(|cmd| cmd.is_empty());
+    app.user.take_if(|user| user.is_empty());
+    if app.networks.is_empty() {
+        app.networks.push(Network {
+            mode: NetworkMode::Host,
+            ..Network::default()
+        });
+    }
+    app.complete_ports();
+    app.health_checks
+        .iter_mut()
+        .for_each(super::HealthCheck::complete);
+    if app.is_resident() && given.get("upgradeStrategy").is_none() {
+        app.upgrade_strategy = UpgradeStrategy {
+            minimum_health_capacity: 0.5,
+            maximum_over_capacity: 0.0,
+        };
+    }
+    if app.is_resident() && given.get("unreachableStrategy").is_none() {
+        app.unreachable_strategy = UnreachableStrategy::After(Timeouts {
+            inactive_after_seconds: 3600,
+            expunge_after_seconds: 7 * 24 * 3600,
+        });
+    }
+}
+
+/// Unknown fields are ignored, as in Marathon, since clients send back what they read. But an app with
+/// `healthCheck` would run unchecked, so what is one slip away from a field is refused.
+fn find_misspelt(path: &str, given: &Value, understood: &Value, wrong: &mut Violations) {
+    match (given, understood) {
+        (Value::Array(given), Value::Array(understood)) => {
+            for (n, (given, understood)) in given.iter().zip(understood).enumerate() {
+                find_misspelt(&format!("{path}({n})"), given, understood, wrong);
+            }
+        }
+        (Value::Object(given), Value::Object(understood)) => {
+            for (key, value) in given {
+                let path = format!("{path}/{key}");
+                if let Some(understood) = understood.get(key) {
+                    find_misspelt(&path, value, understood, wrong);
+                    continue;
+                }
+                let plain = key.to_lowercase().replace(['_', '-'], "");
+                let is_meant = |field: &&str| {
+                    field != key
+                        && field.len().abs_diff(plain.len()) <= 1
+                        && strsim::osa_distance(&plain, &field.to_lowercase()) <= 1
+                };
+                if let Some(meant) = understood
+                    .keys()
+                    .map(String::as_str)
+                    .chain(OPTIONAL)
+                    .find(is_meant)
+                {
+                    wrong.add(path, format!("is not a field; did you mean '{meant}'?"));
+                }
+            }
+        }
+        _ => {}
+    }
+}

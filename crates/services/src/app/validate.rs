@@ -1,0 +1,184 @@
+//! What an app must satisfy by itself. Its relations to other apps are checked in [`crate::request`].
+
+use prost::Message as _;
+use regency_resources::{Milli, role};
+use regency_wire::validate;
+
+use super::{App, Limit, UnreachableStrategy, check, container, port};
+use crate::constraint::Constraint;
+use crate::error::Violations;
+use crate::{Error, task_info};
+
+/// Each is tried on each agent, and may hold a compiled pattern.
+const CONSTRAINTS_MAX: usize = 32;
+
+pub(super) fn app(app: &App, wrong: &mut Violations) {
+    command(app, wrong);
+    numbers(app, wrong);
+    placement(app, wrong);
+    container::validate(app, wrong);
+    port::validate(app, wrong);
+    check::validate(app, wrong);
+}
+
+fn command(app: &App, wrong: &mut Violations) {
+    match (&app.cmd, app.args.is_empty(), app.image()) {
+        (Some(_), false, _) => wrong.add(
+            "/",
+            "has both 'cmd' and 'args'; set one of them, or empty the other",
+        ),
+        (None, true, None) => wrong.add("/", "needs 'cmd', 'args' or a container with an image"),
+        _ => {}
+    }
+    if !matches!(app.executor.as_str(), "" | "//cmd") {
+        wrong.add("/executor", "custom executors are not supported");
+    }
+    for (name, value) in &app.env {
+        if name.is_empty() || name.contains(['=', '\0']) || value.contains('\0') {
+            wrong.add(
+                format!("/env/{name}"),
+                "needs a name without '=', and must not contain NUL",
+            );
+        }
+    }
+    for name in app
+        .labels
+        .keys()
+        .filter(|name| name.starts_with(task_info::LABEL_PREFIX))
+    {
+        wrong.add(format!("/labels/{name}"), "is reserved");
+    }
+    for (n, _) in app
+        .fetch
+        .iter()
+        .enumerate()
+        .filter(|(_, it)| it.uri.is_empty())
+    {
+        wrong.add(format!("/fetch({n})/uri"), "must not be empty");
+    }
+}
+
+fn numbers(app: &App, wrong: &mut Violations) {
+    const YEAR: f64 = 365.0 * 24.0 * 3600.0;
+    let (most, upgrade) = (Milli::INPUT_MAX.to_f64(), &app.upgrade_strategy);
+    for (path, value, min, max) in [
+        ("/cpus", app.cpus, 0.0, most),
+        ("/mem", app.mem, 0.0, most),
+        ("/disk", app.disk, 0.0, most),
+        ("/backoffSeconds", app.backoff_seconds, 0.0, YEAR),
+        ("/backoffFactor", app.backoff_factor, 1.0, YEAR),
+        (
+            "/maxLaunchDelaySeconds",
+            app.max_launch_delay_seconds,
+            0.0,
+            YEAR,
+        ),
+        (
+            "/upgradeStrategy/minimumHealthCapacity",
+            upgrade.minimum_health_capacity,
+            0.0,
+            1.0,
+        ),
+        (
+            "/upgradeStrategy/maximumOverCapacity",
+            upgrade.maximum_over_capacity,
+            0.0,
+            1.0,
+        ),
+    ] {
+        if value < min {
+            wrong.add(path, format!("got {value}, expected {min} or more"));
+        } else if value > max {
+            wrong.add(path, format!("got {value}, expected {max} or less"));
+        }
+    }
+    if app.cpus < 0.001 && app.mem < 0.001 {
+        wrong.add("/cpus", "an instance needs some cpus or some mem");
+    }
+    for (name, limit) in &app.resource_limits {
+        let path = format!("/resourceLimits/{name}");
+        let asked = if name == "cpus" { app.cpus } else { app.mem };
+        if name != "cpus" && name != "mem" {
+            wrong.add(path, "only cpus and mem have limits");
+        } else if matches!(limit, Limit::Amount(limit) if *limit < asked) {
+            wrong.add(
+                path,
+                format!("is less than the {asked} that the app asks for"),
+            );
+        }
+    }
+    if let UnreachableStrategy::After(after) = app.unreachable_strategy
+        && after.expunge_after_seconds < after.inactive_after_seconds
+    {
+        wrong.add(
+            "/unreachableStrategy/expungeAfterSeconds",
+            "must not be less than inactiveAfterSeconds",
+        );
+    }
+    if app.is_resident() && upgrade.maximum_over_capacity > 0.0 {
+        wrong.add(
+            "/upgradeStrategy/maximumOverCapacity",
+            "must be 0 with persistent volumes",
+        );
+    }
+}
+
+fn placement(app: &App, wrong: &mut Violations) {
+    if let Err(error) = role::validate(&app.role) {
+        wrong.add("/role", error);
+    }
+    if app.is_resident() && app.role == role::DEFAULT {
+        wrong.add(
+            "/role",
+            "persistent volumes are reserved for a role; name one other than '*'",
+        );
+    }
+    for accepted in &app.accepted_resource_roles {
+        if accepted != role::DEFAULT && !role::is_within(&app.role, accepted) {
+            wrong.add(
+                "/acceptedResourceRoles",
+                format!(
+                    "resources of '{accepted}' are not offered to the role '{}'; set 'role' too",
+                    app.role
+                ),
+            );
+        }
+    }
+    if app.constraints.len() > CONSTRAINTS_MAX {
+        return wrong.add(
+            "/constraints",
+            format!(
+                "has {}; the limit is {CONSTRAINTS_MAX}",
+                app.constraints.len()
+            ),
+        );
+    }
+    for (n, words) in app.constraints.iter().enumerate() {
+        if let Err(why) = Constraint::new(words) {
+            wrong.add(format!("/constraints({n})"), why);
+        }
+    }
+}
+
+/// Refuses now what the masters would refuse at each launch.
+pub(super) fn task(app: &App) -> Result<(), Error> {
+    let task = task_info::sample(app);
+    if let Some(container) = &task.container {
+        validate::container::container(container)
+            .map_err(|why| Error::invalid("/container", why))?;
+    }
+    if let Some(command) = &task.command {
+        validate::task::command_in(command, task.container.as_ref())
+            .map_err(|why| Error::invalid("/", why))?;
+    }
+    match task.encoded_len() {
+        ..=task_info::BYTES_MAX => Ok(()),
+        n => Err(Error::invalid(
+            "/",
+            format!(
+                "its tasks would have {n} bytes; the limit is {}",
+                task_info::BYTES_MAX
+            ),
+        )),
+    }
+}

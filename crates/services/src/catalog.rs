@@ -1,0 +1,193 @@
+//! Apps, groups and deployments as one state has them.
+
+mod advance;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use imbl::{OrdMap, OrdSet};
+use regency_state::State;
+use regency_types::{AgentId, TaskId, TaskKey};
+use serde::{Deserialize, Serialize};
+
+use crate::constraint::Host;
+use crate::{Definition, Deployment, Error, Instance, PathId, Rights, Service, Version, framework};
+
+/// A group that was defined. Other groups exist only as long as they contain something.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Group {
+    /// Apps and groups that are deployed before its apps.
+    pub dependencies: Vec<PathId>,
+    /// When it was written.
+    pub version: Version,
+    /// Who wrote it.
+    #[serde(skip)]
+    pub author: Option<String>,
+}
+
+/// The documents and tasks of one state, parsed and sorted by app. `clone` costs O(1), and
+/// [`Catalog::advance`] costs what changed.
+#[derive(Debug, Clone, Default)]
+pub struct Catalog {
+    /// Empty as long as there are no documents.
+    pub(crate) state: State,
+    pub(crate) head: Version,
+    pub(crate) services: OrdMap<PathId, Arc<Service>>,
+    pub(crate) groups: OrdMap<PathId, Group>,
+    /// With those that ended lately.
+    pub(crate) deployments: OrdMap<String, Arc<Deployment>>,
+    pub(crate) instances: OrdMap<TaskId, Arc<Instance>>,
+    pub(crate) hosts: OrdMap<AgentId, Arc<Host>>,
+    /// Tasks of the framework that have an update to acknowledge.
+    pub(crate) unacknowledged: OrdSet<TaskKey>,
+    unreadable: OrdMap<String, String>,
+}
+
+impl Catalog {
+    /// That of a state.
+    #[must_use]
+    pub fn of(state: &State) -> Self {
+        let mut catalog = Self::default();
+        catalog.advance(state);
+        catalog
+    }
+
+    /// Whether anybody ever wrote an app or a group.
+    #[must_use]
+    pub fn is_used(&self) -> bool {
+        self.state.n_documents() > 0
+    }
+
+    /// The apps that the caller may see, in the order of their ids.
+    pub fn apps<'a>(
+        &'a self,
+        rights: &'a dyn Rights,
+    ) -> impl Iterator<Item = (&'a Service, &'a Definition)> {
+        self.services
+            .values()
+            .filter_map(|service| visible(service, rights))
+    }
+
+    /// One app.
+    ///
+    /// # Errors
+    /// If there is none, or the caller may not see it.
+    pub fn app(&self, id: &PathId, rights: &dyn Rights) -> Result<(&Service, &Definition), Error> {
+        let found = self
+            .services
+            .get(id)
+            .and_then(|service| visible(service, rights));
+        found.ok_or_else(|| Error::unknown("App", id))
+    }
+
+    /// One version of an app.
+    ///
+    /// # Errors
+    /// If it is not kept, or the caller may not see it.
+    pub fn app_version(
+        &self,
+        id: &PathId,
+        version: Version,
+        rights: &dyn Rights,
+    ) -> Result<&Definition, Error> {
+        let found = self
+            .app(id, rights)?
+            .0
+            .versions()
+            .find(|it| it.version == version);
+        match found.filter(|it| rights.may_view(Some(&it.app.run_as()))) {
+            Some(definition) => Ok(definition),
+            None => Err(Error::NotFound(format!(
+                "App '{id}' does not exist in version {version}"
+            ))),
+        }
+    }
+
+    /// The running deployments that the caller may see, the oldest first.
+    #[must_use]
+    pub fn deployments(&self, rights: &dyn Rights) -> Vec<&Deployment> {
+        let mut all: Vec<_> = self
+            .running()
+            .filter(|it| it.listed && it.is_visible(self, rights))
+            .collect();
+        all.sort_by_key(|deployment| deployment.version);
+        all
+    }
+
+    /// One deployment, until a minute after its end.
+    ///
+    /// # Errors
+    /// If there is none, or the caller may not see it.
+    pub fn deployment(&self, id: &str, rights: &dyn Rights) -> Result<&Deployment, Error> {
+        match self.deployments.get(id) {
+            Some(deployment) if deployment.listed && deployment.is_visible(self, rights) => {
+                Ok(deployment)
+            }
+            _ => Err(Error::unknown("DeploymentPlan", id)),
+        }
+    }
+
+    /// The key of each document that cannot be read, and why. Instances of such an app are left alone.
+    pub fn unreadable(&self) -> impl Iterator<Item = (&String, &String)> {
+        self.unreadable.iter()
+    }
+
+    pub(crate) fn running(&self) -> impl Iterator<Item = &Deployment> {
+        self.deployments
+            .values()
+            .map(|it| &**it)
+            .filter(|it| it.end.is_none())
+    }
+
+    pub(crate) fn definition(&self, id: &PathId) -> Option<&Arc<Definition>> {
+        self.services.get(id)?.definition()
+    }
+
+    /// The services at and below a path.
+    pub(crate) fn within<'a>(
+        &'a self,
+        group: &'a PathId,
+    ) -> impl Iterator<Item = &'a Arc<Service>> {
+        let from = self
+            .services
+            .range(group.clone()..)
+            .map(|(_, service)| service);
+        from.take_while(|it| it.id.as_str().starts_with(group.as_str()))
+            .filter(|it| it.id.is_within(group))
+    }
+
+    /// The groups that the caller may see: those around its apps, and those that it defined.
+    pub(crate) fn group_ids(&self, rights: &dyn Rights) -> BTreeSet<PathId> {
+        let is_visible =
+            |group: &Group| group.author.as_deref() == rights.principal() || rights.may_view(None);
+        let mut ids = BTreeSet::from([PathId::root()]);
+        for (id, _) in self.groups.iter().filter(|(_, group)| is_visible(group)) {
+            ids.extend(id.ancestors().chain([id.clone()]));
+        }
+        ids.extend(
+            self.apps(rights)
+                .flat_map(|(service, _)| service.id.ancestors()),
+        );
+        ids
+    }
+
+    /// An instance, also one that has ended, as long as the state keeps its task.
+    pub(crate) fn instance(&self, id: &TaskId) -> Option<Arc<Instance>> {
+        self.instances.get(id).cloned().or_else(|| {
+            let completed = &framework::current(&self.state)?.completed_tasks;
+            let task = completed.iter().rev().find(|task| task.key.task == *id)?;
+            Instance::new(task, self.host(&task.agent)).map(Arc::new)
+        })
+    }
+
+    fn host(&self, agent: &AgentId) -> Arc<Host> {
+        self.hosts.get(agent).cloned().unwrap_or_default()
+    }
+}
+
+fn visible<'a>(service: &'a Service, rights: &dyn Rights) -> Option<(&'a Service, &'a Definition)> {
+    let definition = service.definition()?;
+    rights
+        .may_view(Some(&definition.app.run_as()))
+        .then_some((service, definition))
+}

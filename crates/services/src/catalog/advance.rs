@@ -1,0 +1,190 @@
+//! Brings a catalog from one state to another.
+
+use std::sync::Arc;
+
+use regency_state::model::{Agent, Document, Task};
+use regency_state::{Difference, State};
+use serde::de::DeserializeOwned;
+
+use super::{Catalog, Group};
+use crate::constraint::Host;
+use crate::document::{self, Key};
+use crate::service::{Cache, Revision};
+use crate::volume::VolumeSet;
+use crate::{Definition, Deployment, Instance, PathId, Service, framework};
+
+impl Catalog {
+    /// Makes this the catalog of a later state. It does nothing in a cluster without documents.
+    pub fn advance(&mut self, state: &State) {
+        if state.n_documents() == 0 && !self.is_used() {
+            return;
+        }
+        let before = std::mem::replace(&mut self.state, state.clone());
+        for Difference { before, after } in state.documents_since(&before) {
+            if let Some(document) = after.or(before) {
+                self.document_changed(&document.key, after.map(|it| &**it));
+            }
+        }
+        state
+            .agents_since(&before)
+            .for_each(|it| self.agent_changed(it));
+        self.note_completed(&before, state);
+        state
+            .tasks_since(&before)
+            .for_each(|it| self.task_changed(it));
+    }
+
+    /// Changes a service, which exists as long as anything is known of it.
+    fn edit(&mut self, id: &PathId, change: impl FnOnce(&mut Service)) {
+        let entry = self.services.entry(id.clone());
+        let service = Arc::make_mut(entry.or_insert_with(|| Arc::new(Service::new(id.clone()))));
+        service.cache = Cache::default();
+        change(service);
+        let created = service.definition().map(|it| it.created);
+        service
+            .last_failure
+            .take_if(|it| created.is_none_or(|created| it.version() < created));
+        if service.history.is_empty() && service.instances.is_empty() && service.volumes.is_empty()
+        {
+            self.services.remove(id);
+        }
+    }
+
+    fn read<T: DeserializeOwned>(&mut self, document: Option<&Document>) -> Option<T> {
+        let document = document?;
+        let note = |why| self.unreadable.insert(document.key.clone(), why);
+        document::decode(document).map_err(note).ok()
+    }
+
+    fn document_changed(&mut self, key: &str, document: Option<&Document>) {
+        self.unreadable.remove(key);
+        let author = document.and_then(|it| it.principal.clone());
+        match Key::parse(key) {
+            None => {}
+            Some(Key::Head) => self.head = self.read(document).unwrap_or(self.head),
+            Some(Key::App(id, version)) => {
+                let bytes = document.map(|it| it.value.len());
+                let revision = bytes.map(|bytes| match self.read(document) {
+                    Some(Some(read)) => Revision::Defined(Arc::new(Definition {
+                        author,
+                        bytes,
+                        ..read
+                    })),
+                    Some(None) => Revision::Deleted,
+                    None => Revision::Unreadable,
+                });
+                self.edit(&id, |service| {
+                    service.history = service.history.alter(|_| revision, version)
+                });
+            }
+            Some(Key::Group(id)) => {
+                let group = self.read(document).map(|read| Group { author, ..read });
+                self.groups = self.groups.alter(|_| group, id);
+            }
+            Some(Key::Deployment(id)) => {
+                let deployment = self
+                    .read(document)
+                    .map(|read| Deployment { author, ..read });
+                self.deployment_changed(id, deployment);
+            }
+        }
+    }
+
+    fn deployment_changed(&mut self, id: String, deployment: Option<Deployment>) {
+        if let Some(before) = self.deployments.remove(&id).filter(|it| it.end.is_none()) {
+            for change in &before.changes {
+                // The deployment that superseded it may have been read first.
+                self.edit(&change.app, |service| {
+                    drop(service.deployment.take_if(|lock| *lock == id))
+                });
+            }
+        }
+        let Some(deployment) = deployment else { return };
+        if deployment.end.is_none() {
+            for change in &deployment.changes {
+                self.edit(&change.app, |service| service.deployment = Some(id.clone()));
+            }
+        }
+        self.deployments.insert(id, Arc::new(deployment));
+    }
+
+    fn agent_changed(&mut self, Difference { before, after }: Difference<'_, Agent>) {
+        match (before, after) {
+            (Some(before), Some(after)) if before.spec == after.spec => {}
+            (_, Some(agent)) => drop(
+                self.hosts
+                    .insert(agent.id.clone(), Arc::new(Host::of(agent))),
+            ),
+            (Some(agent), None) => drop(self.hosts.remove(&agent.id)),
+            (None, None) => {}
+        }
+        if before.map(|it| &it.checkpointed) == after.map(|it| &it.checkpointed) {
+            return;
+        }
+        for set in before
+            .into_iter()
+            .flat_map(|agent| VolumeSet::all_on(agent))
+        {
+            self.edit(&set.app, |service| {
+                drop(service.volumes.remove(&set.instance))
+            });
+        }
+        for set in after.into_iter().flat_map(|agent| VolumeSet::all_on(agent)) {
+            self.edit(&set.app.clone(), |service| {
+                drop(service.volumes.insert(set.instance.clone(), Arc::new(set)))
+            });
+        }
+    }
+
+    fn instance_of(&self, task: &Arc<Task>) -> Option<Arc<Instance>> {
+        let instance = match self.instances.get(&task.key.task) {
+            Some(known) => known.updated(task),
+            None => Instance::new(task, self.host(&task.agent))?,
+        };
+        Some(Arc::new(instance))
+    }
+
+    fn task_changed(&mut self, Difference { before, after }: Difference<'_, Task>) {
+        let key = after.or(before).map(|task| &task.key);
+        let Some(key) = key.filter(|key| framework::is_reserved(key.framework.as_str())) else {
+            return;
+        };
+        match after.is_some_and(|task| task.unacked.is_some()) {
+            true => self.unacknowledged.insert(key.clone()),
+            false => self.unacknowledged.remove(key),
+        };
+        let id = &key.task;
+        if let Some(instance) = after.and_then(|task| self.instance_of(task)) {
+            self.edit(instance.app(), |service| {
+                drop(service.instances.insert(id.clone(), Arc::clone(&instance)))
+            });
+            self.instances.insert(id.clone(), instance);
+        } else if let Some(instance) = self.instances.remove(id) {
+            self.edit(instance.app(), |service| drop(service.instances.remove(id)));
+        }
+    }
+
+    /// Notes the failures among the tasks that were completed between two states.
+    fn note_completed(&mut self, before: &State, after: &State) {
+        let Some(framework) = framework::current(after) else {
+            return;
+        };
+        let last = before
+            .framework(&framework.id)
+            .and_then(|it| it.completed_tasks.back());
+        let is_new = |task: &&Arc<Task>| last.is_none_or(|last| last.generation != task.generation);
+        let completed: Vec<_> = framework
+            .completed_tasks
+            .iter()
+            .rev()
+            .take_while(is_new)
+            .collect();
+        for task in completed.into_iter().rev() {
+            if let Some(failed) = self.instance_of(task).filter(|it| it.has_failed()) {
+                self.edit(failed.app(), |service| {
+                    service.last_failure = Some(Arc::clone(&failed))
+                });
+            }
+        }
+    }
+}

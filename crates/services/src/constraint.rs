@@ -1,0 +1,227 @@
+//! Rules of placement: `[field, operator, value]`.
+
+use std::collections::BTreeMap;
+
+use prost::Message as _;
+use regency_resources::Milli;
+use regency_state::model::Agent;
+use regency_wire::resources::attributes_from_wire;
+use regency_wire::v1::AgentInfo;
+use regex::{Regex, RegexBuilder};
+
+/// Size of a compiled pattern.
+const PATTERN_BYTES_MAX: usize = 1024 * 1024;
+
+/// What constraints can ask of an agent.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Host {
+    pub(crate) name: String,
+    pub(crate) region: Option<String>,
+    pub(crate) zone: Option<String>,
+    attributes: Vec<(String, String)>,
+}
+
+impl Host {
+    pub(crate) fn of(agent: &Agent) -> Self {
+        // Both were checked when the agent registered.
+        let info = AgentInfo::decode(agent.spec.info.clone()).unwrap_or_default();
+        let attributes = attributes_from_wire(&info.attributes).unwrap_or_default();
+        let domain = info.domain.and_then(|domain| domain.fault_domain);
+        let (region, zone) = domain.map(|it| (it.region.name, it.zone.name)).unzip();
+        Self {
+            name: agent.spec.hostname.clone(),
+            region,
+            zone,
+            attributes: attributes
+                .into_iter()
+                .map(|it| (it.name, it.value.to_string()))
+                .collect(),
+        }
+    }
+
+    fn value(&self, field: &str) -> Option<&str> {
+        match field {
+            "hostname" | "@hostname" => Some(&self.name),
+            "@region" => self.region.as_deref(),
+            "@zone" => self.zone.as_deref(),
+            _ => self
+                .attributes
+                .iter()
+                .find(|(name, _)| name == field)
+                .map(|(_, value)| value.as_str()),
+        }
+    }
+}
+
+#[derive(Debug, Clone)]
+enum Operator {
+    Is(String),
+    Like(Regex),
+    Unlike(Regex),
+    /// All instances have the value of the first.
+    Cluster,
+    /// Evenly over at least so many values.
+    GroupBy(usize),
+    MaxPer(usize),
+}
+
+#[derive(Debug, Clone)]
+pub(crate) struct Constraint {
+    pub(crate) field: String,
+    operator: Operator,
+    /// As people write it: `rack:GROUP_BY:3`.
+    pub(crate) text: String,
+}
+
+impl Constraint {
+    pub(crate) fn new(words: &[String]) -> Result<Self, String> {
+        let (field, name, value) = match words {
+            [field, name] if !field.is_empty() => (field, name, ""),
+            [field, name, value] if !field.is_empty() => (field, name, value.as_str()),
+            _ => return Err("must be [field, operator] or [field, operator, value]".to_owned()),
+        };
+        let number = || {
+            let number = value.parse().ok().filter(|number| *number > 0);
+            number
+                .ok_or_else(|| format!("{name} needs a whole number, 1 or more, and got '{value}'"))
+        };
+        let operator = match (name.as_str(), value) {
+            ("UNIQUE", "") => Operator::MaxPer(1),
+            ("UNIQUE", _) => return Err(format!("UNIQUE takes no value, and got '{value}'")),
+            ("CLUSTER", "") => Operator::Cluster,
+            ("GROUP_BY", "") => Operator::GroupBy(1),
+            ("GROUP_BY", _) => Operator::GroupBy(number()?),
+            ("MAX_PER", _) => Operator::MaxPer(number()?),
+            ("IS" | "LIKE" | "UNLIKE", "") => return Err(format!("{name} needs a value")),
+            ("IS" | "CLUSTER", _) => Operator::Is(value.to_owned()),
+            ("LIKE", _) => Operator::Like(whole(value)?),
+            ("UNLIKE", _) => Operator::Unlike(whole(value)?),
+            _ => {
+                return Err(format!(
+                    "'{name}' is not one of UNIQUE, CLUSTER, GROUP_BY, LIKE, UNLIKE, MAX_PER and IS"
+                ));
+            }
+        };
+        Ok(Self {
+            field: field.clone(),
+            operator,
+            text: words.join(":"),
+        })
+    }
+
+    /// Whether one more instance may go where the field has `value`, given how many each value has.
+    fn admits(&self, value: Option<&str>, placed: &BTreeMap<&str, usize>) -> bool {
+        let Some(value) = value else {
+            return matches!(self.operator, Operator::Unlike(_));
+        };
+        let here = placed.get(value).copied().unwrap_or(0);
+        match &self.operator {
+            Operator::Is(wanted) => {
+                let number = |text: &str| text.parse::<Milli>().ok();
+                wanted == value || number(wanted).is_some_and(|it| Some(it) == number(value))
+            }
+            Operator::Like(pattern) => pattern.is_match(value),
+            Operator::Unlike(pattern) => !pattern.is_match(value),
+            Operator::Cluster => here > 0 || placed.is_empty(),
+            Operator::GroupBy(n) => {
+                here == 0 || (placed.len() >= *n && placed.values().all(|there| here <= *there))
+            }
+            Operator::MaxPer(n) => here < *n,
+        }
+    }
+}
+
+fn whole(pattern: &str) -> Result<Regex, String> {
+    let build = |text: &str| {
+        RegexBuilder::new(text)
+            .size_limit(PATTERN_BYTES_MAX)
+            .build()
+    };
+    // By itself first: `a)(b` is valid between parentheses.
+    build(pattern)
+        .and_then(|_| build(&format!("^(?:{pattern})$")))
+        .map_err(|error| {
+            let error = error.to_string();
+            let why = error
+                .lines()
+                .last()
+                .unwrap_or_default()
+                .trim_start_matches("error: ");
+            format!("'{pattern}' is not a valid regular expression: {why}")
+        })
+}
+
+/// The constraints of an app, each with the number of instances at each value of its field.
+#[derive(Debug)]
+pub(crate) struct Spread<'a>(Vec<(&'a Constraint, BTreeMap<&'a str, usize>)>);
+
+impl<'a> Spread<'a> {
+    pub(crate) fn new(
+        constraints: &'a [Constraint],
+        placed: impl Iterator<Item = &'a Host>,
+    ) -> Self {
+        let mut spread = Self(constraints.iter().map(|it| (it, BTreeMap::new())).collect());
+        placed.for_each(|host| spread.add(host));
+        spread
+    }
+
+    pub(crate) fn add(&mut self, host: &'a Host) {
+        for (constraint, placed) in &mut self.0 {
+            if let Some(value) = host.value(&constraint.field) {
+                *placed.entry(value).or_default() += 1;
+            }
+        }
+    }
+
+    /// The index of the first constraint that one more instance on `host` would violate.
+    pub(crate) fn violated(&self, host: &Host) -> Option<usize> {
+        self.0
+            .iter()
+            .position(|(it, placed)| !it.admits(host.value(&it.field), placed))
+    }
+
+    /// How many instances share a group of GROUP_BY with `host`.
+    pub(crate) fn crowding(&self, host: &Host) -> usize {
+        let grouping = self
+            .0
+            .iter()
+            .filter(|(it, _)| matches!(it.operator, Operator::GroupBy(_)));
+        grouping
+            .filter_map(|(it, placed)| placed.get(host.value(&it.field)?))
+            .sum()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Which of the racks `a`, `b`, `ab`, `2` and none (`-`) may get the next instance.
+    fn admitted(rule: &str, placed: &[&str]) -> String {
+        let host = |rack: &&str| Host {
+            attributes: Vec::from_iter((*rack != "-").then(|| ("rack".into(), (*rack).into()))),
+            ..Host::default()
+        };
+        let words: Vec<String> = rule.split(':').map(Into::into).collect();
+        let constraints = [Constraint::new(&words).unwrap()];
+        let placed: Vec<Host> = placed.iter().map(host).collect();
+        let spread = Spread::new(&constraints, placed.iter());
+        let mut racks = vec!["a", "b", "ab", "2", "-"];
+        racks.retain(|rack| spread.violated(&host(rack)).is_none());
+        racks.join(" ")
+    }
+
+    #[test]
+    fn each_operator_admits_what_marathon_documents() {
+        assert_eq!(admitted("rack:UNIQUE", &["a"]), "b ab 2");
+        assert_eq!(admitted("rack:MAX_PER:2", &["a", "a", "b"]), "b ab 2");
+        assert_eq!(admitted("rack:CLUSTER", &[]), "a b ab 2");
+        assert_eq!(admitted("rack:CLUSTER", &["b"]), "b");
+        assert_eq!(admitted("rack:CLUSTER:a", &[]), "a");
+        assert_eq!(admitted("rack:IS:2.0", &[]), "2");
+        assert_eq!(admitted("rack:LIKE:a|b", &[]), "a b");
+        assert_eq!(admitted("rack:UNLIKE:a.*", &[]), "b 2 -");
+        assert_eq!(admitted("rack:GROUP_BY", &["a", "a", "b"]), "b ab 2");
+        assert_eq!(admitted("rack:GROUP_BY:3", &["a", "b"]), "ab 2");
+    }
+}

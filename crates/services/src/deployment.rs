@@ -1,0 +1,143 @@
+//! A deployment: what one request changed. How far it is, is derived from the instances.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use regency_types::{ClusterTime, DurationMs, TaskId};
+use serde::{Deserialize, Serialize};
+
+use crate::{Catalog, Group, PathId, Rights, RunAs, Service, Version};
+
+/// How long after its end a deployment answers a repetition of its request.
+pub(crate) const KEPT_FOR: DurationMs = DurationMs::from_secs(60);
+
+/// What happens to an app.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Action {
+    /// It is new.
+    #[serde(rename = "StartApplication")]
+    Start,
+    /// Only the number of its instances changes.
+    #[serde(rename = "ScaleApplication")]
+    Scale,
+    /// Its instances are replaced.
+    #[serde(rename = "RestartApplication")]
+    Restart,
+    /// It is deleted.
+    #[serde(rename = "StopApplication")]
+    Stop,
+}
+
+/// The part of a deployment that concerns one app. Afterwards the app has the version of the deployment.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Change {
+    /// Which app.
+    pub app: PathId,
+    /// What happens to it.
+    pub action: Action,
+    /// The version that it had.
+    pub before: Option<Version>,
+    /// Its place in the order of dependencies, from 0.
+    pub step: usize,
+}
+
+/// How a deployment ended.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct End {
+    /// When.
+    pub at: ClusterTime,
+    /// Why it was given up; `None` if it succeeded.
+    pub failure: Option<String>,
+}
+
+/// The record of a request that was accepted.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Deployment {
+    /// A UUID.
+    pub id: String,
+    /// The version of all that it wrote.
+    pub version: Version,
+    /// When it was accepted.
+    pub began: ClusterTime,
+    /// The apps that it changes, in the order of their steps.
+    pub changes: Vec<Change>,
+    /// `None` while it runs.
+    pub end: Option<End>,
+    /// Who asked for it.
+    #[serde(skip)]
+    pub author: Option<String>,
+    /// The groups that it changed, as they were.
+    pub(crate) groups: BTreeMap<PathId, Option<Group>>,
+    /// Tasks that the request named to be killed.
+    pub(crate) kills: BTreeMap<PathId, BTreeSet<TaskId>>,
+    /// Whether their persistent volumes are destroyed.
+    pub(crate) wipe: bool,
+    /// False for a kill or a cancellation, which is no deployment to clients. It is recorded like one, so
+    /// that it survives the leader and its repetition is recognized.
+    pub(crate) listed: bool,
+    /// The apps and groups that the request named, changed or not.
+    pub scope: BTreeSet<PathId>,
+    /// Digest of the request.
+    pub(crate) request: String,
+}
+
+impl Deployment {
+    /// How many steps it has.
+    #[must_use]
+    pub fn n_steps(&self) -> usize {
+        self.changes.last().map_or(0, |change| change.step + 1)
+    }
+
+    /// The first step with an app that is not yet as it should be, from 0; `None` if all are.
+    #[must_use]
+    pub fn current_step(&self, catalog: &Catalog) -> Option<usize> {
+        let open = self.changes.iter().find(|change| !change.is_done(catalog));
+        open.map(|change| change.step)
+    }
+
+    /// Whether nothing is left to do.
+    pub(crate) fn is_done(&self, catalog: &Catalog) -> bool {
+        let is_killed = |service: &Service, task: &TaskId| {
+            service.instances.get(task).is_none_or(|it| !it.is_active())
+                && !(self.wipe && service.volumes_of(task).is_some())
+        };
+        let are_killed = |(app, tasks): (&PathId, &BTreeSet<TaskId>)| {
+            catalog
+                .services
+                .get(app)
+                .is_none_or(|service| tasks.iter().all(|task| is_killed(service, task)))
+        };
+        self.current_step(catalog).is_none() && self.kills.iter().all(are_killed)
+    }
+
+    /// Whom its apps run as.
+    pub(crate) fn run_as<'a>(&'a self, catalog: &'a Catalog) -> impl Iterator<Item = RunAs> + 'a {
+        self.changes
+            .iter()
+            .filter_map(|change| catalog.services.get(&change.app)?.run_as())
+    }
+
+    /// Whether the caller may see all of its apps.
+    pub(crate) fn is_visible(&self, catalog: &Catalog, rights: &dyn Rights) -> bool {
+        self.run_as(catalog).all(|app| rights.may_view(Some(&app)))
+    }
+}
+
+impl Change {
+    /// Whether the app is as it should be. Instances on unreachable agents hold nothing up.
+    #[must_use]
+    pub fn is_done(&self, catalog: &Catalog) -> bool {
+        let Some(service) = catalog.services.get(&self.app) else {
+            return true;
+        };
+        let counts = service.counts();
+        let Some(after) = service.definition() else {
+            return counts.present == 0;
+        };
+        let wanted = after.app.instances as usize;
+        let before = self.before.and_then(|version| service.version(version));
+        // Who scales a failing app down does not wait for the rest to become healthy.
+        let shrinks = self.action == Action::Scale
+            && before.is_some_and(|it| it.app.instances > after.app.instances);
+        counts.present <= wanted && (shrinks || counts.up_to_date == wanted)
+    }
+}

@@ -1,0 +1,120 @@
+//! After a failure the next launch waits. This is memory of the leader: its successor tries immediately.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use regency_state::model::Framework;
+use regency_types::{ClusterTime, DurationMs, TaskId, TaskState};
+
+use super::Hold;
+use crate::{Catalog, Definition, PathId, Version};
+
+#[derive(Debug, Default)]
+struct Backoff {
+    failures: u32,
+    until: ClusterTime,
+    /// Without another failure until then, the count begins again.
+    forgotten: ClusterTime,
+    last: String,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Backoffs {
+    /// By app and configuration: a corrected app does not wait.
+    delays: BTreeMap<(PathId, Version), Backoff>,
+    /// Tasks whose end was counted and is not acknowledged yet.
+    counted: BTreeSet<TaskId>,
+    /// The launches of the last round, which the master may have refused.
+    launched: BTreeMap<String, Arc<Definition>>,
+}
+
+impl Backoffs {
+    pub(super) fn launched(&mut self, task: String, definition: Arc<Definition>) {
+        self.launched.insert(task, definition);
+    }
+
+    /// Counts the failures since the last round.
+    pub(super) fn observe(&mut self, catalog: &Catalog, framework: &Framework, now: ClusterTime) {
+        self.delays.retain(|_, backoff| now < backoff.forgotten);
+        self.counted
+            .retain(|task| catalog.instances.contains_key(task));
+        let launched = std::mem::take(&mut self.launched);
+        for (_, status) in framework
+            .retained
+            .iter()
+            .filter(|(_, it)| it.state == TaskState::Error)
+        {
+            if let Some(definition) = launched.get(&status.task_id) {
+                self.count(definition, now).last = describe(status.state, &status.message);
+            }
+        }
+        let unsteady = catalog
+            .services
+            .values()
+            .filter(|it| it.counts().present < it.instances.len());
+        for service in unsteady {
+            // A service that exits with 0 would otherwise be launched in a tight loop.
+            let ended = service
+                .instances
+                .values()
+                .filter(|it| it.has_failed() || it.state() == TaskState::Finished);
+            for instance in ended {
+                let Some(definition) = service
+                    .versions()
+                    .find(|it| it.config == instance.marks.config)
+                else {
+                    continue;
+                };
+                if self.counted.insert(instance.id().clone()) {
+                    self.count(definition, now);
+                }
+                // The state of a task may arrive before the status that has the message.
+                if let Some(backoff) = self.delays.get_mut(&key(definition)) {
+                    backoff.last = describe(instance.state(), &instance.message);
+                }
+            }
+        }
+    }
+
+    fn count(&mut self, definition: &Definition, now: ClusterTime) -> &mut Backoff {
+        let app = &definition.app;
+        let span = |seconds: f64| DurationMs((seconds * 1000.0) as u64);
+        let backoff = self.delays.entry(key(definition)).or_default();
+        let factor = app
+            .backoff_factor
+            .powf(backoff.failures.into())
+            .min(f64::MAX);
+        backoff.until =
+            now + span((app.backoff_seconds * factor).min(app.max_launch_delay_seconds));
+        backoff.forgotten = backoff.until + span(app.max_launch_delay_seconds);
+        backoff.failures = backoff.failures.saturating_add(1);
+        backoff
+    }
+
+    pub(super) fn hold(&self, definition: &Definition, now: ClusterTime) -> Option<Hold> {
+        let backoff = self
+            .delays
+            .get(&key(definition))
+            .filter(|it| now < it.until)?;
+        Some(Hold::Backoff {
+            until: backoff.until,
+            failures: backoff.failures,
+            last: backoff.last.clone(),
+        })
+    }
+
+    pub(super) fn reset(&mut self, app: &PathId) {
+        self.delays.retain(|(id, _), _| id != app);
+    }
+}
+
+fn key(definition: &Definition) -> (PathId, Version) {
+    (definition.app.id.clone(), definition.config)
+}
+
+fn describe(state: TaskState, message: &str) -> String {
+    match message {
+        "" => state.name().to_owned(),
+        _ => format!("{}: {message}", state.name()),
+    }
+}

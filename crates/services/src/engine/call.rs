@@ -1,0 +1,181 @@
+//! What the engine asks of the master, and the same in the scheduler API.
+
+use std::collections::BTreeSet;
+
+use regency_resources::Resources;
+use regency_types::{AgentId, ClusterId, FrameworkId, OfferId, TaskId, UpdateUuid};
+use regency_wire::resources::{ResourceFormat, to_wire};
+use regency_wire::v1::offer::{Operation, operation};
+use regency_wire::v1::scheduler::call::{self, Type};
+use regency_wire::v1::{self, TaskInfo, scheduler};
+
+use crate::{framework, volume};
+
+/// A call of the framework.
+#[derive(Debug, Clone, PartialEq)]
+pub enum Call {
+    /// UPDATE_FRAMEWORK.
+    SetRoles {
+        /// All of its roles.
+        roles: BTreeSet<String>,
+        /// Those that need no offers.
+        suppressed: Vec<String>,
+    },
+    /// REVIVE for these roles.
+    Revive(Vec<String>),
+    /// SUPPRESS for these roles.
+    Suppress(Vec<String>),
+    /// ACCEPT, without a filter for the rest.
+    Accept(Accept),
+    /// DECLINE, with the default filter.
+    Decline(Vec<OfferId>),
+    /// KILL.
+    Kill(TaskId),
+    /// ACKNOWLEDGE.
+    Acknowledge {
+        /// Whose update.
+        task: TaskId,
+        /// Where it runs.
+        agent: AgentId,
+        /// Which update.
+        uuid: UpdateUuid,
+    },
+}
+
+/// What is done with the offers of one agent to one role.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Accept {
+    /// The offers.
+    pub offers: Vec<OfferId>,
+    /// Their role.
+    pub role: String,
+    /// Volumes that are destroyed, and whose disk is unreserved.
+    pub destroy: Vec<Resources>,
+    /// Volumes whose disk is reserved, and which are created.
+    pub create: Vec<Resources>,
+    /// What is launched then.
+    pub tasks: Vec<TaskInfo>,
+}
+
+impl Call {
+    /// As any scheduler would send it.
+    #[must_use]
+    pub fn into_wire(self, cluster: ClusterId, id: &FrameworkId) -> scheduler::Call {
+        let offer_ids = |offers: &[OfferId]| {
+            offers
+                .iter()
+                .map(|it| v1::OfferId {
+                    value: cluster.offer_id(*it),
+                })
+                .collect()
+        };
+        let mut wire = scheduler::Call {
+            framework_id: Some(id.into()),
+            ..scheduler::Call::default()
+        };
+        let kind = match self {
+            Self::SetRoles { roles, suppressed } => {
+                let update = wire
+                    .update_framework
+                    .insert(call::UpdateFramework::default());
+                update.framework_info = framework::info(id, &roles);
+                update.suppressed_roles = suppressed;
+                Type::UpdateFramework
+            }
+            Self::Revive(roles) => {
+                wire.revive = Some(call::Revive { roles });
+                Type::Revive
+            }
+            Self::Suppress(roles) => {
+                wire.suppress = Some(call::Suppress { roles });
+                Type::Suppress
+            }
+            Self::Accept(accept) => {
+                wire.accept = Some(call::Accept {
+                    offer_ids: offer_ids(&accept.offers),
+                    operations: accept.operations(),
+                    filters: Some(v1::Filters {
+                        refuse_seconds: Some(0.0),
+                    }),
+                });
+                Type::Accept
+            }
+            Self::Decline(offers) => {
+                wire.decline = Some(call::Decline {
+                    offer_ids: offer_ids(&offers),
+                    filters: None,
+                });
+                Type::Decline
+            }
+            Self::Kill(task) => {
+                wire.kill.insert(call::Kill::default()).task_id = (&task).into();
+                Type::Kill
+            }
+            Self::Acknowledge { task, agent, uuid } => {
+                wire.acknowledge = Some(call::Acknowledge {
+                    task_id: (&task).into(),
+                    agent_id: (&agent).into(),
+                    uuid: uuid.to_bytes().to_vec().into(),
+                });
+                Type::Acknowledge
+            }
+        };
+        wire.set_type(kind);
+        wire
+    }
+}
+
+impl Accept {
+    fn operations(self) -> Vec<Operation> {
+        use operation::Type;
+        let wire = |resources: &Resources| {
+            to_wire(
+                resources,
+                ResourceFormat::PostReservationRefinement,
+                Some(&self.role),
+            )
+        };
+        let of = |kind: Type| Operation {
+            r#type: Some(kind as i32),
+            ..Operation::default()
+        };
+        let mut all = Vec::new();
+        for set in &self.destroy {
+            let (volumes, resources) =
+                (wire(&set.persistent_volumes()), wire(&volume::disk_of(set)));
+            if !volumes.is_empty() {
+                all.push(Operation {
+                    destroy: Some(operation::Destroy { volumes }),
+                    ..of(Type::Destroy)
+                });
+            }
+            all.push(Operation {
+                unreserve: Some(operation::Unreserve { resources }),
+                ..of(Type::Unreserve)
+            });
+        }
+        for set in &self.create {
+            let reserve = operation::Reserve {
+                source: Vec::new(),
+                resources: wire(&volume::disk_of(set)),
+            };
+            all.push(Operation {
+                reserve: Some(reserve),
+                ..of(Type::Reserve)
+            });
+            all.push(Operation {
+                create: Some(operation::Create { volumes: wire(set) }),
+                ..of(Type::Create)
+            });
+        }
+        if !self.tasks.is_empty() {
+            all.push(Operation {
+                launch: Some(operation::Launch {
+                    task_infos: self.tasks,
+                }),
+                ..of(Type::Launch)
+            });
+        }
+        all
+    }
+}

@@ -1,0 +1,108 @@
+//! Ends deployments that are done, and removes documents that are no longer needed.
+
+use std::collections::BTreeSet;
+
+use regency_state::{DocumentWrite, bounds};
+use regency_types::{PortionMax, portions};
+
+use super::Inputs;
+use crate::deployment::KEPT_FOR;
+use crate::document::{self, Key};
+use crate::{Catalog, Deployment, End, PathId, Service, Version};
+
+/// Size of the versions of one app: of a large app fewer are kept.
+const HISTORY_BYTES_MAX: usize = 1024 * 1024;
+/// Deleted apps whose versions are kept, for the rollback of their groups.
+const DELETED_MAX: usize = 100;
+
+/// As much as one entry holds; the next round does the rest.
+pub(super) fn writes(inputs: Inputs<'_>) -> Vec<DocumentWrite> {
+    let (catalog, state) = (inputs.catalog, &inputs.catalog.state);
+    let deployments = catalog.deployments.values().filter_map(|deployment| {
+        let key = || Key::Deployment(deployment.id.clone());
+        match &deployment.end {
+            Some(end) => (inputs.now.since(end.at) > KEPT_FOR).then(|| key().remove(state)),
+            None => deployment.is_done(catalog).then(|| {
+                let end = Some(End {
+                    at: inputs.now,
+                    failure: None,
+                });
+                key().put(
+                    state,
+                    &Deployment {
+                        end,
+                        ..Deployment::clone(deployment)
+                    },
+                    deployment.author.as_deref(),
+                )
+            }),
+        }
+    });
+    let versions = expired_versions(catalog, inputs.versions_max).into_iter();
+    let versions = versions.map(|(version, id)| Key::App(id.clone(), version).remove(state));
+    let all: Vec<_> = deployments
+        .chain(versions)
+        .take(bounds::DOCUMENT_WRITES_MAX)
+        .collect();
+    let first = portions(all, PortionMax::of_items(usize::MAX), document::size)
+        .into_iter()
+        .next();
+    first.unwrap_or_default()
+}
+
+/// The oldest first, so that a deletion is never removed before the definitions that it hides.
+fn expired_versions(catalog: &Catalog, versions_max: usize) -> BTreeSet<(Version, &PathId)> {
+    let state = &catalog.state;
+    let is_tight = state.documents_bytes() > bounds::DOCUMENTS_BYTES_MAX / 4 * 3
+        || state.n_documents() > bounds::DOCUMENTS_MAX / 4 * 3;
+    let (versions_max, deleted_max) = if is_tight {
+        (1, 0)
+    } else {
+        (versions_max, DELETED_MAX)
+    };
+    let (mut expired, mut deleted) = (BTreeSet::new(), Vec::new());
+    for service in catalog.services.values() {
+        match service.deleted() {
+            Some(version)
+                if service.deployment.is_none()
+                    && service.instances.is_empty()
+                    && service.volumes.is_empty() =>
+            {
+                deleted.push((version, service));
+            }
+            _ => {
+                expired.extend(beyond(service, versions_max).map(|version| (version, &service.id)))
+            }
+        }
+    }
+    deleted.sort_by_key(|(version, _)| *version);
+    for (_, service) in deleted.into_iter().rev().skip(deleted_max) {
+        expired.extend(
+            service
+                .history
+                .keys()
+                .map(|version| (*version, &service.id)),
+        );
+    }
+    expired
+}
+
+/// The versions of an app beyond the limits.
+fn beyond(service: &Service, versions_max: usize) -> impl Iterator<Item = Version> {
+    // The one before the newest is what a deployment rolls back to, and says whose a deleted app was.
+    let n_needed = if service.deployment.is_some() || service.definition().is_none() {
+        2
+    } else {
+        1
+    };
+    let mut bytes = 0;
+    service
+        .history
+        .iter()
+        .rev()
+        .enumerate()
+        .filter_map(move |(n, (version, revision))| {
+            bytes += revision.definition().map_or(0, |it| it.bytes);
+            (n >= n_needed && (n >= versions_max || bytes > HISTORY_BYTES_MAX)).then_some(*version)
+        })
+}

@@ -1,0 +1,183 @@
+//! What one app needs now, given the deployments that are running.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use regency_state::model::AgentPhase;
+use regency_types::{ClusterTime, DurationMs, TaskId, WallTime};
+
+use super::{Inputs, rollout};
+use crate::app::UnreachableStrategy;
+use crate::instance::instance_of;
+use crate::volume::VolumeSet;
+use crate::{Action, Catalog, Change, Definition, Instance, PathId, Service};
+
+/// Instances that an app lacks.
+#[derive(Debug, Clone)]
+pub struct Demand {
+    /// What is to be launched.
+    pub definition: Arc<Definition>,
+    /// How often.
+    pub count: usize,
+    /// Since when this leader has seen the app lack instances.
+    pub since: WallTime,
+    /// Why no offer is looked at.
+    pub hold: Option<Hold>,
+    pub(crate) idle_volumes: Vec<Arc<VolumeSet>>,
+    /// How many instances may get new volumes.
+    pub(crate) n_new_volumes: usize,
+}
+
+/// Why instances are not launched, whatever is offered.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Hold {
+    /// Earlier ones failed.
+    Backoff {
+        /// When the next is launched.
+        until: ClusterTime,
+        /// How many failed.
+        failures: u32,
+        /// How the last one ended.
+        last: String,
+    },
+    /// This app comes earlier in its deployment and is not done.
+    Dependency(PathId),
+    /// The definition may not be run, for this reason.
+    Refused(String),
+}
+
+/// What the running deployments ask for beyond the newest definitions.
+#[derive(Debug, Default)]
+pub(super) struct Orders<'a> {
+    /// Apps whose step has not come, each with an app that it waits for.
+    waiting: BTreeMap<&'a PathId, (&'a Change, &'a PathId)>,
+    kills: BTreeMap<&'a PathId, BTreeSet<&'a TaskId>>,
+    /// Instances whose volumes are destroyed.
+    wiped: BTreeSet<&'a str>,
+}
+
+impl<'a> Orders<'a> {
+    pub(super) fn of(catalog: &'a Catalog) -> Self {
+        let mut orders = Self::default();
+        for deployment in catalog.running() {
+            if let Some(open) = deployment.changes.iter().find(|it| !it.is_done(catalog)) {
+                let later = deployment.changes.iter().filter(|it| it.step > open.step);
+                orders
+                    .waiting
+                    .extend(later.map(|it| (&it.app, (it, &open.app))));
+            }
+            for (app, tasks) in &deployment.kills {
+                orders.kills.entry(app).or_default().extend(tasks);
+                if deployment.wipe {
+                    orders.wiped.extend(tasks.iter().map(instance_of));
+                }
+            }
+        }
+        orders
+    }
+
+    pub(super) fn kills_in(&self, app: &PathId) -> bool {
+        self.kills.contains_key(app)
+    }
+
+    /// Whether volumes are to be destroyed. Never those of an app that is merely unknown or unreadable.
+    pub(super) fn is_obsolete(&self, service: &Service, set: &VolumeSet) -> bool {
+        self.wiped.contains(set.instance.as_str())
+            || (service.deleted().is_some() && !self.waiting.contains_key(&service.id))
+            || service.definition().is_some_and(|it| !set.serves(it))
+    }
+}
+
+/// The instances of an app that are to be killed, and those that it lacks.
+pub(super) fn of<'a>(
+    inputs: Inputs<'_>,
+    orders: &Orders<'_>,
+    service: &'a Service,
+) -> (Vec<&'a Instance>, Option<Demand>) {
+    let named = orders.kills.get(&service.id);
+    let active = service
+        .instances
+        .values()
+        .map(|it| &**it)
+        .filter(|it| it.is_active());
+    let (mut kills, mut active): (Vec<_>, Vec<_>) =
+        active.partition(|it| named.is_some_and(|ids| ids.contains(it.id())));
+    let waiting = orders.waiting.get(&service.id);
+    let Some(newest) = service.definition() else {
+        if service.deleted().is_some() && waiting.is_none() {
+            kills.append(&mut active);
+        }
+        return (kills, None);
+    };
+    if let UnreachableStrategy::After(after) = newest.app.unreachable_strategy {
+        kills.extend(active.extract_if(.., |it| {
+            is_unreachable_for(inputs, it, after.expunge_after_seconds)
+        }));
+        active.retain(|it| !is_unreachable_for(inputs, it, after.inactive_after_seconds));
+    }
+    let demand = |definition: &Arc<Definition>, count: usize, hold: Option<Hold>| {
+        let usable = |set: &&Arc<VolumeSet>| !orders.is_obsolete(service, set);
+        let n_volumes = service.volumes.values().filter(usable).count();
+        (count > 0).then(|| Demand {
+            definition: Arc::clone(definition),
+            count,
+            since: inputs.wall,
+            hold,
+            idle_volumes: service.idle_volumes().filter(usable).cloned().collect(),
+            n_new_volumes: (definition.app.instances as usize).saturating_sub(n_volumes),
+        })
+    };
+    let n_current = active
+        .iter()
+        .filter(|it| it.marks.config == newest.config)
+        .count();
+    let n_lacking = (newest.app.instances as usize).saturating_sub(n_current);
+    // A step that has begun goes on, even if an app of an earlier step loses an instance.
+    let has_begun = |change: &Change| change.action != Action::Scale && n_current > 0;
+    if let Some((change, earlier)) = waiting.filter(|(change, _)| !has_begun(change)) {
+        // Until its turn, instances that end are replaced as they were.
+        let before = change.before.and_then(|version| service.version(version));
+        let replacements = before.and_then(|before| {
+            let wanted = before.app.instances.min(newest.app.instances) as usize;
+            demand(
+                before,
+                wanted.saturating_sub(active.len()),
+                refusal(inputs, before),
+            )
+        });
+        let hold = Some(Hold::Dependency((*earlier).clone()));
+        return (
+            kills,
+            replacements.or_else(|| demand(newest, n_lacking, hold)),
+        );
+    }
+    if n_lacking > 0
+        && let Some(hold) = refusal(inputs, newest)
+    {
+        // Nothing is killed that could not be replaced.
+        return (kills, demand(newest, n_lacking, Some(hold)));
+    }
+    let step = rollout::step(newest, active, inputs.is_attached);
+    kills.extend(step.kills);
+    (kills, demand(newest, step.n_launches, None))
+}
+
+fn refusal(inputs: Inputs<'_>, definition: &Definition) -> Option<Hold> {
+    let invalid = definition.constraints().err().cloned();
+    invalid
+        .or_else(|| (inputs.authorize)(definition).err())
+        .map(Hold::Refused)
+}
+
+fn is_unreachable_for(inputs: Inputs<'_>, instance: &Instance, seconds: u32) -> bool {
+    let phase = || {
+        inputs
+            .catalog
+            .state
+            .agent(&instance.task.agent)
+            .map(|agent| &agent.phase)
+    };
+    !instance.is_present()
+        && matches!(phase(), Some(AgentPhase::Unreachable { since, .. })
+            if inputs.now.since(*since) >= DurationMs::from_secs(seconds.into()))
+}

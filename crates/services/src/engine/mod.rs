@@ -1,0 +1,208 @@
+//! The scheduler: compares what should run with what runs, and says what to do about the difference.
+//!
+//! It works in rounds. The caller carries out a round and waits for the verdicts before it asks for the
+//! next, with a catalog that contains them. If an outcome is unknown, it must first make sure that the call
+//! can no longer take effect. Any part of a round may be lost, and its parts may commit in any order.
+
+mod backoff;
+mod call;
+mod cleanup;
+mod demand;
+mod placement;
+mod roles;
+mod rollout;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use regency_state::DocumentWrite;
+use regency_state::model::Framework;
+use regency_types::{AgentId, ClusterTime, WallTime};
+
+use self::backoff::Backoffs;
+pub use self::call::{Accept, Call};
+use self::demand::Orders;
+pub use self::demand::{Demand, Hold};
+use self::placement::Placement;
+use crate::{Catalog, Definition, PathId, Service, framework};
+
+/// Launches, kills and acknowledgements in one round, each. It bounds the proposals in flight, and so how
+/// long the writes of others wait behind them.
+const ROUND_MAX: usize = 64;
+
+/// What a round is decided by.
+#[derive(Clone, Copy)]
+pub struct Inputs<'a> {
+    /// The newest state.
+    pub catalog: &'a Catalog,
+    /// Whether an agent is attached to this leader.
+    pub is_attached: &'a dyn Fn(&AgentId) -> bool,
+    /// Whether the author of a definition may still run it, or why not.
+    pub authorize: &'a dyn Fn(&Definition) -> Result<(), String>,
+    /// The region of the masters.
+    pub region: Option<&'a str>,
+    /// How many versions of an app are kept.
+    pub versions_max: usize,
+    /// Cluster time.
+    pub now: ClusterTime,
+    /// The wall clock, for display.
+    pub wall: WallTime,
+}
+
+/// What to do now.
+#[derive(Debug, Default)]
+pub struct Round {
+    /// Calls of the framework.
+    pub calls: Vec<Call>,
+    /// One write of documents, unless it is empty.
+    pub writes: Vec<DocumentWrite>,
+}
+
+impl Round {
+    /// Whether there is nothing to do.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.calls.is_empty() && self.writes.is_empty()
+    }
+}
+
+/// What a leader remembers between rounds. No guarantee depends on it.
+#[derive(Debug, Default)]
+pub struct Engine {
+    seed: u128,
+    n_launches: u64,
+    backoffs: Backoffs,
+    queue: BTreeMap<PathId, Demand>,
+    /// The app that is being decided on, to know the culprit after a panic.
+    at_work: Option<PathId>,
+    /// Apps that are skipped until they have another version than this.
+    set_aside: BTreeMap<PathId, Option<crate::Version>>,
+}
+
+impl Engine {
+    /// An engine that derives the ids of instances from `seed`, which no other engine may have had.
+    #[must_use]
+    pub fn new(seed: u128) -> Self {
+        Self {
+            seed,
+            ..Self::default()
+        }
+    }
+
+    /// Decides one round. There is nothing to do while the framework is not subscribed.
+    pub fn round(&mut self, inputs: Inputs<'_>) -> Round {
+        let catalog = inputs.catalog;
+        let Some(framework) = framework::current(&catalog.state).filter(|it| it.is_subscribed())
+        else {
+            return Round::default();
+        };
+        self.backoffs.observe(catalog, framework, inputs.now);
+        self.set_aside
+            .retain(|id, version| catalog.definition(id).map(|it| it.version) == *version);
+        let orders = Orders::of(catalog);
+        let before = std::mem::take(&mut self.queue);
+        let (mut kills, mut obsolete) = (Vec::new(), Vec::new());
+        for service in catalog.services.values() {
+            if !self.set_aside.contains_key(&service.id) {
+                obsolete.extend(
+                    service
+                        .idle_volumes()
+                        .filter(|set| orders.is_obsolete(service, set)),
+                );
+                if !service.is_steady() || orders.kills_in(&service.id) {
+                    kills.extend(self.decide(inputs, &orders, service, before.get(&service.id)));
+                }
+            }
+        }
+        let mut calls = roles::calls(catalog, framework, &before, &self.queue, &obsolete);
+        // Offers to roles that are left end with that call.
+        if !matches!(calls[..], [Call::SetRoles { .. }]) {
+            let mut placement = Placement::new(inputs, framework);
+            obsolete.iter().for_each(|set| placement.destroy(set));
+            calls.extend(self.place(placement, framework));
+        }
+        calls.extend(kills.into_iter().take(ROUND_MAX));
+        calls.extend(acknowledgements(catalog));
+        Round {
+            calls,
+            writes: cleanup::writes(inputs),
+        }
+    }
+
+    /// Puts what one app lacks into the queue, and returns its kills.
+    fn decide(
+        &mut self,
+        inputs: Inputs<'_>,
+        orders: &Orders<'_>,
+        service: &Service,
+        before: Option<&Demand>,
+    ) -> Vec<Call> {
+        self.at_work = Some(service.id.clone());
+        let (kills, demand) = demand::of(inputs, orders, service);
+        if let Some(mut demand) = demand {
+            demand.since = before.map_or(inputs.wall, |it| it.since);
+            demand.hold = demand
+                .hold
+                .or_else(|| self.backoffs.hold(&demand.definition, inputs.now));
+            self.queue.insert(service.id.clone(), demand);
+        }
+        self.at_work = None;
+        kills.iter().map(|it| Call::Kill(it.id().clone())).collect()
+    }
+
+    /// Answers the offers. Who has waited longest chooses first.
+    fn place(&mut self, mut placement: Placement<'_>, framework: &Framework) -> Vec<Call> {
+        if framework.offers.is_empty() {
+            return Vec::new();
+        }
+        let mut due: Vec<&Demand> = self.queue.values().filter(|it| it.hold.is_none()).collect();
+        due.sort_by_key(|demand| demand.since);
+        for demand in due {
+            self.at_work = Some(demand.definition.app.id.clone());
+            for task in placement.launch(demand, self.seed, &mut self.n_launches) {
+                self.backoffs.launched(task, Arc::clone(&demand.definition));
+            }
+        }
+        self.at_work = None;
+        placement.into_calls()
+    }
+
+    /// The apps that lacked instances in the last round.
+    pub fn queue(&self) -> impl Iterator<Item = &Demand> {
+        self.queue.values()
+    }
+
+    /// Forgets the failures of an app, so that it is launched immediately.
+    pub fn reset_delay(&mut self, app: &PathId) {
+        self.backoffs.reset(app);
+    }
+
+    /// After a round that panicked: skips the app that it was working on until that is changed, and names it.
+    pub fn set_culprit_aside(&mut self, catalog: &Catalog) -> Option<PathId> {
+        let id = self.at_work.take()?;
+        self.set_aside
+            .insert(id.clone(), catalog.definition(&id).map(|it| it.version));
+        Some(id)
+    }
+
+    /// The apps that are skipped.
+    #[must_use]
+    pub fn set_aside(&self) -> BTreeSet<PathId> {
+        self.set_aside.keys().cloned().collect()
+    }
+}
+
+fn acknowledgements(catalog: &Catalog) -> impl Iterator<Item = Call> {
+    catalog
+        .unacknowledged
+        .iter()
+        .take(ROUND_MAX)
+        .filter_map(|key| {
+            let task = catalog.state.task(key)?;
+            Some(Call::Acknowledge {
+                task: key.task.clone(),
+                agent: task.agent.clone(),
+                uuid: task.unacked.as_ref()?.uuid,
+            })
+        })
+}

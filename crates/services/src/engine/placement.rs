@@ -1,0 +1,213 @@
+//! Which instance goes into which offer.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BinaryHeap};
+
+use prost::Message as _;
+use regency_resources::Resources;
+use regency_state::model::{Agent, Framework};
+use regency_types::AgentId;
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::{Accept, Call, Demand, Inputs, ROUND_MAX};
+use crate::Definition;
+use crate::constraint::Host;
+use crate::fit::{Fit, Miss, Needs, Volumes};
+use crate::id::derived_uuid;
+use crate::instance::{instance_id, task_id};
+use crate::task_info::{self, Launch};
+use crate::volume::{self, VolumeSet};
+
+/// All that one agent offers to one role.
+struct Offered<'a> {
+    agent: &'a Agent,
+    host: &'a Host,
+    free: Resources,
+    accept: Accept,
+}
+
+/// The offers of one round, and what is made of them.
+pub(super) struct Placement<'a> {
+    inputs: Inputs<'a>,
+    offered: Vec<Offered<'a>>,
+    n_operations: usize,
+    bytes: usize,
+}
+
+impl<'a> Placement<'a> {
+    pub(super) fn new(inputs: Inputs<'a>, framework: &Framework) -> Self {
+        let (state, hosts) = (&inputs.catalog.state, &inputs.catalog.hosts);
+        let mut merged = BTreeMap::new();
+        for offer in framework.offers.iter().filter_map(|id| state.offer(*id)) {
+            let Some((agent, host)) = state.agent(&offer.agent).zip(hosts.get(&offer.agent)) else {
+                continue;
+            };
+            let offered = merged
+                .entry((&offer.agent, &offer.role))
+                .or_insert_with(|| Offered {
+                    agent,
+                    host,
+                    free: Resources::new(),
+                    accept: Accept {
+                        role: offer.role.clone(),
+                        ..Accept::default()
+                    },
+                });
+            offered.accept.offers.push(offer.id);
+            // An offer outlives its leader, and its agent may have died with that.
+            if (inputs.is_attached)(&agent.id) {
+                offered.free += &offer.resources;
+            }
+        }
+        Self {
+            inputs,
+            offered: merged.into_values().collect(),
+            n_operations: 0,
+            bytes: 0,
+        }
+    }
+
+    fn is_full(&self) -> bool {
+        self.n_operations >= ROUND_MAX || self.bytes >= task_info::BYTES_MAX
+    }
+
+    /// Destroys volumes, if they are offered.
+    pub(super) fn destroy(&mut self, set: &VolumeSet) {
+        let is_there =
+            |it: &&mut Offered<'_>| it.agent.id == set.agent && it.free.contains(&set.resources);
+        if !self.is_full()
+            && let Some(offered) = self.offered.iter_mut().find(is_there)
+        {
+            offered.accept.destroy.push(set.resources.clone());
+            self.n_operations += 1;
+        }
+    }
+
+    /// Places as many instances as fit, each on the agent with the fewest of this app and then the fewest
+    /// tasks. Returns the ids of their tasks, which are derived from `seed` and `n_launches`.
+    pub(super) fn launch(
+        &mut self,
+        demand: &Demand,
+        seed: u128,
+        n_launches: &mut u64,
+    ) -> Vec<String> {
+        let mut tasks = Vec::new();
+        if self.is_full() {
+            return tasks;
+        }
+        let (catalog, definition) = (self.inputs.catalog, &*demand.definition);
+        let mut needs = Needs::new(catalog, demand, self.inputs.region);
+        let mut candidates = self.candidates(definition);
+        // Those that GROUP_BY may admit after the next instance was placed elsewhere.
+        let mut deferred = Vec::new();
+        let mut uuid = derived_uuid(seed, *n_launches);
+        while tasks.len() < demand.count
+            && !self.is_full()
+            && let Some(Reverse(rank)) = candidates.pop()
+        {
+            let (n_own, n_all, index) = rank;
+            let offered = &mut self.offered[index];
+            match needs.fit(
+                offered.agent,
+                offered.host,
+                &offered.free,
+                xxh3_64(uuid.as_bytes()),
+            ) {
+                Err(Miss::Constraint(_)) => deferred.push(Reverse(rank)),
+                Err(_) => {}
+                Ok(fit) => {
+                    needs.placed(offered.host, &fit.volumes);
+                    // Greater than at any earlier launch of the same instance.
+                    let number = catalog.state.counters().generation + 1;
+                    let task = offered.launch(definition, fit, &uuid, number);
+                    self.bytes += task.encoded_len();
+                    self.n_operations += 1;
+                    tasks.push(task.task_id.value.clone());
+                    offered.accept.tasks.push(task);
+                    *n_launches += 1;
+                    uuid = derived_uuid(seed, *n_launches);
+                    candidates.push(Reverse((n_own + 1, n_all + 1, index)));
+                    candidates.extend(deferred.drain(..));
+                }
+            }
+        }
+        tasks
+    }
+
+    /// Of each offer to the role of an app: the instances of the app there, all tasks there, and its index.
+    fn candidates(&self, definition: &Definition) -> BinaryHeap<Reverse<(usize, usize, usize)>> {
+        let mut own: BTreeMap<&AgentId, usize> = BTreeMap::new();
+        let service = self.inputs.catalog.services.get(&definition.app.id);
+        for instance in service.iter().flat_map(|it| it.instances.values()) {
+            if instance.is_active() && instance.marks.config == definition.config {
+                *own.entry(&instance.task.agent).or_default() += 1;
+            }
+        }
+        let in_role = self
+            .offered
+            .iter()
+            .enumerate()
+            .filter(|(_, it)| it.accept.role == definition.app.role);
+        let ranks = in_role.map(|(index, it)| {
+            let n_own = own.get(&it.agent.id).copied().unwrap_or(0);
+            Reverse((n_own, it.agent.tasks.len() + it.accept.tasks.len(), index))
+        });
+        ranks.collect()
+    }
+
+    /// Offers that were not used are declined, unless the round is full: then the next one looks at them.
+    pub(super) fn into_calls(self) -> Vec<Call> {
+        let is_full = self.is_full();
+        let (mut calls, mut unused) = (Vec::new(), Vec::new());
+        for Offered { accept, .. } in self.offered {
+            match accept.tasks.is_empty() && accept.destroy.is_empty() {
+                true => unused.extend(accept.offers),
+                false => calls.push(Call::Accept(accept)),
+            }
+        }
+        if !is_full && !unused.is_empty() {
+            calls.push(Call::Decline(unused));
+        }
+        calls
+    }
+}
+
+impl Offered<'_> {
+    /// Takes what an instance needs, and describes its task.
+    fn launch(
+        &mut self,
+        definition: &Definition,
+        fit: Fit,
+        uuid: &str,
+        number: u64,
+    ) -> regency_wire::v1::TaskInfo {
+        let instance = instance_id(&definition.app.id, uuid);
+        let (task, volumes, disk) = match &fit.volumes {
+            Volumes::None => (task_id(&instance, 1), Resources::new(), Resources::new()),
+            Volumes::Existing(set) => (
+                task_id(&set.instance, number),
+                set.resources.clone(),
+                set.resources.clone(),
+            ),
+            Volumes::New(disk) => {
+                let volumes = volume::new_volumes(definition, &instance, disk);
+                let disk = volume::disk_of(&volumes).pop_reservation();
+                self.accept.create.push(volumes.clone());
+                (task_id(&instance, 1), volumes, disk)
+            }
+        };
+        self.free = self
+            .free
+            .checked_sub(&(disk + &fit.resources))
+            .expect("a fit is part of what is free");
+        let launch = Launch {
+            definition,
+            task: &task,
+            agent: self.agent.id.as_str(),
+            hostname: &self.host.name,
+            resources: &(fit.resources + volumes),
+            host_ports: &fit.host_ports,
+        };
+        launch.task_info()
+    }
+}

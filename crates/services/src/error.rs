@@ -1,0 +1,153 @@
+//! Refusals, with the status codes and bodies that clients of Marathon expect.
+
+use std::fmt::Display;
+
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+use serde_path_to_error::Segment;
+
+/// What is wrong with one field.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FieldError {
+    /// Where, such as `/healthChecks(0)/portIndex`.
+    pub path: String,
+    /// What.
+    pub message: String,
+}
+
+/// Why a request is refused.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Error {
+    /// The body is no JSON, or a field has the wrong type.
+    #[error("Invalid JSON")]
+    Malformed(FieldError),
+    /// A parameter of the URL cannot be read.
+    #[error("{0}")]
+    Parameter(String),
+    /// The ACLs or a limit do not allow it.
+    #[error("{0}")]
+    Forbidden(String),
+    /// There is no such thing, or the caller may not see it.
+    #[error("{0}")]
+    NotFound(String),
+    /// The id is taken.
+    #[error("{0}")]
+    Conflict(String),
+    /// These deployments are changing the same apps.
+    #[error(
+        "App is locked by one or more deployments. Override with the option '?force=true'. View details at \
+         '/v2/deployments/<DEPLOYMENT_ID>'."
+    )]
+    Locked(Vec<String>),
+    /// Fields have values that are not allowed.
+    #[error("Object is not valid")]
+    Invalid(Vec<FieldError>),
+}
+
+impl Error {
+    /// One field has a value that is not allowed.
+    pub fn invalid(path: impl Into<String>, message: impl Into<String>) -> Self {
+        let (path, message) = (path.into(), message.into());
+        Self::Invalid(vec![FieldError { path, message }])
+    }
+
+    /// One field cannot be read.
+    pub fn malformed(path: impl Into<String>, message: impl Into<String>) -> Self {
+        let (path, message) = (path.into(), message.into());
+        Self::Malformed(FieldError { path, message })
+    }
+
+    /// There is no app, group or task with this id.
+    pub fn unknown(kind: &str, id: impl Display) -> Self {
+        Self::NotFound(format!("{kind} '{id}' does not exist"))
+    }
+
+    /// The same for an object that lies at `path` of the body.
+    pub(crate) fn below(mut self, path: &str) -> Self {
+        let fields = match &mut self {
+            Self::Malformed(field) => std::slice::from_mut(field),
+            Self::Invalid(fields) => fields,
+            _ => return self,
+        };
+        for field in fields {
+            field.path = match field.path.strip_prefix("/(") {
+                Some(rest) => format!("{path}({rest}"),
+                None => format!("{path}{}", field.path.trim_end_matches('/')),
+            };
+        }
+        self
+    }
+
+    /// The HTTP status code.
+    #[must_use]
+    pub fn status(&self) -> u16 {
+        match self {
+            Self::Malformed(_) | Self::Parameter(_) => 400,
+            Self::Forbidden(_) => 403,
+            Self::NotFound(_) => 404,
+            Self::Conflict(_) | Self::Locked(_) => 409,
+            Self::Invalid(_) => 422,
+        }
+    }
+
+    /// The body of the response.
+    #[must_use]
+    pub fn body(&self) -> Value {
+        let detail = |field: &FieldError| json!({"path": field.path, "errors": [field.message]});
+        let mut body = json!({"message": self.to_string()});
+        match self {
+            Self::Malformed(field) => body["details"] = json!([detail(field)]),
+            Self::Invalid(fields) => body["details"] = fields.iter().map(detail).collect(),
+            Self::Locked(ids) => {
+                body["deployments"] = ids.iter().map(|id| json!({"id": id})).collect()
+            }
+            _ => {}
+        }
+        body
+    }
+}
+
+/// Collects all that is wrong with an object, so that one response names it.
+#[derive(Debug, Default)]
+pub(crate) struct Violations(Vec<FieldError>);
+
+impl Violations {
+    /// More would make the response larger than the request.
+    const MAX: usize = 50;
+
+    pub(crate) fn add(&mut self, path: impl Display, message: impl Display) {
+        if self.0.len() < Self::MAX {
+            let (path, message) = (path.to_string(), message.to_string());
+            self.0.push(FieldError { path, message });
+        }
+    }
+
+    pub(crate) fn into_result(self) -> Result<(), Error> {
+        match self.0.is_empty() {
+            true => Ok(()),
+            false => Err(Error::Invalid(self.0)),
+        }
+    }
+}
+
+/// Reads JSON into a type; the error has the path of the field.
+pub(crate) fn typed<T: DeserializeOwned>(value: &Value) -> Result<T, Error> {
+    serde_path_to_error::deserialize(value).map_err(|error| {
+        let segments = error.path().iter().map(|segment| match segment {
+            Segment::Seq { index } => format!("({index})"),
+            other => format!("/{other}"),
+        });
+        let path: String = segments.collect();
+        let message = error.inner().to_string();
+        let message = match message.rsplit_once("expected ") {
+            Some((found, "f64")) => format!("{found}expected a number"),
+            Some((found, "u16")) => format!("{found}expected a whole number from 0 to 65535"),
+            Some((found, "u32" | "usize")) => format!("{found}expected a whole number, 0 or more"),
+            Some((found, kind)) if kind.starts_with("struct ") => {
+                format!("{found}expected an object")
+            }
+            _ => message,
+        };
+        Error::malformed(format!("/{}", path.trim_start_matches('/')), message)
+    })
+}

@@ -1,0 +1,312 @@
+//! The events of `/v2/events`: a function of the catalogs before and after an entry, so every master sends
+//! the same events in the same order.
+
+use std::collections::BTreeSet;
+
+use regency_state::{Difference, differences};
+use regency_types::{TaskState, WallTime};
+use serde_json::{Value, json};
+
+use crate::instance::instance_of;
+use crate::version::timestamp;
+use crate::{
+    Action, Catalog, Change, Definition, Deployment, Instance, PathId, Rights, RunAs, Unrestricted,
+    view,
+};
+
+/// Something that happened.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Event {
+    /// Its `eventType`.
+    pub kind: &'static str,
+    /// Its JSON, on one line.
+    pub data: String,
+    /// What one must be allowed to see.
+    concerns: Vec<Option<RunAs>>,
+}
+
+impl Event {
+    fn new(kind: &'static str, at: WallTime, mut fields: Value) -> Self {
+        fields["eventType"] = kind.into();
+        fields["timestamp"] = timestamp(at).into();
+        Self {
+            kind,
+            data: fields.to_string(),
+            concerns: Vec::new(),
+        }
+    }
+
+    /// The first event of a stream.
+    #[must_use]
+    pub fn attached(at: WallTime) -> Self {
+        Self::new("event_stream_attached", at, json!({"remoteAddress": ""}))
+    }
+
+    /// Whether the caller may see all apps that it is about.
+    #[must_use]
+    pub fn is_visible(&self, rights: &dyn Rights) -> bool {
+        self.concerns
+            .iter()
+            .all(|app| rights.may_view(app.as_ref()))
+    }
+}
+
+/// What one entry changed.
+#[must_use]
+pub fn between(before: &Catalog, after: &Catalog) -> Vec<Event> {
+    let mut events = Events {
+        catalog: after,
+        all: Vec::new(),
+    };
+    let mut deployments = BTreeSet::new();
+    for Difference {
+        before: old,
+        after: new,
+    } in differences(&before.instances, &after.instances)
+    {
+        match (old, new) {
+            (old, Some(new)) => events.instance(old.map(|it| &**it), new),
+            (Some(old), None) if !old.state().is_terminal() => {
+                events.status(
+                    old,
+                    after.state.end_of(&old.task).unwrap_or(TaskState::Gone),
+                );
+            }
+            _ => {}
+        }
+        let service = new.or(old).and_then(|it| after.services.get(it.app()));
+        deployments.extend(service.and_then(|it| it.deployment.as_ref()));
+    }
+    deployments.extend(
+        differences(&before.deployments, &after.deployments).filter_map(|it| Some(&it.after?.id)),
+    );
+    let mut deployments: Vec<_> = deployments
+        .into_iter()
+        .filter_map(|id| after.deployments.get(id))
+        .collect();
+    deployments.sort_by_key(|it| it.version);
+    for deployment in deployments.into_iter().filter(|it| it.listed) {
+        events.deployment(before, deployment);
+    }
+    events.all
+}
+
+/// For a client that has missed events: the newest of each app, which makes it read the apps again.
+#[must_use]
+pub fn newest_of_each_app(catalog: &Catalog) -> Vec<Event> {
+    let mut events = Events {
+        catalog,
+        all: Vec::new(),
+    };
+    for service in catalog.services.values() {
+        match (
+            service.instances().max_by_key(|it| it.reported),
+            service.definition(),
+        ) {
+            (Some(instance), _) => events.status_update(instance, instance.state()),
+            (None, Some(definition)) => events.posted(definition),
+            (None, None) => events.terminated(&service.id),
+        }
+    }
+    events.all
+}
+
+/// For a client that names no position: the instances that are being killed. It may be a load balancer that
+/// lost its master a moment ago, and it must not wait for their end to hear of them.
+#[must_use]
+pub fn being_killed(catalog: &Catalog) -> Vec<Event> {
+    let mut events = Events {
+        catalog,
+        all: Vec::new(),
+    };
+    let instances = catalog
+        .apps(&Unrestricted)
+        .flat_map(|(service, _)| service.instances());
+    for instance in instances.filter(|it| it.state() == TaskState::Killing) {
+        events.status_update(instance, TaskState::Killing);
+    }
+    events.all
+}
+
+struct Events<'a> {
+    catalog: &'a Catalog,
+    all: Vec<Event>,
+}
+
+impl Events<'_> {
+    fn add<'i>(
+        &mut self,
+        kind: &'static str,
+        apps: impl IntoIterator<Item = &'i PathId>,
+        fields: Value,
+    ) {
+        let concerns: BTreeSet<_> = apps
+            .into_iter()
+            .map(|id| self.catalog.services.get(id)?.run_as())
+            .collect();
+        self.all.push(Event {
+            concerns: concerns.into_iter().collect(),
+            ..Event::new(kind, self.catalog.state.wall(), fields)
+        });
+    }
+
+    fn instance(&mut self, old: Option<&Instance>, new: &Instance) {
+        let (app, id, version) = (new.app(), instance_of(new.id()), new.version());
+        let health_changed = old.and_then(|it| it.healthy) != new.healthy;
+        if old.is_none_or(|old| old.state() != new.state()) {
+            self.status(new, new.state());
+            // The agent kills it: no kill was ever committed.
+            if new.state() == TaskState::Killed
+                && new.has_failed()
+                && old.is_some_and(|it| it.task.kill.is_none())
+            {
+                let fields = json!({
+                    "appId": app, "taskId": new.id(), "instanceId": id, "version": version,
+                    "reason": "health check failed", "host": new.hostname(), "slaveId": new.task.agent,
+                });
+                self.add("unhealthy_instance_kill_event", [app], fields);
+            }
+        } else if old.is_some_and(|old| old.ready != new.ready) {
+            self.status_update(new, new.state());
+        }
+        let Some(alive) = new.healthy.filter(|_| new.state() == TaskState::Running) else {
+            return;
+        };
+        if !alive && old.is_none_or(|old| old.task.task_seq != new.task.task_seq) {
+            let check = self
+                .catalog
+                .definition(app)
+                .and_then(|it| it.app.health_checks.first());
+            self.add(
+                "failed_health_check_event",
+                [app],
+                json!({"appId": app, "instanceId": id, "healthCheck": check}),
+            );
+        }
+        if health_changed {
+            let fields =
+                json!({"appId": app, "instanceId": id, "version": version, "alive": alive});
+            self.add("health_status_changed_event", [app], fields);
+            let fields = json!({"runSpecId": app, "instanceId": id, "runSpecVersion": version, "healthy": alive});
+            self.add("instance_health_changed_event", [app], fields);
+        }
+    }
+
+    fn status(&mut self, instance: &Instance, state: TaskState) {
+        self.status_update(instance, state);
+        let condition = match state {
+            TaskState::Lost | TaskState::GoneByOperator => TaskState::Gone,
+            other => other,
+        };
+        let (initial, rest) = condition.name().trim_start_matches("TASK_").split_at(1);
+        let fields = json!({
+            "instanceId": instance_of(instance.id()),
+            "condition": format!("{initial}{}", rest.to_lowercase()),
+            "runSpecId": instance.app(),
+            "runSpecVersion": instance.version(),
+            "agentId": instance.task.agent,
+            "host": instance.hostname(),
+        });
+        self.add("instance_changed_event", [instance.app()], fields);
+    }
+
+    fn status_update(&mut self, instance: &Instance, state: TaskState) {
+        let fields = json!({
+            "appId": instance.app(),
+            "taskId": instance.id(),
+            "taskStatus": state.name(),
+            "message": instance.message,
+            "version": instance.version(),
+            "slaveId": instance.task.agent,
+            "host": instance.hostname(),
+            "ports": instance.ports(),
+            "ipAddresses": view::task::addresses(instance),
+        });
+        self.add("status_update_event", [instance.app()], fields);
+    }
+
+    fn posted(&mut self, definition: &Definition) {
+        let id = &definition.app.id;
+        let fields = json!({"clientIp": "", "uri": format!("/v2/apps{id}"), "appDefinition": view::app::definition(definition)});
+        self.add("api_post_event", [id], fields);
+    }
+
+    fn terminated(&mut self, app: &PathId) {
+        self.add("app_terminated_event", [app], json!({"appId": app}));
+    }
+
+    fn changed(&mut self, before: &Catalog, Change { app, .. }: &Change) {
+        let (old, new) = (before.definition(app), self.catalog.definition(app));
+        if let Some(new) = new {
+            self.posted(new);
+        }
+        let [removed, added] = [old, new].map(|it| it.and_then(|it| it.app.health_checks.first()));
+        if removed != added && removed.is_some() {
+            self.add("remove_health_check_event", [app], json!({"appId": app}));
+        }
+        if removed != added && added.is_some() {
+            let fields =
+                json!({"appId": app, "version": new.map(|it| it.version), "healthCheck": added});
+            self.add("add_health_check_event", [app], fields);
+        }
+    }
+
+    fn deployment(&mut self, before: &Catalog, deployment: &Deployment) {
+        let apps = || deployment.changes.iter().map(|it| &it.app);
+        let n_steps = deployment.n_steps();
+        let reached = |catalog| deployment.current_step(catalog).unwrap_or(n_steps);
+        let step_event = |events: &mut Self, kind, step: usize| {
+            if step < n_steps {
+                let plan = view::deployment::plan(deployment);
+                events.add(
+                    kind,
+                    apps(),
+                    json!({"currentStep": plan["steps"][step], "plan": plan}),
+                );
+            }
+        };
+        let is_new = !before.deployments.contains_key(&deployment.id);
+        if is_new {
+            deployment
+                .changes
+                .iter()
+                .for_each(|change| self.changed(before, change));
+            let groups: BTreeSet<PathId> = apps()
+                .map(PathId::parent)
+                .chain(deployment.groups.keys().cloned())
+                .collect();
+            for group in &groups {
+                // Without apps the group itself is looked up, which only administrators may see.
+                let mut concerned: Vec<&PathId> = apps().collect();
+                concerned.extend(deployment.changes.is_empty().then_some(group));
+                self.add(
+                    "group_change_success",
+                    concerned,
+                    json!({"groupId": group, "version": deployment.version}),
+                );
+            }
+            step_event(self, "deployment_info", 0);
+        }
+        let from = if is_new { 0 } else { reached(before) };
+        let Some(end) = &deployment.end else {
+            for step in from..reached(self.catalog) {
+                let stopped = deployment
+                    .changes
+                    .iter()
+                    .filter(|it| it.step == step && it.action == Action::Stop);
+                stopped.for_each(|change| self.terminated(&change.app));
+                step_event(self, "deployment_step_success", step);
+                step_event(self, "deployment_info", step + 1);
+            }
+            return;
+        };
+        let mut fields = json!({"id": deployment.id, "plan": view::deployment::plan(deployment)});
+        if let Some(reason) = &end.failure {
+            step_event(self, "deployment_step_failure", from);
+            fields["reason"] = json!(reason);
+            self.add("deployment_failed", apps(), fields);
+        } else {
+            self.add("deployment_success", apps(), fields);
+        }
+    }
+}

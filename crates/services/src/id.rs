@@ -1,0 +1,157 @@
+//! Ids of apps and groups.
+
+use std::fmt;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+/// Leaves room for the rest of a task id, which is a file name on the agent.
+const BYTES_MAX: usize = 180;
+
+/// An absolute path such as `/shop/web`. The root group is `/`.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(try_from = "String")]
+pub struct PathId(Arc<str>);
+
+impl PathId {
+    /// The group that contains everything.
+    #[must_use]
+    pub fn root() -> Self {
+        Self("/".into())
+    }
+
+    /// Reads an id; the leading slash is optional.
+    ///
+    /// # Errors
+    /// What is wrong with it.
+    pub fn new(text: &str) -> Result<Self, String> {
+        Self::root().join(text)
+    }
+
+    /// Reads an id that may be relative to this group.
+    pub(crate) fn join(&self, text: &str) -> Result<Self, String> {
+        let base = if text.starts_with('/') { "" } else { &*self.0 };
+        let mut parts = Vec::new();
+        for part in base.split('/').chain(text.split('/')) {
+            match part {
+                "" | "." => {}
+                ".." if parts.pop().is_some() => {}
+                ".." => return Err(format!("'{text}' leads out of the root group")),
+                _ if part.split('.').all(is_dns_label) => parts.push(part),
+                _ => {
+                    return Err(format!(
+                        "'{part}' must consist of lowercase letters, digits, hyphens and dots, and begin and \
+                         end with a letter or digit"
+                    ));
+                }
+            }
+        }
+        let path = format!("/{}", parts.join("/"));
+        match path.len() {
+            ..=BYTES_MAX => Ok(Self(path.into())),
+            n => Err(format!("has {n} characters; the limit is {BYTES_MAX}")),
+        }
+    }
+
+    /// With its leading slash.
+    #[must_use]
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+
+    pub(crate) fn is_root(&self) -> bool {
+        self.0.len() == 1
+    }
+
+    /// The group that contains it; of the root, the root.
+    pub(crate) fn parent(&self) -> Self {
+        match self.0.rfind('/') {
+            Some(0) | None => Self::root(),
+            Some(end) => Self(self.0[..end].into()),
+        }
+    }
+
+    /// The groups around it, from its parent to the root.
+    pub(crate) fn ancestors(&self) -> impl Iterator<Item = Self> + use<> {
+        let up = |id: &Self| (!id.is_root()).then(|| id.parent());
+        std::iter::successors(up(self), up)
+    }
+
+    /// Whether it is `group` or lies below it.
+    #[must_use]
+    pub fn is_within(&self, group: &Self) -> bool {
+        let rest = self.0.strip_prefix(&*group.0);
+        group.is_root() || rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+    }
+
+    /// `shop_web`, as task ids begin.
+    pub(crate) fn flat(&self) -> String {
+        self.0[1..].replace('/', "_")
+    }
+
+    /// `web.shop`, as tasks are named.
+    pub(crate) fn host_name(&self) -> String {
+        self.0[1..].rsplit('/').collect::<Vec<_>>().join(".")
+    }
+}
+
+pub(crate) fn is_dns_label(text: &str) -> bool {
+    let allowed = |byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-');
+    !text.is_empty() && text.bytes().all(allowed) && text.trim_matches('-') == text
+}
+
+impl TryFrom<String> for PathId {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        Self::new(&text)
+    }
+}
+
+impl fmt::Display for PathId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+/// A UUID that depends on nothing but these two numbers.
+pub(crate) fn derived_uuid(seed: u128, number: u64) -> String {
+    let bits = xxhash_rust::xxh3::xxh3_128_with_seed(&seed.to_le_bytes(), number);
+    let builder = uuid::Builder::from_random_bytes(bits.to_le_bytes());
+    builder.into_uuid().to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn relative_ids_are_resolved_in_their_group() {
+        let shop = PathId::new("shop/eu/").unwrap();
+        for (text, id) in [
+            ("web", "/shop/eu/web"),
+            ("../db.v2", "/shop/db.v2"),
+            ("//a/./b", "/a/b"),
+        ] {
+            assert_eq!(shop.join(text).unwrap().as_str(), id);
+        }
+        for text in [
+            "Web",
+            "a_b",
+            "-a",
+            "a..b",
+            "a@1",
+            "../../..",
+            &"a".repeat(180),
+        ] {
+            assert!(shop.join(text).is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_common_beginning_is_no_group() {
+        let id = |text| PathId::new(text).unwrap();
+        assert!(id("/shop/web").is_within(&id("/shop")));
+        assert!(!id("/shop-2/web").is_within(&id("/shop")));
+    }
+}

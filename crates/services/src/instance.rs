@@ -1,0 +1,165 @@
+//! An instance of an app: a task, and what its labels and its newest status say.
+
+use std::sync::Arc;
+
+use prost::Message as _;
+use regency_state::model::Task;
+use regency_types::{TaskId, TaskState, WallTime};
+use regency_wire::v1::{TaskInfo, TaskStatus};
+
+use crate::constraint::Host;
+use crate::task_info::Marks;
+use crate::{PathId, Version};
+
+/// A task of an app.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Instance {
+    /// Its record in the state.
+    pub task: Arc<Task>,
+    /// The result of its health check; `None` before the first, or without a check.
+    pub healthy: Option<bool>,
+    /// Whether its readiness check passes; true without one.
+    pub ready: bool,
+    /// The message of its newest status.
+    pub message: String,
+    pub(crate) marks: Arc<Marks>,
+    pub(crate) host: Arc<Host>,
+    pub(crate) addresses: Vec<String>,
+    /// The time of its newest status.
+    pub(crate) reported: WallTime,
+}
+
+impl Instance {
+    /// `None` for a task without the labels of an app.
+    pub(crate) fn new(task: &Arc<Task>, host: Arc<Host>) -> Option<Self> {
+        let marks = Marks::of(&TaskInfo::decode(task.info.clone()).ok()?)?;
+        Some(Self::with(task, Arc::new(marks), host))
+    }
+
+    /// The same instance with a newer record.
+    pub(crate) fn updated(&self, task: &Arc<Task>) -> Self {
+        Self::with(task, Arc::clone(&self.marks), Arc::clone(&self.host))
+    }
+
+    fn with(task: &Arc<Task>, marks: Arc<Marks>, host: Arc<Host>) -> Self {
+        // A status that cannot be read tells as little as none.
+        let status = TaskStatus::decode(task.status.clone()).unwrap_or_default();
+        let code = status
+            .check_status
+            .and_then(|check| check.http?.status_code);
+        let networks = status
+            .container_status
+            .into_iter()
+            .flat_map(|it| it.network_infos);
+        let codes = &marks.ready_codes;
+        Self {
+            task: Arc::clone(task),
+            healthy: status.healthy,
+            ready: codes.is_empty() || codes.iter().any(|ready| Some(u32::from(*ready)) == code),
+            message: status.message.unwrap_or_default(),
+            addresses: networks
+                .flat_map(|it| it.ip_addresses)
+                .filter_map(|it| it.ip_address)
+                .collect(),
+            reported: WallTime((status.timestamp.unwrap_or(0.0) * 1000.0) as u64),
+            marks,
+            host,
+        }
+    }
+
+    /// The id of its task.
+    #[must_use]
+    pub fn id(&self) -> &TaskId {
+        &self.task.key.task
+    }
+
+    /// Its app.
+    #[must_use]
+    pub fn app(&self) -> &PathId {
+        &self.marks.app
+    }
+
+    /// The version of the app at its launch.
+    #[must_use]
+    pub fn version(&self) -> Version {
+        self.marks.version
+    }
+
+    /// The host name of its agent.
+    #[must_use]
+    pub fn hostname(&self) -> &str {
+        &self.host.name
+    }
+
+    /// Its ports on the agent, in the order of the definition.
+    #[must_use]
+    pub fn ports(&self) -> &[u16] {
+        &self.marks.ports
+    }
+
+    /// Its state. That is TASK_KILLING as soon as a kill is committed, so that load balancers hear of it as
+    /// early as the task does.
+    #[must_use]
+    pub fn state(&self) -> TaskState {
+        match self.task.kill {
+            Some(_) if self.is_present() => TaskState::Killing,
+            _ => self.task.state,
+        }
+    }
+
+    /// When it first had this state.
+    #[must_use]
+    pub fn reached(&self, state: TaskState) -> Option<WallTime> {
+        self.task
+            .statuses
+            .iter()
+            .find(|it| it.state == state)
+            .map(|it| it.wall)
+    }
+
+    /// Whether it runs, passes the checks that it has, and is not being killed.
+    #[must_use]
+    pub fn is_serving(&self) -> bool {
+        self.state() == TaskState::Running
+            && self.ready
+            && self.healthy.unwrap_or(!self.marks.has_health_check)
+    }
+
+    /// Whether it has not ended and is not being killed.
+    pub(crate) fn is_active(&self) -> bool {
+        !self.task.is_terminal()
+            && self.task.kill.is_none()
+            && self.task.state != TaskState::Killing
+    }
+
+    /// Whether it has not ended and its agent is not unreachable.
+    pub(crate) fn is_present(&self) -> bool {
+        !self.task.is_terminal() && self.task.state != TaskState::Unreachable
+    }
+
+    /// Whether it ended other than by success or on request.
+    pub(crate) fn has_failed(&self) -> bool {
+        match self.task.state {
+            TaskState::Killed => self.healthy == Some(false),
+            TaskState::Finished | TaskState::GoneByOperator => false,
+            other => other.is_terminal(),
+        }
+    }
+}
+
+/// The id of an instance. With persistent volumes it outlives its tasks.
+pub(crate) fn instance_id(app: &PathId, uuid: &str) -> String {
+    format!("{}.instance-{uuid}", app.flat())
+}
+
+/// The id of one task of an instance.
+pub(crate) fn task_id(instance: &str, launch: u64) -> String {
+    format!("{instance}._app.{launch}")
+}
+
+/// The id of the instance of a task.
+pub(crate) fn instance_of(task: &TaskId) -> &str {
+    let task = task.as_str();
+    task.rsplit_once("._app.")
+        .map_or(task, |(instance, _)| instance)
+}

@@ -1,0 +1,42 @@
+//! Long-running services with the API of Marathon.
+//!
+//! | module | from | to |
+//! |---|---|---|
+//! | [`Catalog`] | the replicated state | apps with their instances, groups, deployments |
+//! | [`request`] | a catalog and what a client asks for | one write of documents |
+//! | [`engine`] | a catalog, the attached agents and the time | scheduler calls and writes of documents |
+//! | [`view`] | a catalog | the JSON of `/v2` |
+//! | [`events`] | two catalogs | the events of `/v2/events` |
+//!
+//! Documents hold what clients asked for. Instances, locks and progress are derived from them and from
+//! the tasks in the state, so every master shows the same and a new leader has nothing to recover.
+//! This crate knows no clock, no randomness and no socket.
+
+pub mod app;
+mod catalog;
+mod constraint;
+mod deployment;
+mod document;
+pub mod engine;
+mod error;
+pub mod events;
+mod fit;
+pub mod framework;
+mod id;
+mod instance;
+pub mod request;
+mod rights;
+mod service;
+mod task_info;
+mod version;
+pub mod view;
+mod volume;
+
+pub use catalog::{Catalog, Group};
+pub use deployment::{Action, Change, Deployment, End};
+pub use error::{Error, FieldError};
+pub use id::PathId;
+pub use instance::Instance;
+pub use rights::{Rights, RunAs, Unrestricted};
+pub use service::{Counts, Definition, Service};
+pub use version::Version;

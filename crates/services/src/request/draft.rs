@@ -1,0 +1,242 @@
+//! The changes of one request while they are collected. Every change passes here, and is authorized here.
+
+use std::cell::Cell;
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::Context;
+use crate::app::App;
+use crate::id::derived_uuid;
+use crate::{Catalog, Definition, Deployment, Error, PathId, RunAs, Version};
+
+pub(super) struct Draft<'a> {
+    pub(super) catalog: &'a Catalog,
+    pub(super) cx: Context<'a>,
+    /// Without its changes, which are ordered at the end.
+    pub(super) record: Deployment,
+    /// `None` deletes.
+    pub(super) apps: BTreeMap<PathId, Option<Definition>>,
+    /// Their dependencies; `None` deletes.
+    pub(super) groups: BTreeMap<PathId, Option<Vec<PathId>>>,
+    /// Deployments that are given up, and why.
+    pub(super) ended: BTreeMap<&'a str, (&'a Deployment, String)>,
+    /// Whether the caller was allowed anything.
+    pub(super) is_authorized: Cell<bool>,
+    /// The service ports in use, once somebody needs one.
+    service_ports: Option<BTreeSet<u16>>,
+}
+
+impl<'a> Draft<'a> {
+    pub(super) fn new(catalog: &'a Catalog, cx: Context<'a>, digest: u128) -> Self {
+        let version = catalog.head.next(cx.wall);
+        let record = Deployment {
+            id: derived_uuid(digest, version.0.0),
+            version,
+            began: cx.now,
+            author: cx.rights.principal().map(str::to_owned),
+            listed: true,
+            request: format!("{digest:032x}"),
+            ..Deployment::default()
+        };
+        Self {
+            catalog,
+            cx,
+            record,
+            apps: BTreeMap::new(),
+            groups: BTreeMap::new(),
+            ended: BTreeMap::new(),
+            is_authorized: Cell::new(false),
+            service_ports: None,
+        }
+    }
+
+    pub(super) fn authorize(&self, app: Option<&RunAs>) -> Result<(), Error> {
+        self.cx.rights.authorize(app).map_err(Error::Forbidden)?;
+        self.is_authorized.set(true);
+        Ok(())
+    }
+
+    /// Asks whether the caller may change what is there under an id, and notes that the request names it.
+    pub(super) fn claim(&mut self, id: &PathId) -> Result<(), Error> {
+        self.record.scope.insert(id.clone());
+        match self.catalog.services.get(id) {
+            Some(service) if service.deleted().is_none() => {
+                self.authorize(service.definition().map(|it| it.app.run_as()).as_ref())
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Makes this the newest definition. Instances are replaced unless they were launched with `config`;
+    /// without that, if more than their number changes.
+    pub(super) fn define(&mut self, mut app: App, config: Option<Version>) -> Result<(), Error> {
+        self.claim(&app.id)?;
+        self.authorize(Some(&app.run_as()))?;
+        let (catalog, version) = (self.catalog, self.record.version);
+        let before = catalog.definition(&app.id);
+        if app.service_ports().contains(&0) {
+            let taken = self.service_ports.get_or_insert_with(|| {
+                let all = catalog.services.values().filter_map(|it| it.definition());
+                all.flat_map(|it| it.app.service_ports()).collect()
+            });
+            taken.extend(
+                self.apps
+                    .values()
+                    .flatten()
+                    .flat_map(|it| it.app.service_ports()),
+            );
+            app.assign_service_ports(
+                &before.map(|it| it.app.service_ports()).unwrap_or_default(),
+                taken,
+            )?;
+        }
+        let unchanged = before
+            .filter(|it| it.app.has_config_of(&app))
+            .map(|it| it.config);
+        let config = config.or(unchanged).unwrap_or(version);
+        if let Some(before) = before {
+            keeps_volumes(&before.app, &app)?;
+            // Another author takes the app over, which matters once the first has lost its rights.
+            if before.app == app && before.config == config && before.author == self.record.author {
+                return Ok(());
+            }
+        }
+        let created = before.map_or(version, |it| it.created);
+        self.apps.insert(
+            app.id.clone(),
+            Some(Definition {
+                app,
+                version,
+                config,
+                created,
+                ..Definition::default()
+            }),
+        );
+        self.check_count()
+    }
+
+    /// Returns to an earlier version, with the instances and volumes that are left of it.
+    pub(super) fn restore(&mut self, earlier: &Definition) -> Result<(), Error> {
+        let id = &earlier.app.id;
+        self.define(earlier.app.clone(), Some(earlier.config))?;
+        if self.catalog.definition(id).is_none()
+            && let Some(Some(restored)) = self.apps.get_mut(id)
+        {
+            restored.created = earlier.created;
+        }
+        Ok(())
+    }
+
+    pub(super) fn scale(&mut self, app: &App, instances: u32) -> Result<(), Error> {
+        self.define(
+            App {
+                instances,
+                ..app.clone()
+            },
+            None,
+        )
+    }
+
+    pub(super) fn delete(&mut self, id: &PathId) -> Result<(), Error> {
+        if self.catalog.definition(id).is_some() {
+            self.claim(id)?;
+            self.apps.insert(id.clone(), None);
+        }
+        self.check_count()
+    }
+
+    /// Sets the dependencies of a group, or removes its document. That is for who may change all apps in
+    /// it; without apps, for its author and administrators.
+    pub(super) fn set_group(
+        &mut self,
+        id: &PathId,
+        dependencies: Option<Vec<PathId>>,
+    ) -> Result<(), Error> {
+        self.record.scope.insert(id.clone());
+        let before = self.catalog.groups.get(id);
+        if before.map(|it| &it.dependencies) == dependencies.as_ref() {
+            return Ok(());
+        }
+        let apps: BTreeSet<RunAs> = self
+            .catalog
+            .within(id)
+            .filter_map(|it| Some(it.definition()?.app.run_as()))
+            .collect();
+        apps.iter().try_for_each(|app| self.authorize(Some(app)))?;
+        let is_own = match before {
+            Some(group) => group.author == self.record.author,
+            None => self.apps.keys().any(|app| app.is_within(id)),
+        };
+        if apps.is_empty() && !is_own {
+            self.authorize(None)?;
+        }
+        self.is_authorized.set(true);
+        self.record.groups.insert(id.clone(), before.cloned());
+        self.groups.insert(id.clone(), dependencies);
+        self.check_count()
+    }
+
+    /// Gives up a deployment, which concerns all of its apps.
+    pub(super) fn end(&mut self, deployment: &'a Deployment, why: String) -> Result<(), Error> {
+        deployment
+            .run_as(self.catalog)
+            .try_for_each(|app| self.authorize(Some(&app)))?;
+        self.ended.insert(&deployment.id, (deployment, why));
+        self.check_count()
+    }
+
+    fn running(&self, id: &str) -> Result<&'a Deployment, Error> {
+        let deployment = self.catalog.deployment(id, self.cx.rights)?;
+        match deployment.end {
+            None => Ok(deployment),
+            Some(_) => Err(Error::unknown("DeploymentPlan", id)),
+        }
+    }
+
+    pub(super) fn cancel(&mut self, id: &str) -> Result<(), Error> {
+        self.record.listed = false;
+        self.end(self.running(id)?, "canceled".to_owned())
+    }
+
+    pub(super) fn roll_back(&mut self, id: &str) -> Result<(), Error> {
+        let deployment = self.running(id)?;
+        self.end(
+            deployment,
+            format!("rolled back by deployment {}", self.record.id),
+        )?;
+        for change in &deployment.changes {
+            let Some(version) = change.before else {
+                self.delete(&change.app)?;
+                continue;
+            };
+            let before = self
+                .catalog
+                .services
+                .get(&change.app)
+                .and_then(|it| it.version(version));
+            self.restore(before.ok_or_else(|| Error::unknown("Version", version))?)?;
+        }
+        for (id, before) in &deployment.groups {
+            self.set_group(id, before.as_ref().map(|it| it.dependencies.clone()))?;
+        }
+        Ok(())
+    }
+}
+
+fn keeps_volumes(before: &App, after: &App) -> Result<(), Error> {
+    if !before.persistent_volumes().eq(after.persistent_volumes()) {
+        return Err(Error::invalid(
+            "/container/volumes",
+            "persistent volumes cannot be changed; create another app",
+        ));
+    }
+    if before.is_resident() && before.role != after.role {
+        return Err(Error::invalid(
+            "/role",
+            format!(
+                "must stay '{}', for which the volumes are reserved",
+                before.role
+            ),
+        ));
+    }
+    Ok(())
+}

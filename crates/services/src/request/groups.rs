@@ -1,0 +1,197 @@
+//! Requests about groups.
+
+use std::collections::BTreeSet;
+
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::apps::{id_in, member_id};
+use super::{Draft, Update};
+use crate::app::times;
+use crate::error::typed;
+use crate::{Error, PathId, Unrestricted, Version, view};
+
+/// A list that is given replaces what the group has; one that is absent leaves it.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Body {
+    apps: Option<Vec<Value>>,
+    groups: Option<Vec<Value>>,
+    dependencies: Option<Vec<String>>,
+    pods: Option<Vec<Value>>,
+    enforce_role: Option<bool>,
+    scale_by: Option<f64>,
+    version: Option<Version>,
+}
+
+impl Draft<'_> {
+    pub(super) fn create_group(&mut self, at: &PathId, body: &Value) -> Result<(), Error> {
+        let id = id_in(body, at)?.unwrap_or_else(|| at.clone());
+        let is_empty_root = id.is_root()
+            && self.catalog.groups.is_empty()
+            && self.catalog.apps(&Unrestricted).next().is_none();
+        if !is_empty_root && self.catalog.group_ids(&Unrestricted).contains(&id) {
+            return Err(Error::Conflict(format!(
+                "Group {id} is already created. Use PUT to change this group."
+            )));
+        }
+        self.put_group(&id, typed(body)?, &mut BTreeSet::new())
+    }
+
+    pub(super) fn update_group(&mut self, at: &PathId, body: &Value) -> Result<(), Error> {
+        let id = match id_in(body, &at.parent())? {
+            Some(named) if at.is_root() => named,
+            Some(named) if named != *at && id_in(body, &PathId::root())?.as_ref() != Some(at) => {
+                return Err(Error::invalid(
+                    "/id",
+                    format!("is '{named}', but the URL names '{at}'"),
+                ));
+            }
+            _ => at.clone(),
+        };
+        let body: Body = typed(body)?;
+        let defines = body.apps.is_some() || body.groups.is_some() || body.dependencies.is_some();
+        match (body.scale_by, body.version) {
+            (Some(factor), None) if !defines => self.scale_group(&id, factor),
+            (None, Some(version)) if !defines => self.restore_group(&id, version),
+            _ => self.put_group(&id, body, &mut BTreeSet::new()),
+        }
+    }
+
+    pub(super) fn delete_group(&mut self, id: &PathId) -> Result<(), Error> {
+        self.require_group(id)?;
+        self.prune(id, |_| true, |_| true)
+    }
+
+    fn require_group(&self, id: &PathId) -> Result<(), Error> {
+        match self.catalog.group_ids(self.cx.rights).contains(id) {
+            true => Ok(()),
+            false => Err(Error::unknown("Group", id)),
+        }
+    }
+
+    /// `seen` collects the ids of all apps and groups of the request.
+    fn put_group(
+        &mut self,
+        id: &PathId,
+        body: Body,
+        seen: &mut BTreeSet<PathId>,
+    ) -> Result<(), Error> {
+        for (is_set, path, message) in [
+            (
+                body.pods.is_some_and(|it| !it.is_empty()),
+                "/pods",
+                "pods are not supported",
+            ),
+            (
+                body.enforce_role == Some(true),
+                "/enforceRole",
+                "is not supported; set 'role' in each app, and limit roles by ACLs",
+            ),
+            (
+                body.scale_by.is_some(),
+                "/scaleBy",
+                "goes with no other field, in a PUT",
+            ),
+        ] {
+            if is_set {
+                return Err(Error::invalid(path, message));
+            }
+        }
+        for (n, app) in body.apps.iter().flatten().enumerate() {
+            member_id(app, id, seen)
+                .and_then(|member| self.put_app(&member, app, Update::Replace))
+                .map_err(|error| error.below(&format!("/apps({n})")))?;
+        }
+        let mut subgroups = Vec::new();
+        for (n, group) in body.groups.iter().flatten().enumerate() {
+            let below = |error: Error| error.below(&format!("/groups({n})"));
+            let member = member_id(group, id, seen).map_err(below)?;
+            typed(group)
+                .and_then(|body| self.put_group(&member, body, seen))
+                .map_err(below)?;
+            subgroups.push(member);
+        }
+        let is_left_out = |it: &PathId| {
+            body.groups.is_some() && !subgroups.iter().any(|group| it.is_within(group))
+        };
+        self.prune(
+            id,
+            |app| {
+                !seen.contains(app)
+                    && if app.parent() == *id {
+                        body.apps.is_some()
+                    } else {
+                        is_left_out(app)
+                    }
+            },
+            |group| group != id && is_left_out(group),
+        )?;
+        let resolve = |(n, text): (usize, &String)| {
+            id.parent()
+                .join(text)
+                .map_err(|why| Error::invalid(format!("/dependencies({n})"), why))
+        };
+        let dependencies = match &body.dependencies {
+            Some(given) => given
+                .iter()
+                .enumerate()
+                .map(resolve)
+                .collect::<Result<_, _>>()?,
+            None => self
+                .catalog
+                .groups
+                .get(id)
+                .map(|it| it.dependencies.clone())
+                .unwrap_or_default(),
+        };
+        // The root exists without a document.
+        self.set_group(
+            id,
+            Some(dependencies).filter(|it| !id.is_root() || !it.is_empty()),
+        )
+    }
+
+    /// Deletes some of the apps and groups at and below `id`.
+    fn prune(
+        &mut self,
+        id: &PathId,
+        apps: impl Fn(&PathId) -> bool,
+        groups: impl Fn(&PathId) -> bool,
+    ) -> Result<(), Error> {
+        let catalog = self.catalog;
+        self.record.scope.insert(id.clone());
+        for service in catalog.within(id).filter(|it| it.id != *id && apps(&it.id)) {
+            self.delete(&service.id)?;
+        }
+        let mut doomed = catalog
+            .groups
+            .keys()
+            .filter(|it| it.is_within(id) && groups(it));
+        doomed.try_for_each(|group| self.set_group(group, None))
+    }
+
+    fn scale_group(&mut self, id: &PathId, factor: f64) -> Result<(), Error> {
+        self.require_group(id)?;
+        if factor < 0.0 {
+            return Err(Error::invalid(
+                "/scaleBy",
+                format!("got {factor}, expected 0 or more"),
+            ));
+        }
+        for definition in self.catalog.within(id).filter_map(|it| it.definition()) {
+            self.scale(
+                &definition.app,
+                times(definition.app.instances, factor).ceil() as u32,
+            )?;
+        }
+        Ok(())
+    }
+
+    fn restore_group(&mut self, id: &PathId, version: Version) -> Result<(), Error> {
+        let then = view::group::apps_at(self.catalog, id, version, self.cx.rights)?;
+        then.values()
+            .try_for_each(|definition| self.restore(definition))?;
+        self.prune(id, |app| !then.contains_key(app), |_| false)
+    }
+}

@@ -1,0 +1,159 @@
+//! What clients ask for. Each request becomes one write of documents, which takes effect whole or not at all.
+
+mod apps;
+mod draft;
+mod groups;
+mod order;
+mod seal;
+
+use regency_state::DocumentWrite;
+use regency_types::{ClusterTime, WallTime};
+use serde::Serialize;
+use serde_json::Value;
+
+use self::draft::Draft;
+use crate::deployment::KEPT_FOR;
+use crate::{Catalog, Deployment, Error, PathId, Rights};
+
+/// A change, with the body of its HTTP request.
+#[derive(Debug, Clone, PartialEq, Serialize)]
+pub enum Request {
+    /// Creates an app that must not exist.
+    CreateApp(Value),
+    /// Changes an app, or returns to the version that the body names.
+    UpdateApp(PathId, Value, Update),
+    /// The same for a list of apps.
+    UpdateApps(Value, Update),
+    /// Replaces the instances of an app.
+    RestartApp(PathId),
+    /// Stops an app and destroys its volumes.
+    DeleteApp(PathId),
+    /// Kills tasks.
+    Kill(Tasks, AfterKill),
+    /// Creates a group that must not exist, at or below this path.
+    CreateGroup(PathId, Value),
+    /// Creates, changes, scales or rolls back a group.
+    UpdateGroup(PathId, Value),
+    /// Deletes a group with all in it.
+    DeleteGroup(PathId),
+    /// Ends a deployment and undoes it by another.
+    RollBack(String),
+    /// Ends a deployment. Its apps keep their new definitions.
+    Cancel(String),
+}
+
+/// What becomes of the fields that an update does not name.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+pub enum Update {
+    /// They get their defaults.
+    Replace,
+    /// They stay.
+    Merge,
+    /// They stay, and the app must exist.
+    Patch,
+}
+
+/// Which tasks are killed.
+#[derive(Debug, Clone, PartialEq, Serialize)]
+pub enum Tasks {
+    /// Those of an app, on one host or on all.
+    OfApp(PathId, Option<String>),
+    /// One of an app.
+    One(PathId, String),
+    /// Those in the `ids` of a body, as far as they exist.
+    Listed(Value),
+}
+
+/// What becomes of the instances of killed tasks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+pub enum AfterKill {
+    /// They are launched again.
+    Replace,
+    /// Their apps are scaled down.
+    Scale,
+    /// They are launched again, with new persistent volumes.
+    Wipe,
+}
+
+/// Who asks, when, and under which settings.
+#[derive(Clone, Copy)]
+pub struct Context<'a> {
+    /// What the caller may do.
+    pub rights: &'a dyn Rights,
+    /// Whether running deployments of the same apps are superseded.
+    pub force: bool,
+    /// Tells requests apart that are otherwise equal.
+    pub idempotency_key: Option<&'a str>,
+    /// The role of apps that name none.
+    pub default_role: &'a str,
+    /// How many deployments may run at a time.
+    pub deployments_max: usize,
+    /// Cluster time.
+    pub now: ClusterTime,
+    /// The wall clock, which versions are taken from.
+    pub wall: WallTime,
+}
+
+/// What a request comes to.
+#[derive(Debug, Clone)]
+pub struct Plan {
+    /// Its record.
+    pub deployment: Deployment,
+    /// What to commit; nothing if the request is a repetition.
+    pub writes: Vec<DocumentWrite>,
+}
+
+impl Request {
+    /// Decides the request. The writes are refused if another request is committed after `catalog`.
+    ///
+    /// # Errors
+    /// Why it is refused.
+    pub fn plan(&self, catalog: &Catalog, cx: Context<'_>) -> Result<Plan, Error> {
+        let identity = serde_json::json!([self, cx.rights.principal(), cx.idempotency_key]);
+        let digest = xxhash_rust::xxh3::xxh3_128(identity.to_string().as_bytes());
+        let mut draft = Draft::new(catalog, cx, digest);
+        let mut earlier = catalog
+            .deployments
+            .values()
+            .filter(|it| it.request == draft.record.request);
+        if let Some(first) = earlier.find(|it| still_stands(it, catalog, cx)) {
+            return Ok(Plan {
+                deployment: Deployment::clone(first),
+                writes: Vec::new(),
+            });
+        }
+        match self {
+            Self::CreateApp(body) => draft.create_app(body),
+            Self::UpdateApp(id, body, update) => draft.update_app(id, body, *update),
+            Self::UpdateApps(body, update) => draft.update_apps(body, *update),
+            Self::RestartApp(id) => draft.restart_app(id),
+            Self::DeleteApp(id) => catalog.app(id, cx.rights).and_then(|_| draft.delete(id)),
+            Self::Kill(tasks, after) => draft.kill(tasks, *after),
+            Self::CreateGroup(id, body) => draft.create_group(id, body),
+            Self::UpdateGroup(id, body) => draft.update_group(id, body),
+            Self::DeleteGroup(id) => draft.delete_group(id),
+            Self::RollBack(id) => draft.roll_back(id),
+            Self::Cancel(id) => draft.cancel(id),
+        }?;
+        draft.seal()
+    }
+}
+
+/// Whether an equal request is a repetition of this one. It is not after another change of the same apps:
+/// who scales to 3, to 5 and to 3 again means it.
+fn still_stands(first: &Deployment, catalog: &Catalog, cx: Context<'_>) -> bool {
+    let is_recent = first
+        .end
+        .as_ref()
+        .is_none_or(|end| end.failure.is_none() && cx.now.since(end.at) <= KEPT_FOR);
+    let is_untouched = |path: &PathId| {
+        let mut apps = catalog.within(path).filter_map(|it| it.history.get_max());
+        let mut later = catalog
+            .deployments
+            .values()
+            .filter(|it| it.version > first.version);
+        apps.all(|(version, _)| *version <= first.version)
+            && !later.any(|it| it.groups.keys().any(|group| group.is_within(path)))
+    };
+    is_recent && first.is_visible(catalog, cx.rights) && first.scope.iter().all(is_untouched)
+}

@@ -1,0 +1,220 @@
+//! One app with its versions, its instances and its volumes.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, OnceLock};
+
+use imbl::OrdMap;
+use regency_types::{TaskId, TaskState};
+use serde::{Deserialize, Serialize};
+
+use crate::app::App;
+use crate::constraint::Constraint;
+use crate::instance::instance_of;
+use crate::volume::VolumeSet;
+use crate::{Instance, PathId, RunAs, Version};
+
+/// One version of an app.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct Definition {
+    /// What was asked for.
+    pub app: App,
+    /// When.
+    pub version: Version,
+    /// The version that introduced this configuration. Instances launched with another are replaced.
+    /// Scaling keeps it, and a rollback returns to it, so that what still runs is not restarted.
+    pub config: Version,
+    /// The version that created the app.
+    pub created: Version,
+    /// Who wrote it.
+    #[serde(skip)]
+    pub author: Option<String>,
+    /// Size of its document.
+    #[serde(skip)]
+    pub(crate) bytes: usize,
+    #[serde(skip)]
+    pub(crate) compiled: OnceLock<Result<Vec<Constraint>, String>>,
+}
+
+impl Definition {
+    /// Its constraints, compiled at the first use.
+    pub(crate) fn constraints(&self) -> Result<&[Constraint], &String> {
+        let compile = || {
+            self.app
+                .constraints
+                .iter()
+                .map(|words| Constraint::new(words))
+                .collect()
+        };
+        self.compiled.get_or_init(compile).as_deref()
+    }
+}
+
+/// What the document of a version says.
+#[derive(Debug, Clone)]
+pub(crate) enum Revision {
+    Defined(Arc<Definition>),
+    Deleted,
+    Unreadable,
+}
+
+impl Revision {
+    pub(crate) fn definition(&self) -> Option<&Arc<Definition>> {
+        match self {
+            Self::Defined(definition) => Some(definition),
+            Self::Deleted | Self::Unreadable => None,
+        }
+    }
+}
+
+/// How many instances of an app are in which condition.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Counts {
+    /// Launched, and not yet running.
+    pub staged: usize,
+    /// Running, and not being killed.
+    pub running: usize,
+    /// Running, with a health check that passes.
+    pub healthy: usize,
+    /// Running, with a health check that fails.
+    pub unhealthy: usize,
+    /// Running, and passing the checks that they have.
+    pub serving: usize,
+    /// Serving, with the newest configuration.
+    pub up_to_date: usize,
+    /// Not ended, on agents that are not unreachable.
+    pub present: usize,
+}
+
+impl Counts {
+    pub(crate) fn of<'a>(
+        instances: impl Iterator<Item = &'a Arc<Instance>>,
+        config: Option<Version>,
+    ) -> Self {
+        let mut counts = Self::default();
+        for it in instances {
+            let runs = it.state() == TaskState::Running;
+            counts.staged += usize::from(matches!(
+                it.state(),
+                TaskState::Staging | TaskState::Starting
+            ));
+            counts.running += usize::from(runs);
+            counts.healthy += usize::from(runs && it.healthy == Some(true));
+            counts.unhealthy += usize::from(runs && it.healthy == Some(false));
+            counts.serving += usize::from(it.is_serving());
+            counts.up_to_date += usize::from(it.is_serving() && Some(it.marks.config) == config);
+            counts.present += usize::from(it.is_present());
+        }
+        counts
+    }
+}
+
+/// What is computed at most once between two changes of a service.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Cache {
+    counts: OnceLock<Counts>,
+    /// Its JSON, for each choice of what is embedded.
+    pub(crate) json: [OnceLock<Arc<str>>; 8],
+}
+
+/// All that is known under the id of an app, also after its deletion.
+#[derive(Debug, Clone)]
+pub struct Service {
+    /// The id of the app.
+    pub id: PathId,
+    /// The running deployment that changes it, which is its lock.
+    pub deployment: Option<String>,
+    /// The instance that failed last.
+    pub last_failure: Option<Arc<Instance>>,
+    pub(crate) history: OrdMap<Version, Revision>,
+    /// With those whose end is not acknowledged.
+    pub(crate) instances: OrdMap<TaskId, Arc<Instance>>,
+    /// By the id of their instance.
+    pub(crate) volumes: OrdMap<String, Arc<VolumeSet>>,
+    pub(crate) cache: Cache,
+}
+
+impl Service {
+    pub(crate) fn new(id: PathId) -> Self {
+        Self {
+            id,
+            deployment: None,
+            last_failure: None,
+            history: OrdMap::new(),
+            instances: OrdMap::new(),
+            volumes: OrdMap::new(),
+            cache: Cache::default(),
+        }
+    }
+
+    /// The newest version; `None` if the app is deleted.
+    #[must_use]
+    pub fn definition(&self) -> Option<&Arc<Definition>> {
+        self.history.get_max()?.1.definition()
+    }
+
+    /// The versions that are kept since the app was created, the newest first.
+    pub fn versions(&self) -> impl Iterator<Item = &Arc<Definition>> {
+        self.history.values().rev().map_while(Revision::definition)
+    }
+
+    /// One version, if it is kept.
+    #[must_use]
+    pub fn version(&self, version: Version) -> Option<&Arc<Definition>> {
+        self.history.get(&version)?.definition()
+    }
+
+    /// The instances that have not ended and were not given up with their agent.
+    pub fn instances(&self) -> impl Iterator<Item = &Arc<Instance>> {
+        self.instances
+            .values()
+            .filter(|it| it.is_present() || it.is_active())
+    }
+
+    /// How many instances are in which condition.
+    #[must_use]
+    pub fn counts(&self) -> Counts {
+        let count = || {
+            Counts::of(
+                self.instances.values(),
+                self.definition().map(|it| it.config),
+            )
+        };
+        *self.cache.counts.get_or_init(count)
+    }
+
+    /// When it was deleted, if it is.
+    pub(crate) fn deleted(&self) -> Option<Version> {
+        match self.history.get_max()? {
+            (version, Revision::Deleted) => Some(*version),
+            _ => None,
+        }
+    }
+
+    /// Whom it runs as, or ran as last.
+    pub(crate) fn run_as(&self) -> Option<RunAs> {
+        let last = self.history.values().rev().find_map(Revision::definition);
+        last.map(|it| it.app.run_as())
+    }
+
+    /// Whether it has the instances that it should have, and no others.
+    pub(crate) fn is_steady(&self) -> bool {
+        let wanted = self.definition().map_or(0, |it| it.app.instances as usize);
+        self.instances.len() == wanted && self.counts().up_to_date == wanted
+    }
+
+    pub(crate) fn volumes_of(&self, task: &TaskId) -> Option<&Arc<VolumeSet>> {
+        self.volumes.get(instance_of(task))
+    }
+
+    /// The volumes that no task uses.
+    pub(crate) fn idle_volumes(&self) -> impl Iterator<Item = &Arc<VolumeSet>> {
+        let users = self.instances.values().filter(|it| !it.task.is_terminal());
+        let used: BTreeSet<&str> = match self.volumes.is_empty() {
+            true => BTreeSet::new(),
+            false => users.map(|it| instance_of(it.id())).collect(),
+        };
+        self.volumes
+            .values()
+            .filter(move |it| !used.contains(it.instance.as_str()))
+    }
+}

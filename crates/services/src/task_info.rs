@@ -1,0 +1,280 @@
+//! From an app to the `TaskInfo` of one instance.
+
+mod command;
+mod marks;
+
+use regency_resources::Resources;
+use regency_wire::resources::{ResourceFormat, to_wire};
+use regency_wire::v1::container_info::{self, DockerInfo, docker_info};
+use regency_wire::v1::{self, TaskInfo, check_info, discovery_info, health_check};
+
+pub(crate) use self::marks::{LABEL_PREFIX, Marks};
+use crate::Definition;
+use crate::app::{
+    App, Container, HealthCheck, HealthProtocol, Labels, Limit, Mode, NetworkMode, ReadinessCheck,
+};
+
+/// Size of one task, so that a log entry has room for it and for others.
+pub(crate) const BYTES_MAX: usize = 256 * 1024;
+
+/// Where an instance goes, and what it gets there.
+#[derive(Debug)]
+pub(crate) struct Launch<'a> {
+    pub(crate) definition: &'a Definition,
+    pub(crate) task: &'a str,
+    pub(crate) agent: &'a str,
+    pub(crate) hostname: &'a str,
+    pub(crate) resources: &'a Resources,
+    /// For each port of the app, its port on the agent, if it has one.
+    pub(crate) host_ports: &'a [Option<u16>],
+}
+
+/// A task of the app that is placed nowhere, to see what it needs of an agent.
+pub(crate) fn sample(app: &App) -> TaskInfo {
+    let launch = Launch {
+        definition: &Definition {
+            app: app.clone(),
+            ..Definition::default()
+        },
+        task: "",
+        agent: "",
+        hostname: "",
+        resources: &Resources::new(),
+        host_ports: &vec![Some(u16::MAX); app.ports().len()],
+    };
+    launch.task_info()
+}
+
+impl Launch<'_> {
+    pub(crate) fn task_info(&self) -> TaskInfo {
+        let app = &self.definition.app;
+        let limits = app.resource_limits.iter().map(|(name, limit)| {
+            let value = match limit {
+                Limit::Unlimited => f64::INFINITY,
+                Limit::Amount(amount) => *amount,
+            };
+            (name.clone(), v1::value::Scalar { value })
+        });
+        let mut all_labels = app.labels.clone();
+        all_labels.extend(Marks::labels(self));
+        TaskInfo {
+            name: app.id.host_name(),
+            task_id: v1::TaskId {
+                value: self.task.to_owned(),
+            },
+            agent_id: v1::AgentId {
+                value: self.agent.to_owned(),
+            },
+            resources: to_wire(
+                self.resources,
+                ResourceFormat::PostReservationRefinement,
+                Some(&app.role),
+            ),
+            limits: limits.collect(),
+            command: Some(self.command()),
+            container: app.container.as_ref().and_then(|it| self.container(it)),
+            health_check: app
+                .health_checks
+                .first()
+                .map(|it| Box::new(self.health_check(it))),
+            check: app
+                .readiness_checks
+                .first()
+                .map(|it| Box::new(self.readiness_check(it))),
+            kill_policy: app
+                .task_kill_grace_period_seconds
+                .map(|seconds| v1::KillPolicy {
+                    grace_period: Some(v1::DurationInfo {
+                        nanoseconds: i64::from(seconds) * 1_000_000_000,
+                    }),
+                }),
+            labels: labels(&all_labels),
+            discovery: Some(Box::new(self.discovery())),
+            ..TaskInfo::default()
+        }
+    }
+
+    /// The port that the task listens on, in its own network, which is where checks run.
+    fn inner_port(&self, index: Option<usize>) -> u32 {
+        let mut ports = self.definition.app.ports().into_iter().zip(self.host_ports);
+        match index.and_then(|index| ports.nth(index)) {
+            Some((port, Some(host))) if port.container == 0 => (*host).into(),
+            Some((port, _)) => port.container.into(),
+            None => 0,
+        }
+    }
+
+    fn health_check(&self, check: &HealthCheck) -> v1::HealthCheck {
+        let port = check
+            .port
+            .map_or_else(|| self.inner_port(check.port_index), u32::from);
+        let delay_seconds = match check.protocol {
+            // Who chose these did not expect the default delay of Mesos' checks.
+            HealthProtocol::Http | HealthProtocol::Https | HealthProtocol::Tcp => {
+                check.delay_seconds.min(check.interval_seconds)
+            }
+            _ => check.delay_seconds,
+        };
+        let mut info = v1::HealthCheck {
+            delay_seconds: Some(delay_seconds.into()),
+            interval_seconds: Some(check.interval_seconds.into()),
+            timeout_seconds: Some(check.timeout_seconds.into()),
+            grace_period_seconds: Some(check.grace_period_seconds.into()),
+            consecutive_failures: Some(match check.max_consecutive_failures {
+                0 => u32::MAX,
+                n => n,
+            }),
+            ..v1::HealthCheck::default()
+        };
+        if let Some(command) = &check.command {
+            info.set_type(health_check::Type::Command);
+            info.command = Some(v1::CommandInfo {
+                value: Some(command.value.clone()),
+                ..v1::CommandInfo::default()
+            });
+        } else if let Some(scheme) = check.scheme() {
+            info.set_type(health_check::Type::Http);
+            info.http = Some(health_check::HttpCheckInfo {
+                scheme: Some(scheme.to_owned()),
+                port,
+                path: check.path.clone(),
+                ..health_check::HttpCheckInfo::default()
+            });
+        } else {
+            info.set_type(health_check::Type::Tcp);
+            info.tcp = Some(health_check::TcpCheckInfo {
+                port,
+                protocol: None,
+            });
+        }
+        info
+    }
+
+    fn readiness_check(&self, check: &ReadinessCheck) -> v1::CheckInfo {
+        let ports = self.definition.app.ports();
+        let index = ports
+            .iter()
+            .position(|port| port.name == Some(&check.port_name));
+        v1::CheckInfo {
+            r#type: Some(check_info::Type::Http as i32),
+            http: Some(check_info::Http {
+                port: self.inner_port(index),
+                path: Some(check.path.clone()),
+            }),
+            delay_seconds: Some(0.0),
+            interval_seconds: Some(check.interval_seconds.into()),
+            timeout_seconds: Some(check.timeout_seconds.into()),
+            ..v1::CheckInfo::default()
+        }
+    }
+
+    /// `None` if it has only persistent volumes, which are resources.
+    fn container(&self, container: &Container) -> Option<v1::ContainerInfo> {
+        let app = &self.definition.app;
+        let mounted = container.volumes.iter().filter(|it| it.host_path.is_some());
+        let volumes = mounted.map(|volume| v1::Volume {
+            mode: match volume.mode {
+                Mode::Ro => v1::volume::Mode::Ro,
+                Mode::Rw => v1::volume::Mode::Rw,
+            } as i32,
+            container_path: volume.container_path.clone(),
+            host_path: volume.host_path.clone(),
+            ..v1::Volume::default()
+        });
+        let mut info = v1::ContainerInfo {
+            r#type: container_info::Type::Mesos as i32,
+            volumes: volumes.collect(),
+            ..v1::ContainerInfo::default()
+        };
+        let Some(docker) = &container.docker else {
+            return (!info.volumes.is_empty()).then_some(info);
+        };
+        let (network, port_mappings) = match app.network_mode() {
+            NetworkMode::Host => (docker_info::Network::Host, Vec::new()),
+            NetworkMode::Bridge => (docker_info::Network::Bridge, self.port_mappings()),
+            NetworkMode::Container => (docker_info::Network::User, self.port_mappings()),
+        };
+        let parameters = docker.parameters.iter().cloned();
+        info.set_type(container_info::Type::Docker);
+        info.docker = Some(Box::new(DockerInfo {
+            image: docker.image.clone(),
+            network: Some(network as i32),
+            port_mappings,
+            privileged: Some(docker.privileged),
+            parameters: parameters
+                .map(|it| v1::Parameter {
+                    key: it.key,
+                    value: it.value,
+                })
+                .collect(),
+            force_pull_image: Some(docker.force_pull_image),
+            ..DockerInfo::default()
+        }));
+        let named = app.networks.iter().filter(|it| it.name.is_some());
+        info.network_infos
+            .extend(named.map(|network| v1::NetworkInfo {
+                name: network.name.clone(),
+                labels: labels(&network.labels),
+                ..v1::NetworkInfo::default()
+            }));
+        Some(info)
+    }
+
+    fn port_mappings(&self) -> Vec<docker_info::PortMapping> {
+        let mut mappings = Vec::new();
+        for (port, host) in self.definition.app.ports().iter().zip(self.host_ports) {
+            let Some(host) = *host else { continue };
+            mappings.extend(port.protocols.iter().map(|protocol| {
+                docker_info::PortMapping {
+                    host_port: host.into(),
+                    container_port: if port.container == 0 {
+                        host
+                    } else {
+                        port.container
+                    }
+                    .into(),
+                    protocol: Some((*protocol).to_owned()),
+                }
+            }));
+        }
+        mappings
+    }
+
+    /// What mesos-dns and similar tools read.
+    fn discovery(&self) -> v1::DiscoveryInfo {
+        let app = &self.definition.app;
+        let mut ports = Vec::new();
+        for (port, host) in app.ports().iter().zip(self.host_ports) {
+            ports.extend(port.protocols.iter().map(|protocol| v1::Port {
+                number: host.unwrap_or(port.container).into(),
+                name: port.name.cloned(),
+                protocol: Some((*protocol).to_owned()),
+                visibility: None,
+                labels: labels(port.labels),
+            }));
+        }
+        v1::DiscoveryInfo {
+            visibility: discovery_info::Visibility::Framework as i32,
+            name: Some(app.id.host_name()),
+            ports: Some(v1::Ports { ports }),
+            ..v1::DiscoveryInfo::default()
+        }
+    }
+}
+
+fn labels(labels: &Labels) -> Option<v1::Labels> {
+    let all = labels.iter().map(|(key, value)| v1::Label {
+        key: key.clone(),
+        value: Some(value.clone()),
+    });
+    (!labels.is_empty()).then(|| v1::Labels {
+        labels: all.collect(),
+    })
+}
+
+fn comma_separated(numbers: impl Iterator<Item = impl ToString>) -> String {
+    numbers
+        .map(|it| it.to_string())
+        .collect::<Vec<_>>()
+        .join(",")
+}

@@ -1,0 +1,99 @@
+//! The command of an instance, and the environment that programs written for Marathon expect.
+
+use std::collections::BTreeMap;
+
+use regency_wire::v1::command_info::Uri;
+use regency_wire::v1::environment::Variable;
+use regency_wire::v1::{CommandInfo, Environment};
+
+use super::{Launch, comma_separated};
+
+/// Longer labels, such as templates for a load balancer, do not become variables.
+const LABEL_BYTES_MAX: usize = 512;
+
+impl Launch<'_> {
+    pub(super) fn command(&self) -> CommandInfo {
+        let app = &self.definition.app;
+        let uris = app.fetch.iter().map(|artifact| Uri {
+            value: artifact.uri.clone(),
+            executable: Some(artifact.executable),
+            extract: Some(artifact.extract),
+            cache: Some(artifact.cache),
+            output_file: artifact.dest_path.clone(),
+        });
+        let variables = self
+            .environment()
+            .into_iter()
+            .map(|(name, value)| Variable {
+                name,
+                value: Some(value),
+                ..Variable::default()
+            });
+        // With an image, all arguments go to its entry point.
+        let program = app.args.first().filter(|_| app.image().is_none());
+        CommandInfo {
+            uris: uris.collect(),
+            environment: Some(Environment {
+                variables: variables.collect(),
+            }),
+            shell: Some(app.cmd.is_some()),
+            value: app.cmd.as_ref().or(program).cloned(),
+            arguments: app.args.clone(),
+            user: app.user.clone(),
+        }
+    }
+
+    fn environment(&self) -> BTreeMap<String, String> {
+        let app = &self.definition.app;
+        let mut all = BTreeMap::new();
+        let mut set =
+            |name: &str, value: &dyn ToString| all.insert(name.to_owned(), value.to_string());
+        set("HOST", &self.hostname);
+        set("MESOS_TASK_ID", &self.task);
+        set("MARATHON_APP_ID", &app.id);
+        set("MARATHON_APP_VERSION", &self.definition.version);
+        // With a decimal point, which start scripts cut off.
+        set("MARATHON_APP_RESOURCE_CPUS", &format!("{:?}", app.cpus));
+        set("MARATHON_APP_RESOURCE_MEM", &format!("{:?}", app.mem));
+        set("MARATHON_APP_RESOURCE_DISK", &format!("{:?}", app.disk));
+        set("MARATHON_APP_RESOURCE_GPUS", &app.gpus);
+        if let Some(image) = app.image() {
+            set("MARATHON_APP_DOCKER_IMAGE", &image);
+        }
+        let mut names = Vec::new();
+        for (name, value) in &app.labels {
+            if name.len().max(value.len()) <= LABEL_BYTES_MAX && !value.contains('\0') {
+                let name = variable_name(name);
+                set(&format!("MARATHON_APP_LABEL_{name}"), value);
+                names.push(name);
+            }
+        }
+        set("MARATHON_APP_LABELS", &names.join(" "));
+        let mut numbers = Vec::new();
+        for (n, (port, host)) in app.ports().iter().zip(self.host_ports).enumerate() {
+            let number = host.unwrap_or(port.container);
+            let declared = if port.container == 0 {
+                port.service
+            } else {
+                port.container
+            };
+            set(&format!("PORT{n}"), &number);
+            set(&format!("PORT_{declared}"), &number);
+            if let Some(name) = port.name {
+                set(&format!("PORT_{}", variable_name(name)), &number);
+            }
+            numbers.push(number);
+        }
+        if let Some(first) = numbers.first() {
+            set("PORT", first);
+            set("PORTS", &comma_separated(numbers.iter()));
+        }
+        all.extend(app.env.clone());
+        all
+    }
+}
+
+fn variable_name(text: &str) -> String {
+    text.replace(|it: char| !it.is_ascii_alphanumeric(), "_")
+        .to_ascii_uppercase()
+}

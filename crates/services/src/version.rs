@@ -1,0 +1,61 @@
+//! Versions of apps, groups and deployments.
+
+use std::fmt;
+use std::str::FromStr;
+use std::time::{Duration, UNIX_EPOCH};
+
+use regency_types::WallTime;
+use serde::{Deserialize, Serialize};
+
+/// The end of the year 9999, the last that RFC 3339 can express.
+const LAST_MS: u64 = 253_402_300_799_999;
+
+/// The time of a change, which also identifies it: no two changes have the same.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub struct Version(pub WallTime);
+
+impl Version {
+    /// The version after this one, also if the clock went back.
+    pub(crate) fn next(self, now: WallTime) -> Self {
+        Self(now.max(WallTime(self.0.0 + 1)))
+    }
+}
+
+/// A time as Marathon writes it: `2026-12-24T07:01:02.345Z`.
+pub(crate) fn timestamp(time: WallTime) -> String {
+    let time = UNIX_EPOCH + Duration::from_millis(time.0.min(LAST_MS));
+    humantime::format_rfc3339_millis(time).to_string()
+}
+
+impl fmt::Display for Version {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&timestamp(self.0))
+    }
+}
+
+impl FromStr for Version {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let time = humantime::parse_rfc3339(text).ok();
+        time.and_then(|time| time.duration_since(UNIX_EPOCH).ok())
+            .and_then(|since| u64::try_from(since.as_millis()).ok())
+            .map(|ms| Self(WallTime(ms)))
+            .ok_or_else(|| format!("'{text}' is not a version such as 2026-12-24T07:01:02.345Z"))
+    }
+}
+
+impl TryFrom<String> for Version {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        text.parse()
+    }
+}
+
+impl From<Version> for String {
+    fn from(version: Version) -> Self {
+        version.to_string()
+    }
+}

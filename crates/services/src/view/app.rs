@@ -1,0 +1,189 @@
+//! Apps.
+
+use std::sync::Arc;
+
+use regency_types::{TaskState, WallTime};
+use serde_json::{Value, json};
+
+use super::{LabelSelector, task};
+use crate::{Catalog, Counts, Definition, Instance, PathId, Rights, Service};
+
+/// What is shown with an app beside its counts and deployments.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Embed {
+    /// `tasks`.
+    pub tasks: bool,
+    /// `readinessCheckResults`.
+    pub readiness: bool,
+    /// `lastTaskFailure`.
+    pub last_failure: bool,
+    /// `taskStats`, with the ages at this time.
+    pub stats: Option<WallTime>,
+}
+
+impl Embed {
+    /// Reads `embed` parameters. Clients mix the prefixes `app.`, `apps.` and `group.apps.`, so all are alike.
+    pub fn of<'a>(parameters: impl Iterator<Item = &'a str>, now: WallTime) -> Self {
+        let names: Vec<&str> = parameters.filter_map(|it| it.rsplit('.').next()).collect();
+        let has = |name| names.contains(&name);
+        Self {
+            tasks: has("tasks") || has("failures"),
+            readiness: has("readiness"),
+            last_failure: has("lastTaskFailure") || has("failures"),
+            stats: has("taskStats").then_some(now),
+        }
+    }
+}
+
+/// Which apps are listed.
+#[derive(Debug, Clone, Default)]
+pub struct Filter {
+    /// The group that they lie in.
+    pub group: Option<PathId>,
+    /// A part of the id, in any case.
+    pub id: Option<String>,
+    /// A part of the command, in any case.
+    pub cmd: Option<String>,
+    /// What their labels satisfy.
+    pub labels: LabelSelector,
+}
+
+impl Filter {
+    fn admits(&self, Definition { app, .. }: &Definition) -> bool {
+        let has = |text: &str, part: &Option<String>| {
+            part.as_ref()
+                .is_none_or(|part| text.to_lowercase().contains(&part.to_lowercase()))
+        };
+        self.group
+            .as_ref()
+            .is_none_or(|group| app.id.is_within(group))
+            && has(app.id.as_str(), &self.id)
+            && has(app.cmd.as_deref().unwrap_or_default(), &self.cmd)
+            && self.labels.matches(&app.labels)
+    }
+}
+
+/// A JSON array of apps. Load balancers read it at every event, so only apps that changed are encoded again.
+#[must_use]
+pub fn list(catalog: &Catalog, rights: &dyn Rights, filter: &Filter, embed: Embed) -> String {
+    let slot = usize::from(embed.tasks)
+        + 2 * usize::from(embed.readiness)
+        + 4 * usize::from(embed.last_failure);
+    let apps = catalog.apps(rights).filter(|(_, it)| filter.admits(it));
+    let pieces = apps.map(|(service, definition)| {
+        let encode = || Arc::from(status(service, definition, embed).to_string());
+        match embed.stats {
+            Some(_) => encode(),
+            None => Arc::clone(service.cache.json[slot].get_or_init(encode)),
+        }
+    });
+    format!("[{}]", pieces.collect::<Vec<_>>().join(","))
+}
+
+/// One version of an app.
+#[must_use]
+pub fn definition(definition: &Definition) -> Value {
+    let mut json = json!(definition.app);
+    json["version"] = json!(definition.version);
+    json["versionInfo"] =
+        json!({"lastScalingAt": definition.version, "lastConfigChangeAt": definition.config});
+    json
+}
+
+/// An app with what runs of it.
+#[must_use]
+pub fn status(service: &Service, newest: &Definition, embed: Embed) -> Value {
+    let counts = service.counts();
+    let mut json = definition(newest);
+    json["tasksStaged"] = counts.staged.into();
+    json["tasksRunning"] = counts.running.into();
+    json["tasksHealthy"] = counts.healthy.into();
+    json["tasksUnhealthy"] = counts.unhealthy.into();
+    json["deployments"] = service
+        .deployment
+        .iter()
+        .map(|id| json!({"id": id}))
+        .collect();
+    if embed.tasks {
+        json["tasks"] = task::of_app(service).collect();
+    }
+    if embed.readiness {
+        json["readinessCheckResults"] = readiness(service);
+    }
+    if let Some(failed) = service.last_failure.as_ref().filter(|_| embed.last_failure) {
+        json["lastTaskFailure"] = task::failure(failed);
+    }
+    if let Some(now) = embed.stats {
+        json["taskStats"] = stats(service, newest, now);
+    }
+    json
+}
+
+/// The app that a deployment created, as the answer to its request.
+#[must_use]
+pub fn created(catalog: &Catalog, deployment: &crate::Deployment) -> Option<Value> {
+    let id = &deployment.changes.first()?.app;
+    let definition = catalog.services.get(id)?.version(deployment.version)?;
+    let fresh = Service {
+        deployment: Some(deployment.id.clone()),
+        ..Service::new(id.clone())
+    };
+    Some(status(
+        &fresh,
+        definition,
+        Embed {
+            tasks: true,
+            ..Embed::default()
+        },
+    ))
+}
+
+/// During a deployment, a result for every instance. Old ones too: Traefik takes a young task without a
+/// result out of rotation (`pkg/provider/marathon/readiness.go`).
+pub(super) fn readiness(service: &Service) -> Value {
+    let definition = service
+        .definition()
+        .filter(|_| service.deployment.is_some());
+    let Some(check) = definition.and_then(|it| it.app.readiness_checks.first()) else {
+        return json!([]);
+    };
+    service
+        .instances()
+        .map(|it| json!({"name": check.name, "taskId": it.id(), "ready": it.ready}))
+        .collect()
+}
+
+fn stats(service: &Service, newest: &Definition, now: WallTime) -> Value {
+    let mut json = json!({});
+    let mut add = |name: &str, belongs: &dyn Fn(&Instance) -> bool| {
+        let members = || service.instances().filter(|it| belongs(it));
+        if members().next().is_none() {
+            return;
+        }
+        let Counts {
+            staged,
+            running,
+            healthy,
+            unhealthy,
+            ..
+        } = Counts::of(members(), None);
+        let stats = &mut json[name]["stats"];
+        stats["counts"] = json!({"staged": staged, "running": running, "healthy": healthy, "unhealthy": unhealthy});
+        let started = members().filter_map(|it| it.reached(TaskState::Running));
+        let mut ages: Vec<f64> = started
+            .map(|at| now.0.saturating_sub(at.0) as f64 / 1000.0)
+            .collect();
+        ages.sort_by(f64::total_cmp);
+        if let Some(median) = ages.get(ages.len() / 2) {
+            let average = ages.iter().sum::<f64>() / ages.len() as f64;
+            stats["lifeTime"] = json!({"averageSeconds": average, "medianSeconds": median});
+        }
+    };
+    add("totalSummary", &|_| true);
+    add("startedAfterLastScaling", &|it| {
+        it.version() == newest.version
+    });
+    add("withLatestConfig", &|it| it.marks.config == newest.config);
+    add("withOutdatedConfig", &|it| it.marks.config != newest.config);
+    json
+}

@@ -1,0 +1,157 @@
+//! Groups. The versions of a group are those of the apps in it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::{Value, json};
+
+use super::app::{self, Embed};
+use crate::{Catalog, Definition, Error, PathId, Rights, Version};
+
+/// A group with all in it that the caller may see.
+///
+/// # Errors
+/// If there is no such group.
+pub fn status(
+    catalog: &Catalog,
+    id: &PathId,
+    rights: &dyn Rights,
+    embed: Embed,
+) -> Result<Value, Error> {
+    let version = versions(catalog, id, rights)?
+        .first()
+        .copied()
+        .unwrap_or(catalog.head);
+    let apps = catalog.apps(rights).filter(|(it, _)| it.id.is_within(id));
+    let apps = apps.map(|(service, it)| (it, app::status(service, it, embed)));
+    Ok(tree(
+        catalog,
+        (id, version),
+        catalog.group_ids(rights),
+        apps,
+    ))
+}
+
+/// A group with the apps that it had at one of its versions.
+///
+/// # Errors
+/// If there is no such group, or the version is not kept.
+pub fn at(
+    catalog: &Catalog,
+    id: &PathId,
+    version: Version,
+    rights: &dyn Rights,
+) -> Result<Value, Error> {
+    let mut apps = apps_at(catalog, id, version, rights)?;
+    apps.retain(|_, it| rights.may_view(Some(&it.app.run_as())));
+    let groups = apps.keys().flat_map(PathId::ancestors).collect();
+    Ok(tree(
+        catalog,
+        (id, version),
+        groups,
+        apps.into_values().map(|it| (it, app::definition(it))),
+    ))
+}
+
+/// The versions of a group, the newest first.
+///
+/// # Errors
+/// If there is no such group.
+pub fn versions(
+    catalog: &Catalog,
+    id: &PathId,
+    rights: &dyn Rights,
+) -> Result<Vec<Version>, Error> {
+    if !catalog.group_ids(rights).contains(id) {
+        return Err(Error::unknown("Group", id));
+    }
+    let services = catalog
+        .within(id)
+        .filter(|it| rights.may_view(it.run_as().as_ref()));
+    let mut all: BTreeSet<Version> = services.flat_map(|it| it.history.keys().copied()).collect();
+    all.extend(catalog.groups.get(id).map(|group| group.version));
+    Ok(all.into_iter().rev().collect())
+}
+
+/// All apps that a group had at one of its versions.
+pub(crate) fn apps_at<'a>(
+    catalog: &'a Catalog,
+    id: &'a PathId,
+    version: Version,
+    rights: &dyn Rights,
+) -> Result<BTreeMap<PathId, &'a Definition>, Error> {
+    let not_kept = || Error::NotFound(format!("Group '{id}' does not exist in version {version}"));
+    if !versions(catalog, id, rights)?.contains(&version) {
+        return Err(not_kept());
+    }
+    let mut apps = BTreeMap::new();
+    for service in catalog.within(id) {
+        let mut kept = service.history.values().filter_map(|it| it.definition());
+        match service.history.get_prev(&version) {
+            Some((_, revision)) => {
+                apps.extend(revision.definition().map(|it| (service.id.clone(), &**it)))
+            }
+            // It existed then, but how is no longer known.
+            None if kept.any(|it| it.created <= version) => return Err(not_kept()),
+            None => {}
+        }
+    }
+    Ok(apps)
+}
+
+#[derive(Default)]
+struct Members {
+    apps: Vec<Value>,
+    /// The last first.
+    groups: Vec<Value>,
+    version: Version,
+}
+
+fn tree<'a>(
+    catalog: &Catalog,
+    (top, version): (&PathId, Version),
+    groups: BTreeSet<PathId>,
+    apps: impl Iterator<Item = (&'a Definition, Value)>,
+) -> Value {
+    let encode = |id: &PathId, members: Members| {
+        let dependencies = catalog
+            .groups
+            .get(id)
+            .map_or(&[][..], |it| &it.dependencies);
+        let mut json =
+            json!({"id": id, "version": members.version, "dependencies": dependencies, "pods": []});
+        json["apps"] = members.apps.into();
+        json["groups"] = members.groups.into_iter().rev().collect();
+        json
+    };
+    let mut all: BTreeMap<PathId, Members> = BTreeMap::new();
+    for (definition, json) in apps {
+        let members = all.entry(definition.app.id.parent()).or_default();
+        members.apps.push(json);
+        members.version = members.version.max(definition.version);
+    }
+    // Backwards, each group comes before the one around it.
+    for id in groups
+        .iter()
+        .rev()
+        .filter(|id| *id != top && id.is_within(top))
+    {
+        let mut members = all.remove(id).unwrap_or_default();
+        members.version = members.version.max(
+            catalog
+                .groups
+                .get(id)
+                .map(|it| it.version)
+                .unwrap_or_default(),
+        );
+        let parent = all.entry(id.parent()).or_default();
+        parent.version = parent.version.max(members.version);
+        parent.groups.push(encode(id, members));
+    }
+    encode(
+        top,
+        Members {
+            version,
+            ..all.remove(top).unwrap_or_default()
+        },
+    )
+}

@@ -1,0 +1,13 @@
+//! The JSON of `/v2`.
+//!
+//! Objects have no keys beyond Marathon's, because its Python client builds them by keyword and fails on
+//! others (`marathon/models/base.py`, 0.13.0).
+
+pub mod app;
+pub mod deployment;
+pub mod group;
+pub mod queue;
+mod selector;
+pub mod task;
+
+pub use selector::LabelSelector;

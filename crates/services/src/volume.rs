@@ -1,0 +1,123 @@
+//! Persistent volumes. The labels of their reservations say whose they are, so no document lists them.
+
+use std::collections::BTreeMap;
+
+use regency_resources::{
+    DiskInfo, Persistence, Reservation, ResourceKey, Resources, Value, Volume, VolumeMode,
+};
+use regency_state::model::Agent;
+use regency_types::AgentId;
+
+use crate::{Definition, PathId, Version};
+
+const APP: &str = "regency.service.app";
+const CREATED: &str = "regency.service.created";
+const INSTANCE: &str = "regency.service.instance";
+
+/// The persistent volumes of one instance.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct VolumeSet {
+    pub(crate) app: PathId,
+    /// When the app was created: a later app with the same id does not get the data.
+    pub(crate) created: Version,
+    pub(crate) instance: String,
+    pub(crate) agent: AgentId,
+    pub(crate) role: String,
+    pub(crate) resources: Resources,
+}
+
+impl VolumeSet {
+    /// Those on an agent.
+    pub(crate) fn all_on(agent: &Agent) -> impl Iterator<Item = Self> {
+        let mut sets = BTreeMap::new();
+        for (key, value) in agent.checkpointed.iter() {
+            if let Some(reservation) = key.reservations.last()
+                && let Some(empty) = Self::labelled(reservation, &agent.id)
+            {
+                let set = sets.entry(reservation).or_insert(empty);
+                set.resources.insert(key.clone(), value.clone());
+            }
+        }
+        sets.into_values()
+    }
+
+    fn labelled(reservation: &Reservation, agent: &AgentId) -> Option<Self> {
+        let label = |name| {
+            reservation
+                .labels
+                .iter()
+                .find(|(key, _)| key == name)?
+                .1
+                .as_deref()
+        };
+        Some(Self {
+            app: PathId::new(label(APP)?).ok()?,
+            created: label(CREATED)?.parse().ok()?,
+            instance: label(INSTANCE)?.to_owned(),
+            agent: agent.clone(),
+            role: reservation.role.clone(),
+            resources: Resources::new(),
+        })
+    }
+
+    /// Whether an instance of this app can run with it.
+    pub(crate) fn serves(&self, definition: &Definition) -> bool {
+        self.created == definition.created
+            && self.role == definition.app.role
+            && self
+                .resources
+                .iter()
+                .any(|(key, _)| key.is_persistent_volume())
+    }
+}
+
+/// The volumes of a new instance, to be made of `disk`.
+pub(crate) fn new_volumes(
+    definition: &Definition,
+    instance: &str,
+    disk: &ResourceKey,
+) -> Resources {
+    let app = &definition.app;
+    let labels = [
+        (APP, app.id.to_string()),
+        (CREATED, definition.created.to_string()),
+        (INSTANCE, instance.to_owned()),
+    ];
+    let mut reserved = disk.clone();
+    reserved.reservations.push(Reservation {
+        labels: labels
+            .map(|(key, value)| (key.to_owned(), Some(value)))
+            .into(),
+        ..Reservation::dynamic(&app.role, None)
+    });
+    let volume = |(n, (path, size)): (usize, (&str, u32))| {
+        let disk = DiskInfo {
+            persistence: Some(Persistence {
+                id: format!("{instance}.{n}"),
+                principal: None,
+            }),
+            volume: Some(Volume {
+                container_path: path.to_owned(),
+                host_path: None,
+                mode: VolumeMode::ReadWrite,
+            }),
+            source: None,
+        };
+        (
+            ResourceKey {
+                disk: Some(Box::new(disk)),
+                ..reserved.clone()
+            },
+            Value::units(size.into()),
+        )
+    };
+    app.persistent_volumes().enumerate().map(volume).collect()
+}
+
+/// The reserved disk that volumes consist of.
+pub(crate) fn disk_of(volumes: &Resources) -> Resources {
+    volumes
+        .iter()
+        .map(|(key, value)| (key.without_volume(), value.clone()))
+        .collect()
+}
