@@ -8,6 +8,7 @@ mod limits;
 mod offers;
 mod registry;
 mod security;
+mod services;
 mod shown;
 mod timing;
 mod ui;
@@ -31,6 +32,7 @@ pub use self::http::HttpFlags;
 pub use self::limits::LimitFlags;
 pub use self::offers::{Allocator, OfferFlags};
 pub use self::registry::RegistryFlags;
+pub use self::services::ServiceFlags;
 pub use self::shown::ShownFlags;
 pub use self::timing::TimingFlags;
 pub use self::ui::{Ui, UiFlags};
@@ -235,6 +237,10 @@ pub struct MasterFlags {
     /// What bounds the event streams of operators.
     #[command(flatten, next_help_heading = "Event streams of operators")]
     pub events: EventFlags,
+
+    /// Apps, and the API of Marathon.
+    #[command(flatten, next_help_heading = "Services")]
+    pub services: ServiceFlags,
 
     /// What people see in a browser.
     #[command(flatten, next_help_heading = "Web pages")]

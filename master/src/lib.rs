@@ -22,6 +22,7 @@ mod offer_filters;
 pub mod query;
 mod rpc;
 mod run;
+mod services;
 mod starving;
 mod web;
 mod write_outage;

@@ -101,6 +101,7 @@ regency_telemetry::catalogue! {
 pub const CATALOGUE: &[&[Metric]] = &[
     METRICS,
     crate::figures::METRICS,
+    crate::services::metrics::METRICS,
     crate::web::METRICS,
     crate::leader_metrics::METRICS,
     regency_telemetry::build_info::METRICS,

@@ -22,6 +22,7 @@ use crate::flags::{MasterFlags, StallAbort};
 use crate::leader::{LeaderConfig, OFFER_TIMEOUT, supervise};
 use crate::query::Identity;
 use crate::rpc::{AgentAccess, AttachService};
+use crate::services::{self, Services};
 use crate::{advertised, http_server, metrics, starving, write_outage, zk_facade};
 
 /// Version of this program.
@@ -146,6 +147,7 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
         max_request_bytes: flags.max_request_bytes,
         files: Arc::new(ShownFiles::of_master(flags.external_log_file.as_deref())),
         agent_files: flags.http.agent_files(),
+        services: Services::new(&flags.services),
         ui: flags.ui.clone(),
         http: Http::new(&tls),
         tls: tls.clone(),
@@ -179,6 +181,7 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
         cx.clone(),
         Arc::clone(&events),
     ));
+    tokio::spawn(services::run(cx.clone()));
     tokio::spawn(starving::watch(cx.clone()));
     let router = api::router(cx, events);
     let limits = flags.http.limits();

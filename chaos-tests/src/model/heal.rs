@@ -61,7 +61,7 @@ impl World {
     }
 
     /// A second in which everybody does what is to be done. Gives what was left to do.
-    fn round(&mut self, everything_ends: bool) -> Checked<Option<String>> {
+    pub(super) fn round(&mut self, everything_ends: bool) -> Checked<Option<String>> {
         self.now_ms += ROUND_MS;
         let Some(term) = self.leader.as_ref().map(|leader| leader.term) else {
             return Ok(Some("nobody leads".to_owned()));

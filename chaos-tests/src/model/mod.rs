@@ -28,6 +28,7 @@ pub mod mutants;
 mod op;
 mod operator;
 mod run;
+pub mod services;
 mod session;
 mod shrink;
 mod strangers;

@@ -15,6 +15,7 @@ use crate::figures::KeptFigures;
 use crate::flags::UiFlags;
 use crate::leader::{Leader, LeaderWatch};
 use crate::query::{Identity, Live};
+use crate::services::Services;
 
 /// How long a SUBSCRIBE is held while no leader serves.
 const LEADER_WAIT: Duration = Duration::from_secs(5);
@@ -33,6 +34,7 @@ pub(crate) struct ApiCx {
     pub(crate) max_request_bytes: usize,
     pub(crate) files: Arc<super::operator::ShownFiles>,
     pub(crate) agent_files: AgentFiles,
+    pub(crate) services: Arc<Services>,
     pub(crate) ui: UiFlags,
     /// For requests to other masters and to agents.
     pub(crate) http: Http,

@@ -29,6 +29,10 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 const PATIENCE: Duration = Duration::from_secs(5);
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
 
+/// On a redirect: the leader recognizes a repetition of the request, so it is sent again if its answer is lost.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Repeatable;
+
 /// What is needed to send a request on.
 #[derive(Debug, Clone)]
 pub(crate) struct Forwarder {
@@ -58,6 +62,7 @@ pub(crate) async fn to_leader(
         let Some(AtLeader(leader)) = response.extensions().get().cloned() else {
             return response;
         };
+        let is_repeatable = response.extensions().get::<Repeatable>().is_some();
         // Not before: a handler may itself have waited for a leader.
         let deadline = *deadline.get_or_insert_with(|| Instant::now() + PATIENCE);
         match forwarder.send(&leader, &head, body.clone()).await {
@@ -69,7 +74,7 @@ pub(crate) async fn to_leader(
                 Called::pass_on(&response, &mut answer);
                 return answer;
             }
-            Err(error) if error.was_not_sent() => {
+            Err(error) if error.was_not_sent() || is_repeatable => {
                 tracing::debug!(%leader, %error, "cannot reach leader; looking for it again");
             }
             Err(error) => {

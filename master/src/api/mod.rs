@@ -3,6 +3,7 @@
 //! | path | what | where |
 //! |---|---|---|
 //! | `/api/v1/scheduler` | the Mesos v1 scheduler API | `scheduler` |
+//! | `/v2` and below, `/ping` | services, with the API of Marathon | `marathon` |
 //! | `/` | what there is, for people; in a browser the first page | `index` |
 //! | `/ui` and below | pages | `crate::web` |
 //! | `/regency/status` | this master's view of the cluster, for tools | `status` |
@@ -26,6 +27,7 @@ mod index;
 mod leader_history;
 #[cfg(test)]
 mod malformed;
+mod marathon;
 mod native_driver;
 pub mod operator;
 mod resource_operation;
@@ -52,6 +54,7 @@ pub(crate) use agent_files::{AgentFiles, agent_file};
 pub(crate) use answer::text;
 pub(crate) use cx::{ApiCx, Where};
 pub(crate) use operator::leisure::{answer_at_leisure, at_leisure};
+pub(crate) use scheduler::{Session, SessionError};
 
 /// Everything this master answers over HTTP.
 pub(crate) fn router(cx: ApiCx, events: Arc<EventHub>) -> Router {
@@ -67,6 +70,7 @@ pub(crate) fn router(cx: ApiCx, events: Arc<EventHub>) -> Router {
         .with_state(cx.clone());
     let admin = admin::routes()
         .route("/regency/explain", get(explain::explain))
+        .merge(marathon::routes())
         .method_not_allowed_fallback(answer::no_such_method)
         .with_state(cx.clone());
     let forwarder = Forwarder {

@@ -50,7 +50,7 @@ pub(crate) use allocation::fits;
 #[cfg(test)]
 pub(crate) use allocation::view;
 pub(crate) use requests::AllocationRequests;
-pub(crate) use stream::{FrameworkStream, Subscription};
+pub(crate) use stream::{EventBody, FrameworkStream, Subscription};
 pub(crate) use streams::Streams;
 pub(crate) use supervise::{LeaderWatch, supervise};
 

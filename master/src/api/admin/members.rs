@@ -313,7 +313,7 @@ async fn replace(State(cx): State<ApiCx>, caller: Caller, uri: Uri, body: Bytes)
     carry_out(&cx, &caller, &uri, &change, replace.force).await
 }
 
-async fn transfer_leader(
+pub(in crate::api) async fn transfer_leader(
     State(cx): State<ApiCx>,
     caller: Caller,
     uri: Uri,

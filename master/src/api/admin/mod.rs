@@ -14,6 +14,7 @@ mod snapshot;
 use axum::Router;
 use axum::routing::get;
 
+pub(super) use self::members::transfer_leader;
 use super::cx::ApiCx;
 
 pub(super) fn routes() -> Router<ApiCx> {

@@ -173,6 +173,7 @@ impl OperatorCx for Here {
         gauge!(STREAM_BYTES_MAX).set(unread as f64);
         let text = self.api.recorder.render()
             + &leader_metrics::text(&consensus.state().get().state)
+            + &crate::services::metrics::text(&self.api)
             + &self.api.figures.text(consensus.newest_entry_age());
         histogram!(SCRAPE_SECONDS).record(begun.elapsed());
         text

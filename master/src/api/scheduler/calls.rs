@@ -6,6 +6,7 @@ use axum::body::Body;
 use axum::http::{Response, StatusCode, Uri};
 use prost::Message;
 use regency_access::Caller;
+use regency_raft_store::ProposeError;
 use regency_runtime::IdMint;
 use regency_state::model::ExecutorKey;
 use regency_state::{
@@ -31,7 +32,7 @@ use crate::query::{operation, reconcile};
 
 /// What a call comes to.
 #[derive(Debug)]
-enum Decision {
+pub(super) enum Decision {
     /// It is a command for the state.
     Propose(Command),
     /// It is answered by statuses of these tasks; of all, when there are none.
@@ -78,7 +79,10 @@ pub(super) async fn carry_out(
         Decision::ReconcileOperations(items) => {
             reconcile_operations(leader, &framework, &items).await
         }
-        Decision::Propose(command) => propose(cx, leader, uri, &framework, command).await,
+        Decision::Propose(command) => match propose(cx, leader, &framework, command).await {
+            Ok(()) => answer::accepted(),
+            Err(error) => answer::no_verdict(&error, uri),
+        },
     }
 }
 
@@ -99,13 +103,12 @@ async fn confirm(leader: &Leader, state: &State, framework: &FrameworkId) {
     }
 }
 
-async fn propose(
+pub(super) async fn propose(
     cx: &ApiCx,
     leader: &Leader,
-    uri: &Uri,
     framework: &FrameworkId,
     command: Command,
-) -> Response<Body> {
+) -> Result<(), ProposeError> {
     let used: Vec<OfferId> = match &command {
         Command::AcceptOffers(c) => c.offers.iter().flatten().copied().collect(),
         Command::DeclineOffers(c) => c.offers.clone(),
@@ -120,26 +123,23 @@ async fn propose(
         _ => None,
     };
     let about = counted::About::of(&command);
-    let proposed = leader.consensus.propose(command).await;
-    if let Ok(verdict) = &proposed {
-        about.verdict(framework, &leader.state().state, verdict);
-    }
-    match proposed {
-        Err(error) => return answer::no_verdict(&error, uri),
-        Ok(Ok(Outcome::TaskUnknown)) => {
+    let verdict = leader.consensus.propose(command).await?;
+    about.verdict(framework, &leader.state().state, &verdict);
+    match verdict {
+        Ok(Outcome::TaskUnknown) => {
             // A committed verdict, so it may be told.
             if let Some(item) = killed {
                 answer_items(cx, leader, framework, &[item]);
             }
         }
-        Ok(Ok(_)) => {}
+        Ok(_) => {}
         // The framework hears of it by events, or not at all, as in Mesos.
-        Ok(Err(refusal)) => tracing::debug!(framework_id = %framework, %refusal, "call refused"),
+        Err(refusal) => tracing::debug!(framework_id = %framework, %refusal, "call refused"),
     }
     if let Some(stream) = leader.streams.get(framework) {
         stream.forget_offers(used);
     }
-    answer::accepted()
+    Ok(())
 }
 
 /// Answers a reconciliation once this master certainly leads: it may say that tasks are gone.
@@ -193,7 +193,7 @@ fn answer_items(cx: &ApiCx, leader: &Leader, framework: &FrameworkId, items: &[r
     }
 }
 
-fn decide(
+pub(super) fn decide(
     state: &State,
     ids: &dyn IdMint,
     framework: &FrameworkId,

@@ -12,6 +12,7 @@ mod framework_info;
 mod group;
 mod launch;
 mod same_executor;
+mod session;
 mod subscribe;
 mod target;
 mod update;
@@ -30,6 +31,7 @@ use regency_wire::v1::scheduler::call::Type;
 use regency_wire::{ContentType, decode, validate};
 
 pub(super) use self::calls::grace;
+pub(crate) use self::session::{Session, SessionError};
 use super::answer;
 use super::cx::{ApiCx, Where};
 use super::timed::Called;
@@ -231,6 +233,7 @@ fn find_framework(
     let stream = leader
         .streams
         .get(&framework)
+        .filter(|_| !regency_services::framework::is_reserved(framework.as_str()))
         .ok_or(Stranger::NotSubscribed)?;
     let given = headers
         .get(STREAM_ID)

@@ -6,19 +6,20 @@ use axum::body::Body;
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderValue, Response, StatusCode, Uri};
 use regency_access::Caller;
+use regency_services::framework::is_reserved;
 use regency_state::{Command, Outcome, SubscribeFramework};
 use regency_types::{FrameworkId, StreamId};
 use regency_wire::v1::scheduler::call::Type as CallType;
 use regency_wire::v1::scheduler::{Call, Event};
 use regency_wire::{ContentType, encode, recordio};
 
-use super::framework_info::{self, Said};
+use super::framework_info::{self, Parsed, Said};
 use super::{STREAM_ID, authorize, update};
 use crate::access::needs;
 use crate::api::answer;
 use crate::api::cx::ApiCx;
 use crate::counters::of_framework;
-use crate::leader::{FrameworkStream, Leader, Subscription};
+use crate::leader::{EventBody, FrameworkStream, Leader, Subscription};
 use crate::query;
 
 pub(super) async fn subscribe(
@@ -38,6 +39,17 @@ pub(super) async fn subscribe(
         Ok(parsed) => parsed,
         Err(error) => return refused(content, stream, &error.to_string()),
     };
+    if let Some(id) = parsed
+        .framework
+        .as_ref()
+        .filter(|id| is_reserved(id.as_str()))
+    {
+        return refused(
+            content,
+            stream,
+            &format!("Framework ID '{id}' is reserved for the services of the masters"),
+        );
+    }
     let subject = authorize::subject(&cx.access, caller, &parsed.spec);
     if let Err(denied) = needs::of_framework(&subject, &parsed.spec) {
         return refused(content, stream, &denied.to_string());
@@ -58,14 +70,7 @@ pub(super) async fn subscribe(
     {
         return refusal;
     }
-    let kept = update::kept(&leader.state().state, &parsed, &leader.config);
-    let command = Command::SubscribeFramework(SubscribeFramework {
-        framework: parsed.framework,
-        spec: parsed.spec,
-        suppressed: subscribe.suppressed_roles,
-        stream,
-        kept,
-    });
+    let command = command(leader, parsed, subscribe.suppressed_roles, stream);
     let framework = match leader.consensus.propose(command).await {
         Ok(Ok(Outcome::Subscribed { framework })) => framework,
         Ok(Ok(other)) => {
@@ -78,11 +83,52 @@ pub(super) async fn subscribe(
     if let Some(refusal) = not_owned(&framework).await {
         return refusal;
     }
-    let counts = of_framework(&framework, &leader.state().state);
+    let body = match open(leader, &framework, stream, content) {
+        Ok(body) => body,
+        Err(NotOpened::NoTerm) => return answer::no_leader(),
+        Err(NotOpened::FailedOver) => return refused(content, stream, "Framework failed over"),
+    };
+    // What lies here when this master must not lead any more is not sent: the next leader knows.
+    let gate = leader.consensus.gate();
+    let body = body.while_serving(move || gate.is_open());
+    streaming(content, stream, Body::from_stream(body))
+}
+
+pub(super) fn command(
+    leader: &Leader,
+    parsed: Parsed,
+    suppressed: Vec<String>,
+    stream: StreamId,
+) -> Command {
+    let kept = update::kept(&leader.state().state, &parsed, &leader.config);
+    Command::SubscribeFramework(SubscribeFramework {
+        framework: parsed.framework,
+        spec: parsed.spec,
+        suppressed,
+        stream,
+        kept,
+    })
+}
+
+/// Why a committed subscription gets no stream.
+#[derive(Debug)]
+pub(super) enum NotOpened {
+    NoTerm,
+    FailedOver,
+}
+
+/// Opens the stream of a committed subscription.
+pub(super) fn open(
+    leader: &Leader,
+    framework: &FrameworkId,
+    stream: StreamId,
+    content: ContentType,
+) -> Result<EventBody, NotOpened> {
+    let counts = of_framework(framework, &leader.state().state);
     counts.call(CallType::Subscribe);
     let master = match leader.state().state.term() {
         Some(term) => query::master::info(&term.master, leader.config.domain.as_ref()),
-        None => return answer::no_leader(),
+        None => return Err(NotOpened::NoTerm),
     };
     let subscription = Subscription {
         framework: framework.clone(),
@@ -93,7 +139,7 @@ pub(super) async fn subscribe(
     let (events, body) = FrameworkStream::new(
         subscription,
         &[
-            Event::subscribed((&framework).into(), master),
+            Event::subscribed(framework.into(), master),
             Event::heartbeat(),
         ],
         leader.config.stream_buffer_bytes_max,
@@ -102,22 +148,19 @@ pub(super) async fn subscribe(
     );
     // Two subscriptions may be answered in another order than they were committed in: only the
     // newest may become the framework's stream.
-    let current = || leader.state().state.framework(&framework)?.stream();
+    let current = || leader.state().state.framework(framework)?.stream();
     let is_newest = || current() == Some(stream);
     if !leader.streams.insert_if(Arc::clone(&events), is_newest) {
-        return refused(content, stream, "Framework failed over");
+        return Err(NotOpened::FailedOver);
     }
     tracing::debug!(framework_id = %framework, "framework stream opened");
     events.open(|| leader.state().state.clone());
-    let known = leader.state().state.framework(&framework).cloned();
+    let known = leader.state().state.framework(framework).cloned();
     if known.is_some_and(|framework| !framework.offers.is_empty()) {
         leader.returns.offered(leader.clock.monotonic_ms());
     }
     leader.allocate.notify_one();
-    // What lies here when this master must not lead any more is not sent: the next leader knows.
-    let gate = leader.consensus.gate();
-    let body = body.while_serving(move || gate.is_open());
-    streaming(content, stream, Body::from_stream(body))
+    Ok(body)
 }
 
 /// A stream that says why and ends.

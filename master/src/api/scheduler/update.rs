@@ -35,22 +35,31 @@ pub(super) async fn update(
     if let Err(denied) = needs::of_framework(&subject, &parsed.spec) {
         return answer::text(StatusCode::FORBIDDEN, denied.to_string());
     }
-    let applied = leader.state();
-    let known = applied.state.framework(&framework);
-    let kept = known.map_or_else(Vec::new, |known| {
-        fitting(&applied.state, known, &parsed, &leader.config)
-    });
-    let command = Command::UpdateFramework(UpdateFramework {
-        framework,
-        spec: parsed.spec,
-        suppressed: call.suppressed_roles.clone(),
-        kept,
-    });
+    let command = command(leader, framework, parsed, call);
     match leader.consensus.propose(command).await {
         Ok(Ok(_)) => Response::new(Body::empty()),
         Ok(Err(refusal)) => answer::text(StatusCode::BAD_REQUEST, refusal.to_string()),
         Err(error) => answer::no_verdict(&error, uri),
     }
+}
+
+pub(super) fn command(
+    leader: &Leader,
+    framework: FrameworkId,
+    parsed: Parsed,
+    call: &call::UpdateFramework,
+) -> Command {
+    let applied = leader.state();
+    let known = applied.state.framework(&framework);
+    let kept = known.map_or_else(Vec::new, |known| {
+        fitting(&applied.state, known, &parsed, &leader.config)
+    });
+    Command::UpdateFramework(UpdateFramework {
+        framework,
+        spec: parsed.spec,
+        suppressed: call.suppressed_roles.clone(),
+        kept,
+    })
 }
 
 /// For a framework that is known and describes itself anew with a further SUBSCRIBE: its outstanding

@@ -129,6 +129,7 @@ impl Master {
             max_request_bytes: BODY_BYTES_MAX,
             files: Arc::default(),
             agent_files: api::AgentFiles::new(1, 1 << 20),
+            services: crate::services::Services::new(&flags.services),
             ui: flags.ui.clone(),
             http: regency_http::Http::default(),
             tls: regency_tls::Tls::default(),
@@ -152,6 +153,7 @@ impl Master {
             cx.clone(),
             Arc::clone(&events),
         ));
+        tokio::spawn(crate::services::run(cx.clone()));
         let router = api::router(cx, events);
         let mut leader = leader;
         let leads = leader.wait_for(|leader| leader.is_some());

@@ -146,12 +146,15 @@ fn after(parts: &Parts, parameters: &Parameters) -> Result<Option<Position>, Ref
     text.parse().map(Some).map_err(wrong)
 }
 
-/// Brings a hub, and the figures, every entry that is applied here, until nothing is any more.
+/// Brings a hub, the figures and the services every entry that is applied here, until nothing is any more.
 pub(crate) async fn follow(cx: ApiCx, hub: Arc<EventHub>) {
     let mut entries = cx.consensus.entries(ENTRIES_WAITING_MAX);
     let applied = cx.consensus.state().get();
     hub.restart(applied.index, applied.state.clone());
     cx.figures.follow(&applied.state);
+    cx.services
+        .feed
+        .follow(applied.index, &applied.state, false);
     let mut last = applied.index;
     let mut before = applied.state.clone();
     drop(applied);
@@ -166,6 +169,7 @@ pub(crate) async fn follow(cx: ApiCx, hub: Arc<EventHub>) {
                 }
                 operations(&entry.operations);
                 cx.figures.follow(&entry.state);
+                cx.services.feed.follow(entry.index, &entry.state, entry.follows);
                 let earlier = std::mem::replace(&mut before, entry.state.clone());
                 // The first one to be received follows what was read above.
                 if entry.follows || entry.index == last + 1 {

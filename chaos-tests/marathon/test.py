@@ -1,0 +1,23 @@
+"""Unmodified clients of Marathon against three masters whose leader is killed again and again."""
+
+import logging
+import sys
+import time
+
+from cluster import Cluster
+
+import discovery
+import operations
+from scene import Scene
+
+# The client logs each server that does not answer.
+logging.getLogger('marathon').setLevel(logging.CRITICAL)
+
+# Agents on one machine offer the same ports, so apps that really listen get one agent.
+for flags, scenarios in [([], operations.SCENARIOS), (['--agents=1'], discovery.SCENARIOS)]:
+    with Cluster(sys.argv[1], '--agent-flag=--hostname=127.0.0.1', *flags) as cluster:
+        scene = Scene(cluster)
+        for scenario in scenarios:
+            began = time.time()
+            scenario(scene)
+            print('ok: %s (%.1f s)' % (scenario.__doc__, time.time() - began), flush=True)

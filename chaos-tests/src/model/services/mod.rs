@@ -1,0 +1,255 @@
+//! The service engine in the world of the model: between the steps of a history, clients change apps and the
+//! engine of the leader makes its rounds. Their proposals are lost, reordered and inherited like all others.
+
+pub mod commands;
+pub mod rules;
+
+use std::collections::BTreeSet;
+
+use regency_services::engine::{Engine, Inputs};
+use regency_services::request::{Context, Request, Update};
+use regency_services::{Catalog, PathId, Unrestricted, framework};
+use regency_state::{Command, FEATURE_LEVEL, RaiseFeatureLevel, TeardownFramework, WriteDocuments};
+use regency_testkit::Rng;
+use regency_testkit::agent::Process;
+use regency_types::{AgentId, ClusterTime, StreamId, TaskKey, TaskState, Term, WallTime};
+
+use self::rules::{Rules, Wanted};
+use super::leader::OpenStream;
+use super::log::Caller;
+use super::{Kind, N_STEPS_MAX, Op, World, history};
+use crate::invariants::{Broken, Checked};
+
+/// Seconds without faults after which all apps must be as they should.
+const HEAL_SECONDS_MAX: usize = 200;
+
+/// What a history tried.
+#[derive(Debug, Clone, Copy)]
+pub struct Tried {
+    /// Leaders that took over a running deployment.
+    pub n_takeovers: u64,
+    /// See [`Rules::n_at_minimum`].
+    pub n_at_minimum: u64,
+}
+
+struct Run {
+    world: World,
+    rng: Rng,
+    catalog: Catalog,
+    engine: Engine,
+    /// The term of the engine.
+    term: Term,
+    /// Numbers of the proposals that the engine or a request waits for.
+    awaited: Vec<u64>,
+    /// The deployment of the last request, and what that asked for.
+    asked: Option<(String, &'static str, Option<Wanted>)>,
+    rules: Rules,
+    n_takeovers: u64,
+}
+
+/// Runs the history of a seed with apps.
+///
+/// # Errors
+/// The first rule found broken.
+pub fn run_seed(seed: u64) -> Checked<Tried> {
+    let mut run = Run {
+        world: World::new(seed, false),
+        rng: Rng::new(!seed),
+        catalog: Catalog::default(),
+        engine: Engine::default(),
+        term: Term(0),
+        awaited: Vec::new(),
+        asked: None,
+        rules: Rules::default(),
+        n_takeovers: 0,
+    };
+    for (n, op) in history(seed, N_STEPS_MAX).into_iter().enumerate() {
+        run.world.step(n, op)?;
+        // A deployment takes many more commits than a history has calm moments.
+        while run.rng.chance(40) {
+            run.act()?;
+            run.world.step(
+                n,
+                Op {
+                    kind: Kind::Decline,
+                    ..op
+                },
+            )?;
+            run.world.step(
+                n,
+                Op {
+                    kind: Kind::Settle,
+                    a: 0,
+                    b: 0,
+                },
+            )?;
+        }
+        run.act()?;
+    }
+    run.heal()?;
+    Ok(Tried {
+        n_takeovers: run.n_takeovers,
+        n_at_minimum: run.rules.n_at_minimum,
+    })
+}
+
+/// A forced request of somebody who may do everything.
+#[must_use]
+pub fn context(now: ClusterTime, wall: WallTime) -> Context<'static> {
+    Context {
+        rights: &Unrestricted,
+        force: true,
+        idempotency_key: None,
+        default_role: "*",
+        deployments_max: 100,
+        now,
+        wall,
+    }
+}
+
+impl Run {
+    /// The leader subscribes, takes a request or makes a round, unless it still waits for the last.
+    fn act(&mut self) -> Checked {
+        let is_waiting = self
+            .world
+            .log
+            .in_flight
+            .iter()
+            .any(|it| self.awaited.contains(&it.number));
+        let Some(leader) = self.world.leader.as_mut().filter(|_| !is_waiting) else {
+            return Ok(());
+        };
+        let (state, now) = (leader.state.clone(), leader.cluster_time(self.world.now_ms));
+        self.catalog.advance(&state);
+        if let Some((deployment, name, wanted)) = self.asked.take()
+            && self.catalog.deployment(&deployment, &Unrestricted).is_ok()
+        {
+            self.rules.apps.insert(name, wanted);
+        }
+        if self.term != leader.term {
+            (self.term, self.engine) = (leader.term, Engine::new(self.rng.wide_number()));
+            self.n_takeovers += u64::from(!self.catalog.deployments(&Unrestricted).is_empty());
+        }
+        if state.feature_level() < FEATURE_LEVEL {
+            return self.propose([Command::RaiseFeatureLevel(RaiseFeatureLevel {
+                level: FEATURE_LEVEL,
+            })]);
+        }
+        let (id, stream) = (
+            framework::id(&state),
+            StreamId(u128::MAX - u128::from(self.term.0)),
+        );
+        if state.framework(&id).and_then(|it| it.stream()) != Some(stream) {
+            return self.propose([commands::subscribe(&state, stream)]);
+        }
+        // No framework of the model has this stream, so its events are dropped, as in the program.
+        leader.streams.insert(
+            id.clone(),
+            OpenStream {
+                framework: 0,
+                stream,
+                offers: BTreeSet::new(),
+            },
+        );
+        // The clocks of masters differ.
+        let wall = WallTime(self.world.now_ms + self.term.0 % 3 * 100_000);
+        match self.rng.below(200) {
+            0 if !self.world.healing => {
+                self.propose([Command::TeardownFramework(TeardownFramework {
+                    framework: id,
+                })])
+            }
+            1..25 if !self.world.healing => self.request(context(now, wall)),
+            _ => {
+                let is_attached = &|agent: &AgentId| leader.attached.contains_key(agent);
+                let catalog = &self.catalog;
+                let round = self.engine.round(Inputs {
+                    catalog,
+                    is_attached,
+                    authorize: &|_| Ok(()),
+                    region: None,
+                    versions_max: 3,
+                    now,
+                    wall,
+                });
+                self.rules.round(&state, is_attached, &round)?;
+                self.propose(commands::of_round(&state, round))
+            }
+        }
+    }
+
+    fn request(&mut self, cx: Context<'_>) -> Checked {
+        let name = ["web", "api"][self.rng.index(2)];
+        let id = PathId::new(name).expect("both are ids");
+        let before = self.rules.apps.get(name).copied().flatten();
+        let wanted = (before.is_none() || self.rng.chance(90))
+            .then(|| Wanted::drawn(&mut self.rng, before.as_ref()));
+        let request = match wanted {
+            Some(wanted) => Request::UpdateApp(id, wanted.json(), Update::Replace),
+            None => Request::DeleteApp(id),
+        };
+        let refused = |error| Broken::new("no app forgotten", format!("{request:?}: {error}"));
+        let plan = request.plan(&self.catalog, cx).map_err(refused)?;
+        self.asked = Some((plan.deployment.id, name, wanted));
+        let writes = plan.writes;
+        self.propose(
+            (!writes.is_empty()).then_some(Command::WriteDocuments(WriteDocuments { writes })),
+        )
+    }
+
+    fn propose(&mut self, commands: impl IntoIterator<Item = Command>) -> Checked {
+        self.awaited.clear();
+        for command in commands {
+            self.world.propose(self.term, command, Caller::Operator)?;
+            self.awaited
+                .extend(self.world.log.in_flight.last().map(|it| it.number));
+        }
+        Ok(())
+    }
+
+    /// Faults end and the other frameworks make room. Then all apps must become what was asked for.
+    fn heal(&mut self) -> Checked {
+        self.world.healing = true;
+        self.world.old_leader_notices()?;
+        self.world.elect()?;
+        for _ in 0..HEAL_SECONDS_MAX {
+            self.world.round(false)?;
+            for at in 0..self.world.frameworks.len() {
+                self.world.framework_calls(at, Kind::Teardown, 0)?;
+            }
+            self.world.allocate(false, None)?;
+            self.world.commit_all(0)?;
+            self.act()?;
+            if self.awaited.is_empty() && self.converged().is_ok() {
+                break;
+            }
+        }
+        self.converged()
+    }
+
+    fn converged(&self) -> Checked {
+        let state = self.world.state();
+        self.rules.converged(state)?;
+        if let Some(deployment) = self.catalog.deployments(&Unrestricted).first() {
+            return Err(Broken::new(
+                "no app forgotten",
+                format!("never ends: {deployment:?}"),
+            ));
+        }
+        let agents = self.world.agents.iter().filter(|it| it.stopped.is_none());
+        let processes = agents.flat_map(|it| it.machine.processes_that(Process::Running));
+        let is_known = |key: &TaskKey| {
+            state
+                .task(key)
+                .is_some_and(|it| it.state == TaskState::Running)
+        };
+        let mut own = processes.filter(|it| framework::is_reserved(it.key.framework.as_str()));
+        match own.find(|it| !is_known(&it.key)) {
+            Some(process) => Err(Broken::new(
+                "no instance twice",
+                format!("{process} runs and is no instance"),
+            )),
+            None => Ok(()),
+        }
+    }
+}

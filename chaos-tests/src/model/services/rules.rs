@@ -1,0 +1,163 @@
+//! What must hold for apps. It is computed from what clients asked for and from the tasks in the state, and
+//! shares no code with the engine.
+
+use std::collections::BTreeMap;
+
+use prost::Message as _;
+use regency_services::engine::{Call, Round};
+use regency_state::State;
+use regency_state::model::Task;
+use regency_testkit::Rng;
+use regency_types::{AgentId, TaskState};
+use regency_wire::v1::{TaskInfo, TaskStatus};
+use serde_json::{Value, json};
+
+use crate::invariants::{Broken, Checked};
+
+/// An app as a client wants it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Wanted {
+    instances: usize,
+    release: u64,
+    /// Both capacities, in halves.
+    minimum: usize,
+    over: usize,
+}
+
+impl Wanted {
+    /// Another number of instances, or another app altogether.
+    pub fn drawn(rng: &mut Rng, before: Option<&Self>) -> Self {
+        let instances = rng.index(5);
+        match before {
+            Some(before) if rng.chance(30) => Self {
+                instances,
+                ..*before
+            },
+            _ => Self {
+                instances,
+                release: rng.number(),
+                minimum: rng.index(3),
+                over: rng.index(3),
+            },
+        }
+    }
+
+    /// Its definition.
+    #[must_use]
+    pub fn json(&self) -> Value {
+        let (minimum, over) = (self.minimum as f64 / 2.0, self.over as f64 / 2.0);
+        json!({
+            "cmd": self.release.to_string(), "instances": self.instances, "cpus": 0.05, "mem": 2, "ports": [],
+            "upgradeStrategy": {"minimumHealthCapacity": minimum, "maximumOverCapacity": over},
+            "maxLaunchDelaySeconds": 5,
+        })
+    }
+}
+
+/// The apps whose requests were committed, by name.
+#[derive(Debug, Default)]
+pub struct Rules {
+    /// `None` if it was deleted.
+    pub apps: BTreeMap<&'static str, Option<Wanted>>,
+    /// Rounds that took an app down to exactly its minimum, to know that the rule was tried.
+    pub n_at_minimum: u64,
+}
+
+fn info(task: &Task) -> TaskInfo {
+    TaskInfo::decode(task.info.clone()).expect("the engine encoded it")
+}
+
+fn is_healthy(task: &Task) -> bool {
+    let passes = || TaskStatus::decode(task.status.clone()).is_ok_and(|it| it.healthy());
+    task.state == TaskState::Running && (info(task).health_check.is_none() || passes())
+}
+
+impl Rules {
+    /// Checks a round for whichever part of it may be committed.
+    ///
+    /// # Errors
+    /// If its kills leave too few healthy instances, or its launches make too many.
+    pub fn round(
+        &mut self,
+        state: &State,
+        is_attached: &dyn Fn(&AgentId) -> bool,
+        round: &Round,
+    ) -> Checked {
+        for (name, wanted) in self
+            .apps
+            .iter()
+            .filter_map(|(name, it)| Some((*name, (*it)?)))
+        {
+            let is_alive = |task: &Task| {
+                matches!(
+                    task.state,
+                    TaskState::Staging | TaskState::Starting | TaskState::Running
+                )
+            };
+            let alive: Vec<_> = state
+                .tasks()
+                .filter(|it| it.name == name && it.kill.is_none() && is_alive(it))
+                .collect();
+            let healthy = alive.iter().copied().filter(|it| is_healthy(it));
+            let (killed, left): (Vec<_>, Vec<_>) =
+                healthy.partition(|it| round.calls.contains(&Call::Kill(it.key.task.clone())));
+            let n_left = left.iter().filter(|it| is_attached(&it.agent)).count();
+            let minimum = (wanted.instances * wanted.minimum).div_ceil(2);
+            if !killed.is_empty() && n_left < minimum {
+                return Err(Broken::new(
+                    "capacity",
+                    format!("kills leave {name} {n_left} healthy instances: {wanted:?}"),
+                ));
+            }
+            self.n_at_minimum += u64::from(!killed.is_empty() && n_left == minimum && minimum > 0);
+
+            let launched = round.calls.iter().flat_map(|call| match call {
+                Call::Accept(accept) => &accept.tasks[..],
+                _ => &[],
+            });
+            let n_new = launched.filter(|it| it.name == name).count();
+            let n_current = alive.iter().filter(|it| is_of(it, wanted)).count();
+            let maximum = (wanted.instances + wanted.instances * wanted.over / 2).max(minimum + 1);
+            if n_new > 0 && (alive.len() + n_new > maximum || n_current + n_new > wanted.instances)
+            {
+                let what = format!(
+                    "{n_new} launches beside {} instances of {name}: {wanted:?}",
+                    alive.len()
+                );
+                return Err(Broken::new("no instance twice", what));
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that each app has exactly the tasks that it should have.
+    ///
+    /// # Errors
+    /// The first app that has not.
+    pub fn converged(&self, state: &State) -> Checked {
+        for (name, wanted) in &self.apps {
+            let tasks: Vec<_> = state
+                .tasks()
+                .filter(|it| it.name == *name && it.state != TaskState::Unreachable)
+                .collect();
+            let is_right =
+                |task: &Task| is_healthy(task) && wanted.is_some_and(|it| is_of(task, it));
+            if tasks.len() != wanted.map_or(0, |it| it.instances)
+                || !tasks.iter().all(|it| is_right(it))
+            {
+                let states: Vec<_> = tasks.iter().map(|it| it.state).collect();
+                return Err(Broken::new(
+                    "no app forgotten",
+                    format!("{name} has {states:?}: {wanted:?}"),
+                ));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn is_of(task: &Task, wanted: Wanted) -> bool {
+    info(task)
+        .command
+        .is_some_and(|it| it.value() == wanted.release.to_string())
+}

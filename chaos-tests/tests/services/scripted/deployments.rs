@@ -1,0 +1,189 @@
+use super::*;
+
+#[test]
+fn healthy_instances_on_agents_that_are_not_attached_do_not_count() {
+    let mut scene = Scene::new(&["a", "b"]);
+    scene.put("web", app(json!({})));
+    scene.settle();
+    scene.put("web", json!({"cmd": "newer"}));
+    scene.run();
+    let new = scene.tasks("web")[1].clone();
+    scene.report(&new, TaskState::Running, Some(true));
+    scene.attached.remove(&new.agent);
+    scene.run();
+    assert_eq!(scene.tasks("web").len(), 2);
+    scene.attached.insert(new.agent.clone());
+    scene.run();
+    assert_eq!(scene.tasks("web")[0].key, new.key);
+}
+
+#[test]
+fn apps_start_after_their_dependencies_and_stop_before_them() {
+    let mut scene = Scene::new(&["a"]);
+    let groups = json!({"id": "shop", "groups": [
+        {"id": "front", "dependencies": ["data"], "apps": [app(json!({"id": "web"}))]},
+        {"id": "data", "apps": [app(json!({"id": "db"}))]},
+    ]});
+    let counts = |scene: &Scene| ["db.data.shop", "web.front.shop"].map(|it| scene.tasks(it).len());
+    scene
+        .ask(&Request::CreateGroup(id("/"), groups), false)
+        .unwrap();
+    scene.run();
+    assert_eq!(counts(&scene), [1, 0]);
+    assert_eq!(
+        scene.reason(),
+        "waits for /shop/data/db, which comes earlier in its deployment"
+    );
+    scene.settle();
+    assert_eq!(counts(&scene), [1, 1]);
+
+    let deletion = scene.ask(&Request::DeleteGroup(id("shop")), false).unwrap();
+    scene.run();
+    assert_eq!(counts(&scene), [1, 0]);
+    let database = scene.tasks("db.data.shop");
+    scene.ask(&Request::RollBack(deletion.id), false).unwrap();
+    scene.settle();
+    assert_eq!(
+        (counts(&scene), scene.tasks("db.data.shop")),
+        ([1, 1], database)
+    );
+}
+
+#[test]
+fn an_app_that_waits_for_its_step_is_kept_running_as_it_was() {
+    let mut scene = Scene::new(&["a"]);
+    scene.put("db", app(json!({})));
+    let first = scene.put("web", app(json!({"dependencies": ["db"]})));
+    scene.settle();
+    let both = json!([{"id": "db", "cmd": "newer"}, {"id": "web", "cmd": "newer"}]);
+    scene
+        .ask(&Request::UpdateApps(both, Update::Patch), false)
+        .unwrap();
+    scene.report(&scene.tasks("web")[0], TaskState::Killed, None);
+    scene.run();
+    let (web, _) = scene.catalog.app(&id("web"), &Unrestricted).unwrap();
+    assert_eq!(
+        web.instances().map(|it| it.version()).collect::<Vec<_>>(),
+        [first.version]
+    );
+}
+
+#[test]
+fn the_delay_grows_to_its_limit_and_ends_with_a_correction() {
+    let mut scene = Scene::new(&["a"]);
+    scene.put(
+        "web",
+        app(json!({"backoffSeconds": 2, "backoffFactor": 3, "maxLaunchDelaySeconds": 10})),
+    );
+    for (end, delay_ms) in [
+        (TaskState::Failed, 2000),
+        (TaskState::Finished, 6000),
+        (TaskState::Failed, 10_000),
+        (TaskState::Failed, 10_000),
+    ] {
+        scene.pass(1);
+        scene.report(&scene.tasks("web")[0], end, None);
+        scene.run();
+        scene.pass(delay_ms - 1);
+        assert!(scene.tasks("web").is_empty());
+    }
+    assert_eq!(
+        scene.reason(),
+        "next launch in 1 s, after 4 failure(s); the last was TASK_FAILED"
+    );
+    scene.put("web", json!({"cmd": "corrected"}));
+    scene.run();
+    assert_eq!(scene.tasks("web").len(), 1);
+}
+
+#[test]
+fn an_unreachable_instance_is_replaced_first_and_given_up_later() {
+    let mut scene = Scene::new(&["a", "b"]);
+    scene.put(
+        "web",
+        app(
+            json!({"unreachableStrategy": {"inactiveAfterSeconds": 10, "expungeAfterSeconds": 20}}),
+        ),
+    );
+    scene.settle();
+    let agent = scene.tasks("web")[0].agent.clone();
+    scene.attached.remove(&agent);
+    scene.commit(Command::SuspectAgents(SuspectAgents {
+        agents: vec![(agent.clone(), scene.now)],
+    }));
+    scene.commit(Command::MarkAgentUnreachable(MarkAgentUnreachable {
+        agent,
+    }));
+    let (lost, new) = (TaskState::Unreachable, TaskState::Staging);
+    for (ms, states) in [(9_999, &[lost][..]), (1, &[lost, new]), (10_000, &[new])] {
+        scene.pass(ms);
+        assert_eq!(
+            scene
+                .tasks("web")
+                .iter()
+                .map(|it| it.state)
+                .collect::<Vec<_>>(),
+            states
+        );
+    }
+}
+
+#[test]
+fn an_app_whose_document_cannot_be_read_is_left_alone() {
+    let mut scene = Scene::new(&["a"]);
+    scene.put("web", app(json!({})));
+    scene.settle();
+    let before = scene.tasks("web");
+    let key = "services/app/web@1970-01-01T00:00:01.000Z".to_owned();
+    let value = Some(r#"{"format":2,"value":null}"#.into());
+    scene.commit(Command::WriteDocuments(WriteDocuments {
+        writes: vec![DocumentWrite {
+            key,
+            expected: None,
+            value,
+            principal: None,
+        }],
+    }));
+    scene.put("other", app(json!({})));
+    scene.settle();
+    assert_eq!(
+        (scene.tasks("web"), scene.tasks("other").len()),
+        (before, 1)
+    );
+    assert!(
+        scene
+            .catalog
+            .unreadable()
+            .next()
+            .unwrap()
+            .1
+            .contains("format 2")
+    );
+}
+
+#[test]
+fn an_app_that_the_engine_panics_on_is_skipped_until_it_changes() {
+    let mut scene = Scene::new(&["a"]);
+    scene.put("bad", app(json!({})));
+    scene.put("good", app(json!({})));
+    let inputs = Inputs {
+        catalog: &scene.catalog,
+        is_attached: &|_| true,
+        authorize: &|_| panic!("a defect"),
+        region: None,
+        versions_max: 5,
+        now: scene.now,
+        wall: WallTime(0),
+    };
+    std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| scene.engine.round(inputs)))
+        .unwrap_err();
+    assert_eq!(
+        scene.engine.set_culprit_aside(&scene.catalog),
+        Some(id("bad"))
+    );
+    scene.run();
+    assert_eq!(["bad", "good"].map(|it| scene.tasks(it).len()), [0, 1]);
+    scene.put("bad", json!({"cmd": "corrected"}));
+    scene.run();
+    assert_eq!(scene.tasks("bad").len(), 1);
+}

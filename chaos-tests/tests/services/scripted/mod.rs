@@ -1,0 +1,265 @@
+//! The real state and engine, with agents and an allocator that do as the test says.
+
+mod deployments;
+mod placement;
+mod random;
+mod requests;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use prost::Message as _;
+use regency_chaos_tests::model::services::rules::Rules;
+use regency_chaos_tests::model::services::{commands, context};
+use regency_resources::parse;
+use regency_services::engine::{Engine, Inputs};
+use regency_services::request::{Context, Request, Update};
+use regency_services::view::queue::Survey;
+use regency_services::{Catalog, Deployment, Error, PathId, Unrestricted, framework};
+use regency_state::model::{AgentSpec, Task};
+use regency_state::*;
+use regency_types::*;
+use regency_wire::resources::attributes_to_wire;
+use regency_wire::v1::{AgentInfo, TaskStatus};
+use serde_json::{Value, json};
+
+#[derive(Default)]
+struct Scene {
+    state: State,
+    catalog: Catalog,
+    engine: Engine,
+    attached: BTreeSet<AgentId>,
+    now: ClusterTime,
+    rules: Rules,
+}
+
+fn id(text: &str) -> PathId {
+    PathId::new(text).unwrap()
+}
+
+/// A small app with a health check, and these fields.
+fn app(fields: Value) -> Value {
+    let check = json!({"protocol": "COMMAND", "command": {"value": "true"}});
+    let mut app = json!({"cmd": "serve", "cpus": 0.1, "mem": 10, "healthChecks": [check]});
+    app.as_object_mut()
+        .unwrap()
+        .extend(fields.as_object().unwrap().clone());
+    app
+}
+
+impl Scene {
+    /// An agent for each host name, whose first letter is its rack.
+    fn new(hosts: &[&str]) -> Self {
+        let mut scene = Self::default();
+        let master = MasterInfo {
+            node: NodeId(1),
+            incarnation: Incarnation(1),
+            process: 1,
+            hostname: String::new(),
+            http: String::new(),
+            agent: String::new(),
+            version: String::new(),
+        };
+        scene.commit(Command::BeginTerm(BeginTerm {
+            cluster: ClusterId(1),
+            term: Term(1),
+            master,
+        }));
+        scene.commit(Command::RaiseFeatureLevel(RaiseFeatureLevel {
+            level: FEATURE_LEVEL,
+        }));
+        for (n, host) in (1..).zip(hosts) {
+            let attributes =
+                attributes_to_wire(&parse::attributes(&format!("rack:{}", &host[..1])).unwrap());
+            let spec = AgentSpec {
+                info: AgentInfo {
+                    attributes,
+                    ..AgentInfo::default()
+                }
+                .encode_to_vec()
+                .into(),
+                hostname: (*host).to_owned(),
+                address: format!("{host}:5051"),
+                total: parse::resources("cpus:4;mem:1000;disk:100;ports:[8000-8099]", "*").unwrap(),
+                version: String::new(),
+                abilities: Vec::new(),
+            };
+            scene.commit(Command::RegisterAgent(RegisterAgent {
+                epoch: AgentEpoch(n),
+                boot: BootId(n),
+                spec,
+            }));
+        }
+        scene.attached = scene.state.agents().map(|it| it.id.clone()).collect();
+        scene.commit(commands::subscribe(&scene.state, StreamId(1)));
+        scene
+    }
+
+    fn commit(&mut self, command: Command) {
+        let proposal = Proposal {
+            proposed_at: self.now,
+            wall: WallTime(self.now.0),
+            command,
+        };
+        let outcome = self.state.apply(&proposal).verdict.unwrap();
+        assert!(
+            !matches!(outcome, Outcome::Accepted { n_refused: 1.., .. }),
+            "{proposal:?}"
+        );
+        self.catalog.advance(&self.state);
+    }
+
+    fn ask(&mut self, request: &Request, force: bool) -> Result<Deployment, Error> {
+        let plan = request.plan(
+            &self.catalog,
+            Context {
+                force,
+                ..context(self.now, WallTime(self.now.0))
+            },
+        )?;
+        if !plan.writes.is_empty() {
+            self.commit(Command::WriteDocuments(WriteDocuments {
+                writes: plan.writes,
+            }));
+        }
+        Ok(plan.deployment)
+    }
+
+    fn put(&mut self, app: &str, body: Value) -> Deployment {
+        self.ask(&Request::UpdateApp(id(app), body, Update::Merge), true)
+            .unwrap()
+    }
+
+    /// Offers what is free, unless the role is suppressed, and returns what the engine proposes.
+    fn round(&mut self) -> Vec<Command> {
+        let framework = framework::current(&self.state).unwrap().clone();
+        if let Some(role) = framework
+            .spec
+            .roles
+            .difference(&framework.suppressed)
+            .next()
+        {
+            let plans = self.attached.iter().map(|agent| OfferPlan {
+                framework: framework.id.clone(),
+                role: role.clone(),
+                agent: agent.clone(),
+                resources: self
+                    .state
+                    .agent(agent)
+                    .unwrap()
+                    .available()
+                    .allocatable_to(role),
+                described: framework.described,
+            });
+            self.commit(Command::IssueOffers(IssueOffers {
+                plans: plans.collect(),
+                timeout: None,
+            }));
+        }
+        let is_attached = &|agent: &AgentId| self.attached.contains(agent);
+        let round = self.engine.round(Inputs {
+            catalog: &self.catalog,
+            is_attached,
+            authorize: &|_| Ok(()),
+            region: None,
+            versions_max: 5,
+            now: self.now,
+            wall: WallTime(self.now.0),
+        });
+        self.rules.round(&self.state, is_attached, &round).unwrap();
+        commands::of_round(&self.state, round)
+    }
+
+    /// The engine does all that it can do without news of the agents.
+    fn run(&mut self) {
+        for _ in 0..100 {
+            let commands = self.round();
+            let is_done = commands
+                .iter()
+                .all(|it| matches!(it, Command::DeclineOffers(_)));
+            commands.into_iter().for_each(|it| self.commit(it));
+            if is_done {
+                return;
+            }
+        }
+        panic!("the engine does not come to rest");
+    }
+
+    fn pass(&mut self, ms: u64) {
+        self.now += DurationMs(ms);
+        self.run();
+    }
+
+    fn report(&mut self, task: &Task, state: TaskState, healthy: Option<bool>) {
+        let agent = self.state.agent(&task.agent).unwrap();
+        let seq = agent.report_seq + 1;
+        let status = TaskStatus {
+            healthy,
+            ..TaskStatus::default()
+        }
+        .encode_to_vec()
+        .into();
+        let report = TaskReport {
+            report_seq: seq,
+            task: task.key.clone(),
+            generation: task.generation,
+            task_seq: seq,
+            head: Some(ReportedUpdate {
+                uuid: UpdateUuid(seq.into()),
+                state,
+                status,
+            }),
+            latest_state: state,
+        };
+        self.commit(Command::ApplyReports(ApplyReports {
+            agent: agent.id.clone(),
+            epoch: agent.epoch,
+            command_seq: agent.command_seq,
+            reports: vec![report],
+        }));
+    }
+
+    /// On attached agents, tasks become healthy and kills take effect, until nothing changes.
+    fn settle(&mut self) {
+        for _ in 0..1000 {
+            self.run();
+            let is_due = |it: &&Arc<Task>| {
+                it.kill.is_some() || !TaskStatus::decode(it.status.clone()).unwrap().healthy()
+            };
+            let due = self
+                .state
+                .tasks()
+                .filter(|it| self.attached.contains(&it.agent))
+                .find(is_due)
+                .cloned();
+            match due {
+                Some(task) if task.kill.is_some() => self.report(&task, TaskState::Killed, None),
+                Some(task) => self.report(&task, TaskState::Running, Some(true)),
+                None => return,
+            }
+        }
+        panic!("tasks are replaced for ever");
+    }
+
+    /// The tasks with this name that are not being killed, the oldest first.
+    fn tasks(&self, name: &str) -> Vec<Arc<Task>> {
+        let mut tasks: Vec<_> = self
+            .state
+            .tasks()
+            .filter(|it| it.name == name && it.kill.is_none())
+            .cloned()
+            .collect();
+        tasks.sort_by_key(|it| it.generation);
+        tasks
+    }
+
+    fn is_deploying(&self) -> bool {
+        !self.catalog.deployments(&Unrestricted).is_empty()
+    }
+
+    /// Why the first app of the queue waits.
+    fn reason(&self) -> Value {
+        let survey = Survey::new(&self.catalog, &self.attached, None, self.now, WallTime(0));
+        survey.item(self.engine.queue().next().unwrap(), true, &mut |_| None)["processedOffersSummary"]["reason"].take()
+    }
+}

@@ -1,0 +1,140 @@
+use regency_services::request::{AfterKill, Tasks};
+
+use super::*;
+
+fn racks(scene: &Scene) -> String {
+    let mut racks: Vec<_> = scene
+        .tasks("web")
+        .iter()
+        .map(|it| &scene.state.agent(&it.agent).unwrap().spec.hostname[..1])
+        .collect();
+    racks.sort_unstable();
+    racks.concat()
+}
+
+#[test]
+fn groups_stay_even_when_scaling_up_and_down() {
+    let mut scene = Scene::new(&["a1", "a2", "a3", "b1"]);
+    scene.put(
+        "web",
+        app(json!({"instances": 6, "constraints": [["rack", "GROUP_BY", 2]]})),
+    );
+    scene.settle();
+    assert_eq!(racks(&scene), "aaabbb");
+    // Now the youngest are all in one rack.
+    scene
+        .ask(
+            &Request::Kill(
+                Tasks::OfApp(id("web"), Some("b1".into())),
+                AfterKill::Replace,
+            ),
+            false,
+        )
+        .unwrap();
+    scene.settle();
+    scene.put("web", json!({"instances": 2}));
+    scene.settle();
+    assert_eq!(racks(&scene), "ab");
+}
+
+#[test]
+fn unique_hosts_do_not_stop_an_upgrade_and_an_idle_engine_wants_no_offers() {
+    let mut scene = Scene::new(&["a", "b"]);
+    for cmd in ["first", "second"] {
+        scene.put(
+            "web",
+            app(json!({"cmd": cmd, "instances": 2, "constraints": [["hostname", "UNIQUE"]]})),
+        );
+        scene.settle();
+        assert_eq!(
+            (racks(&scene), scene.is_deploying()),
+            ("ab".to_owned(), false)
+        );
+    }
+    let framework = framework::current(&scene.state).unwrap();
+    assert!(framework.offers.is_empty() && framework.suppressed == framework.spec.roles);
+}
+
+#[test]
+fn the_queue_names_the_nearest_miss() {
+    for (fields, reason) in [
+        (
+            json!({"instances": 4, "mem": 0, "ports": [8080], "requirePorts": true}),
+            "3 agents have the cpus, none has port 8080 free",
+        ),
+        (
+            json!({"instances": 4, "mem": 600}),
+            "3 agents have the cpus, none has 600 mem free; the nearest is a1 with 400",
+        ),
+        (
+            json!({"cpus": 5, "constraints": [["rack", "IS", "b"]]}),
+            "1 agent is eligible, none has 5 cpus free; the nearest is b1 with 4",
+        ),
+        (
+            json!({"instances": 3, "constraints": [["rack", "IS", "a"], ["hostname", "UNIQUE"]]}),
+            "2 agents satisfy rack:IS:a, none satisfies hostname:UNIQUE",
+        ),
+        (json!({"ports": vec![0; 101]}), "none has enough ports free"),
+        (
+            json!({"role": "edge", "acceptedResourceRoles": ["edge"]}),
+            "no agent has resources that the role 'edge'",
+        ),
+        (
+            json!({"container": {"docker": {"image": "web"}}}),
+            "--containerizers=docker,mesos",
+        ),
+    ] {
+        let mut scene = Scene::new(&["a1", "a2", "b1"]);
+        scene.put("web", app(fields));
+        scene.settle();
+        assert!(
+            scene.reason().as_str().unwrap().contains(reason),
+            "{}",
+            scene.reason()
+        );
+    }
+}
+
+#[test]
+fn volumes_outlive_tasks_until_they_are_wiped_or_their_app_is_deleted() {
+    let mut scene = Scene::new(&["a", "b"]);
+    let volumes = |scene: &mut Scene| {
+        scene.settle();
+        scene
+            .state
+            .agents()
+            .map(|it| &it.checkpointed)
+            .sum::<regency_resources::Resources>()
+    };
+    let container = json!({"type": "MESOS", "volumes": [{"containerPath": "data", "persistent": {"size": 30}}]});
+    scene.put("db", app(json!({"role": "db", "container": container})));
+    let first = volumes(&mut scene);
+    for change in [json!({"cmd": "newer", "mem": 20}), json!({"instances": 0})] {
+        scene.put("db", change);
+        assert_eq!(
+            (volumes(&mut scene), scene.is_deploying()),
+            (first.clone(), false)
+        );
+    }
+    let home = scene.attached.pop_first().unwrap();
+    scene.put("db", json!({"instances": 1}));
+    scene.settle();
+    assert_eq!(
+        scene.reason(),
+        "its persistent volumes are on a, which is not available"
+    );
+    scene.attached.insert(home);
+    scene.settle();
+    assert_eq!(scene.tasks("db")[0].resources.persistent_volumes(), first);
+
+    scene
+        .ask(
+            &Request::Kill(Tasks::OfApp(id("db"), None), AfterKill::Wipe),
+            false,
+        )
+        .unwrap();
+    let second = volumes(&mut scene);
+    assert!(second.single().is_some() && second != first, "{second}");
+    scene.ask(&Request::DeleteApp(id("db")), false).unwrap();
+    assert!(volumes(&mut scene).is_empty());
+}

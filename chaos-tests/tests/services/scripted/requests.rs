@@ -1,0 +1,132 @@
+use super::*;
+
+#[test]
+fn a_request_is_a_repetition_until_its_app_changes_or_a_minute_has_passed() {
+    let mut scene = Scene::new(&["a"]);
+    let create = Request::CreateApp(app(json!({"id": "web"})));
+    let first = scene.ask(&create, false).unwrap();
+    scene.put("other", app(json!({})));
+    scene.settle();
+    scene.pass(60_000);
+    assert_eq!(scene.ask(&create, false).unwrap().id, first.id);
+    scene.pass(1);
+    assert_eq!(scene.ask(&create, false).unwrap_err().status(), 409);
+    for instances in [1, 3, 1, 3] {
+        scene.put("web", json!({"instances": instances}));
+        scene.settle();
+        assert_eq!(scene.tasks("web").len(), instances);
+    }
+}
+
+#[test]
+fn a_lock_covers_the_apps_of_a_deployment_and_ends_with_it() {
+    let mut scene = Scene::new(&[]);
+    let stuck = scene.put("web", app(json!({})));
+    let restart = Request::RestartApp(id("web"));
+    assert_eq!(
+        scene.ask(&restart, false),
+        Err(Error::Locked(vec![stuck.id.clone()]))
+    );
+    scene
+        .ask(&Request::CreateApp(app(json!({"id": "web-2"}))), false)
+        .unwrap();
+    scene.ask(&Request::Cancel(stuck.id), false).unwrap();
+    scene.ask(&restart, false).unwrap();
+}
+
+#[test]
+fn a_group_is_made_what_its_file_says_and_can_be_rolled_back() {
+    let mut scene = Scene::new(&["a"]);
+    let mut apply = |body: Value| {
+        let deployment = scene
+            .ask(&Request::UpdateGroup(id("shop"), body), false)
+            .unwrap();
+        scene.settle();
+        scene.pass(61_000);
+        let changes: Vec<_> = deployment
+            .changes
+            .iter()
+            .map(|it| format!("{:?} {}", it.action, it.app))
+            .collect();
+        (changes.join(", "), deployment.version)
+    };
+    let file = |names: [&str; 2]| json!({"apps": names.map(|id| app(json!({"id": id})))});
+    let (_, first) = apply(file(["a", "b"]));
+    assert_eq!(apply(file(["a", "b"])).0, "");
+    assert_eq!(apply(file(["a", "c"])).0, "Stop /shop/b, Start /shop/c");
+    assert_eq!(
+        apply(json!({"version": first})).0,
+        "Stop /shop/c, Start /shop/b"
+    );
+}
+
+#[test]
+fn old_versions_and_deleted_apps_are_forgotten() {
+    let mut scene = Scene::new(&[]);
+    for n in 0..120 {
+        scene.put("web", app(json!({"instances": 0, "mem": n})));
+        scene.put(&n.to_string(), app(json!({})));
+        scene
+            .ask(&Request::DeleteApp(id(&n.to_string())), true)
+            .unwrap();
+        scene.pass(61_000);
+    }
+    scene.pass(61_000);
+    // The head, five versions, and definition and deletion of a hundred apps.
+    assert_eq!(scene.state.n_documents(), 1 + 5 + 200);
+    assert_eq!(Catalog::of(&scene.state).apps(&Unrestricted).count(), 1);
+}
+
+#[test]
+fn a_full_store_refuses_apps_and_can_be_emptied() {
+    let mut scene = Scene::new(&[]);
+    // Somebody else's, which need no parsing.
+    let value = Some(bytes::Bytes::from(vec![0; 250_000]));
+    for n in 0..251 {
+        let write = DocumentWrite {
+            key: n.to_string(),
+            expected: None,
+            value: value.clone(),
+            principal: None,
+        };
+        scene.commit(Command::WriteDocuments(WriteDocuments {
+            writes: vec![write],
+        }));
+    }
+    let large = |name| Request::CreateApp(app(json!({"id": name, "cmd": "x".repeat(100_000)})));
+    scene.ask(&large("first"), false).unwrap();
+    assert!(
+        scene
+            .ask(&large("second"), false)
+            .unwrap_err()
+            .to_string()
+            .contains("store is full")
+    );
+    scene.ask(&Request::DeleteApp(id("first")), true).unwrap();
+    scene.run();
+    scene.ask(&large("second"), false).unwrap();
+}
+
+/// Later releases must read these as this one does.
+#[test]
+fn documents_of_format_1_are_read() {
+    let mut scene = Scene::new(&["a"]);
+    let documents: serde_json::Map<String, Value> =
+        serde_json::from_str(include_str!("format-1.json")).unwrap();
+    let writes = documents.into_iter().map(|(key, value)| DocumentWrite {
+        key,
+        expected: None,
+        value: Some(value.to_string().into()),
+        principal: None,
+    });
+    scene.commit(Command::WriteDocuments(WriteDocuments {
+        writes: writes.collect(),
+    }));
+    assert_eq!(scene.catalog.unreadable().next(), None);
+    assert!(scene.is_deploying());
+    scene.settle();
+    assert_eq!(
+        (scene.tasks("web.shop").len(), scene.is_deploying()),
+        (2, false)
+    );
+}

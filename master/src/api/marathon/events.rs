@@ -1,0 +1,127 @@
+//! `/v2/events`, as server-sent events. The `id` of an event is its position in the log, which is the same at
+//! every master: a client that sends it back as `Last-Event-ID` misses nothing.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
+use axum::response::{IntoResponse as _, Response};
+use futures::{StreamExt as _, stream};
+use regency_services::Error;
+use regency_services::events::{self, Event};
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::{Instant, timeout_at};
+
+use super::{Asked, Refused};
+use crate::api::Where;
+use crate::api::operator::events::Position;
+use crate::services::metrics;
+
+/// A silent stream gets a comment this often, so that proxies keep it open.
+const HEARTBEAT: Duration = Duration::from_secs(10);
+
+struct Subscriber {
+    asked: Asked,
+    position: Position,
+    _permit: OwnedSemaphorePermit,
+}
+
+pub(super) async fn stream(asked: Asked) -> Result<Response, Refused> {
+    let last = asked
+        .header("last-event-id")
+        .filter(|text| !text.is_empty())
+        .map(|text| {
+            text.parse::<Position>()
+                .map_err(|error| Error::Parameter(format!("Last-Event-ID is '{text}': {error}")))
+        });
+    let last = last.transpose()?;
+    let permit = asked.cx.services.streams.clone().try_acquire_owned();
+    let permit = permit
+        .map_err(|_| Refused::unavailable("this master has reached --max-service-event-streams"))?;
+    // Before the barrier, so that what is committed during an election is part of the stream.
+    let (index, catalog) = asked.cx.services.feed.newest();
+    let committed = asked.read_barrier().await?;
+    let (outdated, now) = (asked.rights.0.clone().outdated(), asked.cx.clock.wall());
+    let position = last.unwrap_or(Position::behind(index));
+    let mut subscriber = Subscriber {
+        asked,
+        position,
+        _permit: permit,
+    };
+    let mut first = format!(
+        ":\n{}",
+        subscriber.frame(&Event::attached(now), Some(position))
+    );
+    match last {
+        None => first.extend(
+            events::being_killed(&catalog)
+                .iter()
+                .map(|it| subscriber.frame(it, None)),
+        ),
+        // From before the cluster was restored.
+        Some(last) if last.index > committed => first += &subscriber.skip_gap(),
+        Some(_) => {}
+    }
+    let rest = stream::unfold(subscriber, |mut it| async { Some((it.next().await?, it)) });
+    let frames = stream::iter([first])
+        .chain(rest)
+        .take_until(outdated)
+        .map(Ok::<_, Infallible>);
+    let headers = [
+        (CONTENT_TYPE, "text/event-stream"),
+        (CACHE_CONTROL, "no-cache"),
+    ];
+    Ok((headers, Body::from_stream(frames)).into_response())
+}
+
+impl Subscriber {
+    /// The next frames. The stream ends if this master is cut off, so that the client tries another.
+    async fn next(&mut self) -> Option<String> {
+        let deadline = Instant::now() + HEARTBEAT;
+        let mut frames = String::new();
+        while frames.is_empty() {
+            let cx = &self.asked.cx;
+            frames = match timeout_at(deadline, cx.services.feed.events_after(self.position)).await
+            {
+                Ok(Some(events)) => {
+                    self.position = events
+                        .last()
+                        .map_or(self.position, |(position, _)| *position);
+                    events
+                        .iter()
+                        .map(|(position, event)| self.frame(event, Some(*position)))
+                        .collect()
+                }
+                Ok(None) => self.skip_gap(),
+                Err(_) if matches!(cx.await_leader().await, Where::Nowhere) => return None,
+                Err(_) => ":\n".to_owned(),
+            };
+        }
+        Some(frames)
+    }
+
+    /// Goes on from the present. The frames have no id: a client that is cut off among them needs all again.
+    fn skip_gap(&mut self) -> String {
+        ::metrics::counter!(metrics::EVENT_GAPS).increment(1);
+        let (index, catalog) = self.asked.cx.services.feed.newest();
+        self.position = Position::behind(index);
+        events::newest_of_each_app(&catalog)
+            .iter()
+            .map(|event| self.frame(event, None))
+            .collect()
+    }
+
+    /// Empty if the client does not want the event, or may not see it.
+    fn frame(&self, event: &Event, position: Option<Position>) -> String {
+        let mut kinds = self.asked.parameters.all("event_type").peekable();
+        let is_wanted = kinds.peek().is_none() || kinds.any(|kind| kind == event.kind);
+        if !is_wanted || !event.is_visible(&self.asked.rights) {
+            return String::new();
+        }
+        let id = position
+            .map(|position| format!("id: {position}\n"))
+            .unwrap_or_default();
+        format!("event: {}\n{id}data: {}\n\n", event.kind, event.data)
+    }
+}

@@ -1,0 +1,41 @@
+//! The parameters of a URL. Unknown ones are ignored, as in Marathon.
+
+use axum::extract::Query;
+use axum::http::Uri;
+use regency_services::Error;
+
+#[derive(Debug)]
+pub(super) struct Parameters(Vec<(String, String)>);
+
+impl Parameters {
+    pub(super) fn of(uri: &Uri) -> Result<Self, Error> {
+        let Query(pairs) =
+            Query::try_from_uri(uri).map_err(|error| Error::Parameter(error.body_text()))?;
+        Ok(Self(pairs))
+    }
+
+    /// Each value of a parameter that may be repeated.
+    pub(super) fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
+        let named = self
+            .0
+            .iter()
+            .filter(move |(key, _)| key.trim_end_matches("[]") == name);
+        named.map(|(_, value)| value.as_str())
+    }
+
+    /// An empty value is the same as none.
+    pub(super) fn text(&self, name: &str) -> Option<String> {
+        self.all(name)
+            .find(|value| !value.is_empty())
+            .map(str::to_owned)
+    }
+
+    /// In any case: Python writes `True`.
+    pub(super) fn flag(&self, name: &str, default: bool) -> Result<bool, Error> {
+        self.text(name).map_or(Ok(default), |value| {
+            let invalid =
+                |_| Error::Parameter(format!("'{name}' is '{value}'; expected true or false"));
+            value.to_lowercase().parse().map_err(invalid)
+        })
+    }
+}

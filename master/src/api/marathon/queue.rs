@@ -1,0 +1,100 @@
+//! `/v2/queue`. Only the leader knows back-offs and which agents are attached.
+
+use std::cell::LazyCell;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::http::StatusCode;
+use axum::response::{IntoResponse as _, Response};
+use regency_access::Action;
+use regency_services::view::queue::Survey;
+use regency_services::{Error, PathId, Rights as _, framework};
+use serde_json::{Value, json};
+
+use super::{Asked, Refused, reply};
+use crate::api::at_leisure;
+use crate::leader::Leader;
+use crate::services::{self, RoundReport};
+
+/// How long the engine may take to see the newest entry.
+const ROUND_WAIT: Duration = Duration::from_secs(5);
+
+pub(super) async fn list(asked: Asked) -> Result<Response, Refused> {
+    let leader = asked.leader().await?;
+    let index = asked.read_barrier().await?;
+    let report = match asked.catalog().is_used() {
+        true => round_after(&asked, index).await?,
+        false => Arc::default(),
+    };
+    let encode = move || {
+        reply::json(
+            StatusCode::OK,
+            json!({"queue": items(&asked, &leader, &report)}),
+        )
+    };
+    Ok(at_leisure(encode).await?)
+}
+
+async fn round_after(asked: &Asked, index: u64) -> Result<Arc<RoundReport>, Refused> {
+    let mut rounds = asked.cx.services.last_round.subscribe();
+    let next = rounds.wait_for(|report| report.as_ref().is_some_and(|it| it.index >= index));
+    let report = tokio::time::timeout(ROUND_WAIT, next)
+        .await
+        .ok()
+        .and_then(|it| it.ok()?.clone());
+    report.ok_or_else(|| {
+        Refused::unavailable("the service engine is not running; see the log of the leader")
+    })
+}
+
+fn items(asked: &Asked, leader: &Leader, report: &RoundReport) -> Value {
+    let Asked {
+        cx,
+        rights,
+        parameters,
+        ..
+    } = asked;
+    let (catalog, live, applied) = (asked.catalog(), cx.live(), leader.state());
+    let now = cx.consensus.cluster_time().unwrap_or(applied.state.now());
+    let survey = Survey::new(
+        &catalog,
+        &live.attached,
+        services::region(leader),
+        now,
+        live.now,
+    );
+    // The allocator's answer may name other frameworks and roles.
+    let sees_all = rights.0.may_all(Action::ViewFrameworks) && rights.0.may_all(Action::ViewRoles);
+    let outlook = LazyCell::new(|| leader.outlook(live, now));
+    let mut by_role = BTreeMap::new();
+    let mut why_no_offers = |role: &str| {
+        let ask = || sees_all.then(|| outlook.why(framework::id(&applied.state).as_str(), role))?;
+        by_role.entry(role.to_owned()).or_insert_with(ask).clone()
+    };
+    let with_offers = sees_all && parameters.all("embed").any(|it| it == "lastUnusedOffers");
+    let visible = report
+        .queue
+        .iter()
+        .filter(|it| rights.may_view(Some(&it.definition.app.run_as())));
+    let only = parameters.text("id");
+    let wanted = visible.filter(|it| {
+        only.as_ref()
+            .is_none_or(|id| id == it.definition.app.id.as_str())
+    });
+    wanted
+        .map(|demand| survey.item(demand, with_offers, &mut why_no_offers))
+        .collect()
+}
+
+pub(super) async fn reset_delay(asked: &Asked, app: &PathId) -> Result<Response, Refused> {
+    asked.leader().await?;
+    asked.read_barrier().await?;
+    let run_as = asked.catalog().app(app, &asked.rights)?.1.app.run_as();
+    asked
+        .rights
+        .authorize(Some(&run_as))
+        .map_err(Error::Forbidden)?;
+    asked.cx.services.engine.lock().await.reset_delay(app);
+    Ok(StatusCode::NO_CONTENT.into_response())
+}

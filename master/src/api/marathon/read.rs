@@ -1,0 +1,175 @@
+//! What every master answers from its own state.
+
+use std::collections::BTreeMap;
+
+use axum::http::StatusCode;
+use axum::response::Response;
+use regency_services::app::SERVICE_PORTS;
+use regency_services::view::app::{Embed, Filter};
+use regency_services::{Catalog, Error, PathId, Rights as _, Version, framework, view};
+use serde_json::{Value, json};
+
+use super::{Asked, Refused, reply};
+use crate::api::{at_leisure, text};
+
+/// The release whose API this is. Clients choose their features by it.
+const MARATHON_VERSION: &str = "1.11.0";
+
+#[derive(Debug)]
+pub(super) enum Read {
+    /// All, or those of a group.
+    Apps(Option<PathId>),
+    App(PathId),
+    AppVersions(PathId),
+    AppAt(PathId, Version),
+    /// Of all apps at and below a path.
+    Tasks(PathId),
+    TasksOf(PathId),
+    Group(PathId),
+    GroupVersions(PathId),
+    GroupAt(PathId, Version),
+    Deployments,
+    Deployment(String),
+    Info,
+    Leader,
+}
+
+pub(super) async fn answer(asked: Asked, what: Read) -> Result<Response, Refused> {
+    asked.read_barrier().await?;
+    Ok(at_leisure(move || encode(&asked, &asked.catalog(), what)).await??)
+}
+
+fn encode(asked: &Asked, catalog: &Catalog, what: Read) -> Result<Response, Error> {
+    let Asked {
+        cx,
+        rights,
+        parameters,
+        ..
+    } = asked;
+    let embed = Embed::of(parameters.all("embed"), cx.clock.wall());
+    let body = match what {
+        Read::Apps(group) => {
+            let key = if group.is_some() { "*" } else { "apps" };
+            let labels = parameters.text("label").unwrap_or_default().parse()?;
+            let filter = Filter {
+                group,
+                id: parameters.text("id"),
+                cmd: parameters.text("cmd"),
+                labels,
+            };
+            let apps = view::app::list(catalog, rights, &filter, embed);
+            return Ok(reply::json(
+                StatusCode::OK,
+                format_args!("{{\"{key}\":{apps}}}"),
+            ));
+        }
+        Read::App(id) => {
+            let (service, definition) = catalog.app(&id, rights)?;
+            json!({"app": view::app::status(service, definition, Embed { tasks: true, last_failure: true, ..embed })})
+        }
+        Read::AppVersions(id) => {
+            let versions = catalog.app(&id, rights)?.0.versions();
+            json!({"versions": versions.map(|it| it.version).collect::<Vec<_>>()})
+        }
+        Read::AppAt(id, version) => {
+            view::app::definition(catalog.app_version(&id, version, rights)?)
+        }
+        Read::Tasks(path) => return tasks(asked, catalog, &path),
+        Read::TasksOf(id) => {
+            return catalog
+                .app(&id, rights)
+                .and_then(|_| tasks(asked, catalog, &id));
+        }
+        Read::Group(id) => view::group::status(catalog, &id, rights, embed)?,
+        Read::GroupVersions(id) => json!(view::group::versions(catalog, &id, rights)?),
+        Read::GroupAt(id, version) => view::group::at(catalog, &id, version, rights)?,
+        Read::Deployments => catalog
+            .deployments(rights)
+            .iter()
+            .map(|it| view::deployment::status(catalog, it))
+            .collect(),
+        Read::Deployment(id) => view::deployment::status(catalog, catalog.deployment(&id, rights)?),
+        Read::Info => info(asked, catalog),
+        Read::Leader => json!({"leader": leader(asked)}),
+    };
+    Ok(reply::json(StatusCode::OK, body))
+}
+
+fn tasks(asked: &Asked, catalog: &Catalog, path: &PathId) -> Result<Response, Error> {
+    let apps = catalog
+        .apps(&asked.rights)
+        .filter(|(service, _)| service.id.is_within(path));
+    if asked
+        .header("accept")
+        .is_some_and(|accept| accept.starts_with("text/plain"))
+    {
+        let lines: String = apps
+            .map(|(service, it)| view::task::endpoints(service, it))
+            .collect();
+        return Ok(text(StatusCode::OK, lines));
+    }
+    let mut states = Vec::new();
+    for status in asked.parameters.all("status") {
+        match status.to_lowercase().as_str() {
+            "running" => states.push("TASK_RUNNING"),
+            "staging" => states.extend(["TASK_STAGING", "TASK_STARTING"]),
+            _ => {
+                return Err(Error::Parameter(format!(
+                    "'status' is '{status}'; expected running or staging"
+                )));
+            }
+        }
+    }
+    let all = apps.flat_map(|(service, _)| view::task::of_app(service));
+    let wanted =
+        all.filter(|task| states.is_empty() || states.iter().any(|state| task["state"] == *state));
+    let tasks: Vec<String> = wanted.map(|task| task.to_string()).collect();
+    Ok(reply::json(
+        StatusCode::OK,
+        format_args!("{{\"tasks\":[{}]}}", tasks.join(",")),
+    ))
+}
+
+fn leader(asked: &Asked) -> Option<String> {
+    let leadership = asked.cx.consensus.leadership().borrow().clone();
+    leadership.leader.map(|leader| leader.http)
+}
+
+fn info(asked: &Asked, catalog: &Catalog) -> Value {
+    let cx = &asked.cx;
+    let mut info = json!({
+        "name": framework::NAME,
+        "version": MARATHON_VERSION,
+        "buildref": format!("regency {}", cx.identity.version),
+        "elected": cx.serving().is_some(),
+        "leader": leader(asked),
+        "frameworkId": framework::id(&cx.consensus.state().get().state),
+        "marathon_config": {
+            "framework_name": framework::NAME,
+            "checkpoint": true,
+            "ha": true,
+            "failover_timeout": framework::FAILOVER_TIMEOUT_SECS,
+            "features": ["gpu_resources", "task_killing"],
+            "hostname": cx.identity.hostname,
+            "local_port_min": SERVICE_PORTS.start(),
+            "local_port_max": SERVICE_PORTS.end(),
+            "mesos_role": cx.services.flags.service_role,
+            "mesos_user": framework::USER,
+        },
+        "zookeeper_config": {"zk_max_versions": cx.services.flags.service_versions_kept},
+        "http_config": {"http_port": cx.identity.port},
+    });
+    // Only on request: the Python client fails on keys that it does not know.
+    if asked.parameters.all("embed").any(|it| it == "setAside") && asked.rights.may_view(None) {
+        let report = cx.services.last_round.borrow().clone().unwrap_or_default();
+        let failed = report
+            .set_aside
+            .iter()
+            .map(|app| (app.as_str(), "the engine failed on it; see the log"));
+        let unreadable = catalog
+            .unreadable()
+            .map(|(key, why)| (key.as_str(), why.as_str()));
+        info["setAside"] = json!(failed.chain(unreadable).collect::<BTreeMap<_, _>>());
+    }
+    info
+}

@@ -1,0 +1,63 @@
+//! Responses. Errors are JSON with a `message`, which is what clients print.
+
+use axum::http::header::CONTENT_TYPE;
+use axum::http::{StatusCode, Uri};
+use axum::response::{IntoResponse, Response};
+use regency_services::Error;
+use serde_json::json;
+use tokio::task::JoinError;
+
+use crate::api::answer;
+use crate::api::forward::Repeatable;
+
+/// Why a request is not carried out here.
+#[derive(Debug)]
+pub(super) enum Refused {
+    Request(Error),
+    Status(StatusCode, String),
+    /// It is for the leader, at this address.
+    Elsewhere(String, Box<Uri>),
+}
+
+impl Refused {
+    pub(super) fn unavailable(why: impl ToString) -> Self {
+        Self::Status(StatusCode::SERVICE_UNAVAILABLE, why.to_string())
+    }
+}
+
+impl From<Error> for Refused {
+    fn from(error: Error) -> Self {
+        Self::Request(error)
+    }
+}
+
+impl From<JoinError> for Refused {
+    fn from(error: JoinError) -> Self {
+        tracing::error!(%error, "request to /v2 failed");
+        Self::Status(
+            StatusCode::INTERNAL_SERVER_ERROR,
+            "internal error; see the log of the master".to_owned(),
+        )
+    }
+}
+
+impl IntoResponse for Refused {
+    fn into_response(self) -> Response {
+        match self {
+            Self::Request(error) => json(
+                StatusCode::from_u16(error.status()).expect("all are codes"),
+                error.body(),
+            ),
+            Self::Status(code, message) => json(code, json!({"message": message})),
+            Self::Elsewhere(leader, uri) => {
+                let mut response = answer::redirect(&leader, &uri);
+                response.extensions_mut().insert(Repeatable);
+                response
+            }
+        }
+    }
+}
+
+pub(super) fn json(code: StatusCode, body: impl ToString) -> Response {
+    (code, [(CONTENT_TYPE, "application/json")], body.to_string()).into_response()
+}

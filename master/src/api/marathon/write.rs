@@ -1,0 +1,165 @@
+//! Changes: planned and committed at the leader, one at a time.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::http::header::LOCATION;
+use axum::http::{HeaderValue, StatusCode};
+use axum::response::{IntoResponse as _, Response};
+use regency_raft_store::ProposeError;
+use regency_runtime::spawn_blocking;
+use regency_services::request::{AfterKill, Context, Plan, Request, Tasks};
+use regency_services::{Action, Catalog, Deployment, Error, Rights as _, view};
+use regency_state::{Audited, Command, Refusal, WriteDocuments};
+use regency_types::ClusterTime;
+use serde_json::{Value, json};
+use tokio::time::{Instant, sleep};
+
+use super::{Asked, Refused, reply};
+use crate::access::audit;
+
+/// For how long a request is tried again while the leader changes.
+const PATIENCE: Duration = Duration::from_secs(5);
+const RETRY_AFTER: Duration = Duration::from_millis(20);
+
+pub(super) async fn answer(asked: Asked, request: Request) -> Result<Response, Refused> {
+    let write = Arc::new(Write { asked, request });
+    let deadline = Instant::now() + PATIENCE;
+    while Instant::now() < deadline {
+        if let Some(response) = write.attempt().await? {
+            return Ok(response);
+        }
+        sleep(RETRY_AFTER).await;
+    }
+    Err(Refused::unavailable(
+        "the change may or may not be committed; it is safe to send the same request again",
+    ))
+}
+
+struct Write {
+    asked: Asked,
+    request: Request,
+}
+
+impl Write {
+    /// `None` if it is to be tried again. If this attempt was committed after all, the next is a repetition.
+    async fn attempt(self: &Arc<Self>) -> Result<Option<Response>, Refused> {
+        let (asked, cx) = (&self.asked, &self.asked.cx);
+        asked.leader().await?;
+        asked.read_barrier().await?;
+        let _locked = cx.services.engine.lock().await;
+        let Some(now) = cx.consensus.cluster_time() else {
+            return Ok(None);
+        };
+        let write = Arc::clone(self);
+        let Plan { deployment, writes } = spawn_blocking(move || write.plan(now)).await??;
+        if asked.parameters.flag("dryRun", false)? {
+            return Ok(Some(reply::json(
+                StatusCode::OK,
+                json!({"steps": view::deployment::steps(&deployment)}),
+            )));
+        }
+        if !writes.is_empty() {
+            match cx
+                .consensus
+                .propose(self.audited(&deployment, WriteDocuments { writes }))
+                .await
+            {
+                Ok(Ok(_)) => {}
+                Ok(Err(Refusal::DocumentChanged(_)))
+                | Err(ProposeError::NotLeader { .. } | ProposeError::Unknown) => return Ok(None),
+                Ok(Err(refusal)) => return Err(Error::Forbidden(refusal.to_string()).into()),
+                Err(error @ ProposeError::TooLarge { .. }) => {
+                    return Err(Error::invalid("/", error.to_string()).into());
+                }
+                Err(error) => return Err(Refused::unavailable(error)),
+            }
+        }
+        Ok(Some(self.response(&asked.catalog(), &deployment)))
+    }
+
+    fn plan(&self, now: ClusterTime) -> Result<Plan, Error> {
+        let Asked {
+            cx,
+            rights,
+            parameters,
+            ..
+        } = &self.asked;
+        let context = Context {
+            rights,
+            force: parameters.flag("force", matches!(self.request, Request::DeleteApp(_)))?,
+            idempotency_key: self.asked.header("idempotency-key"),
+            default_role: &cx.services.flags.service_role,
+            deployments_max: cx.services.flags.max_running_deployments.into(),
+            now,
+            wall: cx.clock.wall(),
+        };
+        self.request.plan(&self.asked.catalog(), context)
+    }
+
+    fn audited(&self, deployment: &Deployment, write: WriteDocuments) -> Command {
+        let action = match self.request {
+            Request::CreateApp(_) => "create_app",
+            Request::UpdateApp(..) | Request::UpdateApps(..) => "update_app",
+            Request::RestartApp(_) => "restart_app",
+            Request::DeleteApp(_) => "delete_app",
+            Request::Kill(_, AfterKill::Wipe) => "wipe_instances",
+            Request::Kill(..) => "kill_instances",
+            Request::CreateGroup(..) => "create_group",
+            Request::UpdateGroup(..) => "update_group",
+            Request::DeleteGroup(_) => "delete_group",
+            Request::RollBack(_) => "roll_back_deployment",
+            Request::Cancel(_) => "cancel_deployment",
+        };
+        Command::Audited(Audited {
+            principal: self.asked.rights.principal().map(str::to_owned),
+            action: action.to_owned(),
+            object: match &self.request {
+                Request::Cancel(id) => id.clone(),
+                _ => audit::list(&deployment.scope),
+            },
+            command: Some(Box::new(Command::WriteDocuments(write))),
+        })
+    }
+
+    fn response(&self, catalog: &Catalog, deployment: &Deployment) -> Response {
+        let result = || view::deployment::result(deployment);
+        let killed = || view::task::killed(catalog, deployment);
+        let is_new = deployment
+            .changes
+            .first()
+            .is_some_and(|it| it.action == Action::Start);
+        let (created_in, body) = match &self.request {
+            Request::CreateApp(_) => (
+                Some("apps"),
+                view::app::created(catalog, deployment).unwrap_or_else(result),
+            ),
+            Request::UpdateApp(..) if is_new => (Some("apps"), result()),
+            Request::CreateGroup(..) => (Some("groups"), result()),
+            Request::Kill(_, AfterKill::Scale) => (None, result()),
+            Request::Kill(Tasks::One(..), _) => {
+                return reply::json(StatusCode::OK, json!({"task": killed().next()}));
+            }
+            Request::Kill(..) => {
+                return reply::json(
+                    StatusCode::OK,
+                    json!({"tasks": killed().collect::<Value>()}),
+                );
+            }
+            Request::Cancel(_) => return StatusCode::ACCEPTED.into_response(),
+            _ => (None, result()),
+        };
+        let value = |text: &str| HeaderValue::from_str(text).expect("ids are ASCII");
+        let mut response = reply::json(StatusCode::OK, body);
+        response
+            .headers_mut()
+            .insert("marathon-deployment-id", value(&deployment.id));
+        if let Some((kind, id)) = created_in.zip(deployment.scope.first()) {
+            *response.status_mut() = StatusCode::CREATED;
+            response
+                .headers_mut()
+                .insert(LOCATION, value(&format!("/v2/{kind}{id}")));
+        }
+        response
+    }
+}

@@ -1,0 +1,31 @@
+//! Flags of services and their API, `/v2`.
+
+use regency_resources::role;
+
+/// Flags of services.
+#[derive(Debug, Clone, clap::Args)]
+pub struct ServiceFlags {
+    /// Role of new apps that name none.
+    #[arg(long, default_value = role::DEFAULT, value_name = "ROLE", value_parser = valid_role)]
+    pub service_role: String,
+
+    /// Versions kept of each app, for rollbacks; fewer if they exceed 1 MiB together.
+    #[arg(long, default_value_t = 25, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
+    pub service_versions_kept: u16,
+
+    /// Most deployments at a time; one more is refused with 403.
+    #[arg(long, default_value_t = 1_000, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
+    pub max_running_deployments: u16,
+
+    /// Most streams of /v2/events at this master; one more is refused with 503.
+    #[arg(long, default_value_t = 1_000, value_name = "N")]
+    pub max_service_event_streams: u16,
+
+    /// Bytes of /v2/events kept for clients that reconnect or read slowly.
+    #[arg(long, default_value_t = 16 * 1024 * 1024, value_name = "BYTES")]
+    pub service_events_kept_bytes: usize,
+}
+
+fn valid_role(text: &str) -> Result<String, role::Error> {
+    role::validate(text).map(|()| text.to_owned())
+}

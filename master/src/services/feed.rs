@@ -1,0 +1,118 @@
+//! Follows the log entry by entry: keeps the catalog up to date, and the newest events.
+//!
+//! A stream is only a position in these events, so a client that does not read costs no memory.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use regency_services::Catalog;
+use regency_services::events::{self, Event};
+use regency_state::State;
+use tokio::sync::watch;
+
+use crate::api::operator::events::Position;
+
+/// Events that a stream takes at a time.
+const BATCH_MAX: usize = 256;
+
+#[derive(Debug)]
+pub(crate) struct Feed {
+    kept_bytes_max: usize,
+    /// Its receivers are woken by new events.
+    log: watch::Sender<EventLog>,
+    /// With its log index. Its receivers are woken by each entry, once there are documents.
+    catalog: watch::Sender<(u64, Catalog)>,
+}
+
+#[derive(Debug)]
+struct EventLog {
+    /// All events after this are kept.
+    since: Position,
+    kept: VecDeque<(Position, Arc<Event>)>,
+    bytes: usize,
+}
+
+impl EventLog {
+    fn after(index: u64) -> Self {
+        Self {
+            since: Position::behind(index),
+            kept: VecDeque::new(),
+            bytes: 0,
+        }
+    }
+}
+
+impl Feed {
+    pub(super) fn new(kept_bytes_max: usize) -> Self {
+        Self {
+            kept_bytes_max,
+            log: watch::Sender::new(EventLog::after(0)),
+            catalog: watch::Sender::default(),
+        }
+    }
+
+    /// Takes the state after an entry. Unless that `follows` the last one, events in between are unknown.
+    pub(crate) fn follow(&self, index: u64, state: &State, follows: bool) {
+        let (last, before) = self.newest();
+        let mut after = before.clone();
+        after.advance(state);
+        self.catalog.send_if_modified(|newest| {
+            *newest = (index, after.clone());
+            after.is_used()
+        });
+        if !follows && index != last + 1 {
+            self.log.send_replace(EventLog::after(index));
+        } else if after.is_used() {
+            self.append(index, events::between(&before, &after));
+        }
+    }
+
+    fn append(&self, index: u64, events: Vec<Event>) {
+        if events.is_empty() {
+            return;
+        }
+        self.log.send_modify(|log| {
+            // Before, so that streams that keep up get the new ones whatever the limit is.
+            while log.bytes > self.kept_bytes_max
+                && let Some((position, event)) = log.kept.pop_front()
+            {
+                log.bytes -= event.data.len();
+                log.since = position;
+            }
+            for (part, event) in (0..).zip(events) {
+                log.bytes += event.data.len();
+                log.kept
+                    .push_back((Position { index, part }, Arc::new(event)));
+            }
+        });
+    }
+
+    /// The last entry that was taken, and its catalog.
+    pub(crate) fn newest(&self) -> (u64, Catalog) {
+        self.catalog.borrow().clone()
+    }
+
+    pub(super) fn catalogs(&self) -> watch::Receiver<(u64, Catalog)> {
+        self.catalog.subscribe()
+    }
+
+    pub(super) fn kept_bytes(&self) -> usize {
+        self.log.borrow().bytes
+    }
+
+    /// Waits for events after a position, and returns the next ones; `None` if some are no longer kept.
+    pub(crate) async fn events_after(
+        &self,
+        after: Position,
+    ) -> Option<Vec<(Position, Arc<Event>)>> {
+        let mut log = self.log.subscribe();
+        let has_news =
+            |log: &EventLog| log.kept.back().map_or(log.since, |(last, _)| *last) > after;
+        let log = log
+            .wait_for(has_news)
+            .await
+            .expect("the sender is part of the feed");
+        let start = log.kept.partition_point(|(position, _)| *position <= after);
+        (log.since <= after).then(|| log.kept.range(start..).take(BATCH_MAX).cloned().collect())
+    }
+}

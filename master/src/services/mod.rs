@@ -1,0 +1,83 @@
+//! Runs [`regency_services`] in a master.
+//!
+//! | file | runs on | job |
+//! |---|---|---|
+//! | `feed` | every master | the catalog, and the events of each applied entry |
+//! | `driver` | the leader | the rounds of the engine |
+//! | `rights` | every master | which ACLs apply to apps |
+//! | `metrics` | every master | |
+
+mod driver;
+mod feed;
+pub(crate) mod metrics;
+mod rights;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use regency_raft_store::Consensus;
+use regency_services::engine::{Demand, Engine};
+use regency_services::{Catalog, PathId};
+use tokio::sync::{Mutex, Semaphore, watch};
+
+pub(crate) use self::driver::run;
+use self::feed::Feed;
+pub(crate) use self::rights::AppRights;
+use crate::flags::ServiceFlags;
+use crate::leader::Leader;
+
+/// What the handlers and the driver share.
+#[derive(Debug)]
+pub(crate) struct Services {
+    pub(crate) flags: ServiceFlags,
+    pub(crate) feed: Feed,
+    /// A permit for each event stream.
+    pub(crate) streams: Arc<Semaphore>,
+    /// Locked from a decision to its commit, by rounds and requests alike: no instance is killed for a
+    /// definition that has just been replaced.
+    pub(crate) engine: Arc<Mutex<Engine>>,
+    /// `None` before the first round of a term.
+    pub(crate) last_round: watch::Sender<Option<Arc<RoundReport>>>,
+}
+
+/// What the engine knew after a round.
+#[derive(Debug, Default)]
+pub(crate) struct RoundReport {
+    /// The round saw at least this log entry.
+    pub(crate) index: u64,
+    pub(crate) queue: Vec<Demand>,
+    pub(crate) set_aside: BTreeSet<PathId>,
+}
+
+impl Services {
+    pub(crate) fn new(flags: &ServiceFlags) -> Arc<Self> {
+        Arc::new(Self {
+            flags: flags.clone(),
+            feed: Feed::new(flags.service_events_kept_bytes),
+            streams: Arc::new(Semaphore::new(flags.max_service_event_streams.into())),
+            engine: Arc::default(),
+            last_round: watch::Sender::new(None),
+        })
+    }
+
+    /// The catalog of the newest state that this master has applied.
+    pub(crate) fn catalog(&self, consensus: &Consensus) -> Catalog {
+        let (_, mut catalog) = self.feed.newest();
+        catalog.advance(&consensus.state().get().state);
+        catalog
+    }
+}
+
+/// The region of the masters, if they were told one.
+pub(crate) fn region(leader: &Leader) -> Option<&str> {
+    Some(
+        &leader
+            .config
+            .domain
+            .as_ref()?
+            .fault_domain
+            .as_ref()?
+            .region
+            .name,
+    )
+}

@@ -1,0 +1,63 @@
+//! An app needs of its author what a framework would need to run the same tasks.
+
+use regency_access::{Action, Caller, Denied};
+use regency_services::{Rights, RunAs};
+
+/// What a caller may do with apps.
+#[derive(Debug, Clone)]
+pub(crate) struct AppRights(pub(crate) Caller);
+
+fn needs(app: &RunAs) -> impl Iterator<Item = (Action, &str)> {
+    let always = [
+        (Action::RegisterFrameworks, &*app.role),
+        (Action::RunTasks, &*app.user),
+    ];
+    let for_volumes = [
+        (Action::ReserveResources, &*app.role),
+        (Action::CreateVolumes, &*app.role),
+    ];
+    always
+        .into_iter()
+        .chain(for_volumes.into_iter().filter(|_| app.has_volumes))
+}
+
+impl AppRights {
+    /// As [`Rights::authorize`], but counts no refusal: the engine asks in every round.
+    pub(super) fn check(&self, app: &RunAs) -> Result<(), String> {
+        let Some((action, object)) =
+            needs(app).find(|(action, object)| !self.0.may(*action, Some(object)))
+        else {
+            return Ok(());
+        };
+        let principal = self.principal().map(str::to_owned);
+        Err(Denied::Unauthorized {
+            principal,
+            action,
+            object: Some(object.to_owned()),
+        }
+        .to_string())
+    }
+}
+
+impl Rights for AppRights {
+    fn principal(&self) -> Option<&str> {
+        self.0.principal()
+    }
+
+    fn may_view(&self, app: Option<&RunAs>) -> bool {
+        match app {
+            Some(app) => self.0.may(Action::ViewTasks, Some(&app.user)),
+            None => self.0.may_all(Action::ViewTasks),
+        }
+    }
+
+    fn authorize(&self, app: Option<&RunAs>) -> Result<(), String> {
+        let verdict = match app {
+            Some(app) => {
+                needs(app).try_for_each(|(action, object)| self.0.authorize(action, Some(object)))
+            }
+            None => self.0.authorize_all(Action::AdministerCluster),
+        };
+        verdict.map_err(|denied| denied.to_string())
+    }
+}
