@@ -87,6 +87,9 @@ impl Action {
             h1 { (self.label()) " " (clipped(name)) "?" }
             form.card method="post" action=(self.path()) {
                 p { (effect) }
+                @if look.is_filtered && matches!(self, Self::Teardown(_) | Self::Drain(_)) {
+                    p.warn { "Tasks that you are not allowed to see are not counted, but are killed as well." }
+                }
                 p.buttons {
                     button.danger[!matches!(self, Self::Reactivate(_))] { (self.label()) }
                     a.button href=(self.page().path()) { "Cancel" }

@@ -97,10 +97,8 @@ pub(super) fn resources<'a>(agents: impl IntoIterator<Item = &'a Arc<Agent>>) ->
     bars::resources(&total, &used, &offered)
 }
 
-fn reservations(look: &Look, agent: &Agent) -> Markup {
-    let reserved = reserved_by_role(&agent.total)
-        .into_iter()
-        .filter(|(role, _)| look.shows_role(role));
+fn reservations(agent: &Agent) -> Markup {
+    let reserved = reserved_by_role(&agent.total).into_iter();
     let rows: Vec<_> = reserved
         .map(|(role, resources)| (role, quantities(&resources)))
         .collect();
@@ -139,7 +137,7 @@ pub(super) fn one(look: &Look, id: &str, listing: &Listing) -> Option<Markup> {
             ]))
         }
         (resources([agent]))
-        (reservations(look, agent))
+        (reservations(agent))
         h2 { "Tasks" }
         (tasks::table(TaskRow::of_agent(look.state(), agent).collect(), listing))
     })

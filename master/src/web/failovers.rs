@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use maud::{Markup, html};
 use regency_state::State;
 use regency_state::model::{LeaderChange, LeaderChangeReason};
-use regency_types::{DurationMs, NodeId};
+use regency_types::{DurationMs, NodeId, WallTime};
 
 use super::bars::{Span, bar, swatch};
 use super::page::Page;
@@ -13,16 +13,13 @@ use super::parts::at;
 
 /// A lane for each master that led, then each change, the newest first.
 pub(super) fn time_line(state: &State) -> Markup {
-    // One scale for all, so that a slow one stands out.
-    let ends = state.leader_changes().flat_map(stages);
-    let longest = ends.map(|(_, (_, _, end))| end).fold(0.0, f64::max);
     html! {
         h2 { "Changes of leader" }
         @match lanes(state) {
             None => p.card.dim { "None is recorded yet." },
             Some(lanes) => {
                 (lanes)
-                ol.changes { @for change in state.leader_changes().rev() { (entry(change, longest)) } }
+                ol.changes { @for change in state.leader_changes().rev() { (entry(change)) } }
             }
         }
     }
@@ -30,38 +27,38 @@ pub(super) fn time_line(state: &State) -> Markup {
 
 fn lanes(state: &State) -> Option<Markup> {
     let first = state.leader_changes().next()?.wall;
-    let changes = state
-        .leader_changes()
-        .map(|change| (change.to.node, change.wall));
+    let since_first = |wall: WallTime| wall.0.saturating_sub(first.0) as f64;
+    let whole = since_first(state.wall());
     // The current term is recorded as a change only when the agents are back.
-    let current = state.term().map(|term| (term.master.node, term.wall));
-    let terms: Vec<_> = changes.chain(current).collect();
-    let ends = terms
-        .iter()
-        .skip(1)
-        .map(|(_, wall)| *wall)
-        .chain([state.wall()]);
+    let current = state.term().map(|term| (term.master.node, term.wall, None));
+    let earlier = state
+        .leader_changes()
+        .rev()
+        .map(|change| (change.to.node, change.wall, change.outage()));
     let mut lanes: BTreeMap<NodeId, Vec<Span>> = BTreeMap::new();
-    let since_first = |ms: u64| ms.saturating_sub(first.0) as f64;
-    for ((node, began), ended) in terms.iter().zip(ends) {
-        lanes
-            .entry(*node)
-            .or_default()
-            .push(("used", since_first(began.0), since_first(ended.0)));
+    let (mut outages, mut end) = (Vec::new(), whole);
+    for (node, wall, outage) in current.into_iter().chain(earlier) {
+        let began = since_first(wall);
+        lanes.entry(node).or_default().push(("used", began, end));
+        end = (began - outage.map_or(0.0, |ms| ms.0 as f64)).max(0.0);
+        outages.push(("outage", end, began));
     }
     Some(html! {
         div.card.lanes role="img" aria-label="Which master led when; the list below has the same in words" {
             @for (node, spans) in lanes {
                 span { "master " (node) }
-                (bar(since_first(state.wall().0), spans))
+                (bar(whole, spans))
             }
+            span { "no writes" }
+            (bar(whole, outages))
             div.axis.dim { (at(first)) (at(state.wall())) }
         }
     })
 }
 
-fn entry(change: &LeaderChange, longest: f64) -> Markup {
+fn entry(change: &LeaderChange) -> Markup {
     let stages = stages(change);
+    let longest = stages.iter().map(|(_, span)| span.2).fold(0.0, f64::max);
     html! {
         li.card id={ "term-" (change.term) } {
             div {

@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 
 use axum::body::Body;
 use axum::extract::{Path, Query, State};
-use axum::http::request::Parts;
-use axum::http::{Response, StatusCode};
+use axum::http::{Response, StatusCode, Uri};
 use maud::{Markup, html};
 use regency_types::{AgentId, WallTime};
 use serde::Deserialize;
@@ -48,10 +47,11 @@ pub(super) async fn files(
     State(pages): State<Pages>,
     Path(agent): Path<String>,
     Query(given): Query<BTreeMap<String, String>>,
-    head: Parts,
+    visitor: Visitor,
+    uri: Uri,
 ) -> Response<Body> {
-    let (cx, visitor) = (&pages.cx, Visitor::of(&head));
-    let look = Look::now(cx, &visitor);
+    let cx = &pages.cx;
+    let look = Look::now(cx, &visitor).await;
     let place = Sandbox {
         agent,
         path: given.get("path").cloned().unwrap_or_default(),
@@ -67,7 +67,7 @@ pub(super) async fn files(
     let listing = Listing {
         path: place.path.clone(),
         timeout: Some(cx.ui.ui_search_timeout),
-        ..Listing::of(head.uri.query())
+        ..Listing::of(uri.query())
     };
     match visitor
         .files(cx, &place.agent, "browse", &place.query())

@@ -1,9 +1,9 @@
 //! Requests for pages and for actions.
 
 use axum::body::Body;
-use axum::extract::State;
+use axum::extract::{FromRequestParts as _, State};
 use axum::http::request::Parts;
-use axum::http::{Response, StatusCode};
+use axum::http::{Response, StatusCode, Uri};
 use axum::response::{IntoResponse as _, Redirect};
 use maud::{Markup, html};
 
@@ -16,30 +16,28 @@ use super::{Pages, layout, sandbox, why};
 use crate::api::{ApiCx, answer_at_leisure};
 
 /// The overview, at the address where people begin.
-pub(crate) async fn home(cx: ApiCx) -> Response<Body> {
-    first_page(cx, axum::http::Request::new(()).into_parts().0).await
-}
-
-/// The overview, at the address where people begin.
-pub(crate) async fn first_page(cx: ApiCx, head: Parts) -> Response<Body> {
-    let look = Look::now(&cx, &Visitor::of(&head));
+pub(crate) async fn first_page(cx: ApiCx, mut head: Parts) -> Response<Body> {
+    let look = match Visitor::from_request_parts(&mut head, &()).await {
+        Ok(visitor) => Look::now(&cx, &visitor).await,
+        Err(rejection) => return rejection.into_response(),
+    };
     respond(look, Page::Overview, Listing::default(), html! {}).await
 }
 
 /// A page, or what an action will do.
-pub(super) async fn show(State(pages): State<Pages>, head: Parts) -> Response<Body> {
-    let (cx, visitor) = (&pages.cx, Visitor::of(&head));
-    let mut look = Look::now(cx, &visitor);
-    let Some(page) = Page::at(head.uri.path()) else {
-        return answer_at_leisure(move || confirm(&look, head.uri.path())).await;
+pub(super) async fn show(State(pages): State<Pages>, visitor: Visitor, uri: Uri) -> Response<Body> {
+    let cx = &pages.cx;
+    let mut look = Look::now(cx, &visitor).await;
+    let Some(page) = Page::at(uri.path()) else {
+        return answer_at_leisure(move || confirm(&look, uri.path())).await;
     };
     if let Some(question) = why::question(look.state(), &page) {
-        look.why = Some(why::ask(&pages, &visitor, &question).await);
+        look.why = why::ask(&pages, &visitor, &question).await;
     }
     let output = sandbox::output(cx, &visitor, look.state(), &page).await;
     let listing = Listing {
         timeout: Some(cx.ui.ui_search_timeout),
-        ..Listing::of(head.uri.query())
+        ..Listing::of(uri.query())
     };
     respond(look, page, listing, output).await
 }
@@ -64,10 +62,9 @@ fn confirm(look: &Look, path: &str) -> Response<Body> {
 }
 
 /// Makes the operator call of an action, then sends the browser to the page of what it changed.
-pub(super) async fn act(State(pages): State<Pages>, head: Parts) -> Response<Body> {
-    let visitor = Visitor::of(&head);
-    let look = Look::now(&pages.cx, &visitor);
-    let action = match action(&look, head.uri.path()) {
+pub(super) async fn act(State(pages): State<Pages>, visitor: Visitor, uri: Uri) -> Response<Body> {
+    let look = Look::now(&pages.cx, &visitor).await;
+    let action = match action(&look, uri.path()) {
         Ok(action) => action,
         Err((code, why)) => return layout::error(&look, code, why),
     };

@@ -85,6 +85,7 @@ fn shell(look: &Look, section: Option<&Page>, title: &str, main: &Markup) -> Mar
                 }
                 footer {
                     span { "Regency " (look.identity.version) ", as master " (look.status.node) " sees it." }
+                    @if look.is_filtered { span { "ACLs may hide parts of the cluster from you." } }
                     @if look.others().next().is_some() {
                         span #others { "Other masters:" @for other in look.others() { " " a href={ "//" (other) "/ui" } { (other) } } }
                     }

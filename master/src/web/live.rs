@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | without a name | `page`, and as HTML its `news` and the `state` of the cluster | the page changed |
 //! | `pulse` | `state`, and the `age_ms` of this master's data | each second, so that a frozen master is noticed |
-//! | `limit` | `page` | once, for a page beyond `--ui-live-pages-max` |
+//! | `still` | `page` | no updates follow: it is beyond `--ui-live-pages-max`, or cannot be rendered |
 
 use std::convert::Infallible;
 use std::future::ready;
@@ -13,7 +13,6 @@ use std::time::Duration;
 
 use axum::body::{Body, Bytes};
 use axum::extract::{Query, State};
-use axum::http::request::Parts;
 use axum::http::{Response, StatusCode};
 use axum::response::IntoResponse as _;
 use futures::StreamExt as _;
@@ -29,8 +28,6 @@ use super::{Pages, layout, metrics, watched};
 use crate::api::{ApiCx, text};
 
 const PULSE_EVERY: Duration = Duration::from_secs(1);
-/// The browser then asks again, so that changed credentials and permissions take effect.
-const LIFETIME: Duration = Duration::from_secs(60);
 /// Pages of one stream; `stream.js` asks for no more.
 const PAGES_MAX: usize = 32;
 
@@ -60,7 +57,7 @@ impl Drop for Open {
 pub(super) async fn live(
     State(pages): State<Pages>,
     Query(given): Query<Vec<(String, String)>>,
-    head: Parts,
+    visitor: Visitor,
 ) -> Response<Body> {
     let paths = given.iter().filter(|(name, _)| name == "page");
     let wanted: Option<Vec<Page>> = paths.map(|(_, path)| Page::at(path)).collect();
@@ -76,11 +73,12 @@ pub(super) async fn live(
             "as many browsers as --ui-streams-max allows get updates; reload the page to see news",
         );
     };
-    let (open, visitor) = (Open::new(permit), Visitor::of(&head));
+    let open = Open::new(permit);
     let all = wanted.into_iter().map(|page| news(&pages, &visitor, page));
     let events = stream::select_all(all.chain([pulses(pages.cx.clone())]));
     let events = events
-        .take_until(sleep(LIFETIME))
+        // When credentials or ACLs change, the browser has to ask again.
+        .take_until(visitor.caller.outdated())
         .map(move |event| open.send(event));
     let headers = [
         ("content-type", "text/event-stream"),
@@ -92,10 +90,10 @@ pub(super) async fn live(
 }
 
 fn news(pages: &Pages, visitor: &Visitor, page: Page) -> BoxStream<'static, Bytes> {
-    let path = page.path();
+    let still = format!("event: still\ndata: {}\n\n", json!({"page": page.path()}));
+    let still = stream::once(ready(Bytes::from(still)));
     let Some(mut news) = watched::subscribe(pages, visitor, page) else {
-        let limit = format!("event: limit\ndata: {}\n\n", json!({"page": path}));
-        return stream::once(ready(limit.into())).boxed();
+        return still.boxed();
     };
     news.mark_changed();
     let events = stream::unfold(news, |mut news| async move {
@@ -103,7 +101,10 @@ fn news(pages: &Pages, visitor: &Visitor, page: Page) -> BoxStream<'static, Byte
         let event = news.borrow_and_update().clone();
         Some((event, news))
     });
-    events.filter(|event| ready(!event.is_empty())).boxed()
+    events
+        .filter(|event| ready(!event.is_empty()))
+        .chain(still)
+        .boxed()
 }
 
 fn pulses(cx: ApiCx) -> BoxStream<'static, Bytes> {

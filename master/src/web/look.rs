@@ -9,7 +9,8 @@ use regency_raft_store::{MasterAddress, Status};
 use regency_state::State;
 
 use super::visitor::Visitor;
-use crate::api::{ApiCx, Where};
+use crate::access::sight::Sight;
+use crate::api::{ApiCx, Where, at_leisure};
 use crate::flags::Ui;
 use crate::query::{Identity, Live, View};
 
@@ -17,6 +18,8 @@ use crate::query::{Identity, Live, View};
 #[derive(Debug, Clone)]
 pub(super) struct Look {
     pub(super) state: State,
+    /// Whether the ACLs may have taken something out of it.
+    pub(super) is_filtered: bool,
     /// The last entry in it.
     pub(super) index: u64,
     pub(super) live: Live,
@@ -55,7 +58,21 @@ impl Standing {
 }
 
 impl Look {
-    pub(super) fn now(cx: &ApiCx, _visitor: &Visitor) -> Self {
+    /// What a visitor may see now, which is what the API would show them.
+    pub(super) async fn now(cx: &ApiCx, visitor: &Visitor) -> Self {
+        let (mut look, sight) = (Self::unfiltered(cx), Sight::of(&visitor.caller));
+        if sight.is_full() {
+            return look;
+        }
+        look.is_filtered = true;
+        let filtered = at_leisure(move || {
+            sight.filter(&mut look.state, &mut look.live, &mut look.identity);
+            look
+        });
+        filtered.await.expect("filtering a state does not panic")
+    }
+
+    fn unfiltered(cx: &ApiCx) -> Self {
         let consensus = &cx.consensus;
         // Before the state: what is shown is not older than it says.
         let standing = Standing::now(cx);
@@ -69,6 +86,7 @@ impl Look {
             standing,
             actions: cx.ui.ui == Ui::Full,
             why: None,
+            is_filtered: false,
             health: live.leader.then(|| consensus.health().1),
             live,
         }
@@ -84,10 +102,6 @@ impl Look {
             live: &self.live,
             identity: &self.identity,
         }
-    }
-
-    pub(super) fn shows_role(&self, _role: &str) -> bool {
-        true
     }
 
     /// The other masters, where browsers reach them.

@@ -73,7 +73,10 @@ fn counted(name: &str, n: usize, link: &str, is_bad: bool) -> Markup {
 
 fn leader(look: &Look) -> Markup {
     let Some(leader) = &look.standing.leader else {
-        return html! { p.figure.bad { "None" } };
+        return html! {
+            p.figure.bad { "None" }
+            p { "Tasks keep running. Nothing is offered or launched until a majority of the masters elects a leader." }
+        };
     };
     let term = look
         .state()

@@ -104,8 +104,15 @@ pub(super) fn amount(name: &str, amount: Milli) -> String {
 
 /// `2 cpus, 1.5 GB mem`.
 pub(super) fn amounts(all: &Quantities) -> String {
+    let mut all: Vec<_> = all.iter().collect();
+    all.sort_by_key(|(name, _)| {
+        RESOURCES
+            .iter()
+            .take_while(|(known, _)| known != name)
+            .count()
+    });
     let all = all
-        .iter()
+        .into_iter()
         .map(|(name, one)| format!("{} {name}", amount(name, one)));
     all.collect::<Vec<_>>().join(", ")
 }

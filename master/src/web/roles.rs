@@ -26,9 +26,7 @@ struct Row<'a> {
 pub(super) fn page(look: &Look, listing: &Listing) -> Markup {
     let state = look.state();
     let capacity = state.capacity();
-    let roles = totals(&look.view())
-        .into_iter()
-        .filter(|(name, _)| look.shows_role(name));
+    let roles = totals(&look.view()).into_iter();
     let rows = roles.map(|(name, totals)| Row {
         name,
         totals,

@@ -56,6 +56,7 @@ fn look(cluster: &Cluster) -> Look {
         },
         actions: true,
         why: None,
+        is_filtered: false,
         health: None,
     }
 }

@@ -2,18 +2,21 @@
 
 use axum::Router;
 use axum::body::{Body, Bytes};
+use axum::extract::FromRequestParts;
 use axum::http::header::{AUTHORIZATION, CONTENT_TYPE};
 use axum::http::request::Parts;
 use axum::http::{Extensions, HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::BodyExt as _;
+use regency_access::Caller;
 use serde::de::DeserializeOwned;
 use tower::ServiceExt as _;
 
 use crate::api::{ApiCx, agent_file};
 
 /// What identifies the sender of a request.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone)]
 pub(super) struct Visitor {
+    pub(super) caller: Caller,
     extensions: Extensions,
     authorization: Option<HeaderValue>,
 }
@@ -34,18 +37,23 @@ impl Failure {
     }
 }
 
-impl Visitor {
-    pub(super) fn of(head: &Parts) -> Self {
+impl<S: Sync> FromRequestParts<S> for Visitor {
+    type Rejection = <Caller as FromRequestParts<S>>::Rejection;
+
+    async fn from_request_parts(head: &mut Parts, state: &S) -> Result<Self, Self::Rejection> {
         let mut authorization = head.headers.get(AUTHORIZATION).cloned();
         if let Some(value) = &mut authorization {
             value.set_sensitive(true);
         }
-        Self {
+        Ok(Self {
+            caller: Caller::from_request_parts(head, state).await?,
             extensions: head.extensions.clone(),
             authorization,
-        }
+        })
     }
+}
 
+impl Visitor {
     /// Makes a call of the operator API.
     pub(super) async fn call(
         &self,

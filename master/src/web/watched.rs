@@ -15,6 +15,7 @@ use super::look::Look;
 use super::page::Page;
 use super::visitor::Visitor;
 use super::{Pages, layout, metrics, why};
+use crate::access::sight::Sight;
 use crate::api::at_leisure;
 
 /// Between two renderings.
@@ -28,6 +29,8 @@ const ASK_EVERY: Duration = Duration::from_secs(2);
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 struct Key {
     page: Page,
+    /// Principal and revision of the ACLs; `None` for all who see everything.
+    restriction: Option<(Option<String>, u64)>,
 }
 
 #[derive(Debug)]
@@ -66,7 +69,10 @@ pub(super) fn subscribe(
     visitor: &Visitor,
     page: Page,
 ) -> Option<watch::Receiver<Bytes>> {
-    let (key, visitor) = (Key { page }, visitor.clone());
+    let caller = &visitor.caller;
+    let restriction = (!Sight::of(caller).is_full())
+        .then(|| (caller.principal().map(str::to_owned), caller.revision()));
+    let (key, visitor) = (Key { page, restriction }, visitor.clone());
     let mut all = pages.watched.lock();
     if let Some(audience) = all.get_mut(&key) {
         audience.visitor = visitor;
@@ -86,16 +92,17 @@ pub(super) fn subscribe(
 /// Renders a page until nobody looks any more.
 async fn follow(pages: Pages, key: Key, news: watch::Sender<Bytes>) {
     let mut states = pages.cx.consensus.state();
-    let (mut answer, mut ask_at) = (None, Instant::now());
+    let (mut answer, mut ask_at) = (None, Some(Instant::now()));
     let mut failed = false;
     while let Some(visitor) = pages.watched.next_visitor(&key, failed) {
-        let mut look = Look::now(&pages.cx, &visitor);
+        let mut look = Look::now(&pages.cx, &visitor).await;
         match why::question(look.state(), &key.page) {
             None => answer = None,
-            Some(_) if Instant::now() < ask_at => {}
+            Some(_) if ask_at.is_none_or(|at| Instant::now() < at) => {}
             Some(question) => {
-                answer = Some(why::ask(&pages, &visitor, &question).await);
-                ask_at = Instant::now() + ASK_EVERY;
+                answer = why::ask(&pages, &visitor, &question).await;
+                // A refusal is logged, so it is not provoked again.
+                ask_at = answer.is_some().then(|| Instant::now() + ASK_EVERY);
             }
         }
         look.why.clone_from(&answer);

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use axum::http::StatusCode;
 use maud::{Markup, html};
 use regency_state::State;
 use regency_types::{FrameworkId, TaskState};
@@ -45,11 +46,11 @@ pub(super) fn question(state: &State, page: &Page) -> Option<String> {
     }
 }
 
-/// The leader's answer, or why there is none.
-pub(super) async fn ask(pages: &Pages, visitor: &Visitor, question: &str) -> Markup {
+/// The leader's answer, or why there is none. Nothing for those who may not ask.
+pub(super) async fn ask(pages: &Pages, visitor: &Visitor, question: &str) -> Option<Markup> {
     let target = format!("/regency/explain?{question}");
     let asked = visitor.get::<Explanation>(&pages.operator, &target);
-    match tokio::time::timeout(LEADER_TIMEOUT, asked).await {
+    Some(match tokio::time::timeout(LEADER_TIMEOUT, asked).await {
         Ok(Ok(Explanation { summary, details })) => html! {
             @for sentence in summary.lines() { p.note { (sentence) } }
             @if !details.is_empty() {
@@ -59,7 +60,8 @@ pub(super) async fn ask(pages: &Pages, visitor: &Visitor, question: &str) -> Mar
                 }
             }
         },
+        Ok(Err(failure)) if failure.code == StatusCode::FORBIDDEN => return None,
         Ok(Err(failure)) => html! { p.note.warn { (failure.why) } },
         Err(_elapsed) => html! { p.note.warn { "Only the leader knows, and it does not answer." } },
-    }
+    })
 }

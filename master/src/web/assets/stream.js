@@ -33,7 +33,7 @@ function adjust() {
   reopenAt = Date.now() + SILENCE_MS;
   stream = target && new EventSource(target);
   if (!stream) return;
-  for (const type of ['message', 'pulse', 'limit']) stream.addEventListener(type, pass);
+  for (const type of ['message', 'pulse', 'still']) stream.addEventListener(type, pass);
   stream.onerror = () => {
     // A stream that ended is opened again soon; one that was refused, when the silence is over.
     if (stream.readyState !== EventSource.CLOSED) reopenAt = 0;
