@@ -35,7 +35,7 @@ pub(crate) fn print_ratio(name: &str, ratios: &mut [f64]) {
 }
 
 /// The smallest value that at least `percent` of the sorted values do not exceed.
-fn quantile<T: Copy>(sorted: &[T], percent: usize) -> T {
+pub(crate) fn quantile<T: Copy>(sorted: &[T], percent: usize) -> T {
     let rank = (sorted.len() * percent).div_ceil(100).max(1);
     sorted[rank - 1]
 }

@@ -9,8 +9,11 @@ mod cluster;
 mod failover;
 mod figures;
 mod isolation;
+mod pages;
 mod raft;
 mod scrape;
+mod services;
+mod simulated_agent;
 
 use clap::{Parser, Subcommand};
 
@@ -34,6 +37,10 @@ enum Command {
     Scrape(scrape::Flags),
     /// Launch tasks on an agent that limits containers, and on one that does not: what does it cost?
     Isolation(isolation::Flags),
+    /// Look at the web pages of a cluster with many tasks: what does it cost?
+    Pages(pages::Flags),
+    /// Run a thousand services on simulated agents: what do they cost the leader?
+    Services(services::Flags),
     /// Measure replication alone, beside other systems that replicate.
     #[command(subcommand)]
     Raft(raft::Command),
@@ -45,6 +52,8 @@ async fn main() -> anyhow::Result<()> {
         Command::Failover(flags) => failover::run(flags).await,
         Command::Scrape(flags) => scrape::run(flags).await,
         Command::Isolation(flags) => isolation::run(flags).await,
+        Command::Pages(flags) => pages::run(flags).await,
+        Command::Services(flags) => services::run(flags).await,
         Command::Raft(command) => raft::run(command).await,
     }
 }

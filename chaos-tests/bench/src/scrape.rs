@@ -159,14 +159,44 @@ async fn scrape(address: &str, took: &mut Vec<Duration>) -> anyhow::Result<()> {
 /// Commits changes of a weight, one after the other, for ever.
 async fn write(address: String, client: usize, written: Arc<AtomicU64>) {
     let http = Http::default();
-    let headers = [("Content-Type", "application/json")];
     for weight in (1..=9).cycle() {
-        let body = format!(
-            r#"{{"type":"UPDATE_WEIGHTS","update_weights":{{"weight_infos":[{{"role":"bench-{client}","weight":{weight}}}]}}}}"#
-        );
-        let answer = http.post(&address, "/api/v1", &headers, body.into(), ANSWER_TIMEOUT);
-        if answer.await.is_ok_and(|answer| answer.status.is_success()) {
+        if set_weight(&http, &address, client, weight).await.is_ok() {
             written.fetch_add(1, Ordering::Relaxed);
         }
     }
+}
+
+/// The sorted latencies of small commits until `end`, with pauses, so that they are no load themselves.
+pub(crate) async fn commit_latencies(leader: &str, end: Instant) -> anyhow::Result<Vec<Duration>> {
+    let (http, mut took) = (Http::default(), Vec::new());
+    while took.is_empty() || Instant::now() < end {
+        let begun = Instant::now();
+        set_weight(&http, leader, 0, took.len() + 1).await?;
+        took.push(begun.elapsed());
+        tokio::time::sleep(Duration::from_millis(2)).await;
+    }
+    took.sort();
+    Ok(took)
+}
+
+/// Commits one small entry: the weight of a client's role.
+async fn set_weight(
+    http: &Http,
+    address: &str,
+    client: usize,
+    weight: usize,
+) -> anyhow::Result<()> {
+    let headers = [("Content-Type", "application/json")];
+    let body = format!(
+        r#"{{"type":"UPDATE_WEIGHTS","update_weights":{{"weight_infos":[{{"role":"bench-{client}","weight":{weight}}}]}}}}"#
+    );
+    let answer = http
+        .post(address, "/api/v1", &headers, body.into(), ANSWER_TIMEOUT)
+        .await?;
+    ensure!(
+        answer.status.is_success(),
+        "a write is refused: {}",
+        answer.text()
+    );
+    Ok(())
 }

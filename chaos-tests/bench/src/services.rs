@@ -1,0 +1,242 @@
+//! What many services cost the leader: the time of deployments, the latency of commits and its memory, first with
+//! one app and then with all, on simulated agents.
+
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, bail, ensure};
+use regency_client::Http;
+use serde_json::{Value, json};
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+use crate::cluster::Cluster;
+use crate::scrape::commit_latencies;
+use crate::{figures, simulated_agent};
+
+const TIMEOUT: Duration = Duration::from_secs(300);
+/// Of each instance.
+const CPUS: f64 = 0.1;
+/// Apps that are created before their deployments are waited for.
+const APPS_AT_ONCE: u32 = 50;
+const LOOK_AGAIN: Duration = Duration::from_millis(2);
+
+/// Flags of the command.
+#[derive(Debug, Clone, clap::Args)]
+pub(crate) struct Flags {
+    /// How many apps.
+    #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u32).range(2..=10_000))]
+    apps: u32,
+
+    /// How many instances each has.
+    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=1000))]
+    instances: u32,
+
+    /// How many simulated agents. Together they have twice the resources that are needed.
+    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=1000))]
+    agents: u32,
+
+    /// How long commits are timed, in each of the four conditions.
+    #[arg(long, default_value = "4s", value_parser = humantime::parse_duration)]
+    period: Duration,
+
+    /// The program to measure; by default the one built beside this one.
+    #[arg(long, value_name = "FILE")]
+    regency: Option<PathBuf>,
+}
+
+pub(crate) async fn run(flags: Flags) -> anyhow::Result<()> {
+    let beside = std::env::current_exe()?.with_file_name("regency");
+    let cluster = Cluster::start(
+        flags.regency.as_ref().unwrap_or(&beside),
+        &["--agents=0".to_owned()],
+    )
+    .await?;
+    let result = with_agents(&cluster, &flags).await;
+    cluster.stop().await?;
+    result
+}
+
+async fn with_agents(cluster: &Cluster, flags: &Flags) -> anyhow::Result<()> {
+    let (id, _) = cluster.whole().await?;
+    let master = cluster.masters.iter().find(|master| master.id == id);
+    let address = master
+        .context("the leader is not one of them")?
+        .http
+        .clone();
+    let leader = Leader {
+        http: Http::default(),
+        address,
+        pid: cluster.pid(id)?,
+    };
+    let status = leader.get("/regency/status").await?;
+    let port = status["leader"]["agent"]
+        .as_str()
+        .context("the leader names no port for agents")?;
+    let cpus =
+        (2.0 * CPUS * f64::from(flags.apps * flags.instances) / f64::from(flags.agents)).ceil();
+    let mut agents: JoinSet<_> = (0..flags.agents)
+        .map(|n| simulated_agent::run(port.to_owned(), n, cpus))
+        .collect();
+    tokio::select! {
+        measured = measure(&leader, flags) => measured,
+        Some(ended) = agents.join_next() => ended?.context("an agent was lost; the figures are of no use"),
+    }
+}
+
+async fn measure(leader: &Leader, flags: &Flags) -> anyhow::Result<()> {
+    leader
+        .wait("/regency/status", LOOK_AGAIN, |status| {
+            status["agents_attached"] == flags.agents
+        })
+        .await?;
+    leader.create(0..1, flags.instances).await?;
+    println!("with one app:");
+    let few = leader.sample(flags.period).await?;
+    let begun = Instant::now();
+    for first in (1..flags.apps).step_by(APPS_AT_ONCE as usize) {
+        leader
+            .create(first..flags.apps.min(first + APPS_AT_ONCE), flags.instances)
+            .await?;
+    }
+    let took = begun.elapsed();
+    let apps = leader.get("/v2/apps").await?;
+    let apps = apps["apps"].as_array().context("/v2/apps has no list")?;
+    let running: u64 = apps
+        .iter()
+        .filter_map(|app| app["tasksRunning"].as_u64())
+        .sum();
+    ensure!(
+        running == u64::from(flags.apps * flags.instances),
+        "{running} instances run"
+    );
+    println!(
+        "\nwith {} apps and {running} instances, which were created in {took:.1?}:",
+        apps.len()
+    );
+    let many = leader.sample(flags.period).await?;
+    println!("\nall apps / one app:");
+    for ((name, many), (_, few)) in many.into_iter().zip(few) {
+        println!("{name:<32} {:.2}", many / few);
+    }
+    Ok(())
+}
+
+struct Leader {
+    http: Http,
+    address: String,
+    pid: i32,
+}
+
+impl Leader {
+    /// Prints the figures of this moment, and returns the medians and the memory by name.
+    async fn sample(&self, period: Duration) -> anyhow::Result<Vec<(&'static str, f64)>> {
+        let idle = commit_latencies(&self.address, Instant::now() + period).await?;
+        let end = Instant::now() + period;
+        let (busy, steps) =
+            tokio::try_join!(commit_latencies(&self.address, end), self.restarts(end))?;
+        let mut sample = Vec::new();
+        for (name, mut times) in [
+            ("commit, idle", idle),
+            ("commit, during deployments", busy),
+            ("deployment step", steps),
+        ] {
+            figures::print(name, &mut times);
+            sample.push((name, figures::quantile(&times, 50).as_secs_f64()));
+        }
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.pid))?;
+        let resident = status
+            .split_whitespace()
+            .skip_while(|word| *word != "VmRSS:")
+            .nth(1);
+        let mib = resident
+            .context("the leader has no VmRSS")?
+            .parse::<f64>()?
+            / 1024.0;
+        println!("{:<32} {mib:.0} MiB", "resident memory");
+        sample.push(("resident memory", mib));
+        Ok(sample)
+    }
+
+    /// Replaces all instances of the first app, again and again: each is a deployment of one step.
+    async fn restarts(&self, end: Instant) -> anyhow::Result<Vec<Duration>> {
+        let (mut took, mut last) = (Vec::new(), Value::Null);
+        while took.is_empty() || Instant::now() < end {
+            let begun = Instant::now();
+            let deployment = self.post("/v2/apps/app-0/restart", &json!({})).await?;
+            ensure!(
+                deployment != last,
+                "a restart was taken for a repetition of {last}"
+            );
+            self.deployed(LOOK_AGAIN).await?;
+            took.push(begun.elapsed());
+            last = deployment;
+        }
+        Ok(took)
+    }
+
+    async fn create(&self, numbers: std::ops::Range<u32>, instances: u32) -> anyhow::Result<()> {
+        for n in numbers {
+            let app = json!({"id": format!("/app-{n}"), "cmd": "sleep 3600", "cpus": CPUS, "mem": 32, "instances": instances});
+            self.post("/v2/apps", &app).await?;
+        }
+        self.deployed(LOOK_AGAIN * 10).await
+    }
+
+    async fn deployed(&self, pause: Duration) -> anyhow::Result<()> {
+        self.wait("/v2/deployments", pause, |running| *running == json!([]))
+            .await
+    }
+
+    async fn wait(
+        &self,
+        path: &str,
+        pause: Duration,
+        is_done: impl Fn(&Value) -> bool,
+    ) -> anyhow::Result<()> {
+        let begun = Instant::now();
+        loop {
+            match self.get(path).await? {
+                answer if is_done(&answer) => return Ok(()),
+                answer if begun.elapsed() > TIMEOUT => bail!("{path} still answers {answer}"),
+                _ => sleep(pause).await,
+            }
+        }
+    }
+
+    async fn get(&self, path: &str) -> anyhow::Result<Value> {
+        parsed(path, &self.http.get(&self.address, path, TIMEOUT).await?)
+    }
+
+    async fn post(&self, path: &str, body: &Value) -> anyhow::Result<Value> {
+        // Without one, a restart right after another counts as its repetition.
+        let key = rand::random::<u64>().to_string();
+        let headers = [
+            ("Content-Type", "application/json"),
+            ("Idempotency-Key", key.as_str()),
+        ];
+        parsed(
+            path,
+            &self
+                .http
+                .post(
+                    &self.address,
+                    path,
+                    &headers,
+                    body.to_string().into(),
+                    TIMEOUT,
+                )
+                .await?,
+        )
+    }
+}
+
+fn parsed(path: &str, answer: &regency_client::Answer) -> anyhow::Result<Value> {
+    ensure!(
+        answer.status.is_success(),
+        "{path} answers {}: {}",
+        answer.status,
+        answer.text()
+    );
+    Ok(serde_json::from_slice(&answer.body)?)
+}
