@@ -31,7 +31,7 @@ pub(super) async fn show(State(pages): State<Pages>, visitor: Visitor, uri: Uri)
     let Some(page) = Page::at(uri.path()) else {
         return answer_at_leisure(move || confirm(&look, uri.path())).await;
     };
-    if let Some(question) = why::question(look.state(), &page) {
+    if let Some(question) = why::question(&look, &page) {
         look.why = why::ask(&pages, &visitor, &question).await;
     }
     let output = sandbox::output(cx, &visitor, look.state(), &page).await;

@@ -6,6 +6,7 @@ use std::time::Duration;
 use maud::Markup;
 use regency_raft_store::members::decide::Health;
 use regency_raft_store::{MasterAddress, Status};
+use regency_services::Catalog;
 use regency_state::State;
 
 use super::visitor::Visitor;
@@ -13,6 +14,7 @@ use crate::access::sight::Sight;
 use crate::api::{ApiCx, Where, at_leisure};
 use crate::flags::Ui;
 use crate::query::{Identity, Live, View};
+use crate::services::AppRights;
 
 /// The state, and what this master knows beside it.
 #[derive(Debug, Clone)]
@@ -20,6 +22,9 @@ pub(super) struct Look {
     pub(super) state: State,
     /// Whether the ACLs may have taken something out of it.
     pub(super) is_filtered: bool,
+    /// The services, which it shows only according to `rights`.
+    pub(super) catalog: Catalog,
+    pub(super) rights: AppRights,
     /// The last entry in it.
     pub(super) index: u64,
     pub(super) live: Live,
@@ -30,7 +35,7 @@ pub(super) struct Look {
     pub(super) health: Option<Health>,
     /// Whether pages have actions.
     pub(super) actions: bool,
-    /// Why the framework or task of the page waits, if the leader was asked.
+    /// Why the framework, task or service of the page waits, if the leader was asked.
     pub(super) why: Option<Markup>,
 }
 
@@ -60,7 +65,7 @@ impl Standing {
 impl Look {
     /// What a visitor may see now, which is what the API would show them.
     pub(super) async fn now(cx: &ApiCx, visitor: &Visitor) -> Self {
-        let (mut look, sight) = (Self::unfiltered(cx), Sight::of(&visitor.caller));
+        let (mut look, sight) = (Self::unfiltered(cx, visitor), Sight::of(&visitor.caller));
         if sight.is_full() {
             return look;
         }
@@ -72,7 +77,7 @@ impl Look {
         filtered.await.expect("filtering a state does not panic")
     }
 
-    fn unfiltered(cx: &ApiCx) -> Self {
+    fn unfiltered(cx: &ApiCx, visitor: &Visitor) -> Self {
         let consensus = &cx.consensus;
         // Before the state: what is shown is not older than it says.
         let standing = Standing::now(cx);
@@ -86,6 +91,8 @@ impl Look {
             standing,
             actions: cx.ui.ui == Ui::Full,
             why: None,
+            catalog: cx.services.catalog(consensus),
+            rights: AppRights(visitor.caller.clone()),
             is_filtered: false,
             health: live.leader.then(|| consensus.health().1),
             live,

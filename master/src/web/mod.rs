@@ -10,6 +10,7 @@
 //! | `/ui/agents`, `/ui/agents/ID` | agents | [`agents`] |
 //! | `/ui/frameworks`, `/ui/frameworks/ID` | frameworks, and why one gets no offers | [`frameworks`], [`why`] |
 //! | `/ui/tasks`, `/ui/tasks/FRAMEWORK/TASK` | tasks, with their output | [`tasks`], [`task`], [`sandbox`] |
+//! | `/ui/services`, `/ui/services/APP` | services and deployments | [`services`] |
 //! | `/ui/roles`, `/ui/offers`, `/ui/maintenance` | | [`roles`], [`offers`], [`maintenance`] |
 //! | `/ui/agents/ID/files?path=…` | files of an agent | [`files`] |
 //! | `…/kill`, `…/teardown`, `…/drain`, `…/reactivate` | what will happen (GET), and the call (POST) | [`action`] |
@@ -42,6 +43,7 @@ mod page;
 mod parts;
 mod roles;
 mod sandbox;
+mod services;
 mod table;
 mod task;
 mod tasks;

@@ -5,7 +5,9 @@ use percent_encoding::percent_decode_str;
 
 use super::listing::Listing;
 use super::look::Look;
-use super::{agents, frameworks, maintenance, masters, offers, overview, roles, task, tasks};
+use super::{
+    agents, frameworks, maintenance, masters, offers, overview, roles, services, task, tasks,
+};
 
 /// One of them.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -17,7 +19,13 @@ pub(super) enum Page {
     Frameworks,
     Framework(String),
     Tasks,
-    Task { framework: String, task: String },
+    Task {
+        framework: String,
+        task: String,
+    },
+    Services,
+    /// The id of an app, with its slashes.
+    Service(String),
     Roles,
     Offers,
     Maintenance,
@@ -25,8 +33,9 @@ pub(super) enum Page {
 
 impl Page {
     /// Those that every page links to, with their names.
-    pub(super) const LISTED: [(Self, &str); 8] = [
+    pub(super) const LISTED: [(Self, &str); 9] = [
         (Self::Overview, "Overview"),
+        (Self::Services, "Services"),
         (Self::Tasks, "Tasks"),
         (Self::Frameworks, "Frameworks"),
         (Self::Agents, "Agents"),
@@ -58,6 +67,8 @@ impl Page {
                 framework: framework.to_owned(),
                 task: task.to_owned(),
             },
+            ["services"] => Self::Services,
+            ["services", ..] => Self::Service(format!("/{}", parts[1..].join("/"))),
             ["roles"] => Self::Roles,
             ["offers"] => Self::Offers,
             ["maintenance"] => Self::Maintenance,
@@ -84,6 +95,8 @@ impl Page {
             Self::Framework(id) => of(&["frameworks", id]),
             Self::Tasks => of(&["tasks"]),
             Self::Task { framework, task } => of(&["tasks", framework, task]),
+            Self::Services => of(&["services"]),
+            Self::Service(id) => of(&format!("services{id}").split('/').collect::<Vec<_>>()),
             Self::Roles => of(&["roles"]),
             Self::Offers => of(&["offers"]),
             Self::Maintenance => of(&["maintenance"]),
@@ -93,6 +106,7 @@ impl Page {
     /// What the browser shows in its title.
     pub(super) fn title(&self) -> String {
         match self {
+            Self::Service(id) => format!("Service {id}"),
             Self::Agent(id) => format!("Agent {id}"),
             Self::Framework(id) => format!("Framework {id}"),
             Self::Task { task, .. } => format!("Task {task}"),
@@ -107,6 +121,7 @@ impl Page {
     /// Its listed page: that of all agents for one agent.
     pub(super) fn section(&self) -> Self {
         match self {
+            Self::Service(_) => Self::Services,
             Self::Agent(_) => Self::Agents,
             Self::Framework(_) => Self::Frameworks,
             Self::Task { .. } => Self::Tasks,
@@ -125,6 +140,8 @@ impl Page {
             Self::Framework(id) => frameworks::one(look, id, listing)?,
             Self::Tasks => tasks::all(look, listing),
             Self::Task { framework, task } => task::page(look, framework, task)?,
+            Self::Services => services::all(look, listing),
+            Self::Service(id) => services::one(look, id, listing)?,
             Self::Roles => roles::page(look, listing),
             Self::Offers => offers::page(look, listing),
             Self::Maintenance => maintenance::page(look, listing),
@@ -153,6 +170,7 @@ mod tests {
         let listed = Page::LISTED.map(|(page, _)| page).into_iter();
         let others = [
             Page::Agent(odd.clone()),
+            Page::Service("/shop/web".to_owned()),
             Page::Framework(odd.clone()),
             Page::Task {
                 framework: "f".to_owned(),

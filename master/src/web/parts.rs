@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use maud::{Markup, html};
 use regency_resources::{Milli, Quantities, Resources};
-use regency_types::{FrameworkId, TaskState, WallTime};
+use regency_types::{FrameworkId, TaskKey, TaskState, WallTime};
 
 use super::page::Page;
 
@@ -143,9 +143,9 @@ pub(super) fn task_state(state: TaskState) -> Markup {
 pub(super) fn badge(word: &str) -> Markup {
     let class = match word {
         "" => return html! {},
-        "active" | "healthy" | "leader" => "good",
+        "active" | "healthy" | "leader" | "running" => "good",
         "unreachable" | "unhealthy" => "bad",
-        "completed" | "follower" | "learner" => "dim",
+        "completed" | "follower" | "learner" | "suspended" => "dim",
         _ => "warn",
     };
     html! { span class={ "badge " (class) } { (word) } }
@@ -164,6 +164,14 @@ pub(super) fn agent_link(id: &str, text: &str) -> Markup {
 
 pub(super) fn framework_link(id: &FrameworkId, text: &str) -> Markup {
     link(&Page::Framework(id.to_string()), id.as_str(), text)
+}
+
+pub(super) fn task_link(TaskKey { framework, task }: &TaskKey) -> Markup {
+    let page = Page::Task {
+        framework: framework.to_string(),
+        task: task.to_string(),
+    };
+    link(&page, task.as_str(), task.as_str())
 }
 
 fn link(page: &Page, id: &str, text: &str) -> Markup {

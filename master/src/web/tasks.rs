@@ -11,8 +11,7 @@ use regency_types::{FrameworkId, TaskId, TaskKey, WallTime};
 use super::column::Column;
 use super::listing::Listing;
 use super::look::Look;
-use super::page::Page;
-use super::parts::{agent_link, badge, clipped, framework_link, task_state};
+use super::parts::{agent_link, badge, framework_link, task_link, task_state};
 use super::sandbox::Sandbox;
 use super::table::{listed, short};
 use crate::query::task::{began, sent};
@@ -125,15 +124,6 @@ impl<'a> TaskRow<'a> {
             .filter(|_| self.task.is_terminal());
         last.map(|record| record.wall)
     }
-
-    fn link(&self) -> Markup {
-        let TaskKey { framework, task } = &self.task.key;
-        let page = Page::Task {
-            framework: framework.to_string(),
-            task: task.to_string(),
-        };
-        html! { a href=(page.path()) { (clipped(task.as_str())) } }
-    }
 }
 
 fn columns<'a>() -> [Column<TaskRow<'a>>; 10] {
@@ -142,7 +132,8 @@ fn columns<'a>() -> [Column<TaskRow<'a>>; 10] {
             row.framework.spec.name.clone()
         })
         .shown(|row| framework_link(&row.framework.id, &row.framework.spec.name)),
-        Column::text("ID", |row: &TaskRow<'_>| row.task.key.task.to_string()).shown(TaskRow::link),
+        Column::text("ID", |row: &TaskRow<'_>| row.task.key.task.to_string())
+            .shown(|row| task_link(&row.task.key)),
         Column::text("Name", |row| row.task.name.clone()),
         Column::text("Role", |row| row.task.role.clone()),
         Column::text("State", |row: &TaskRow<'_>| {

@@ -56,6 +56,8 @@ fn look(cluster: &Cluster) -> Look {
         },
         actions: true,
         why: None,
+        catalog: regency_services::Catalog::of(&cluster.state),
+        rights: crate::services::AppRights(regency_access::Caller::default()),
         is_filtered: false,
         health: None,
     }

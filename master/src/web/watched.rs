@@ -96,7 +96,7 @@ async fn follow(pages: Pages, key: Key, news: watch::Sender<Bytes>) {
     let mut failed = false;
     while let Some(visitor) = pages.watched.next_visitor(&key, failed) {
         let mut look = Look::now(&pages.cx, &visitor).await;
-        match why::question(look.state(), &key.page) {
+        match why::question(&look, &key.page) {
             None => answer = None,
             Some(_) if ask_at.is_none_or(|at| Instant::now() < at) => {}
             Some(question) => {

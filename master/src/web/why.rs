@@ -1,18 +1,19 @@
-//! Why a framework gets no offers, or a task does not start: what `/regency/explain` says. Only the leader knows.
+//! Why a framework gets no offers, or a task or service does not start. Only the leader knows.
 
 use std::time::Duration;
 
 use axum::http::StatusCode;
 use maud::{Markup, html};
-use regency_state::State;
 use regency_types::{FrameworkId, TaskState};
 use serde::Deserialize;
+use serde_json::Value;
 
-use super::Pages;
+use super::look::Look;
 use super::page::{Page, encoded};
-use super::parts::facts;
+use super::parts::{facts, paragraph};
 use super::tasks::TaskRow;
-use super::visitor::Visitor;
+use super::visitor::{Failure, Visitor};
+use super::{Pages, services};
 
 /// The rest of the page does not wait longer for a leader that is frozen.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -29,39 +30,71 @@ struct Detail {
     text: String,
 }
 
-/// What the leader is asked for a page, as a query; `None` when nothing on it waits.
-pub(super) fn question(state: &State, page: &Page) -> Option<String> {
+/// What the leader is asked.
+pub(super) enum Question {
+    /// The query of `/regency/explain`.
+    Explain(String),
+    /// The id of an app in `/v2/queue`.
+    Queue(String),
+}
+
+/// That of a page; `None` when nothing on it waits.
+pub(super) fn question(look: &Look, page: &Page) -> Option<Question> {
     match page {
         Page::Framework(id) => {
-            state.framework(&FrameworkId::new(id).ok()?)?;
-            Some(format!("framework={}", encoded(id)))
+            look.state().framework(&FrameworkId::new(id).ok()?)?;
+            Some(Question::Explain(format!("framework={}", encoded(id))))
         }
         Page::Task { framework, task } => {
-            let found = TaskRow::find(state, framework, task)?.task;
+            let found = TaskRow::find(look.state(), framework, task)?.task;
             let waits =
                 !found.is_terminal() && (found.state != TaskState::Running || found.kill.is_some());
-            waits.then(|| format!("framework={}&task={}", encoded(framework), encoded(task)))
+            let query = format!("framework={}&task={}", encoded(framework), encoded(task));
+            waits.then_some(Question::Explain(query))
         }
+        Page::Service(id) => services::may_wait(look, id).then(|| Question::Queue(id.clone())),
         _ => None,
     }
 }
 
 /// The leader's answer, or why there is none. Nothing for those who may not ask.
-pub(super) async fn ask(pages: &Pages, visitor: &Visitor, question: &str) -> Option<Markup> {
-    let target = format!("/regency/explain?{question}");
-    let asked = visitor.get::<Explanation>(&pages.operator, &target);
-    Some(match tokio::time::timeout(LEADER_TIMEOUT, asked).await {
-        Ok(Ok(Explanation { summary, details })) => html! {
-            @for sentence in summary.lines() { p.note { (sentence) } }
-            @if !details.is_empty() {
-                details {
-                    summary { "What the allocator sees" }
-                    (facts(details.iter().map(|one| (one.name.as_str(), html! { (one.text) })).collect()))
+pub(super) async fn ask(pages: &Pages, visitor: &Visitor, question: &Question) -> Option<Markup> {
+    let why = match tokio::time::timeout(LEADER_TIMEOUT, answer(pages, visitor, question)).await {
+        Ok(Ok(answer)) => return Some(answer),
+        Ok(Err(failure)) if failure.code == StatusCode::FORBIDDEN => return None,
+        Ok(Err(failure)) => failure.why,
+        Err(_elapsed) => {
+            "Only the leader knows what it waits for, and it does not answer.".to_owned()
+        }
+    };
+    Some(html! { p.note.warn { (why) } })
+}
+
+async fn answer(pages: &Pages, visitor: &Visitor, question: &Question) -> Result<Markup, Failure> {
+    Ok(match question {
+        Question::Explain(query) => {
+            let target = format!("/regency/explain?{query}");
+            let Explanation { summary, details } = visitor.get(&pages.operator, &target).await?;
+            html! {
+                @for sentence in summary.lines() { p.note { (paragraph(sentence)) } }
+                @if !details.is_empty() {
+                    details {
+                        summary { "What the allocator sees" }
+                        (facts(details.iter().map(|one| (one.name.as_str(), html! { (one.text) })).collect()))
+                    }
                 }
             }
-        },
-        Ok(Err(failure)) if failure.code == StatusCode::FORBIDDEN => return None,
-        Ok(Err(failure)) => html! { p.note.warn { (failure.why) } },
-        Err(_elapsed) => html! { p.note.warn { "Only the leader knows, and it does not answer." } },
+        }
+        Question::Queue(id) => {
+            let target = format!("/v2/queue?id={}", encoded(id));
+            let answer: Value = visitor.get(&pages.operator, &target).await?;
+            let items = answer["queue"].as_array().into_iter().flatten();
+            html! {
+                @for item in items.filter(|item| item["app"]["id"] == *id) {
+                    @let reason = item["processedOffersSummary"]["reason"].as_str().unwrap_or_default();
+                    p.note.warn { (item["count"]) " more to launch: " (paragraph(reason)) }
+                }
+            }
+        }
     })
 }

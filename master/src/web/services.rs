@@ -1,0 +1,230 @@
+//! Services: all apps with their deployments, and one with its instances, its versions and why it waits.
+
+use maud::{Markup, html};
+use regency_services::{Catalog, Definition, Deployment, Instance, PathId, Service};
+use regency_types::TaskState;
+
+use super::bars::bar;
+use super::column::Column;
+use super::listing::Listing;
+use super::look::Look;
+use super::page::Page;
+use super::parts::{
+    agent_link, at, badge, bytes, clipped, facts, heading, paragraph, task_link, task_state,
+};
+use super::table::{listed, short};
+
+/// Deployments that are shown, the oldest first, and apps of each.
+const DEPLOYMENTS_MAX: usize = 10;
+const APPS_MAX: usize = 5;
+const MIB: f64 = 1024.0 * 1024.0;
+
+type Row<'a> = (&'a Service, &'a Definition);
+
+fn find<'a>(look: &'a Look, id: &str) -> Option<Row<'a>> {
+    look.catalog.app(&PathId::new(id).ok()?, &look.rights).ok()
+}
+
+/// Whether instances of an app may be waiting for their launch.
+pub(super) fn may_wait(look: &Look, id: &str) -> bool {
+    find(look, id)
+        .is_some_and(|(service, it)| service.counts().up_to_date < it.app.instances as usize)
+}
+
+fn status((service, definition): &Row<'_>) -> &'static str {
+    let (counts, wanted) = (service.counts(), definition.app.instances as usize);
+    if service.deployment.is_some() {
+        "deploying"
+    } else if wanted == 0 {
+        "suspended"
+    } else if counts.unhealthy > 0 {
+        "unhealthy"
+    } else if counts.serving < wanted {
+        "waiting"
+    } else {
+        "running"
+    }
+}
+
+/// How many instances serve of those that should.
+fn serving((service, definition): &Row<'_>) -> Markup {
+    let (counts, wanted) = (service.counts(), definition.app.instances);
+    let [new, all] = [counts.up_to_date, counts.serving].map(|n| n as f64);
+    html! {
+        div.share {
+            (all) span.dim { " of " (wanted) @if new < all { ", " (new) " up to date" } }
+            (bar(all.max(wanted.into()), [("used", 0.0, new), ("offered", new, all)]))
+        }
+    }
+}
+
+fn link(id: &PathId) -> Markup {
+    html! { a href=(Page::Service(id.to_string()).path()) { (clipped(id.as_str())) } }
+}
+
+fn command(definition: &Definition) -> String {
+    definition
+        .app
+        .cmd
+        .clone()
+        .unwrap_or_else(|| definition.app.args.join(" "))
+}
+
+fn labels(definition: &Definition) -> String {
+    let labels = definition
+        .app
+        .labels
+        .iter()
+        .map(|(key, value)| format!("{key}={value}"));
+    labels.collect::<Vec<_>>().join(", ")
+}
+
+pub(super) fn all(look: &Look, listing: &Listing) -> Markup {
+    let columns = [
+        Column::text("ID", |row: &Row<'_>| row.0.id.to_string()).shown(|row| link(&row.0.id)),
+        Column::text("Status", |row: &Row<'_>| status(row).to_owned())
+            .shown(|row| badge(status(row))),
+        Column::number("Serving", |row: &Row<'_>| row.0.counts().serving as f64).shown(serving),
+        Column::text("Role", |row: &Row<'_>| row.1.app.role.clone()),
+        Column::number("CPUs each", |row: &Row<'_>| row.1.app.cpus),
+        Column::number("Mem each", |row: &Row<'_>| row.1.app.mem)
+            .shown(|row| html! { (bytes(row.1.app.mem * MIB)) }),
+        Column::time("Changed", |row: &Row<'_>| Some(row.1.version.0)),
+        Column::time("Last failure", |row: &Row<'_>| {
+            row.0
+                .last_failure
+                .as_ref()
+                .and_then(|it| it.reached(it.state()))
+        }),
+    ];
+    let rows: Vec<_> = look.catalog.apps(&look.rights).collect();
+    let is_empty = rows.is_empty();
+    html! {
+        h1 { "Services" }
+        (listed("services", &columns, rows, listing))
+        @if is_empty { p.dim { code { "regency service apply FILE" } " starts one." } }
+        (deployments(look, |_| true))
+    }
+}
+
+fn deployments(look: &Look, wanted: impl Fn(&Deployment) -> bool) -> Markup {
+    type Running<'a> = (&'a Deployment, &'a Catalog);
+    let running = look
+        .catalog
+        .deployments(&look.rights)
+        .into_iter()
+        .filter(|it| wanted(it));
+    let rows: Vec<Running<'_>> = running.map(|it| (it, &look.catalog)).collect();
+    let columns = [
+        Column::text("ID", |row: &Running<'_>| row.0.id.clone()).shown(|row| html! { code { (row.0.id) } }),
+        Column::text("Step", |(it, catalog): &Running<'_>| {
+            format!("{} of {}", it.current_step(catalog).map_or(it.n_steps(), |step| step + 1), it.n_steps())
+        }),
+        Column::text("Still to do", |_: &Running<'_>| String::new()).shown(|(it, catalog)| {
+            let open: Vec<_> = it.changes.iter().filter(|change| !change.is_done(catalog)).collect();
+            html! {
+                @for change in open.iter().take(APPS_MAX) { div.step { (format!("{:?} ", change.action)) (link(&change.app)) } }
+                @if open.len() > APPS_MAX { (open.len() - APPS_MAX) " more" }
+            }
+        }),
+        Column::time("Started", |row: &Running<'_>| Some(row.0.version.0)),
+    ];
+    let (shown, more) = rows.split_at(rows.len().min(DEPLOYMENTS_MAX));
+    html! {
+        @if !shown.is_empty() {
+            section #deployments {
+                (short("deployments", &columns, shown))
+                @if !more.is_empty() { p { a href="?search=deploying" { (more.len()) " more" } } }
+            }
+        }
+    }
+}
+
+pub(super) fn one(look: &Look, id: &str, listing: &Listing) -> Option<Markup> {
+    let row @ (service, definition) = find(look, id)?;
+    let app = &definition.app;
+    let constraints: Vec<_> = app
+        .constraints
+        .iter()
+        .map(|words| words.join(":"))
+        .collect();
+    let buttons = html! { a.button href={ "/v2/apps" (service.id) } { "JSON" } };
+    Some(html! {
+        (heading("Service", service.id.as_str(), &badge(status(&row)), &buttons))
+        @if let Some(why) = &look.why { div #why { (why) } }
+        @if let Some(failed) = &service.last_failure {
+            p #failure .note.bad[status(&row) != "running"] {
+                "Last failure" @if let Some(when) = failed.reached(failed.state()) { ", " (at(when)) } ": "
+                (paragraph(&failed.message)) " (" (task_link(&failed.task.key)) ")"
+            }
+        }
+        div.card {
+            (facts(vec![
+                ("Serving", serving(&row)),
+                ("Role", html! { (app.role) }),
+                ("User", html! { (clipped(app.user.as_deref().unwrap_or_default())) }),
+                ("Each instance", html! { (app.cpus) " cpus, " (bytes(app.mem * MIB)) " mem" }),
+                ("Constraints", html! { (paragraph(&constraints.join(", "))) }),
+                ("Depends on", html! { @for other in &app.dependencies { (other) " " } }),
+                ("Labels", html! { (paragraph(&labels(definition))) }),
+                ("Command", html! { @if !command(definition).is_empty() { code { (paragraph(&command(definition))) } } }),
+            ]))
+        }
+        (deployments(look, |it| service.deployment.as_ref() == Some(&it.id)))
+        h2 { "Instances" }
+        (instances(service, listing))
+        section #versions { (versions(service)) }
+    })
+}
+
+fn instances(service: &Service, listing: &Listing) -> Markup {
+    fn health(it: &Instance) -> &'static str {
+        match it.healthy {
+            Some(false) => "unhealthy",
+            _ if it.state() == TaskState::Running && !it.is_serving() => "not ready",
+            Some(true) => "healthy",
+            None => "",
+        }
+    }
+    let columns = [
+        Column::text("ID", |it: &&Instance| it.id().to_string())
+            .shown(|it| task_link(&it.task.key)),
+        Column::text("State", |it: &&Instance| it.state().name().to_owned())
+            .shown(|it| task_state(it.state())),
+        Column::text("Health", |it: &&Instance| health(it).to_owned())
+            .shown(|it| badge(health(it)))
+            .optional(),
+        Column::time("Started", |it: &&Instance| it.reached(TaskState::Running)),
+        Column::text("Host", |it: &&Instance| it.hostname().to_owned())
+            .shown(|it| agent_link(it.task.agent.as_str(), it.hostname())),
+        Column::text("Ports", |it: &&Instance| {
+            it.ports()
+                .iter()
+                .map(u16::to_string)
+                .collect::<Vec<_>>()
+                .join(", ")
+        })
+        .optional(),
+        Column::text("Version", |it: &&Instance| it.version().to_string()),
+    ];
+    listed(
+        "instances",
+        &columns,
+        service.instances().map(|it| &**it).collect(),
+        listing,
+    )
+}
+
+fn versions(service: &Service) -> Markup {
+    let columns = [
+        Column::text("Version", |it: &&Definition| it.version.to_string())
+            .shown(|it| html! { a href={ "/v2/apps" (it.app.id) "/versions/" (it.version) } { (it.version) } }),
+        Column::number("Instances", |it: &&Definition| it.app.instances.into()),
+        Column::text("Command", |it: &&Definition| command(it)).optional(),
+    ];
+    short(
+        "versions",
+        &columns,
+        &service.versions().map(|it| &**it).collect::<Vec<_>>(),
+    )
+}
