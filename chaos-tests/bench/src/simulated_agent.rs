@@ -39,8 +39,8 @@ pub(crate) async fn run(leader: String, number: u32, cpus: f64) -> anyhow::Resul
         epoch: uuid(),
         boot_id: uuid(),
         agent_info: info.encode_to_vec().into(),
-        // It has no files to be asked for.
-        address: "127.0.0.1:0".to_owned(),
+        // Nobody connects to it, but agents with one address would replace each other.
+        address: format!("127.1.{}.{}:0", number / 256, number % 256),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         ..Attach::default()
     }))?;
