@@ -42,13 +42,14 @@ fn every_test_that_the_rules_name_is_there() {
     assert!(missing.is_empty(), "{missing:#?}");
 }
 
-/// Pages whose commands `processes/documented.rs` runs, and `chaos-tests/spark`.
-const RUN: [&str; 5] = [
+/// Pages whose commands `processes/documented.rs`, `tls/commands.rs` and `chaos-tests/spark` run.
+const RUN: [&str; 6] = [
     "README.md",
     "docs/chaos.md",
     "docs/first-framework.md",
     "docs/operating.md",
     "docs/spark.md",
+    "docs/tls.md",
 ];
 /// Folders that are not of the manual, or whose commands are run where there is something to repair.
 const ELSEWHERE: [&str; 4] = [".git", "node_modules", "runbooks", "target"];

@@ -1,7 +1,7 @@
 //! A cluster of real processes, started by `regency local`.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use regency_client::tls::{Files, KeyFiles, Mode, Tls};
 use regency_client::{Http, MasterStatus};
 use serde::Deserialize;
 use tokio::io::{AsyncBufReadExt, BufReader};
@@ -32,6 +33,18 @@ pub(crate) struct Process {
 #[derive(Debug, Deserialize)]
 struct Announcement {
     masters: Vec<Process>,
+    dir: PathBuf,
+}
+
+impl Announcement {
+    /// With the certificate that `regency local --tls` makes for its operator.
+    fn http(&self, tls: bool) -> anyhow::Result<Http> {
+        let [ca, cert, key] = ["ca.pem", "client-admin.pem", "client-admin.key"]
+            .map(|name| self.dir.join("tls").join(name));
+        let own = Some(KeyFiles { cert, key });
+        let mode = if tls { Mode::Require } else { Mode::Off };
+        Ok(Http::new(&Tls::client(mode, Files { ca, own })?))
+    }
 }
 
 /// The one event that matters here: a process has another pid since it was restarted.
@@ -54,7 +67,7 @@ pub(crate) struct Cluster {
     local: Child,
     pub(crate) masters: Vec<Process>,
     pids: Pids,
-    http: Http,
+    pub(crate) http: Http,
 }
 
 impl Cluster {
@@ -101,9 +114,9 @@ impl Cluster {
         });
         Ok(Self {
             local,
+            http: announcement.http(args.iter().any(|arg| arg == "--tls"))?,
             masters: announcement.masters,
             pids,
-            http: Http::default(),
         })
     }
 

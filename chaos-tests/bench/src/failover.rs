@@ -73,28 +73,47 @@ pub(crate) async fn run(flags: Flags) -> anyhow::Result<()> {
     result
 }
 
-async fn measure(cluster: &Cluster, flags: &Flags) -> anyhow::Result<()> {
+/// A framework that holds offers.
+pub(crate) async fn subscribe(cluster: &Cluster) -> anyhow::Result<(Framework, Events)> {
     let (framework, mut events) = Framework::builder("failover-bench")
         .masters(cluster.masters.iter().map(|master| master.http.clone()))
+        .http(cluster.http.clone())
         .role("bench")
         .failover_timeout(Duration::from_secs(600))
         .connect()?;
     until_offers(&mut events)
         .await
         .context("no offers before the first failover")?;
+    Ok((framework, events))
+}
+
+/// Who led, and the times until another master serves, the framework is subscribed, and it has offers.
+pub(crate) async fn kill_leader(
+    cluster: &Cluster,
+    events: &mut Events,
+) -> anyhow::Result<(u64, [Duration; 3])> {
+    let (leader, term) = cluster.whole().await?;
+    let killed = Instant::now();
+    cluster.signal(leader, Signal::SIGKILL)?;
+    // A subscription is a committed write, and the outstanding offers come with it.
+    let served = tokio::time::timeout(TRIAL_TIMEOUT, served(events));
+    let (successor, served) = tokio::join!(cluster.successor(leader, term), served);
+    let (write, offer) = served.context("not served again")??;
+    Ok((
+        leader,
+        [successor?, write, offer].map(|at| at.duration_since(killed)),
+    ))
+}
+
+async fn measure(cluster: &Cluster, flags: &Flags) -> anyhow::Result<()> {
+    let (framework, mut events) = subscribe(cluster).await?;
     let (mut serves, mut writes, mut offers) = (Vec::new(), Vec::new(), Vec::new());
     for trial in 1..=flags.trials {
-        let (leader, term) = cluster.whole().await?;
-        let killed = Instant::now();
-        cluster.signal(leader, Signal::SIGKILL)?;
-        // A subscription is a committed write, and the outstanding offers come with it.
-        let served = tokio::time::timeout(TRIAL_TIMEOUT, served(&mut events));
-        let (successor, served) = tokio::join!(cluster.successor(leader, term), served);
-        let (write, offer) =
-            served.with_context(|| format!("not served again after kill {trial}"))??;
-        serves.push(successor?.duration_since(killed));
-        writes.push(write.duration_since(killed));
-        offers.push(offer.duration_since(killed));
+        let killed = kill_leader(cluster, &mut events).await;
+        let (leader, [serve, write, offer]) = killed.with_context(|| format!("kill {trial}"))?;
+        serves.push(serve);
+        writes.push(write);
+        offers.push(offer);
         println!(
             "kill {trial:>3} of master {leader}: serves {:>7.1} ms, acknowledged write {:>7.1} ms, \
              offers {:>7.1} ms",

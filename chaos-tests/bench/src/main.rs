@@ -14,6 +14,7 @@ mod raft;
 mod scrape;
 mod services;
 mod simulated_agent;
+mod tls;
 
 use clap::{Parser, Subcommand};
 
@@ -41,6 +42,8 @@ enum Command {
     Pages(pages::Flags),
     /// Run a thousand services on simulated agents: what do they cost the leader?
     Services(services::Flags),
+    /// Fail over and commit with TLS, authentication and ACLs, and without: what do they cost?
+    Tls(tls::Flags),
     /// Measure replication alone, beside other systems that replicate.
     #[command(subcommand)]
     Raft(raft::Command),
@@ -54,6 +57,7 @@ async fn main() -> anyhow::Result<()> {
         Command::Isolation(flags) => isolation::run(flags).await,
         Command::Pages(flags) => pages::run(flags).await,
         Command::Services(flags) => services::run(flags).await,
+        Command::Tls(flags) => tls::run(flags).await,
         Command::Raft(command) => raft::run(command).await,
     }
 }

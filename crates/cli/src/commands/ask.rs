@@ -107,13 +107,9 @@ impl Operator {
                 let mut address = master.clone();
                 // A redirect can be outdated during an election.
                 for _ in 0..3 {
-                    let answer = self.send(&address, path, call).await;
+                    let answer = unhurried(|| self.send(&address, path, call)).await;
                     match Denial::of(&answer) {
                         None => {}
-                        Some(Denial::RateLimited) if begun.elapsed() < ABSENT_AFTER => {
-                            deadline = begun + PATIENCE;
-                            break;
-                        }
                         // While a cluster is switched to TLS, another master may fit.
                         Some(denial @ (Denial::NeedsTls | Denial::Tls(_))) => {
                             let denied = Denied::new(&address, denial);
@@ -220,7 +216,7 @@ impl Connection {
     pub(super) async fn any_status(&self) -> Result<Value, Failure> {
         let (mut why, mut denied) = ("no masters given".to_owned(), None);
         for master in &self.masters {
-            let answer = self.http.get(master, STATUS, STATUS_TIMEOUT).await;
+            let answer = unhurried(|| self.http.get(master, STATUS, STATUS_TIMEOUT)).await;
             match (Denial::of(&answer), answer) {
                 (Some(denial), _) => denied = Some(Denied::new(master, denial)),
                 (None, Ok(answer)) => {
@@ -232,6 +228,28 @@ impl Connection {
         }
         let asked = self.masters.join(",");
         Err(denied.map_or(Failure::NoAnswer { asked, why }, Failure::Denied))
+    }
+}
+
+/// Sends a request again when its answer is 429, as `Retry-After` says and for as long as it is worth waiting.
+pub(super) async fn unhurried<F>(send: impl Fn() -> F) -> Result<Answer, RequestError>
+where
+    F: Future<Output = Result<Answer, RequestError>>,
+{
+    let begun = tokio::time::Instant::now();
+    loop {
+        let answer = send().await?;
+        let seconds = answer
+            .headers
+            .get("retry-after")
+            .and_then(|it| it.to_str().ok()?.parse().ok());
+        let pause = Duration::from_secs(seconds.unwrap_or(1).max(1));
+        if answer.denial() != Some(Denial::RateLimited)
+            || pause > PATIENCE.saturating_sub(begun.elapsed())
+        {
+            return Ok(answer);
+        }
+        tokio::time::sleep(pause).await;
     }
 }
 

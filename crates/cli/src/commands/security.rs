@@ -8,6 +8,7 @@ use regency_client::Http;
 use regency_tls::{Mode, PlainPeer};
 use serde::{Deserialize, Serialize};
 
+use super::ask::unhurried;
 use super::members::api::Member;
 
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
@@ -52,7 +53,7 @@ async fn ask(http: &Http, address: &str) -> anyhow::Result<Security> {
         #[serde(default)]
         security: Security,
     }
-    let answer = http.get(address, "/regency/status", STATUS_TIMEOUT).await?;
+    let answer = unhurried(|| http.get(address, "/regency/status", STATUS_TIMEOUT)).await?;
     if let Some(denial) = answer.denial() {
         return Err(denial.into());
     }

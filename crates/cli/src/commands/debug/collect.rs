@@ -10,7 +10,7 @@ use serde::Deserialize;
 use super::bundle::Entry;
 use super::redact;
 use crate::commands::Connection;
-use crate::commands::ask::Failure;
+use crate::commands::ask::{Failure, unhurried};
 
 /// How long one part may take.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -224,7 +224,7 @@ async fn end_of_log(http: &Http, address: &str, name: &str) -> Result<String, Mi
 }
 
 async fn get(http: &Http, address: &str, path: &str) -> Result<Answer, Missing> {
-    let answer = http.get(address, path, TIMEOUT).await;
+    let answer = unhurried(|| http.get(address, path, TIMEOUT)).await;
     let answer = answer.map_err(|error| match error {
         RequestError::BadUrl { .. } => Missing::Refused(error.to_string()),
         _ => Missing::Silent(error.to_string()),

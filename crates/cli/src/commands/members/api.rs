@@ -7,7 +7,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use crate::commands::ask::{self, redirect_target};
+use crate::commands::ask::{self, redirect_target, unhurried};
 use crate::commands::{Connection, Denied};
 
 const PATH: &str = "/regency/members";
@@ -215,11 +215,14 @@ impl Cluster {
         let others = self.masters.iter().cloned();
         let leader = match leader {
             Found::Leader(address) => Some(address),
-            Found::Denied(address, denial) => return Err(Denied::new(&address, denial).into()),
+            Found::Denied(address, denial) => {
+                Denied::check(&address, Some(denial))?;
+                None
+            }
             Found::NoLeader | Found::NoAnswer(_) => None,
         };
         for address in leader.into_iter().chain(others) {
-            let answer = self.http.get(&address, PATH, STATUS_TIMEOUT).await;
+            let answer = unhurried(|| self.http.get(&address, PATH, STATUS_TIMEOUT)).await;
             if let Ok(answer) = answer {
                 if let Some(denial) = answer.denial() {
                     return Err(Denied::new(&address, denial).into());
@@ -343,14 +346,20 @@ impl Cluster {
         let answer = match body {
             None => {
                 let timeout = CALL_TIMEOUT.min(self.patience);
-                self.http.get(address, path, timeout).await
+                unhurried(|| self.http.get(address, path, timeout)).await
             }
             Some(body) => {
                 let headers = [("content-type", "application/json")];
-                let body = body.to_string().into();
-                self.http
-                    .post(address, path, &headers, body, CALL_TIMEOUT)
-                    .await
+                unhurried(|| {
+                    self.http.post(
+                        address,
+                        path,
+                        &headers,
+                        body.to_string().into(),
+                        CALL_TIMEOUT,
+                    )
+                })
+                .await
             }
         };
         if let Some(denial) = Denial::of(&answer) {
