@@ -7,7 +7,8 @@ use regency_tls::issue::Validity;
 
 use crate::common::{DAY, authority, expired, fails, issue, succeeds};
 
-const MASTER: &str = "regency master --id 1 --ip 127.0.0.1 --peers 1=127.0.0.1 --data-dir data";
+const MASTER: &str =
+    "regency master --id 1 --ip 127.0.0.1 --peers 1=127.0.0.1:5060:5050:5061 --data-dir data";
 const AGENT: &str = "regency agent --ip 127.0.0.1 --master 127.0.0.1:1 --work-dir work";
 
 #[tokio::test]

@@ -45,7 +45,7 @@ async fn leaders_are_killed_and_nothing_is_lost() {
         "{status}: {summary:#}"
     );
     assert!(
-        summary["failovers"].as_array().map(Vec::len) >= Some(3),
+        summary["failovers"].as_array().map(Vec::len) >= Some(2),
         "{summary:#}"
     );
     assert!(

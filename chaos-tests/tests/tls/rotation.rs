@@ -1,7 +1,7 @@
 //! Certificates and CAs change while the cluster works.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::time::UNIX_EPOCH;
+use std::time::{Duration, UNIX_EPOCH};
 
 use regency_chaos_tests::cluster::{Cluster, Member};
 use regency_chaos_tests::wait::{PATIENCE, until_true};
@@ -12,6 +12,9 @@ use regency_tls::{Files, Identity, Status};
 
 use crate::common::{admin, authority, client, identity, issue, until_all, write};
 use crate::load::Load;
+
+/// Far less than the second for which some members have the new files and others the old.
+const BETWEEN_ROUNDS: Duration = Duration::from_millis(50);
 
 /// Calls every member again and again. Each call has a new connection, since old ones would notice nothing.
 async fn call_all(cluster: &Cluster, rounds: &AtomicU64, done: &AtomicBool) {
@@ -32,6 +35,7 @@ async fn call_all(cluster: &Cluster, rounds: &AtomicU64, done: &AtomicBool) {
             );
         }
         rounds.fetch_add(1, Relaxed);
+        tokio::time::sleep(BETWEEN_ROUNDS).await;
     }
 }
 

@@ -114,7 +114,7 @@ async fn a_cluster_under_load_is_switched_without_losing_a_task_or_a_framework()
     let caller =
         |name| Http::new(&tls).with_credentials(&Credentials::basic(name, name).expect("a name"));
 
-    let mut cluster = Cluster::start(&[]).await;
+    let mut cluster = Cluster::start(&["--timing=wan"]).await;
     let masters = cluster.masters();
     let mut plain = Scheduler::with(framework(), &masters).await;
     let framework_id = plain.framework.id().expect("subscribed");
@@ -233,7 +233,7 @@ async fn a_cluster_under_load_is_switched_without_losing_a_task_or_a_framework()
     let ended = tokio::time::timeout(PATIENCE, ended).await;
     let (updates, _events) = ended.expect("both tasks end").expect("no refusal");
     let [command, custom] = TASKS.map(|task| updates[task].last().expect("an update"));
-    assert_eq!(command.state(), TaskState::TaskFinished);
+    assert_eq!(command.state(), TaskState::TaskFinished, "{command:?}");
     assert_eq!(
         (custom.state(), &custom.message),
         (TaskState::TaskKilled, &executor_pid)

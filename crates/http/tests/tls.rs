@@ -184,14 +184,19 @@ async fn a_bad_certificate_is_no_reason_to_speak_plain() {
 async fn neither_the_ca_of_agents_nor_an_agent_makes_a_master() {
     let cas = Cas::new();
     let (server, agent) = (master(Require, cas.issue(&MASTER)), cas.agent(Require));
-    let signed_by =
-        |ca| client(cas.openssl("made", ca, "subjectAltName=URI:regency://prod/master/2"));
-    expect(&signed_by("master-ca"), &server, "Master(2)").await;
-    for ca in ["agent-ca", "agent-a"] {
-        let forged = signed_by(ca);
-        expect(&forged, &server, "refused our certificate").await;
-        expect(&agent, &forged, "its certificate is").await;
-    }
+    let signed_by = |ca| cas.openssl("made", ca, "subjectAltName=URI:regency://prod/master/2");
+    expect(&client(signed_by("master-ca")), &server, "Master(2)").await;
+    let forged = client(signed_by("agent-ca"));
+    expect(&forged, &server, "refused our certificate").await;
+    expect(
+        &agent,
+        &forged,
+        "not signed by a CA that is trusted for its kind",
+    )
+    .await;
+    // Own certificates are verified as those of others.
+    let error = Tls::client(Require, signed_by("agent-a")).expect_err("an agent is no CA");
+    assert!(error.to_string().contains("EndEntityUsedAsCa"), "{error}");
 }
 
 #[tokio::test]

@@ -72,7 +72,12 @@ pub fn channel(address: &str, settings: &ChannelSettings) -> Result<Channel, Add
         .tcp_nodelay(true);
     if settings.connector.mode() != Mode::Off {
         let settings = settings.clone();
-        let connector = tower::service_fn(move |uri| connect(uri, settings.clone()));
+        let connector = tower::service_fn(move |uri| {
+            // A channel is polled only while a call waits (`poll_next_msg` in tower's `src/buffer/worker.rs`), and a
+            // handshake must go on when the heartbeat that began it has timed out.
+            let connecting = tokio::spawn(connect(uri, settings.clone()));
+            async { connecting.await? }
+        });
         return Ok(endpoint.connect_with_connector_lazy(connector));
     }
     let endpoint = endpoint.connect_timeout(settings.connect_timeout);
