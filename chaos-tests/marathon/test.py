@@ -15,7 +15,7 @@ logging.getLogger('marathon').setLevel(logging.CRITICAL)
 
 # Agents on one machine offer the same ports, so apps that really listen get one agent.
 for flags, scenarios in [([], operations.SCENARIOS), (['--agents=1'], discovery.SCENARIOS)]:
-    with Cluster(sys.argv[1], '--agent-flag=--hostname=127.0.0.1', *flags) as cluster:
+    with Cluster(sys.argv[1], '--timing=wan', '--agent-flag=--hostname=127.0.0.1', *flags) as cluster:
         scene = Scene(cluster)
         for scenario in scenarios:
             began = time.time()

@@ -34,6 +34,7 @@ async fn nobody_reads_changes_or_runs_more_than_the_acls_allow() {
     std::fs::write(&credentials, json!({"credentials": both}).to_string()).unwrap();
     let cluster = Cluster::start(&[
         "--agents=1",
+        "--timing=wan",
         "--agent-flag=--switch-user=false",
         &format!("--master-flag=--acls={}", acls.display()),
         &format!("--master-flag=--credentials={}", credentials.display()),
@@ -110,7 +111,7 @@ async fn nobody_reads_changes_or_runs_more_than_the_acls_allow() {
         let answer = team.send(line, body.to_string()).await;
         assert_eq!(answer.0, status, "{line}: {}", answer.1);
     }
-    let audit = admin.get("/regency/audit?consistent=true").await;
+    let audit = admin.get("/regency/audit").await;
     let last = audit["records"].as_array().unwrap().last().unwrap();
     assert_eq!(
         [&last["principal"], &last["action"], &last["object"]],

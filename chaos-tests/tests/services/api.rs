@@ -8,7 +8,8 @@ use serde_json::{Value, json};
 use crate::client::{Client, app};
 
 async fn one_master(flags: &[&str]) -> (Cluster, Client) {
-    let cluster = Cluster::start(&[&["--masters=1", "--agents=1"], flags].concat()).await;
+    let cluster =
+        Cluster::start(&[&["--masters=1", "--timing=wan", "--agents=1"], flags].concat()).await;
     let client = Client::new(&cluster.masters()[0]);
     (cluster, client)
 }
@@ -22,12 +23,11 @@ async fn bad_requests_get_the_codes_of_marathon_and_change_nothing() {
         json!([]),
         "no framework before the first app"
     );
-    // As PowerShell saves it. No agent has the cpus, so its deployment stays.
+    // As Notepad saves it. No agent has the cpus, so its deployment stays.
     let file = format!(
         "\u{feff}{}\r\n",
         app(json!({"id": "shop/web", "cpus": 99, "dependencies": ["db"]}))
     );
-    let file: Vec<u8> = file.encode_utf16().flat_map(u16::to_le_bytes).collect();
     assert_eq!(client.send("POST /v2/apps", file).await.0, 201);
     let before = client.get("/v2/groups").await;
     let many: Value = (0..99).map(|n| app(json!({"id": n.to_string()}))).collect();
@@ -135,7 +135,7 @@ async fn bad_requests_get_the_codes_of_marathon_and_change_nothing() {
 
 #[tokio::test]
 async fn a_client_goes_on_at_another_master_without_missing_an_event() {
-    let mut cluster = Cluster::start(&["--agents=1"]).await;
+    let mut cluster = Cluster::start(&["--agents=1", "--timing=wan"]).await;
     let leader = cluster.agreed_leader().await.node_id;
     let [first, second, third] =
         [2, 0, 1].map(|n| Client::new(&cluster.info(Member::Master((leader + n) % 3 + 1)).http));
@@ -254,4 +254,14 @@ async fn a_container_on_a_bridge_gets_its_volume_its_port_and_its_checks() {
     );
     client.deploy("DELETE /v2/apps/web", Value::Null).await;
     assert_eq!(engine.printed(&["ps", "--quiet"]).trim(), "");
+}
+
+#[tokio::test]
+async fn the_leader_abdicates_on_request() {
+    let cluster = Cluster::start(&["--agents=1", "--timing=wan"]).await;
+    let follower = Member::Master(cluster.agreed_leader().await.node_id % 3 + 1);
+    let client = Client::new(&cluster.info(follower).http);
+    let before = client.get("/v2/leader").await;
+    client.ok("DELETE /v2/leader", Value::Null).await;
+    assert_ne!(client.get("/v2/leader").await, before);
 }

@@ -128,8 +128,8 @@ pub struct Service {
     pub(crate) history: OrdMap<Version, Revision>,
     /// With those whose end is not acknowledged.
     pub(crate) instances: OrdMap<TaskId, Arc<Instance>>,
-    /// By the id of their instance.
-    pub(crate) volumes: OrdMap<String, Arc<VolumeSet>>,
+    /// By role and instance. Who may reserve for another role cannot displace them by copying their labels.
+    pub(crate) volumes: OrdMap<(String, String), Arc<VolumeSet>>,
     pub(crate) cache: Cache,
 }
 
@@ -203,7 +203,8 @@ impl Service {
     }
 
     pub(crate) fn volumes_of(&self, task: &TaskId) -> Option<&Arc<VolumeSet>> {
-        self.volumes.get(instance_of(task))
+        let role = self.definition()?.app.role.clone();
+        self.volumes.get(&(role, instance_of(task).to_owned()))
     }
 
     /// The volumes that no task uses.

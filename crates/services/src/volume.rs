@@ -60,6 +60,10 @@ impl VolumeSet {
         })
     }
 
+    pub(crate) fn key(&self) -> (String, String) {
+        (self.role.clone(), self.instance.clone())
+    }
+
     /// Whether an instance of this app can run with it.
     pub(crate) fn serves(&self, definition: &Definition) -> bool {
         self.created == definition.created

@@ -12,11 +12,15 @@ use regency_services::{Catalog, PathId, Unrestricted, framework};
 use regency_state::{Command, FEATURE_LEVEL, RaiseFeatureLevel, TeardownFramework, WriteDocuments};
 use regency_testkit::Rng;
 use regency_testkit::agent::Process;
-use regency_types::{AgentId, ClusterTime, StreamId, TaskKey, TaskState, Term, WallTime};
+use regency_types::{
+    AgentEpoch, AgentId, ClusterTime, StreamId, TaskKey, TaskState, Term, WallTime,
+};
 
 use self::rules::{Rules, Wanted};
+use super::agents::SimAgent;
 use super::leader::OpenStream;
 use super::log::Caller;
+use super::world::IDS;
 use super::{Kind, N_STEPS_MAX, Op, World, history};
 use crate::invariants::{Broken, Checked};
 
@@ -212,6 +216,11 @@ impl Run {
         self.world.healing = true;
         self.world.old_leader_notices()?;
         self.world.elect()?;
+        // All others may have been marked gone.
+        let (epoch, first_id) = (AgentEpoch(self.world.mint()), self.world.mint() * IDS);
+        self.world
+            .agents
+            .push(SimAgent::new(self.world.agents.len(), epoch, 2, first_id));
         for _ in 0..HEAL_SECONDS_MAX {
             self.world.round(false)?;
             for at in 0..self.world.frameworks.len() {

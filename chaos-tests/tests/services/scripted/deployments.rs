@@ -187,3 +187,16 @@ fn an_app_that_the_engine_panics_on_is_skipped_until_it_changes() {
     scene.run();
     assert_eq!(scene.tasks("bad").len(), 1);
 }
+
+#[test]
+fn instances_that_end_together_are_replaced_after_the_first_delay() {
+    let mut scene = Scene::new(&["a"]);
+    scene.put("web", app(json!({"instances": 30})));
+    scene.run();
+    for task in scene.tasks("web") {
+        scene.report(&task, TaskState::Gone, None);
+    }
+    scene.run();
+    scene.pass(1000);
+    assert_eq!(scene.tasks("web").len(), 30);
+}

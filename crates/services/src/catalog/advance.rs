@@ -125,13 +125,11 @@ impl Catalog {
             .into_iter()
             .flat_map(|agent| VolumeSet::all_on(agent))
         {
-            self.edit(&set.app, |service| {
-                drop(service.volumes.remove(&set.instance))
-            });
+            self.edit(&set.app, |service| drop(service.volumes.remove(&set.key())));
         }
         for set in after.into_iter().flat_map(|agent| VolumeSet::all_on(agent)) {
             self.edit(&set.app.clone(), |service| {
-                drop(service.volumes.insert(set.instance.clone(), Arc::new(set)))
+                drop(service.volumes.insert(set.key(), Arc::new(set)))
             });
         }
     }

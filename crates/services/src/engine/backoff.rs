@@ -80,6 +80,10 @@ impl Backoffs {
         let app = &definition.app;
         let span = |seconds: f64| DurationMs((seconds * 1000.0) as u64);
         let backoff = self.delays.entry(key(definition)).or_default();
+        if now < backoff.until {
+            // Instances that fail together, as with their agent, are one failure.
+            return backoff;
+        }
         let factor = app
             .backoff_factor
             .powf(backoff.failures.into())

@@ -35,7 +35,7 @@ pub enum Hold {
     Backoff {
         /// When the next is launched.
         until: ClusterTime,
-        /// How many failed.
+        /// How often; instances that fail during one delay count once.
         failures: u32,
         /// How the last one ended.
         last: String,

@@ -3,7 +3,6 @@
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use percent_encoding::percent_decode_str;
-use regency_runtime::text;
 use regency_services::request::{AfterKill, Request, Tasks, Update};
 use regency_services::{Error, PathId, Version};
 use serde_json::{Value, json};
@@ -135,11 +134,8 @@ impl Given<'_> {
         }))
     }
 
-    /// The body, which is often a file as an editor saved it.
     fn json(&self) -> Result<Value, Error> {
-        let text =
-            text::text_of(self.body).map_err(|error| Error::malformed("/", error.to_string()))?;
-        serde_json::from_str(&text).map_err(|error| Error::malformed("/", error.to_string()))
+        serde_json::from_slice(self.body).map_err(|error| Error::malformed("/", error.to_string()))
     }
 
     fn update(&self, method: &str) -> Result<Update, Error> {
