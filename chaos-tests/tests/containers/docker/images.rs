@@ -63,7 +63,7 @@ async fn a_pull_needs_credentials_time_and_space_and_says_which_it_lacks() {
 
     let mut docker = Docker::on(docker.into_engine(), "1", &[&config]).await;
     docker
-        .assert_pull_fails("missing", &image("2"), "not found")
+        .assert_pull_fails("missing", &image("2"), "manifest unknown")
         .await;
     // Where the engine downloads layers to. It unmounts what is left below its directory when it ends.
     let root = docker.data_root();
