@@ -443,3 +443,43 @@ groups:
           description: >-
             Their logs name the flags that are missing. Add them, or acknowledge the risk with --insecure.
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/insecure-listener.md'
+
+      - alert: RegencyServiceDown
+        expr: max(regency_cluster_services{state="down"}) > 0 unless on() regency:page:firing
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $value }} apps have no instance that serves'
+          description: >-
+            /v2/queue says why instances are not launched, and `lastTaskFailure` of an app why they fail.
+          runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/service-down.md'
+
+      - alert: RegencyDeploymentStalled
+        expr: max(regency_cluster_deployment_oldest_seconds) > 3600 unless on() regency:page:firing
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: 'a deployment has been running for {{ $value | humanizeDuration }}'
+          description: >-
+            Its new instances do not start or do not become healthy. Correct the app, or undo the deployment.
+          runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/deployment-stalled.md'
+
+      - alert: RegencyDocumentsFillUp
+        expr: max(regency_cluster_documents_used_ratio) > 0.85 unless on() regency:page:firing
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'the store of app definitions is {{ $value | humanizePercentage }} full'
+          description: >-
+            Changes of apps are refused at 94 %. Delete apps that are not needed.
+          runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/documents-fill-up.md'
+
+      - alert: RegencyServiceSetAside
+        expr: max(regency_master_services_set_aside) > 0 unless on() regency:page:firing
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'the leader cannot manage {{ $value }} apps or documents'
+          description: >-
+            /v2/info?embed=setAside of the leader names them. This is a bug: report it with the log of the leader.
+          runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/service-set-aside.md'

@@ -231,4 +231,28 @@ PROBLEMS = [
         where=COUNT,
         shown="processes: $1",
     ),
+    Problem(
+        TICKET,
+        "Apps have no instance that serves",
+        cluster("regency_cluster_services", where='state="down"') + " > 0",
+        "service-down",
+    ),
+    Problem(
+        TICKET,
+        "A deployment has been running for an hour",
+        f"{cluster('regency_cluster_deployment_oldest_seconds')} > 3600",
+        "deployment-stalled",
+    ),
+    Problem(
+        TICKET,
+        "The store of app definitions is almost full",
+        f"{cluster('regency_cluster_documents_used_ratio')} > 0.85",
+        "documents-fill-up",
+    ),
+    Problem(
+        TICKET,
+        "The leader cannot manage some apps",
+        f"max({_process('regency_master_services_set_aside')}) > 0",
+        "service-set-aside",
+    ),
 ]
