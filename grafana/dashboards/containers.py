@@ -89,26 +89,32 @@ def build():
                     ["limits-exceeded"],
                     colors=LIMIT_COLORS, decimals=0, empty="No agent is scraped",
                 )),
-                (12, table(
-                    "Agents with a problem",
-                    "Healthy: none.",
-                    [
-                        query(f"max by (instance) (regency_agent_docker_unreachable{{{AGENT}}}) == 1"),
-                        query(f"max by (instance) (regency_agent_disk_full{{{AGENT}}}) == 1"),
-                        query("sum by (instance) (increase(regency_agent_limits_exceeded_total"
-                              f"{{{AGENT}}}[1h])) > 0.5"),
-                    ],
-                    [
-                        column("instance", "Agent"),
-                        column("Value #A", "Docker", 150, maps=[(1, "does not answer", RED)], colored="text"),
-                        column("Value #B", "Disk", 100, maps=[(1, "full", RED)], colored="text"),
-                        column("Value #C", "Limits exceeded in the last hour", 230),
-                    ],
-                    ["docker-unreachable", "limits-exceeded"],
-                    empty="No agent has a problem",
-                )),
+                (12, _agents()),
             ),
         ],
+    )
+
+
+def _agents():
+    docker = f"max by (instance) (regency_agent_docker_unreachable{{{AGENT}}})"
+    disk = f"max by (instance) (regency_agent_disk_full{{{AGENT}}})"
+    limits = f"sum by (instance) (increase(regency_agent_limits_exceeded_total{{{AGENT}}}[1h]))"
+    # The start of the process breaks ties, so that all three queries choose the same agents.
+    started = f"max by (instance) (process_start_time_seconds{{{AGENT}}})"
+    worst = f"topk(20, 1000 * ({docker} + {disk}) + {limits} + {started} / 1e10)"
+    return table(
+        "The 20 agents with most problems",
+        "Healthy: all are ok, and no limit was exceeded.",
+        [query(f"{figure} and {worst}") for figure in (docker, disk, limits)],
+        [
+            column("instance", "Agent"),
+            column("Value #A", "Docker", 150, maps=[(0, "ok", GREEN), (1, "does not answer", RED)], colored="text"),
+            column("Value #B", "Disk", 100, maps=[(0, "ok", GREEN), (1, "full", RED)], colored="text"),
+            column("Value #C", "Limits exceeded in the last hour", 230),
+        ],
+        ["docker-unreachable", "limits-exceeded"],
+        sort="Limits exceeded in the last hour",
+        empty="No agent is scraped",
     )
 
 

@@ -119,7 +119,13 @@ impl Drill {
     pub async fn empty_panels(&self) -> anyhow::Result<Option<String>> {
         let seconds = self.begun.elapsed().as_secs().max(1);
         let output = tokio::process::Command::new(checkout().join("grafana/draw"))
-            .args(["--check", "--last", &format!("{seconds}s"), "--prometheus"])
+            .args([
+                "--check",
+                "--strict",
+                "--last",
+                &format!("{seconds}s"),
+                "--prometheus",
+            ])
             .arg(format!("http://{}", self.prometheus.address()))
             .output()
             .await

@@ -103,6 +103,35 @@ impl LeaderChange {
     }
 }
 
+/// Gives the panels of quotas something to show.
+async fn set_quota(cluster: &Cluster) -> anyhow::Result<()> {
+    let amounts = |cpus: f64, mem: u32| json!({"cpus": {"value": cpus}, "mem": {"value": mem}});
+    let config =
+        json!({"role": "work", "guarantees": amounts(0.1, 16), "limits": amounts(100.0, 100_000)});
+    let call =
+        json!({"type": "UPDATE_QUOTA", "update_quota": {"force": true, "quota_configs": [config]}});
+    let (http, master, json) = (
+        cluster.http(),
+        &cluster.masters()[0],
+        [("content-type", "application/json")],
+    );
+    let answer = http
+        .post(
+            master,
+            "/api/v1",
+            &json,
+            call.to_string().into(),
+            ANSWERS_WITHIN,
+        )
+        .await?;
+    ensure!(
+        answer.status.is_success(),
+        "cannot set a quota: {}",
+        answer.text()
+    );
+    Ok(())
+}
+
 impl Scene {
     /// Starts the cluster.
     ///
@@ -114,7 +143,7 @@ impl Scene {
             format!("--agent-ping-timeout={}ms", ping.as_millis()),
             format!("--disk-reserve-bytes={RESERVE_BYTES}"),
             format!("--max-stream-buffer-bytes={STREAM_BUFFER_BYTES}"),
-            "--snapshot-every-entries=2000".to_owned(),
+            "--snapshot-every-entries=500".to_owned(),
             "--log-keep-entries=2000".to_owned(),
         ];
         let flags = flags.map(|flag| format!("--master-flag={flag}"));
@@ -125,6 +154,7 @@ impl Scene {
         cluster.agreed_leader().await;
         let disks = Disks::mount(&mut cluster).await?;
         cluster.agreed_leader().await;
+        set_quota(&cluster).await?;
         Ok(Self {
             _work: frameworks::work(&cluster.masters())?,
             _disks: disks,
