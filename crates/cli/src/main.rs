@@ -67,6 +67,9 @@ enum Command {
     Local(local::LocalFlags),
     /// Run a command somewhere in the cluster, with its output and exit status here.
     Run(commands::run::Flags),
+    /// Keep instances of a program running: apply a definition, scale, roll back.
+    #[command(subcommand)]
+    Service(commands::service::Service),
     /// Show how the cluster is: who leads, what may still fail, what is wrong.
     Status(commands::status::Flags),
     /// Say why a framework gets no offers, or where a task is.
@@ -141,6 +144,7 @@ fn main() -> ExitCode {
         Command::Agent(flags) => commands::agent::run(flags, &program.logs),
         Command::Local(flags) => local::main(flags, &program.logs),
         Command::Run(flags) => commands::run::run(flags),
+        Command::Service(command) => commands::service::run(command),
         Command::Status(flags) => commands::status::run(flags),
         Command::Explain(flags) => commands::explain::run(flags),
         Command::Ps(flags) => commands::tasks::ps::run(flags),

@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Context;
+use http::Method;
 use regency_client::{Answer, Denial, Http, RequestError};
 use serde_json::Value;
 
@@ -30,6 +31,8 @@ const LOOK_AGAIN: Duration = Duration::from_millis(100);
 pub(super) struct Operator {
     masters: Vec<String>,
     http: Http,
+    /// By it `/v2` tells a retry from the same command typed again.
+    idempotency_key: String,
 }
 
 /// Why a call failed.
@@ -61,7 +64,11 @@ pub(super) enum Failure {
 
 impl Operator {
     pub(super) fn new(Connection { masters, http }: Connection) -> Self {
-        Self { masters, http }
+        Self {
+            masters,
+            http,
+            idempotency_key: format!("{:032x}", rand::random::<u128>()),
+        }
     }
 
     /// A linearizable read of a path.
@@ -77,7 +84,8 @@ impl Operator {
 
     /// Sends a v1 API call that writes. It may be sent more than once, so it must be idempotent.
     pub(super) async fn write(&self, call: &Value) -> Result<(), Failure> {
-        self.until_answered(CALLS, Some(call)).await?;
+        self.until_answered(&Method::POST, CALLS, Some(call))
+            .await?;
         Ok(())
     }
 
@@ -87,13 +95,29 @@ impl Operator {
         path: &str,
         call: Option<&Value>,
     ) -> Result<Value, Failure> {
-        let (master, body) = self.until_answered(path, call).await?;
+        let method = if call.is_some() {
+            Method::POST
+        } else {
+            Method::GET
+        };
+        self.request(&method, path, call).await
+    }
+
+    /// The JSON that answers any idempotent request.
+    pub(super) async fn request(
+        &self,
+        method: &Method,
+        path: &str,
+        call: Option<&Value>,
+    ) -> Result<Value, Failure> {
+        let (master, body) = self.until_answered(method, path, call).await?;
         serde_json::from_slice(&body).map_err(|_| Failure::UnexpectedResponse(master))
     }
 
     /// Tries the masters in turn, following redirects, until one answers.
     async fn until_answered(
         &self,
+        method: &Method,
         path: &str,
         call: Option<&Value>,
     ) -> Result<(String, bytes::Bytes), Failure> {
@@ -107,7 +131,7 @@ impl Operator {
                 let mut address = master.clone();
                 // A redirect can be outdated during an election.
                 for _ in 0..3 {
-                    let answer = unhurried(|| self.send(&address, path, call)).await;
+                    let answer = unhurried(|| self.send(method, &address, path, call)).await;
                     match Denial::of(&answer) {
                         None => {}
                         // While a cluster is switched to TLS, another master may fit.
@@ -130,7 +154,7 @@ impl Operator {
                     // Somebody is there, and may have a leader soon.
                     deadline = begun + PATIENCE;
                     match answer.status.as_u16() {
-                        200 => return Ok((address, answer.body)),
+                        200 | 201 => return Ok((address, answer.body)),
                         307 => match redirect_target(&answer) {
                             Some(leader) => address = leader,
                             None => {
@@ -144,7 +168,10 @@ impl Operator {
                             may_be_done = true;
                             break;
                         }
-                        404 if call.is_none() => return Err(Failure::UnexpectedResponse(address)),
+                        // Of `/v2` it is JSON, and names what is missing.
+                        404 if call.is_none() && !answer.body.starts_with(b"{") => {
+                            return Err(Failure::UnexpectedResponse(address));
+                        }
                         _ => {
                             return Err(Failure::Refused {
                                 why: answer.text(),
@@ -171,6 +198,7 @@ impl Operator {
 
     async fn send(
         &self,
+        method: &Method,
         address: &str,
         path: &str,
         call: Option<&Value>,
@@ -178,15 +206,12 @@ impl Operator {
         let headers = [
             ("content-type", "application/json"),
             ("accept", "application/json"),
+            ("idempotency-key", &self.idempotency_key),
         ];
-        match call {
-            None => self.http.get(address, path, CALL_TIMEOUT).await,
-            Some(call) => {
-                let body = call.to_string().into();
-                let sent = self.http.post(address, path, &headers, body, CALL_TIMEOUT);
-                sent.await
-            }
-        }
+        let body = call.map(Value::to_string).unwrap_or_default().into();
+        self.http
+            .request(method.clone(), address, path, &headers, body, CALL_TIMEOUT)
+            .await
     }
 }
 

@@ -17,6 +17,7 @@ pub(crate) mod recover;
 pub(crate) mod roles;
 pub(crate) mod run;
 mod security;
+pub(crate) mod service;
 pub(crate) mod snapshot;
 pub(crate) mod status;
 mod table;

@@ -18,18 +18,18 @@ const LOOK_EVERY: Duration = Duration::from_secs(2);
 pub(crate) struct Flags {
     /// Its id, or as much of it as is unique.
     #[arg(value_name = "TASK")]
-    task: String,
+    pub(crate) task: String,
 
     /// Go on as more is written, until the task ends.
     #[arg(short, long)]
-    follow: bool,
+    pub(crate) follow: bool,
 
     /// The framework it is of, where several have a task of that id.
     #[arg(long, value_name = "FRAMEWORK_ID")]
-    framework: Option<String>,
+    pub(crate) framework: Option<String>,
 
     #[command(flatten)]
-    masters: Masters,
+    pub(crate) masters: Masters,
 }
 
 /// Copies what a task wrote to where it would have gone here.
@@ -37,7 +37,7 @@ pub(crate) fn run(flags: Flags) -> anyhow::Result<ExitCode> {
     ask::block_on(show(flags))
 }
 
-async fn show(flags: Flags) -> anyhow::Result<()> {
+pub(crate) async fn show(flags: Flags) -> anyhow::Result<()> {
     let connection = flags.masters.connection()?.with_members().await?;
     let operator = Operator::new(connection.clone());
     let task = find(&operator, &flags.task, flags.framework.as_deref()).await?;

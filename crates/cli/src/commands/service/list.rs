@@ -1,0 +1,42 @@
+//! `regency service list`.
+
+use serde::Deserialize as _;
+use serde_json::{Value, json};
+
+use super::api::{Api, App};
+use crate::commands::Common;
+use crate::commands::ask::print;
+use crate::commands::table::table;
+
+pub(super) async fn show(common: &Common) -> anyhow::Result<()> {
+    let api = Api::of(&common.masters).await?;
+    let (apps, mut reasons) =
+        tokio::try_join!(api.get::<Value>("/v2/apps", "/apps"), api.reasons())?;
+    if common.json {
+        return print(json!({"apps": apps, "waiting": reasons}));
+    }
+    let rows = Vec::<App>::deserialize(apps)?.into_iter().map(|app| {
+        let status = match reasons.remove(&app.id) {
+            Some(reason) => format!("waiting: {reason}"),
+            None if !app.deployments.is_empty() => "deploying".to_owned(),
+            None if app.instances == 0 => "suspended".to_owned(),
+            None => "deployed".to_owned(),
+        };
+        let healthy = if app.health_checks.is_empty() {
+            "-".to_owned()
+        } else {
+            app.tasks_healthy.to_string()
+        };
+        [
+            app.id,
+            format!("{}/{}", app.tasks_running, app.instances),
+            healthy,
+            app.version,
+            status,
+        ]
+    });
+    print(table(
+        ["app", "running", "healthy", "version", "status"],
+        rows,
+    ))
+}

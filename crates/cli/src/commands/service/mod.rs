@@ -1,0 +1,208 @@
+//! `regency service`: apps that the masters keep running, through Marathon's API.
+
+mod api;
+mod file;
+mod list;
+mod progress;
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use http::Method;
+use serde_json::{Value, json};
+
+use self::api::{Api, Change, app_path};
+use super::ask::{block_on, print};
+use super::tasks::logs;
+use super::{Common, Masters};
+
+/// What to do.
+#[derive(Debug, Clone, clap::Subcommand)]
+pub(crate) enum Service {
+    /// Create or replace what a file defines: an app, a list of apps, or a group.
+    #[command(visible_alias = "deploy")]
+    Apply {
+        /// Marathon's JSON, or the same as YAML.
+        file: PathBuf,
+        #[command(flatten)]
+        flags: DeployFlags,
+    },
+    /// List apps, and why they wait.
+    List(Common),
+    /// Change the number of instances.
+    Scale {
+        /// The id of the app.
+        app: String,
+        /// How many are to run.
+        instances: u32,
+        #[command(flatten)]
+        flags: DeployFlags,
+    },
+    /// Replace all instances, as an upgrade does.
+    Restart {
+        /// The id of the app.
+        app: String,
+        #[command(flatten)]
+        flags: DeployFlags,
+    },
+    /// Undo the deployment in progress, or else go back to the previous version.
+    Rollback {
+        /// The id of the app.
+        app: String,
+        /// Go to this one of 'regency service versions' instead.
+        #[arg(long, value_name = "VERSION")]
+        to: Option<String>,
+        #[command(flatten)]
+        flags: DeployFlags,
+    },
+    /// List the versions of an app, the newest first.
+    Versions {
+        /// The id of the app.
+        app: String,
+        #[command(flatten)]
+        common: Common,
+    },
+    /// Stop all instances and delete the app.
+    Remove {
+        /// The id of the app.
+        app: String,
+        #[command(flatten)]
+        flags: DeployFlags,
+    },
+    /// Show what the newest instance wrote, or else the last one that failed.
+    Logs {
+        /// The id of the app.
+        app: String,
+        /// Go on as more is written, until the instance ends.
+        #[arg(short, long)]
+        follow: bool,
+        #[command(flatten)]
+        masters: Masters,
+    },
+}
+
+/// Flags of whatever starts a deployment.
+#[derive(Debug, Clone, clap::Args)]
+pub(crate) struct DeployFlags {
+    /// Cancel a deployment of the same app that is in progress.
+    #[arg(long)]
+    force: bool,
+
+    /// Do not wait for the end of the deployment.
+    #[arg(long)]
+    detach: bool,
+
+    /// Fail if the deployment takes longer. It goes on all the same.
+    #[arg(long, value_parser = humantime::parse_duration, default_value = "10m", value_name = "TIME")]
+    timeout: Duration,
+
+    #[command(flatten)]
+    common: Common,
+}
+
+pub(crate) fn run(command: Service) -> anyhow::Result<ExitCode> {
+    block_on(async {
+        let (change, flags) = match command {
+            Service::List(common) => return list::show(&common).await,
+            Service::Logs {
+                app,
+                follow,
+                masters,
+            } => {
+                let task = Api::of(&masters).await?.app(&app).await?.task_to_read();
+                let task = task.with_context(|| {
+                    format!("{app} has no instance; 'regency service list' says why")
+                })?;
+                return logs::show(logs::Flags {
+                    task,
+                    follow,
+                    framework: None,
+                    masters,
+                })
+                .await;
+            }
+            Service::Versions { app, common } => {
+                let versions = Api::of(&common.masters).await?.versions(&app).await?;
+                return print(if common.json {
+                    json!(versions).to_string()
+                } else {
+                    versions.join("\n")
+                });
+            }
+            Service::Apply { file, flags } => (file::read(&file)?, flags),
+            Service::Scale {
+                app,
+                instances,
+                flags,
+            } => (
+                Change::new(
+                    Method::PATCH,
+                    app_path(&app),
+                    json!({"instances": instances}),
+                ),
+                flags,
+            ),
+            Service::Restart { app, flags } => (
+                Change::new(Method::POST, app_path(&app) + "/restart", Value::Null),
+                flags,
+            ),
+            Service::Remove { app, flags } => (
+                Change::new(Method::DELETE, app_path(&app), Value::Null),
+                flags,
+            ),
+            Service::Rollback { app, to, mut flags } => {
+                // On a deployment, `force` would cancel it and leave the app as it is.
+                flags.force &= to.is_some();
+                (
+                    rollback(&Api::of(&flags.common.masters).await?, &app, to).await?,
+                    flags,
+                )
+            }
+        };
+        deploy(&change, &flags).await
+    })
+}
+
+async fn rollback(api: &Api, app: &str, to: Option<String>) -> anyhow::Result<Change> {
+    let version = match (to, api.app(app).await?.deployments.first()) {
+        (Some(version), _) => version,
+        (None, Some(running)) => {
+            return Ok(Change::new(
+                Method::DELETE,
+                format!("/v2/deployments/{}", running.id),
+                Value::Null,
+            ));
+        }
+        (None, None) => api
+            .versions(app)
+            .await?
+            .into_iter()
+            .nth(1)
+            .with_context(|| format!("{app} has no earlier version"))?,
+    };
+    Ok(Change::new(
+        Method::PUT,
+        app_path(app),
+        json!({"version": version}),
+    ))
+}
+
+async fn deploy(change: &Change, flags: &DeployFlags) -> anyhow::Result<()> {
+    let api = Api::of(&flags.common.masters).await?;
+    let begun = api.change(change, flags.force).await?;
+    let (id, version) = (&begun.deployment_id, &begun.version);
+    if !flags.detach {
+        let followed = tokio::time::timeout(flags.timeout, progress::follow(&api, id)).await;
+        followed.ok().with_context(|| {
+            let waited = humantime::format_duration(flags.timeout);
+            format!("deployment {id} is still in progress after {waited}; 'regency service rollback APP' undoes it")
+        })??;
+    }
+    match (flags.common.json, flags.detach) {
+        (true, _) => print(serde_json::to_string(&begun)?),
+        (false, true) => print(format!("deployment {id} started, version {version}")),
+        (false, false) => print(format!("deployed, version {version}")),
+    }
+}
