@@ -103,3 +103,17 @@ async fn an_agent_outlives_a_disk_without_inodes() {
     assert!(disk.state().files_free() > disk.state().files() / 2);
     agent.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "mounts a file system"]
+async fn output_that_finds_no_space_is_counted() {
+    let (master, _disk, mut agent) = pair("size=8m", &[]);
+    let noisy = master.launch("noisy", "head -c 20M /dev/zero");
+    master.wait_for("noisy", noisy, "TASK_FINISHED").await;
+    let (_, metrics) = agent.get(&master, "/metrics").await;
+    let name = "regency_agent_output_dropped_bytes_total{reason=\"unwritten\"} ";
+    let dropped = metrics.lines().find_map(|line| line.strip_prefix(name));
+    let dropped: u64 = dropped.expect(name).parse().expect("a number");
+    assert!((12..20).contains(&(dropped >> 20)), "{dropped}");
+    agent.stop().await;
+}
