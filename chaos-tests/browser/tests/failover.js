@@ -20,6 +20,8 @@ module.exports = async (test, cluster) => {
     await audit(tab, 'no-leader');
     await Promise.all([cluster.restart(other), cluster.restart(leader)]);
     await isLive(tab);
+    // The change is recorded.
+    await tab.locator('a[href*="#term-"]').waitFor();
   });
 
   await test('the leader is killed, and pages name the new one by themselves', async (tab) => {
@@ -42,6 +44,6 @@ module.exports = async (test, cluster) => {
     await tab.locator('a[href*="#term-"]').click();
     await shows(tab, '.changes :target', /first commit\s*\d+ ms/);
     await shows(tab, '.changes li', new RegExp(`master ${old.id} → .*old leader`));
-    assert(await tab.locator('.lanes svg').count() >= 2);
+    assert(await tab.locator('.lanes svg').count() >= 3, 'lanes of two masters, and of the outages');
   });
 };

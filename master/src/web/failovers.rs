@@ -29,18 +29,24 @@ fn lanes(state: &State) -> Option<Markup> {
     let first = state.leader_changes().next()?.wall;
     let since_first = |wall: WallTime| wall.0.saturating_sub(first.0) as f64;
     let whole = since_first(state.wall());
-    // The current term is recorded as a change only when the agents are back.
-    let current = state.term().map(|term| (term.master.node, term.wall, None));
-    let earlier = state
-        .leader_changes()
-        .rev()
-        .map(|change| (change.to.node, change.wall, change.outage()));
     let mut lanes: BTreeMap<NodeId, Vec<Span>> = BTreeMap::new();
-    let (mut outages, mut end) = (Vec::new(), whole);
-    for (node, wall, outage) in current.into_iter().chain(earlier) {
-        let began = since_first(wall);
-        lanes.entry(node).or_default().push(("used", began, end));
-        end = (began - outage.map_or(0.0, |ms| ms.0 as f64)).max(0.0);
+    // The current term is recorded as a change only when the agents are back.
+    let current = state.term()?;
+    let mut end = since_first(current.wall);
+    lanes.insert(current.master.node, vec![("used", end, whole)]);
+    let (mut outages, mut last_leader, mut has_gaps) = (Vec::new(), None, false);
+    for change in state.leader_changes().rev() {
+        let began = since_first(change.wall);
+        // Somebody led in between, and did not live to record it.
+        let is_gap = last_leader.is_some_and(|node| node != change.to.node);
+        let class = if is_gap { "offered" } else { "used" };
+        lanes
+            .entry(change.to.node)
+            .or_default()
+            .push((class, began, end));
+        has_gaps |= is_gap;
+        last_leader = change.from.as_ref().map(|from| from.node);
+        end = (began - change.outage().map_or(0.0, |ms| ms.0 as f64)).max(0.0);
         outages.push(("outage", end, began));
     }
     Some(html! {
@@ -52,6 +58,9 @@ fn lanes(state: &State) -> Option<Markup> {
             span { "no writes" }
             (bar(whole, outages))
             div.axis.dim { (at(first)) (at(state.wall())) }
+        }
+        @if has_gaps {
+            p.legend { (swatch("offered")) "for a part of this time: the next leader was replaced before it recorded its change" }
         }
     })
 }
