@@ -88,7 +88,11 @@ class Framework {
   async launch(id, command, { cpus = 0.1, mem = 32, inGroup, ...more } = {}) {
     await this.want(true);
     const room = ({ resources }) => resources.find(({ name }) => name === 'cpus')?.scalar.value ?? 0;
-    const offer = await until(`there is an offer for ${id}`, () => this.offers.sort((a, b) => room(b) - room(a)).find((one) => room(one) >= cpus));
+    const offer = await until(`there is an offer for ${id}`, () => {
+      const best = this.offers.sort((a, b) => room(b) - room(a)).find((one) => room(one) >= cpus);
+      // Small ones would use up the quota.
+      return best ?? this.decline();
+    });
     this.offers = this.offers.filter((one) => one !== offer);
     const task = { task_id: { value: id }, name: id, agent_id: offer.agent_id, command: { value: command }, resources: scalars({ cpus, mem, disk: mem }), ...more };
     const executor = { type: 'DEFAULT', executor_id: { value: 'group' }, framework_id: this.info.id, resources: scalars({ cpus: 0.1, mem: 32, disk: 32 }) };

@@ -13,8 +13,10 @@ const isWanted = (part) => only?.includes(part) ?? true;
 only?.forEach((part) => require(`./tests/${part}`));
 
 const FLAGS = [
+  // A browser beside the masters is no reason for an election.
+  '--timing=wan',
   '--agents=3', '--agent-resources=cpus:8;mem:16384;disk:65536', '--agent-flag=--attributes=rack:r1',
-  '--master-flag=--ui=full', '--master-flag=--allocation-interval=200ms',
+  '--agent-flag=--max-stdout-size=40KB', '--master-flag=--ui=full', '--master-flag=--allocation-interval=200ms',
 ];
 const FAILING = 'for n in 1 2 3 4 5 6; do echo "part $n of 8 written"; done; mkdir out; '
   + 'echo "warning: part 7 is slow" >&2; echo "error: orders.csv, line 4711: expected 9 fields, found 8" >&2; exit 3';

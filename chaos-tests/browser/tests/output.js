@@ -18,22 +18,29 @@ module.exports = async (test, cluster, { store }) => {
     const hosts = new Set();
     tab.on('request', (request) => hosts.add(new URL(request.url()).host));
     const gate = `${cluster.dir}/gate`;
-    const command = `seq 15000; until [ -e '${gate}' ]; do sleep 0.1; done; printf 'caf\\303\\251 \\377 done\\n'`;
+    const after = (n) => `until [ -e '${gate}${n}' ]; do sleep 0.1; done`;
+    const command = `seq 15000; ${after(1)}; printf 'caf\\303\\251 \\377 done\\n'; ${after(2)}; seq -f %099g 20000; echo end`;
     await store.launch('talker', command, { inGroup: true });
     await open(tab, master, store.pageOf('talker'));
     await shows(tab, 'pre', '15000');
     await tab.reload();
-    fs.writeFileSync(gate, '');
+    fs.writeFileSync(`${gate}1`, '');
     const stdout = tab.locator('.file', { has: tab.getByRole('heading', { name: 'stdout' }) });
     await shows(tab, 'pre', 'done');
     const tail = await stdout.locator('pre').textContent();
-    await shows(tab, '.heading', 'FINISHED');
     const [download] = await Promise.all([tab.waitForEvent('download'), click(stdout, 'Download')]);
     const whole = fs.readFileSync(await download.path(), 'utf8');
     assert(whole.includes('14999\n15000\ncafé \ufffd done\n'));
     await click(stdout, 'Earlier');
     await tab.waitForURL(/end=/);
     assert(await tab.textContent('pre') + tail === whole, 'the parts are not the file');
+
+    // More than the agent keeps of rotated output.
+    await click(tab, 'End of file');
+    await shows(tab, 'pre', 'done');
+    fs.writeFileSync(`${gate}2`, '');
+    await shows(tab, 'pre', /bytes skipped[^]*20000\nend/);
+    assert.equal(await tab.locator('.scroll').evaluate((box) => box.scrollTop), 0, 'the end is in view');
     assert.deepEqual([...hosts], [master.http]);
   });
 
