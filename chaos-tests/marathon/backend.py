@@ -24,7 +24,8 @@ class Handler(BaseHTTPRequestHandler):
 
 signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
 # Running, but not ready: a request that came now would fail.
-time.sleep(0.5)
+time.sleep(1.5)
+ThreadingHTTPServer.request_queue_size = 128
 server = ThreadingHTTPServer(('127.0.0.1', int(os.environ['PORT_HTTP'])), Handler)
 threading.Thread(target=server.serve_forever, daemon=True).start()
 signal.sigwait([signal.SIGTERM])

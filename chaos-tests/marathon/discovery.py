@@ -6,10 +6,10 @@ import socket
 import subprocess
 import sys
 import threading
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
+from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 
-import requests
 from cluster import PATIENCE_SECONDS
 from marathon import MarathonApp
 
@@ -31,12 +31,14 @@ def running(*command):
             process.kill()
 
 
-def get(url):
+def get(address, path='/'):
     """Status and body, or 0 and the error."""
     try:
-        response = requests.get(url, timeout=PATIENCE_SECONDS)
-        return response.status_code, response.text
-    except requests.RequestException as error:
+        with closing(HTTPConnection(address, timeout=PATIENCE_SECONDS)) as connection:
+            connection.request('GET', path)
+            response = connection.getresponse()
+            return response.status, response.read().decode()
+    except (OSError, HTTPException) as error:
         return 0, str(error)
 
 
@@ -59,8 +61,8 @@ def traefik(scene):
     answers, done = [], threading.Event()
 
     def ask():
-        while not done.wait(0.005):
-            answers.append(get('http://' + address))
+        while not done.wait(0.1):
+            answers.append(get(address))
 
     # Its event stream is at the first endpoint, the leader. No middleware retries.
     with running(
@@ -68,9 +70,11 @@ def traefik(scene):
             '--entryPoints.web.address=' + address, '--providers.providersThrottleDuration=200ms',
             '--providers.marathon.endpoint=' + ','.join(scene.servers()),
             '--providers.marathon.respectReadinessChecks=true'):
-        until('Traefik has a route', lambda: get('http://' + address)[0] == 200)
-        loop = threading.Thread(target=ask, daemon=True)
-        loop.start()
+        until('Traefik has a route', lambda: get(address)[0] == 200)
+        # Many, so that a slow answer leaves no time without requests.
+        loops = [threading.Thread(target=ask, daemon=True) for _ in range(20)]
+        for loop in loops:
+            loop.start()
         until('each instance has answered', lambda: answers_of(scene, '1') <= set(answers))
         upgrade = client.update_app('site', MarathonApp(env={'RELEASE': '2'}))
         for launched in [2, 4]:
@@ -78,9 +82,10 @@ def traefik(scene):
             assert client.list_deployments()
             scene.kill_leader()
         scene.deployed()
-        until('only new instances answer', lambda: set(answers[-20:]) == answers_of(scene, '2'))
+        until('only new instances answer', lambda: set(answers[-100:]) == answers_of(scene, '2'))
         done.set()
-        loop.join()
+        for loop in loops:
+            loop.join()
     failed = [answer for answer in answers if answer[0] != 200]
     print('%d requests through Traefik, %d failed' % (len(answers), len(failed)))
     assert not failed, failed[:10]
@@ -96,7 +101,7 @@ def prometheus(scene):
     }]}))
 
     def scraped():
-        status, body = get('http://%s/api/v1/query?query=release==2' % address)
+        status, body = get(address, '/api/v1/query?query=release==2')
         return status == 200 and {series['metric']['task'] for series in json.loads(body)['data']['result']}
 
     tasks = scene.tasks('site')
