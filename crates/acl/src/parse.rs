@@ -183,6 +183,12 @@ impl Reader {
             ),
             _ => {}
         }
+        for padded in values.iter().filter(|value| value.trim() != **value) {
+            self.warn(
+                at,
+                format!("{padded:?} matches only a name with the same blanks; remove them"),
+            );
+        }
         some(at, objects, values)
     }
 }

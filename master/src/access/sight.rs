@@ -5,6 +5,7 @@ use std::sync::Arc;
 use regency_access::{Action, Caller, Denied};
 use regency_state::model::{Executor, Framework, Task};
 use regency_state::{State, Visibility};
+use regency_types::FrameworkId;
 use regency_wire::v1::master::Event;
 
 use super::needs::{executor_user, framework_user, task_user};
@@ -95,12 +96,18 @@ impl Sight {
 
     /// The event as this caller may see it.
     pub(crate) fn event(&self, told: &Told, about: Option<&About>) -> Option<Event> {
-        let is_visible = about.is_none_or(|About { user, executor }| {
-            self.shows_framework(user)
-                && told
-                    .task()
-                    .is_none_or(|task| self.shows_task(user, task, executor.as_ref()))
-        });
+        let is_visible = about.is_none_or(
+            |About {
+                 framework,
+                 user,
+                 executor,
+             }| {
+                self.shows_framework(framework, user)
+                    && told
+                        .task()
+                        .is_none_or(|task| self.shows_task(user, task, executor.as_ref()))
+            },
+        );
         let mut event = is_visible.then(|| told.event())?;
         if let Some(added) = &mut event.agent_added {
             let agent = &mut added.agent;
@@ -126,9 +133,12 @@ impl Sight {
         Some(event)
     }
 
-    fn shows_framework(&self, user: &str) -> bool {
-        self.caller
-            .may(Action::ViewFrameworks, Some(framework_user(user)))
+    /// That of services runs the apps of all users, each of whom must find their own tasks.
+    fn shows_framework(&self, id: &FrameworkId, user: &str) -> bool {
+        regency_services::framework::is_reserved(id.as_str())
+            || self
+                .caller
+                .may(Action::ViewFrameworks, Some(framework_user(user)))
     }
 
     fn shows_task(&self, user: &str, task: &Task, executor: Option<&Arc<Executor>>) -> bool {
@@ -144,7 +154,7 @@ impl Sight {
 
 impl Visibility for Sight {
     fn framework(&self, framework: &Framework) -> bool {
-        self.shows_framework(&framework.spec.user)
+        self.shows_framework(&framework.id, &framework.spec.user)
     }
 
     fn task(&self, framework: &Framework, task: &Task, executor: Option<&Arc<Executor>>) -> bool {

@@ -57,6 +57,7 @@ fn what_never_applies_is_a_warning() {
             &roles(&[("type=none", "ANY")]),
             r#"did you mean type: "NONE"?"#,
         ),
+        (&roles(&[("ops ", "ANY")]), "the same blanks"),
         (&roles(&[("ops", "")]), "view_roles[0].roles: has no values"),
         (
             &roles(&[("a,b", "x/%"), ("c", "x"), ("b", "x/y,x/z/%")]),

@@ -78,6 +78,7 @@ pub enum Told {
 /// Whose an event is, for those who may not see all.
 #[derive(Debug, Clone)]
 pub(crate) struct About {
+    pub(crate) framework: FrameworkId,
     /// Of its framework.
     pub(crate) user: String,
     /// Of its task.
@@ -113,6 +114,7 @@ impl Told {
         };
         let framework = states.iter().find_map(|state| state.framework(&id));
         Some(About {
+            framework: id,
             user: framework.map(|f| f.spec.user.clone()).unwrap_or_default(),
             executor: states
                 .iter()
