@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use crate::apps::App;
 use crate::outages::Outage;
 pub use crate::shown::{AgentShown, Picture, Shown};
 
@@ -57,6 +58,8 @@ pub struct History {
     pub damages: Vec<Damage>,
     /// Agents that were marked gone.
     pub removals: Vec<Removal>,
+    /// Apps that were upgraded.
+    pub apps: Vec<App>,
 }
 
 impl History {

@@ -5,11 +5,12 @@
 //!   in the program.
 //! - [`links`], [`namespaces`] and [`disk`]: injected faults of the network between masters, and of their disks.
 //! - [`faults`]: injects faults and checks that they take effect. Wrong behaviour of the cluster is a [`finding`].
-//! - [`workload`]: clients that use the public APIs and record the [`history`].
+//! - [`workload`]: clients that use the public APIs and record the [`history`], with that of [`apps`].
 //! - [`invariants`]: checks on that history, with [`linearizable`].
 //! - [`run`]: a whole run; [`epochs`] continues one after a restore from a backup.
 //! - [`report`], [`page`] and [`live`]: the results as JSON and HTML, and the progress output.
 
+pub mod apps;
 pub mod command;
 pub mod disk;
 pub mod driver;

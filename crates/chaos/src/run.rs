@@ -29,7 +29,7 @@ use crate::workload::{Clients, TASK_PREFIX};
 /// Invariants that only some scenarios test; all others must be tested by every run with the necessary
 /// clients. On a user's own cluster, state comparisons depend on its flags, and its processes cannot be
 /// observed.
-const ONLY_SOMETIMES: [&str; 2] = ["I8", "I17"];
+const ONLY_SOMETIMES: [&str; 4] = ["I8", "I17", "S1", "S4"];
 const ONLY_LOCAL: [&str; 3] = ["I13", "I18", "crashes"];
 /// Invariants that a harness error can violate.
 const LIVENESS: [&str; 1] = ["I16"];
@@ -388,6 +388,9 @@ async fn pending_recovery<D: Driver>(
     }
     if clients.framework_ended() {
         pending.push("the framework stopped".to_owned());
+    }
+    if clients.deploys() {
+        pending.push("a deployment has not finished".to_owned());
     }
     let open = clients.open.borrow().clone();
     if !open.is_empty() {

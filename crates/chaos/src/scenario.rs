@@ -63,6 +63,7 @@ const EMBEDDED: &[(&str, &str)] = &[
     ("kills", include_str!("../scenarios/kills.toml")),
     ("untold", include_str!("../scenarios/untold.toml")),
     ("upgrade", include_str!("../scenarios/upgrade.toml")),
+    ("services", include_str!("../scenarios/services.toml")),
     ("mixed", include_str!("../scenarios/mixed.toml")),
     ("everything", include_str!("../scenarios/everything.toml")),
 ];
@@ -343,6 +344,8 @@ pub struct Workload {
     pub settings: bool,
     /// Frameworks that disconnect without TEARDOWN, and may return.
     pub visitors: u32,
+    /// Apps that are upgraded again and again through `/v2`.
+    pub apps: u32,
 }
 
 impl Default for Workload {
@@ -357,6 +360,7 @@ impl Default for Workload {
             watchers: 2,
             settings: true,
             visitors: 1,
+            apps: 0,
         }
     }
 }

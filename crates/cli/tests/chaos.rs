@@ -80,6 +80,31 @@ fn a_mixed_run_kills_for_real_and_keeps_every_promise() {
 }
 
 #[test]
+fn deployments_keep_their_rules_while_leaders_die() {
+    let _turn = turn();
+    let dir = tempfile::tempdir().expect("a directory");
+    let json = dir.path().join("report.json");
+    let output = chaos(&[
+        "run",
+        "--scenario=services",
+        "--seed=1",
+        "--for=5m",
+        "--kills=10",
+        "--json",
+        &json.to_string_lossy(),
+    ]);
+    let said = format!("{}{}", text(&output.stdout), text(&output.stderr));
+    assert_eq!(output.status.code(), Some(0), "{said}");
+    let verdicts = read(&json).verdicts;
+    for id in ["S1", "S2", "S3", "S4"] {
+        assert!(
+            verdicts.iter().any(|it| it.id == id && it.holds()),
+            "{id}: {said}"
+        );
+    }
+}
+
+#[test]
 fn a_replay_strikes_as_the_report_tells_and_a_run_without_its_faults_is_void() {
     let _turn = turn();
     let dir = tempfile::tempdir().expect("a directory");

@@ -23,6 +23,7 @@ mod i16_healing;
 mod i17_damage;
 mod i18_memory;
 mod linearizability;
+mod services;
 
 use serde::{Deserialize, Serialize};
 
@@ -84,7 +85,7 @@ impl Verdict {
 /// Checks all of them.
 #[must_use]
 pub fn judge(history: &History) -> Vec<Verdict> {
-    vec![
+    let mut verdicts = vec![
         i01_launches::check(history),
         i02_offers::check(history),
         i03_resources::check(history),
@@ -106,7 +107,9 @@ pub fn judge(history: &History) -> Vec<Verdict> {
         i18_memory::check(history),
         crashes::check(history),
         findings::check(history),
-    ]
+    ];
+    verdicts.extend(services::check(history));
+    verdicts
 }
 
 /// Constructed histories for tests.

@@ -1,5 +1,6 @@
 //! Clients that use the public APIs during the faults, and record everything.
 
+mod apps;
 mod observer;
 pub(crate) mod operator;
 mod pictures;
@@ -43,6 +44,7 @@ pub struct Clients {
     phase: watch::Sender<Phase>,
     running: Vec<JoinHandle<()>>,
     visitors: Vec<JoinHandle<anyhow::Result<()>>>,
+    deployers: Vec<JoinHandle<anyhow::Result<()>>>,
     framework: Option<JoinHandle<anyhow::Result<()>>>,
     /// Tasks without a terminal state.
     pub open: watch::Receiver<Vec<String>>,
@@ -101,6 +103,11 @@ impl Clients {
                 tokio::spawn(watchers::watch(Arc::clone(record), reader, rng))
             })
             .collect();
+        let deployers = (0..workload.apps)
+            .map(|_| {
+                tokio::spawn(apps::Deployer::new(record, &run, ledger.as_ref()).run(seen.clone()))
+            })
+            .collect();
         let (open_tasks, open) = watch::channel(Vec::new());
         let framework = workload.tasks.then(|| {
             let rng = StdRng::seed_from_u64(rng.random());
@@ -116,6 +123,7 @@ impl Clients {
             phase,
             running,
             visitors,
+            deployers,
             framework,
             open,
             watching,
@@ -133,6 +141,12 @@ impl Clients {
         self.framework.as_ref().is_some_and(JoinHandle::is_finished)
     }
 
+    /// Whether an app is still being deployed or deleted.
+    #[must_use]
+    pub fn deploys(&self) -> bool {
+        !self.deployers.iter().all(JoinHandle::is_finished)
+    }
+
     /// Stops all clients. Returns errors of clients that ended early: a refusal is a finding, anything else a
     /// harness error.
     pub async fn end(self) -> Vec<anyhow::Error> {
@@ -144,9 +158,9 @@ impl Clients {
         for task in self.running.into_iter().chain(self.watching) {
             errors.extend(failure(task.await.map(Ok)));
         }
-        for visitor in self.visitors {
-            visitor.abort();
-            errors.extend(failure(visitor.await));
+        for client in self.visitors.into_iter().chain(self.deployers) {
+            client.abort();
+            errors.extend(failure(client.await));
         }
         if let Some(mut framework) = self.framework {
             match tokio::time::timeout(TEARDOWN_TIMEOUT, &mut framework).await {

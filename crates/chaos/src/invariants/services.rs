@@ -1,0 +1,217 @@
+//! S1 to S4: the rules of deployments, by what masters showed and by what the instances themselves wrote.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::Verdict;
+use crate::apps::{App, AppRead};
+use crate::history::History;
+
+/// None for a run without apps.
+pub(super) fn check(history: &History) -> Vec<Verdict> {
+    if history.apps.is_empty() {
+        return Vec::new();
+    }
+    vec![
+        capacity(history),
+        once(history),
+        kept(history),
+        continued(history),
+    ]
+}
+
+/// Each read with the revision that was acknowledged before it.
+fn reads(app: &App) -> impl Iterator<Item = (usize, &AppRead)> {
+    let all = app.deployments.iter().enumerate();
+    all.flat_map(|(revision, deployment)| deployment.reads.iter().map(move |read| (revision, read)))
+}
+
+impl Verdict {
+    fn require(&mut self, holds: bool, how: impl FnOnce() -> String) {
+        self.count_check();
+        if !holds {
+            self.violated(how());
+        }
+    }
+}
+
+fn capacity(history: &History) -> Verdict {
+    let mut verdict = Verdict::new(
+        "S1",
+        "A deployment never takes the healthy instances below minimumHealthCapacity",
+    );
+    // The loss of an agent may.
+    for app in history.apps.iter().filter(|_| history.removals.is_empty()) {
+        let (id, min) = (&app.id, app.healthy_min);
+        for (revision, read) in reads(app).filter(|(revision, _)| *revision > 0) {
+            verdict.require(read.healthy >= min, || {
+                format!(
+                    "{id}, revision {revision}: {} healthy, not {min}",
+                    read.healthy
+                )
+            });
+        }
+        let mut healthy = BTreeSet::new();
+        for (what, task) in &app.ledger {
+            if what == "healthy" {
+                healthy.insert(task);
+            } else if what == "stop" && healthy.remove(task) {
+                verdict.require(healthy.len() >= min, || {
+                    format!(
+                        "{task} was stopped with {} others healthy, not {min}",
+                        healthy.len()
+                    )
+                });
+            }
+        }
+    }
+    verdict
+}
+
+fn once(history: &History) -> Verdict {
+    let mut verdict = Verdict::new(
+        "S2",
+        "No instance starts twice, and there are never more than maximumOverCapacity allows",
+    );
+    for app in &history.apps {
+        let (id, max) = (&app.id, app.instances_max);
+        for (revision, read) in reads(app) {
+            verdict.require(read.instances <= max, || {
+                format!(
+                    "{id}, revision {revision}: {} instances, over {max}",
+                    read.instances
+                )
+            });
+        }
+        let mut started = BTreeSet::new();
+        for (_, task) in app.ledger.iter().filter(|(what, _)| what == "start") {
+            verdict.require(started.insert(task), || format!("{task} started twice"));
+        }
+    }
+    verdict
+}
+
+fn kept(history: &History) -> Verdict {
+    let mut verdict = Verdict::new("S3", "No app and no acknowledged change of it is forgotten");
+    for app in &history.apps {
+        for (revision, read) in reads(app) {
+            verdict.require(read.revision == Some(revision), || {
+                format!(
+                    "{}: revision {:?} was shown after {revision} was acknowledged",
+                    app.id, read.revision
+                )
+            });
+        }
+    }
+    verdict
+}
+
+/// One check for each new leader that found a deployment in progress.
+fn continued(history: &History) -> Verdict {
+    let mut verdict = Verdict::new(
+        "S4",
+        "A new leader finishes the deployments of the one before",
+    );
+    let led = history
+        .leaders
+        .iter()
+        .rev()
+        .filter(|leader| leader.master.is_some());
+    let begins: BTreeMap<_, _> = led.map(|leader| (leader.term, leader.at_us)).collect();
+    for (term, at_us) in begins.into_iter().skip(1) {
+        let all = history.apps.iter().flat_map(|app| &app.deployments);
+        let mut open = all
+            .filter(|it| (it.from_us..it.running_us).contains(&at_us))
+            .peekable();
+        if open.peek().is_some() {
+            // A run that the harness broke off has not waited for them.
+            let holds = history.not_healed.is_empty() || open.all(|it| it.finished);
+            verdict.require(holds, || {
+                format!("a deployment from before term {term} never finished")
+            });
+        }
+    }
+    verdict
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::apps::Deployment;
+    use crate::history::Leader;
+
+    /// The rules that do not hold after a change to a sound upgrade of one instance.
+    fn broken_by(change: impl FnOnce(&mut App)) -> Vec<String> {
+        let deployment = |revision, healthy| Deployment {
+            from_us: 0,
+            running_us: 9,
+            finished: true,
+            reads: vec![AppRead {
+                revision: Some(revision),
+                instances: 2,
+                healthy,
+            }],
+        };
+        let ledger = [
+            ("start", "a"),
+            ("healthy", "a"),
+            ("start", "b"),
+            ("healthy", "b"),
+            ("stop", "a"),
+        ];
+        let mut app = App {
+            id: "app".to_owned(),
+            healthy_min: 1,
+            instances_max: 2,
+            deployments: vec![deployment(0, 0), deployment(1, 1)],
+            ledger: ledger
+                .map(|(what, task)| (what.to_owned(), task.to_owned()))
+                .into(),
+        };
+        change(&mut app);
+        let history = History {
+            apps: vec![app],
+            leaders: [1, 2]
+                .map(|term| Leader {
+                    at_us: term,
+                    master: Some(term),
+                    term,
+                    old: false,
+                })
+                .into(),
+            not_healed: vec!["something".to_owned()],
+            ..History::default()
+        };
+        check(&history)
+            .into_iter()
+            .filter(|it| !it.holds())
+            .map(|it| it.id)
+            .collect()
+    }
+
+    #[test]
+    fn each_rule_finds_its_violation() {
+        assert!(broken_by(|_| ()).is_empty());
+        assert_eq!(
+            broken_by(|app| app.deployments[1].reads[0].healthy = 0),
+            ["S1"]
+        );
+        assert_eq!(broken_by(|app| app.ledger.swap(3, 4)), ["S1"]);
+        assert_eq!(
+            broken_by(|app| app.deployments[1].reads[0].instances = 3),
+            ["S2"]
+        );
+        assert_eq!(
+            broken_by(|app| app.ledger.push(app.ledger[0].clone())),
+            ["S2"]
+        );
+        assert_eq!(
+            broken_by(|app| app.deployments[1].reads[0].revision = Some(0)),
+            ["S3"]
+        );
+        assert_eq!(
+            broken_by(|app| app.deployments[0].reads[0].revision = None),
+            ["S3"]
+        );
+        assert_eq!(broken_by(|app| app.deployments[1].finished = false), ["S4"]);
+    }
+}

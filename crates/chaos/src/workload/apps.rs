@@ -1,0 +1,197 @@
+//! An operator that upgrades an app as soon as its last deployment has ended.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::{Method, StatusCode};
+use regency_client::{Answer, Http};
+use serde_json::{Value, json};
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+use super::Phase;
+use crate::apps::{App, AppRead, Deployment};
+use crate::finding::expect;
+use crate::record::Record;
+
+const INSTANCES: usize = 4;
+/// Least healthy and most instances: apps take turns with these.
+const STRATEGIES: [(usize, usize); 3] = [(4, 5), (2, 4), (3, 6)];
+/// Masters hold a request for 5 s during an election.
+const TIMEOUT: Duration = Duration::from_secs(6);
+const PAUSE: Duration = Duration::from_millis(100);
+/// It is not healthy at first, so that a deployment that does not wait is noticed.
+const COMMAND: &str = r#"sign() { echo "$1 $MESOS_TASK_ID" >> "$LEDGER"; }
+trap 'sign stop; exit' TERM
+sign start; sleep 0.5; sign healthy; : > "$MESOS_SANDBOX/healthy"
+sleep 86400 & wait; sign stop"#;
+
+pub(super) struct Deployer {
+    record: Arc<Record>,
+    http: Http,
+    /// Its place in the history.
+    number: usize,
+    id: String,
+    ledger: Option<PathBuf>,
+    /// Masters are asked in turn.
+    turn: usize,
+}
+
+impl Deployer {
+    pub(super) fn new(record: &Arc<Record>, run: &str, ledger_dir: Option<&PathBuf>) -> Self {
+        let mut history = record.history();
+        let number = history.apps.len();
+        let id = format!("{run}-app-{number}");
+        let (healthy_min, instances_max) = STRATEGIES[number % STRATEGIES.len()];
+        history.apps.push(App {
+            id: id.clone(),
+            healthy_min,
+            instances_max,
+            ..App::default()
+        });
+        Self {
+            record: Arc::clone(record),
+            http: record.http(),
+            number,
+            ledger: ledger_dir.map(|dir| dir.join(format!("{id}.ledger"))),
+            id,
+            turn: number,
+        }
+    }
+
+    /// Deploys until the run winds down, and deletes the app.
+    pub(super) async fn run(mut self, phase: watch::Receiver<Phase>) -> anyhow::Result<()> {
+        let mut revision = 0;
+        while *phase.borrow() == Phase::Running {
+            self.change(Method::PUT, self.definition(revision)).await?;
+            let deployment = Deployment {
+                from_us: self.record.now_us(),
+                ..Deployment::default()
+            };
+            self.record.history().apps[self.number]
+                .deployments
+                .push(deployment);
+            while !self.has_finished(revision).await? {
+                sleep(PAUSE).await;
+            }
+            self.read_ledger()?;
+            revision += 1;
+        }
+        self.change(Method::DELETE, String::new()).await
+    }
+
+    fn definition(&self, revision: usize) -> String {
+        let (healthy_min, instances_max) = STRATEGIES[self.number % STRATEGIES.len()];
+        let share = |n: usize| n as f64 / INSTANCES as f64;
+        let ledger = self
+            .ledger
+            .as_ref()
+            .map_or("/dev/null".into(), |path| path.to_string_lossy());
+        let definition = json!({
+            "cmd": COMMAND, "instances": INSTANCES, "cpus": 0.1, "mem": 32, "portDefinitions": [],
+            "env": {"LEDGER": ledger, "REVISION": revision.to_string()},
+            "upgradeStrategy": {"minimumHealthCapacity": share(healthy_min), "maximumOverCapacity": share(instances_max - INSTANCES)},
+            "healthChecks": [{
+                "protocol": "COMMAND", "command": {"value": r#"test -e "$MESOS_SANDBOX/healthy""#},
+                "delaySeconds": 0, "intervalSeconds": 1,
+            }],
+        });
+        definition.to_string()
+    }
+
+    /// Repeats a request until a master decides it.
+    async fn request(&mut self, method: Method, body: String) -> Answer {
+        let (path, headers) = (
+            format!("/v2/apps/{}", self.id),
+            [("content-type", "application/json")],
+        );
+        loop {
+            let masters = self.record.addresses();
+            self.turn += 1;
+            let master = &masters[self.turn % masters.len()];
+            match self
+                .http
+                .request(
+                    method.clone(),
+                    master,
+                    &path,
+                    &headers,
+                    body.clone().into(),
+                    TIMEOUT,
+                )
+                .await
+            {
+                Ok(answer)
+                    if !answer.status.is_server_error()
+                        && answer.status != StatusCode::TOO_MANY_REQUESTS =>
+                {
+                    return answer;
+                }
+                _ => sleep(PAUSE).await,
+            }
+        }
+    }
+
+    /// A repetition must get the first answer, and not find the app locked or deleted by itself.
+    async fn change(&mut self, method: Method, body: String) -> anyhow::Result<()> {
+        let answer = self.request(method.clone(), body).await;
+        expect(answer.status.is_success(), || {
+            format!(
+                "{method} of app {}: {} {}",
+                self.id,
+                answer.status,
+                answer.text()
+            )
+        })
+    }
+
+    async fn has_finished(&mut self, revision: usize) -> anyhow::Result<bool> {
+        let begun_us = self.record.now_us();
+        let answer = self.request(Method::GET, String::new()).await;
+        let app = serde_json::from_slice::<Value>(&answer.body)?["app"].take();
+        let tasks = app["tasks"].as_array().map_or(&[][..], Vec::as_slice);
+        let kept = tasks.iter().filter(|task| task["state"] != "TASK_KILLING");
+        let read = AppRead {
+            revision: app["env"]["REVISION"]
+                .as_str()
+                .and_then(|it| it.parse().ok()),
+            instances: kept.clone().count(),
+            healthy: kept
+                .filter(|task| {
+                    task["state"] == "TASK_RUNNING"
+                        && task["healthCheckResults"][0]["alive"] == true
+                })
+                .count(),
+        };
+        let running = app["deployments"][0].is_object();
+        let mut history = self.record.history();
+        let deployment = &mut history.apps[self.number].deployments[revision];
+        if deployment.reads.last() != Some(&read) {
+            deployment.reads.push(read);
+        }
+        if running {
+            deployment.running_us = begun_us;
+        }
+        let whole = AppRead {
+            revision: Some(revision),
+            instances: INSTANCES,
+            healthy: INSTANCES,
+        };
+        deployment.finished =
+            !running && read == whole && tasks.iter().all(|task| task["version"] == app["version"]);
+        Ok(deployment.finished)
+    }
+
+    fn read_ledger(&self) -> anyhow::Result<()> {
+        if let Some(path) = &self.ledger {
+            let text = std::fs::read_to_string(path)?;
+            let lines = text.lines().filter_map(|line| line.split_once(' '));
+            let lines = lines
+                .map(|(what, task)| (what.to_owned(), task.to_owned()))
+                .collect();
+            self.record.history().apps[self.number].ledger = lines;
+        }
+        Ok(())
+    }
+}
