@@ -22,9 +22,11 @@ use tonic::codegen::tokio_stream::wrappers::UnboundedReceiverStream;
 pub(crate) async fn run(leader: String, number: u32, cpus: f64) -> anyhow::Result<()> {
     let (sender, said) = mpsc::unbounded_channel();
     let say = |message| {
-        sender.send(AgentMessage {
-            message: Some(message),
-        })
+        sender
+            .send(AgentMessage {
+                message: Some(message),
+            })
+            .map_err(|_| anyhow::anyhow!("the stream to the leader is closed"))
     };
     let info = AgentInfo {
         hostname: format!("agent-{number}.test"),
