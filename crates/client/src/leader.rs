@@ -133,32 +133,27 @@ enum Named {
 }
 
 async fn ask(http: &Http, address: &str) -> Option<Named> {
-    match MasterStatus::get(http, address, ANSWER_TIMEOUT).await {
-        Ok(status) if status.leads() => Some(Named::ByItself(Leader {
+    match MasterStatus::get_unless_denied(http, address, ANSWER_TIMEOUT).await {
+        Ok(Ok(status)) if status.leads() => Some(Named::ByItself(Leader {
             address: address.to_owned(),
             term: status.term,
         })),
-        Ok(status) => status.leader.and_then(|leader| {
+        Ok(Ok(status)) => status.leader.and_then(|leader| {
             // A leader that does not serve yet names itself; that is no news.
             (leader.id != status.node_id).then_some(Named::ByAnother(Leader {
                 address: leader.http,
                 term: status.term,
             }))
         }),
-        Err(
-            error @ StatusError::Denied {
-                denial: Denial::NeedsTls | Denial::Tls(_),
-                ..
-            },
-        ) => Some(Named::Mismatch(error.to_string())),
+        Err(denial @ (Denial::NeedsTls | Denial::Tls(_))) => {
+            Some(Named::Mismatch(format!("{address}: {denial}")))
+        }
         // A Mesos master has no such page, and a framework may not be allowed to read it. All may be redirected.
-        Err(
-            StatusError::NotOk {
-                status: StatusCode::NOT_FOUND,
-                ..
-            }
-            | StatusError::Denied { .. },
-        ) => {
+        Ok(Err(StatusError::NotOk {
+            status: StatusCode::NOT_FOUND,
+            ..
+        }))
+        | Err(_) => {
             let answer = http
                 .get(address, "/master/redirect", ANSWER_TIMEOUT)
                 .await
@@ -173,7 +168,7 @@ async fn ask(http: &Http, address: &str) -> Option<Named> {
                 Named::ByAnother(leader)
             })
         }
-        Err(error) => {
+        Ok(Err(error)) => {
             tracing::debug!(%error, "master does not know the leader");
             None
         }

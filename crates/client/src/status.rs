@@ -5,7 +5,7 @@ use std::time::Duration;
 use http::StatusCode;
 use serde::Deserialize;
 
-use regency_http::{Denial, Http, RequestError};
+use regency_http::{Answer, Denial, Http, RequestError};
 
 /// Path of a master's status.
 const STATUS_PATH: &str = "/regency/status";
@@ -85,14 +85,6 @@ pub enum StatusError {
     /// It does not answer.
     #[error(transparent)]
     NoAnswer(#[from] RequestError),
-    /// It does not let this caller in.
-    #[error("{address}: {denial}")]
-    Denied {
-        /// The address.
-        address: String,
-        /// Why not.
-        denial: Denial,
-    },
     /// It answers something else.
     #[error("{address} returned {status} for {STATUS_PATH}")]
     NotOk {
@@ -118,11 +110,26 @@ impl MasterStatus {
     /// # Errors
     /// When it does not answer within `timeout`, or is not a Regency master.
     pub async fn get(http: &Http, address: &str, timeout: Duration) -> Result<Self, StatusError> {
+        Self::read(address, http.get(address, STATUS_PATH, timeout).await)
+    }
+
+    /// As [`Self::get`], for a caller who wants to know why it is not let in.
+    ///
+    /// # Errors
+    /// When TLS, credentials, ACLs or the rate of requests are in the way.
+    pub async fn get_unless_denied(
+        http: &Http,
+        address: &str,
+        timeout: Duration,
+    ) -> Result<Result<Self, StatusError>, Denial> {
         let answer = http.get(address, STATUS_PATH, timeout).await;
-        if let Some(denial) = Denial::of(&answer) {
-            let address = address.to_owned();
-            return Err(StatusError::Denied { address, denial });
+        match Denial::of(&answer) {
+            Some(denial) => Err(denial),
+            None => Ok(Self::read(address, answer)),
         }
+    }
+
+    fn read(address: &str, answer: Result<Answer, RequestError>) -> Result<Self, StatusError> {
         let answer = answer?;
         if answer.status != StatusCode::OK {
             return Err(StatusError::NotOk {

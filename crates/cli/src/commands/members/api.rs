@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use regency_client::{Denial, Http, MasterStatus, RequestError, StatusError};
+use regency_client::{Denial, Http, MasterStatus, RequestError};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -201,7 +201,7 @@ impl Cluster {
         for (id, address) in masters.iter().map(|one| (one.id, one.http.clone())) {
             let http = self.http.clone();
             asked.spawn(async move {
-                let status = MasterStatus::get(&http, &address, STATUS_TIMEOUT).await;
+                let status = MasterStatus::get_unless_denied(&http, &address, STATUS_TIMEOUT).await;
                 status.ok().map(|_| id)
             });
         }
@@ -417,17 +417,15 @@ impl Cluster {
         let mut found = Found::NoAnswer("there are none".to_owned());
         while let Some(Ok((address, status))) = asked.join_next().await {
             found = match (status, found) {
-                (Ok(status), _) if status.leads() => return Found::Leader(address),
+                (Ok(Ok(status)), _) if status.leads() => return Found::Leader(address),
                 (_, Found::Leader(named)) => Found::Leader(named),
-                (Ok(status), _) => match status.leader {
+                (Ok(Ok(status)), _) => match status.leader {
                     Some(leader) => Found::Leader(leader.http),
                     None => Found::NoLeader,
                 },
-                (Err(StatusError::Denied { address, denial }), Found::NoAnswer(_)) => {
-                    Found::Denied(address, denial)
-                }
-                (Err(error), Found::NoAnswer(_)) => Found::NoAnswer(error.to_string()),
-                (Err(_), found) => found,
+                (Err(denial), Found::NoAnswer(_)) => Found::Denied(address, denial),
+                (Ok(Err(error)), Found::NoAnswer(_)) => Found::NoAnswer(error.to_string()),
+                (Ok(Err(_)) | Err(_), found) => found,
             };
         }
         found
