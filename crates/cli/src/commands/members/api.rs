@@ -201,7 +201,7 @@ impl Cluster {
         for (id, address) in masters.iter().map(|one| (one.id, one.http.clone())) {
             let http = self.http.clone();
             asked.spawn(async move {
-                let status = MasterStatus::get_unless_denied(&http, &address, STATUS_TIMEOUT).await;
+                let status = MasterStatus::get(&http, &address, STATUS_TIMEOUT).await;
                 status.ok().map(|_| id)
             });
         }
@@ -410,7 +410,7 @@ impl Cluster {
         for master in &self.masters {
             let (http, address) = (self.http.clone(), master.clone());
             asked.spawn(async move {
-                let status = MasterStatus::get(&http, &address, STATUS_TIMEOUT).await;
+                let status = MasterStatus::get_unless_denied(&http, &address, STATUS_TIMEOUT).await;
                 (address, status)
             });
         }
