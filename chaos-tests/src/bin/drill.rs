@@ -32,6 +32,9 @@ struct Flags {
     /// Print JSON, with what the commands of the runbooks printed.
     #[arg(long)]
     json: bool,
+    /// At the end, draw each dashboard with the data of the run into this folder. Needs Chromium and npm.
+    #[arg(long, value_name = "DIR")]
+    pictures: Option<PathBuf>,
     /// The program `regency`. By default the one beside this program.
     #[arg(long, value_name = "PATH", env = "REGENCY_BINARY")]
     program: Option<PathBuf>,
@@ -86,6 +89,11 @@ async fn run(flags: Flags) -> anyhow::Result<ExitCode> {
         "" => drill.empty_panels().await?,
         _ => None,
     };
+    // Its failure is told after the results, which took half an hour.
+    let drawn = match &flags.pictures {
+        Some(dir) => drill.pictures(dir).await,
+        None => Ok(()),
+    };
     drop(drill);
 
     if let Some(empty) = &empty {
@@ -101,6 +109,7 @@ async fn run(flags: Flags) -> anyhow::Result<ExitCode> {
             rows.len()
         );
     }
+    drawn?;
     Ok(match empty.is_none() && seen == rows.len() {
         true => ExitCode::SUCCESS,
         false => ExitCode::FAILURE,

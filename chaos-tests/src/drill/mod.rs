@@ -18,6 +18,7 @@ pub mod rules;
 pub mod scene;
 
 use std::collections::BTreeSet;
+use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -117,15 +118,26 @@ impl Drill {
     /// # Errors
     /// When that cannot be asked.
     pub async fn empty_panels(&self) -> anyhow::Result<Option<String>> {
+        self.draw(["--check", "--strict"].map(OsStr::new)).await
+    }
+
+    /// Draws each dashboard with the data of this run into `dir`.
+    ///
+    /// # Errors
+    /// When one cannot be drawn.
+    pub async fn pictures(&self, dir: &Path) -> anyhow::Result<()> {
+        match self.draw([OsStr::new("--out"), dir.as_os_str()]).await? {
+            Some(told) => anyhow::bail!("cannot draw the dashboards: {told}"),
+            None => Ok(()),
+        }
+    }
+
+    /// Runs `grafana/draw` over the time of this run. Gives what it printed, if it failed.
+    async fn draw(&self, flags: [&OsStr; 2]) -> anyhow::Result<Option<String>> {
         let seconds = self.begun.elapsed().as_secs().max(1);
         let output = tokio::process::Command::new(checkout().join("grafana/draw"))
-            .args([
-                "--check",
-                "--strict",
-                "--last",
-                &format!("{seconds}s"),
-                "--prometheus",
-            ])
+            .args(flags)
+            .args(["--last", &format!("{seconds}s"), "--prometheus"])
             .arg(format!("http://{}", self.prometheus.address()))
             .output()
             .await
