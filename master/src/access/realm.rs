@@ -1,5 +1,6 @@
 //! Which flag closes which route. For the routes of Mesos as in `Master::initialize` (`src/master/master.cpp`).
 
+use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::http::Method;
 use axum::middleware::Next;
@@ -13,10 +14,14 @@ pub(crate) async fn admit(
     next: Next,
 ) -> Result<Response, Denied> {
     let (mut head, body) = request.into_parts();
-    let caller = access
-        .admit(&head, realm(&access, &head.method, head.uri.path()))
-        .await?;
+    let realm = realm(&access, &head.method, head.uri.path());
+    let caller = access.admit(&head, realm).await?;
     head.extensions.insert(caller);
+    // Strangers reach these, and none needs a body. Forwarding would hold it in memory for as long as they send.
+    let body = match realm {
+        Realm::Open | Realm::Metrics => Body::empty(),
+        Realm::ReadOnly | Realm::ReadWrite | Realm::Scheduler => body,
+    };
     Ok(next.run(Request::from_parts(head, body)).await)
 }
 
@@ -46,5 +51,32 @@ fn realm(access: &Access, method: &Method, path: &str) -> Realm {
         ["regency", "snapshot" | "audit"] | ["logging", ..] => strictest,
         _ if method.is_safe() => Realm::ReadOnly,
         _ => strictest,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::Router;
+    use axum::body::{Bytes, to_bytes};
+    use axum::middleware::from_fn_with_state;
+    use tower::ServiceExt as _;
+
+    use super::*;
+
+    async fn echo(body: Bytes) -> Bytes {
+        body
+    }
+
+    #[tokio::test]
+    async fn a_route_that_strangers_reach_gets_no_body() {
+        let router: Router = Router::new()
+            .fallback(echo)
+            .layer(from_fn_with_state(Access::default(), admit));
+        for (path, expected) in [("/health", ""), ("/metrics", ""), ("/api/v1", "text")] {
+            let request = axum::http::Request::post(path).body(Body::from("text"));
+            let Ok(response) = router.clone().oneshot(request.expect("a request")).await;
+            let body = to_bytes(response.into_body(), usize::MAX).await;
+            assert_eq!(body.expect("a body"), expected.as_bytes(), "{path}");
+        }
     }
 }
