@@ -260,21 +260,20 @@ async fn add(State(cx): State<ApiCx>, caller: Caller, uri: Uri, body: Bytes) -> 
         http: add.http,
         agent: add.agent,
     };
-    let added = if add.promote {
-        cx.consensus.add_candidate(&spec).await
-    } else {
-        cx.consensus.add_learner(&spec).await
-    };
-    if added.is_ok() {
-        audit::record(
-            &cx,
-            &caller,
-            "add_member",
-            format!("master {} at {}", add.id, spec.raft),
-        )
-        .await;
-    }
-    done(&cx, &uri, added)
+    let object = format!("master {} at {}", add.id, spec.raft);
+    let (here, promote) = (cx.clone(), add.promote);
+    let added = to_the_end(async move {
+        let added = if promote {
+            here.consensus.add_candidate(&spec).await
+        } else {
+            here.consensus.add_learner(&spec).await
+        };
+        if added.is_ok() {
+            audit::record(&here, &caller, "add_member", object).await;
+        }
+        added
+    });
+    done(&cx, &uri, added.await)
 }
 
 async fn promote(State(cx): State<ApiCx>, caller: Caller, uri: Uri, body: Bytes) -> Response<Body> {
@@ -345,22 +344,36 @@ async fn carry_out(
     if let Some(refusal) = not_allowed_here(cx, caller, uri).await {
         return refusal;
     }
-    let changed = cx.consensus.change_members(change, &nodes(force)).await;
-    if changed.is_ok() {
-        let promoted = change
-            .promote
-            .iter()
-            .map(|id| format!("promote master {id}"));
-        let removed = change.remove.iter().map(|id| format!("remove master {id}"));
-        audit::record(
-            cx,
-            caller,
-            "change_members",
-            access::audit::list(promoted.chain(removed)),
-        )
-        .await;
+    let object = describe(change);
+    let (here, caller, change) = (cx.clone(), caller.clone(), change.clone());
+    let changed = to_the_end(async move {
+        let changed = here.consensus.change_members(&change, &nodes(force)).await;
+        if changed.is_ok() {
+            audit::record(&here, &caller, "change_members", object).await;
+        }
+        changed
+    });
+    done(cx, uri, changed.await)
+}
+
+fn describe(change: &Change) -> String {
+    let promoted = change
+        .promote
+        .iter()
+        .map(|id| format!("promote master {id}"));
+    let removed = change.remove.iter().map(|id| format!("remove master {id}"));
+    access::audit::list(promoted.chain(removed))
+}
+
+/// Makes a change and its record in a task of their own: a handler is dropped when its client hangs up, which may be
+/// between the two.
+async fn to_the_end(
+    change: impl Future<Output = Result<(), MemberError>> + Send + 'static,
+) -> Result<(), MemberError> {
+    match tokio::spawn(change).await {
+        Ok(result) => result,
+        Err(error) => Err(MemberError::OutcomeUnknown(error.to_string())),
     }
-    done(cx, uri, changed)
 }
 
 /// The answer to a change, unless this master leads and the caller may make it.
@@ -539,7 +552,9 @@ fn refuse(code: StatusCode, error: &'static str, message: String) -> Response<Bo
 
 #[cfg(test)]
 mod tests {
+    use futures::FutureExt as _;
     use http_body_util::BodyExt as _;
+    use tokio::sync::oneshot;
 
     use super::*;
 
@@ -561,6 +576,20 @@ mod tests {
         let ids: Ids = read(br#"{"ids": [3, 2]}"#).expect("good");
         assert_eq!(ids.ids, BTreeSet::from([2, 3]));
         assert!(ids.force.is_empty());
+    }
+
+    #[tokio::test]
+    async fn a_change_is_recorded_after_its_client_hung_up() {
+        let (commit, committed) = oneshot::channel::<()>();
+        let (record, recorded) = oneshot::channel::<()>();
+        let request = to_the_end(async move {
+            committed.await.expect("sent");
+            record.send(()).expect("awaited");
+            Ok(())
+        });
+        assert!(request.now_or_never().is_none());
+        commit.send(()).expect("the change goes on");
+        recorded.await.expect("a record");
     }
 
     #[test]
