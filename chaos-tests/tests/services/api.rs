@@ -26,7 +26,7 @@ async fn bad_requests_get_the_codes_of_marathon_and_change_nothing() {
     // As Notepad saves it. No agent has the cpus, so its deployment stays.
     let file = format!(
         "\u{feff}{}\r\n",
-        app(json!({"id": "shop/web", "cpus": 99, "dependencies": ["db"]}))
+        app(json!({"id": "shop/web", "cpus": 99, "dependencies": ["shop/db"]}))
     );
     assert_eq!(client.send("POST /v2/apps", file).await.0, 201);
     let before = client.get("/v2/groups").await;
@@ -99,7 +99,7 @@ async fn bad_requests_get_the_codes_of_marathon_and_change_nothing() {
         ("PUT /v2/apps/a", r#"{"id":"b"}"#, 422, "the URL names '/a'"),
         (
             "PUT /v2/apps/shop/db",
-            r#"{"cmd":"x","dependencies":["web"]}"#,
+            r#"{"cmd":"x","dependencies":["/shop/web"]}"#,
             422,
             "/shop/db -> /shop/web -> /shop/db",
         ),

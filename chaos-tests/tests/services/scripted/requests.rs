@@ -61,6 +61,29 @@ fn a_group_is_made_what_its_file_says_and_can_be_rolled_back() {
 }
 
 #[test]
+fn relative_dependencies_mean_what_they_do_in_marathon() {
+    let n_steps = |request: Request| Scene::new(&[]).ask(&request, false).unwrap().n_steps();
+    for path in ["/shop/data", "../data", "x/../../data", "data"] {
+        let body = json!({"groups": [
+            {"id": "front", "dependencies": [path], "apps": [app(json!({"id": "web"}))]},
+            {"id": "data", "apps": [app(json!({"id": "db"}))]},
+        ]});
+        assert_eq!(n_steps(Request::UpdateGroup(id("shop"), body)), 2, "{path}");
+    }
+    for path in ["/shop/db", "shop/db", "../shop/db"] {
+        let body = json!([
+            app(json!({"id": "shop/web", "dependencies": [path]})),
+            app(json!({"id": "shop/db"})),
+        ]);
+        assert_eq!(
+            n_steps(Request::UpdateApps(body, Update::Replace)),
+            2,
+            "{path}"
+        );
+    }
+}
+
+#[test]
 fn old_versions_and_deleted_apps_are_forgotten() {
     let mut scene = Scene::new(&[]);
     for n in 0..120 {

@@ -44,9 +44,11 @@ fn simplified(value: &Value) -> Value {
     }
 }
 
-/// Reads the app `id`. Fields that `body` lacks are those of `base`, or else the defaults.
+/// Reads the app `id`. Fields that `body` lacks are those of `base`, or else the defaults. Its dependencies
+/// are relative to `group`: the one whose body lists it, or else the root.
 pub(crate) fn read(
     id: &PathId,
+    group: &PathId,
     body: &Value,
     base: Option<&App>,
     default_role: &str,
@@ -59,7 +61,12 @@ pub(crate) fn read(
         for (n, dependency) in dependencies.iter_mut().enumerate() {
             if let Value::String(text) = dependency {
                 let invalid = |why| Error::invalid(format!("/dependencies({n})"), why);
-                *text = id.parent().join(text).map_err(invalid)?.to_string();
+                // In Marathon the root is its own parent.
+                let path = match group.is_root() {
+                    true => text.trim_start_matches("../"),
+                    false => text.as_str(),
+                };
+                *text = group.join(path).map_err(invalid)?.to_string();
             }
         }
     }

@@ -7,7 +7,8 @@ fn app(mut body: Value) -> Result<App, Error> {
     if body.get("container").is_none() && body.get("cmd").is_none() {
         body["cmd"] = "sleep 1".into();
     }
-    read(&PathId::new("/shop/web").unwrap(), &body, None, "*")
+    let id = PathId::new("/shop/web").unwrap();
+    read(&id, &id.parent(), &body, None, "*")
 }
 
 #[test]

@@ -50,7 +50,7 @@ impl<'a> Draft<'a> {
                 "An app with id [{id}] already exists."
             )));
         }
-        self.put_app(&id, body, Update::Replace)
+        self.put_app(&id, &PathId::root(), body, Update::Replace)
     }
 
     pub(super) fn update_app(
@@ -68,7 +68,7 @@ impl<'a> Draft<'a> {
                 format!("is '{named}', but the URL names '{id}'"),
             ));
         }
-        self.put_app(id, body, update)
+        self.put_app(id, &PathId::root(), body, update)
     }
 
     pub(super) fn update_apps(&mut self, body: &Value, update: Update) -> Result<(), Error> {
@@ -78,15 +78,17 @@ impl<'a> Draft<'a> {
         let mut seen = BTreeSet::new();
         for (n, body) in bodies.iter().enumerate() {
             member_id(body, &PathId::root(), &mut seen)
-                .and_then(|id| self.put_app(&id, body, update))
+                .and_then(|id| self.put_app(&id, &PathId::root(), body, update))
                 .map_err(|error| error.below(&format!("/({n})")))?;
         }
         Ok(())
     }
 
+    /// `group` is what paths in `body` are relative to.
     pub(super) fn put_app(
         &mut self,
         id: &PathId,
+        group: &PathId,
         body: &Value,
         update: Update,
     ) -> Result<(), Error> {
@@ -112,7 +114,10 @@ impl<'a> Draft<'a> {
             (Update::Replace, _) | (Update::Merge, None) => None,
             (Update::Merge | Update::Patch, Some(before)) => Some(&before.app),
         };
-        self.define(app::read(id, body, base, self.cx.default_role)?, None)
+        self.define(
+            app::read(id, group, body, base, self.cx.default_role)?,
+            None,
+        )
     }
 
     pub(super) fn restart_app(&mut self, id: &PathId) -> Result<(), Error> {

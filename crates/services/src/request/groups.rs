@@ -24,6 +24,16 @@ struct Body {
     version: Option<Version>,
 }
 
+/// As in Marathon, the path is relative to the group itself: `../data` lies beside it. So does `data`, since no
+/// group can depend on what it contains.
+fn dependency_of(group: &PathId, text: &str) -> Result<PathId, String> {
+    let path = group.join(text)?;
+    match path.is_within(group) {
+        true => group.parent().join(text),
+        false => Ok(path),
+    }
+}
+
 impl Draft<'_> {
     pub(super) fn create_group(&mut self, at: &PathId, body: &Value) -> Result<(), Error> {
         let id = id_in(body, at)?.unwrap_or_else(|| at.clone());
@@ -100,7 +110,7 @@ impl Draft<'_> {
         }
         for (n, app) in body.apps.iter().flatten().enumerate() {
             member_id(app, id, seen)
-                .and_then(|member| self.put_app(&member, app, Update::Replace))
+                .and_then(|member| self.put_app(&member, id, app, Update::Replace))
                 .map_err(|error| error.below(&format!("/apps({n})")))?;
         }
         let mut subgroups = Vec::new();
@@ -128,8 +138,7 @@ impl Draft<'_> {
             |group| group != id && is_left_out(group),
         )?;
         let resolve = |(n, text): (usize, &String)| {
-            id.parent()
-                .join(text)
+            dependency_of(id, text)
                 .map_err(|why| Error::invalid(format!("/dependencies({n})"), why))
         };
         let dependencies = match &body.dependencies {
