@@ -19,6 +19,23 @@ fn a_request_is_a_repetition_until_its_app_changes_or_a_minute_has_passed() {
 }
 
 #[test]
+fn an_app_that_was_deleted_and_forgotten_is_created_again() {
+    let mut scene = Scene::new(&[]);
+    let create = |n: u32| Request::CreateApp(app(json!({"id": n.to_string(), "instances": 0})));
+    // One more than are remembered.
+    for n in 0..=100 {
+        scene.ask(&create(n), false).unwrap();
+        scene.run();
+        scene
+            .ask(&Request::DeleteApp(id(&n.to_string())), true)
+            .unwrap();
+        scene.run();
+    }
+    scene.ask(&create(0), false).unwrap();
+    assert!(scene.catalog.app(&id("0"), &Unrestricted).is_ok());
+}
+
+#[test]
 fn a_lock_covers_the_apps_of_a_deployment_and_ends_with_it() {
     let mut scene = Scene::new(&[]);
     let stuck = scene.put("web", app(json!({})));

@@ -152,8 +152,12 @@ fn still_stands(first: &Deployment, catalog: &Catalog, cx: Context<'_>) -> bool 
             .deployments
             .values()
             .filter(|it| it.version > first.version);
+        // The versions of a deleted app may be removed before the record of its deletion is.
         apps.all(|(version, _)| *version <= first.version)
-            && !later.any(|it| it.groups.keys().any(|group| group.is_within(path)))
+            && !later.any(|it| {
+                it.changes.iter().any(|change| change.app.is_within(path))
+                    || it.groups.keys().any(|group| group.is_within(path))
+            })
     };
     is_recent && first.is_visible(catalog, cx.rights) && first.scope.iter().all(is_untouched)
 }
