@@ -21,21 +21,27 @@ impl Secrets {
     /// From a file of `--credentials`, with warnings. Callers present `principal:secret`.
     pub(crate) fn of_credentials(text: &str) -> Result<(Self, Vec<String>), String> {
         Self::parse(text, "credentials", "secret", |principal, secret| {
-            format!("{principal}:{secret}")
+            Some(format!("{principal}:{secret}"))
         })
     }
 
     /// From a file of `--tokens`, with warnings.
     pub(crate) fn of_tokens(text: &str) -> Result<(Self, Vec<String>), String> {
-        Self::parse(text, "tokens", "token", |_, token| token.to_owned())
+        Self::parse(text, "tokens", "token", |_, token| {
+            let is_printable = token
+                .bytes()
+                .all(|byte| byte == b' ' || byte.is_ascii_graphic());
+            (is_printable && token.trim() == token).then(|| token.to_owned())
+        })
     }
 
-    /// A principal may have several entries, so that a secret can be changed without a failed call.
+    /// A principal may have several entries, so that a secret can be changed without a failed call. `presented` gives
+    /// `None` for a secret that no header can carry.
     fn parse(
         text: &str,
         list: &str,
         key: &str,
-        presented: fn(&str, &str) -> String,
+        presented: fn(&str, &str) -> Option<String>,
     ) -> Result<(Self, Vec<String>), String> {
         let form = format!(r#"write {{"{list}": [{{"principal": "…", "{key}": "…"}}]}}"#);
         let (mut secrets, mut warnings) = (Self::default(), Vec::new());
@@ -54,7 +60,13 @@ impl Secrets {
             let principal = principal.ok_or_else(|| format!("{at}: has no principal; {form}"))?;
             match &entry[key] {
                 Value::String(secret) if !secret.is_empty() => {
-                    let digest = digest(&SHA256, presented(principal, secret).as_bytes());
+                    let Some(presented) = presented(principal, secret) else {
+                        warnings.push(format!(
+                            "{at}: {principal:?} cannot send its {key}; write printable ASCII, without blanks or a line end around it"
+                        ));
+                        continue;
+                    };
+                    let digest = digest(&SHA256, presented.as_bytes());
                     let other = secrets
                         .0
                         .insert(digest.as_ref().to_vec(), principal.to_owned());
@@ -83,5 +95,24 @@ impl Secrets {
         self.0
             .get(digest(&SHA256, presented).as_ref())
             .map(String::as_str)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_token_that_cannot_be_sent_is_a_warning_that_does_not_quote_it() {
+        let tokens = ["4711", "4711\n", " 4711", "4711é"];
+        let tokens = tokens.map(|token| json!({"principal": "ci", "token": token}));
+        let file = json!({"tokens": tokens}).to_string();
+        let (secrets, warnings) = Secrets::of_tokens(&file).expect("a valid file");
+        assert_eq!(secrets.owner(b"4711"), Some("ci"));
+        assert_eq!(warnings.len(), 3, "{warnings:?}");
+        assert!(warnings[0].starts_with("tokens[1]: "), "{warnings:?}");
+        assert!(!warnings.concat().contains("4711"), "{warnings:?}");
     }
 }
