@@ -71,6 +71,7 @@ impl HealthCheck {
 
     /// Fills in the defaults that depend on the protocol.
     pub(super) fn complete(&mut self) {
+        self.command.take_if(|it| it.value.is_empty());
         if self.protocol != HealthProtocol::Command && self.port.is_none() {
             self.port_index.get_or_insert(0);
         }
@@ -128,12 +129,7 @@ pub(super) fn validate(app: &App, wrong: &mut Violations) {
         let mut add =
             |field, message: &str| wrong.add(format!("/healthChecks(0)/{field}"), message);
         let is_command = check.protocol == HealthProtocol::Command;
-        if is_command
-            != check
-                .command
-                .as_ref()
-                .is_some_and(|it| !it.value.is_empty())
-        {
+        if is_command != check.command.is_some() {
             add(
                 "command",
                 "is required for the protocol COMMAND, and allowed for no other",

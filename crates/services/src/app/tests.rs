@@ -199,6 +199,18 @@ fn on_a_bridge_the_port_of_the_container_is_mapped_and_checked() {
 }
 
 #[test]
+fn an_empty_command_does_not_replace_an_http_check() {
+    let with = |protocol: &str| {
+        app(json!({"healthChecks": [{"protocol": protocol, "command": {"value": ""}}]}))
+    };
+    let check = task_info::sample(&with("HTTP").unwrap())
+        .health_check
+        .unwrap();
+    assert!(check.http.is_some() && check.command.is_none());
+    assert_eq!(with("COMMAND").unwrap_err().status(), 422);
+}
+
+#[test]
 fn the_capacity_rule_rounds_to_the_safe_side_and_leaves_room_to_move() {
     for (instances, min, over, healthy_min, active_max) in [
         (5, 0.5, 0.5, 3, 7),
