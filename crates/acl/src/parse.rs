@@ -189,6 +189,15 @@ impl Reader {
                 format!("{padded:?} matches only a name with the same blanks; remove them"),
             );
         }
+        for starred in &values {
+            if let (Objects::Roles, Some(parent)) = (objects, starred.strip_suffix("/*")) {
+                let meant = format!("{parent}/%");
+                self.warn(
+                    at,
+                    format!("{starred:?} matches no role; did you mean {meant:?}?"),
+                );
+            }
+        }
         some(at, objects, values)
     }
 }

@@ -58,6 +58,7 @@ fn what_never_applies_is_a_warning() {
             r#"did you mean type: "NONE"?"#,
         ),
         (&roles(&[("ops ", "ANY")]), "the same blanks"),
+        (&roles(&[("ops", "x/*")]), r#"did you mean "x/%"?"#),
         (&roles(&[("ops", "")]), "view_roles[0].roles: has no values"),
         (
             &roles(&[("a,b", "x/%"), ("c", "x"), ("b", "x/y,x/z/%")]),
