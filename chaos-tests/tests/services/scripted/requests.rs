@@ -101,6 +101,14 @@ fn relative_dependencies_mean_what_they_do_in_marathon() {
 }
 
 #[test]
+fn a_factor_that_overflows_the_instances_is_refused() {
+    let mut scene = Scene::new(&[]);
+    scene.put("shop/web", app(json!({})));
+    let scale = Request::UpdateGroup(id("shop"), json!({"scaleBy": 1e10}));
+    assert_eq!(scene.ask(&scale, true).unwrap_err().status(), 422);
+}
+
+#[test]
 fn old_versions_and_deleted_apps_are_forgotten() {
     let mut scene = Scene::new(&[]);
     for n in 0..120 {

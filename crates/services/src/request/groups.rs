@@ -189,10 +189,18 @@ impl Draft<'_> {
             ));
         }
         for definition in self.catalog.within(id).filter_map(|it| it.definition()) {
-            self.scale(
-                &definition.app,
-                times(definition.app.instances, factor).ceil() as u32,
-            )?;
+            let app = &definition.app;
+            let instances = times(app.instances, factor).ceil();
+            if instances > f64::from(u32::MAX) {
+                return Err(Error::invalid(
+                    "/scaleBy",
+                    format!(
+                        "got {factor:?}, which makes more than {} instances",
+                        u32::MAX
+                    ),
+                ));
+            }
+            self.scale(app, instances as u32)?;
         }
         Ok(())
     }
