@@ -23,11 +23,13 @@ fn parse(text: &str) -> anyhow::Result<Change> {
         serde_saphyr::from_str_with_options(text, options).context("invalid YAML")?
     };
     let is_group = body.get("apps").or(body.get("groups")).is_some();
-    let path = match body["id"].as_str() {
+    let path = match &body["id"] {
         _ if body.is_array() => "/v2/apps".to_owned(),
-        Some(id) => path(if is_group { "groups" } else { "apps" }, id),
-        // Not the root group, which would delete all other apps.
-        None => bail!("\"id\" is missing; expected an app, a list of apps, or a group"),
+        // Neither is the root group, which would delete all other apps.
+        Value::Null => bail!("\"id\" is missing; expected an app, a list of apps, or a group"),
+        Value::String(id) if id.is_empty() => bail!("\"id\" is empty"),
+        Value::String(id) => path(if is_group { "groups" } else { "apps" }, id),
+        other => bail!("\"id\" is {other}; expected text, in quotes"),
     };
     Ok(Change::new(Method::PUT, path, body))
 }
@@ -57,5 +59,12 @@ mod tests {
                 .to_string()
                 .contains("\"id\" is missing")
         );
+    }
+
+    #[test]
+    fn an_empty_id_is_not_the_root_group() {
+        let error = parse(r#"{"id": "", "apps": []}"#).unwrap_err();
+        assert!(error.to_string().contains("is empty"), "{error}");
+        assert!(parse(r#"{"id": "/", "apps": []}"#).is_ok());
     }
 }
