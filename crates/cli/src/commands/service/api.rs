@@ -26,6 +26,36 @@ impl Change {
     pub(super) fn new(method: Method, path: String, body: Value) -> Self {
         Self { method, path, body }
     }
+
+    /// Whether it names this app, or a group around it.
+    pub(super) fn names(&self, app: &str) -> bool {
+        let ids: Vec<&str> = match self.body.as_array() {
+            Some(apps) => apps.iter().filter_map(|it| it["id"].as_str()).collect(),
+            None => ["/v2/apps/", "/v2/groups/"]
+                .into_iter()
+                .filter_map(|kind| self.path.strip_prefix(kind))
+                .collect(),
+        };
+        ids.into_iter().any(|id| is_within(app, id))
+    }
+}
+
+/// Whether an app has this id, or lies in a group that has it.
+fn is_within(app: &str, id: &str) -> bool {
+    let mut parts = app.split('/').filter(|part| !part.is_empty());
+    id.split('/')
+        .filter(|part| !part.is_empty())
+        .all(|part| parts.next() == Some(part))
+}
+
+/// A deployment in progress.
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Running {
+    pub(super) id: String,
+    /// A time of fixed width, so texts compare as times do.
+    pub(super) version: String,
+    pub(super) affected_apps: Vec<String>,
 }
 
 #[derive(Debug, Deserialize, Serialize)]
@@ -123,6 +153,10 @@ impl Api {
     pub(super) async fn app(&self, id: &str) -> anyhow::Result<App> {
         self.get(&(app_path(id) + "?embed=app.failures"), "/app")
             .await
+    }
+
+    pub(super) async fn deployments(&self) -> anyhow::Result<Vec<Running>> {
+        self.get("/v2/deployments", "").await
     }
 
     pub(super) async fn versions(&self, id: &str) -> anyhow::Result<Vec<String>> {

@@ -194,10 +194,11 @@ async fn deploy(change: &Change, flags: &DeployFlags) -> anyhow::Result<()> {
     let begun = api.change(change, flags.force).await?;
     let (id, version) = (&begun.deployment_id, &begun.version);
     if !flags.detach {
-        let followed = tokio::time::timeout(flags.timeout, progress::follow(&api, id)).await;
+        let followed =
+            tokio::time::timeout(flags.timeout, progress::complete(&api, change, &begun)).await;
         followed.ok().with_context(|| {
             let waited = humantime::format_duration(flags.timeout);
-            format!("deployment {id} is still in progress after {waited}; 'regency service rollback APP' undoes it")
+            format!("the deployment is still in progress after {waited}; 'regency service rollback APP' undoes it")
         })??;
     }
     match (flags.common.json, flags.detach) {

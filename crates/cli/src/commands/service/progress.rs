@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::bail;
 use serde::Deserialize;
 
-use super::api::{Api, App, path};
+use super::api::{Api, App, Begun, Change, path};
 
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
@@ -26,7 +26,22 @@ struct Action {
     app: String,
 }
 
-pub(super) async fn follow(api: &Api, id: &str) -> anyhow::Result<()> {
+/// Waits until the apps of a change are as it defines them. One that was defined so before is no part of its
+/// deployment, and may still be in an earlier one.
+pub(super) async fn complete(api: &Api, change: &Change, begun: &Begun) -> anyhow::Result<()> {
+    follow(api, &begun.deployment_id).await?;
+    loop {
+        let earlier = api.deployments().await?.into_iter().find(|it| {
+            it.version < begun.version && it.affected_apps.iter().any(|app| change.names(app))
+        });
+        match earlier {
+            Some(earlier) => follow(api, &earlier.id).await?,
+            None => return Ok(()),
+        }
+    }
+}
+
+async fn follow(api: &Api, id: &str) -> anyhow::Result<()> {
     let mut shown = BTreeMap::new();
     loop {
         let deployment: Deployment = api.get(&path("deployments", id), "").await?;

@@ -1,0 +1,32 @@
+//! `regency service`. With ACLs it is in `tests/access`.
+
+use regency_chaos_tests::cluster::Cluster;
+use regency_chaos_tests::operator::{Operator, text};
+use serde_json::json;
+
+use crate::client::app;
+
+async fn one_master() -> Cluster {
+    Cluster::start(&["--masters=1", "--timing=wan", "--agents=1"]).await
+}
+
+/// What a command wrote to standard error.
+async fn service(cluster: &Cluster, args: &[&str], succeeds: bool) -> String {
+    let operator = Operator::of([cluster.masters()[0].clone()]);
+    let output = operator.regency("service", args).await;
+    let said = text(&output.stderr);
+    assert_eq!(output.status.success(), succeeds, "{args:?}: {said}");
+    said
+}
+
+#[tokio::test]
+async fn a_file_whose_deployment_is_stalled_fails_again() {
+    let cluster = one_master().await;
+    let file = cluster.dir().join("app.json").display().to_string();
+    let web = app(json!({"id": "web", "cpus": 99}));
+    std::fs::write(&file, web.to_string()).unwrap();
+    for _ in 0..2 {
+        let said = service(&cluster, &["apply", &file, "--timeout=2s"], false).await;
+        assert!(said.contains("still in progress"), "{said}");
+    }
+}
