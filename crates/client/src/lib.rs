@@ -13,11 +13,15 @@
 //! be rescinded at any moment.
 //!
 //! ```no_run
-//! use regency_client::{Event, Framework, TaskBuilder};
+//! use regency_client::tls::{Files, Mode, Tls};
+//! use regency_client::{Credentials, Event, Framework, TaskBuilder};
 //!
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+//! let tls = Tls::client(Mode::Require, Files { ca: "ca.pem".into(), own: None })?;
 //! let (framework, mut events) = Framework::builder("hello")
-//!     .masters(["10.0.0.1:5050", "10.0.0.2:5050", "10.0.0.3:5050"])
+//!     .masters(["m1.example:5050", "m2.example:5050", "m3.example:5050"])
+//!     .tls(&tls)
+//!     .credentials(Credentials::bearer(std::fs::read_to_string("token")?.trim())?)
 //!     .role("batch")
 //!     .failover_timeout(std::time::Duration::from_secs(3600))
 //!     .connect()?;
@@ -53,7 +57,7 @@
 //! Status updates are acknowledged when the framework reads the next event, or explicitly with
 //! [`Acknowledge::Manual`]. A larger example is `examples/demo`, the demo framework of `regency local`.
 //!
-//! For a cluster with TLS and authentication see [`FrameworkBuilder::tls`] and [`FrameworkBuilder::credentials`].
+//! For a cluster without TLS and authentication leave out [`FrameworkBuilder::tls`] and [`FrameworkBuilder::credentials`].
 //!
 //! Start with [`FrameworkBuilder`], [`Framework`] for the calls, and [`Event`], or implement [`Scheduler`]. Use
 //! [`OfferExt`], [`TaskBuilder`], [`reserve`] and [`create`] for resources, and [`MasterStatus`] in operators' tools. The
