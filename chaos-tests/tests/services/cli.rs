@@ -2,6 +2,7 @@
 
 use regency_chaos_tests::cluster::Cluster;
 use regency_chaos_tests::operator::{Operator, text};
+use regency_chaos_tests::wait::until_true;
 use serde_json::json;
 
 use crate::client::app;
@@ -29,4 +30,23 @@ async fn a_file_whose_deployment_is_stalled_fails_again() {
         let said = service(&cluster, &["apply", &file, "--timeout=2s"], false).await;
         assert!(said.contains("still in progress"), "{said}");
     }
+}
+
+#[tokio::test]
+async fn a_removal_in_progress_can_be_rolled_back() {
+    let cluster = one_master().await;
+    let file = cluster.dir().join("app.json").display().to_string();
+    let started = cluster.dir().join("started");
+    let cmd = format!(
+        "trap '' TERM; touch {}; while [ -e {file} ]; do sleep 0.1; done",
+        started.display()
+    );
+    let web = app(json!({"id": "web", "cmd": cmd, "taskKillGracePeriodSeconds": 60}));
+    std::fs::write(&file, web.to_string()).unwrap();
+    service(&cluster, &["apply", &file], true).await;
+    until_true("it ignores SIGTERM", || started.exists()).await;
+    service(&cluster, &["remove", "web", "--detach"], true).await;
+    service(&cluster, &["rollback", "web", "--detach"], true).await;
+    service(&cluster, &["versions", "web"], true).await;
+    std::fs::remove_file(&file).unwrap();
 }

@@ -166,7 +166,14 @@ pub(crate) fn run(command: Service) -> anyhow::Result<ExitCode> {
 }
 
 async fn rollback(api: &Api, app: &str, to: Option<String>) -> anyhow::Result<Change> {
-    let version = match (to, api.app(app).await?.deployments.first()) {
+    // Not from the app, which is gone while its removal is in progress.
+    let id = format!("/{}", app.trim_matches('/'));
+    let running = api
+        .deployments()
+        .await?
+        .into_iter()
+        .find(|it| it.affected_apps.contains(&id));
+    let version = match (to, running) {
         (Some(version), _) => version,
         (None, Some(running)) => {
             return Ok(Change::new(
