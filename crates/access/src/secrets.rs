@@ -58,6 +58,11 @@ impl Secrets {
             let at = format!("{list}[{position}]");
             let principal = entry["principal"].as_str().filter(|name| !name.is_empty());
             let principal = principal.ok_or_else(|| format!("{at}: has no principal; {form}"))?;
+            if principal.trim() != principal {
+                warnings.push(format!(
+                    "{at}: the blanks around {principal:?} are part of its name; remove them"
+                ));
+            }
             match &entry[key] {
                 Value::String(secret) if !secret.is_empty() => {
                     let Some(presented) = presented(principal, secret) else {
@@ -103,6 +108,14 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn blanks_around_a_principal_are_a_warning() {
+        let file = json!({"credentials": [{"principal": "ops ", "secret": "4711"}]}).to_string();
+        let (_, warnings) = Secrets::of_credentials(&file).expect("a valid file");
+        assert_eq!(warnings.len(), 1, "{warnings:?}");
+        assert!(warnings[0].contains("blanks"), "{warnings:?}");
+    }
 
     #[test]
     fn a_token_that_cannot_be_sent_is_a_warning_that_does_not_quote_it() {
