@@ -35,8 +35,18 @@ pub(super) fn check_owner(
 }
 
 /// The command that makes the caller the owner of a framework that has none.
-pub(super) fn claim(state: &State, framework: &FrameworkId, caller: &Caller) -> Option<Command> {
-    state.framework(framework)?;
+///
+/// `said` is the principal of its SUBSCRIBE. With another one than the framework has, the call will be refused; a claim
+/// would stay all the same, and lock the framework out.
+pub(super) fn claim(
+    state: &State,
+    framework: &FrameworkId,
+    said: Option<&str>,
+    caller: &Caller,
+) -> Option<Command> {
+    state
+        .framework(framework)
+        .filter(|known| known.spec.principal.as_deref() == said)?;
     let (owned, principal) = (
         Owned::Framework(framework.clone()),
         caller.principal()?.to_owned(),
@@ -116,4 +126,28 @@ fn refuse(state: &State, task: &mut LaunchSpec, denied: &Denied) {
             message,
         }
     };
+}
+
+#[cfg(test)]
+mod tests {
+    use regency_state::RaiseFeatureLevel;
+    use regency_state::model::Capabilities;
+
+    use super::*;
+    use crate::query::fixture::Cluster;
+
+    #[test]
+    fn a_subscription_with_another_principal_claims_nothing() {
+        let mut cluster = Cluster::new();
+        let level = FEATURE_LEVEL_ACCESS;
+        cluster.ok(Command::RaiseFeatureLevel(RaiseFeatureLevel { level }));
+        let id = cluster.subscribe("batch", Capabilities::default());
+        let claims = |said, who| {
+            let caller = Access::default().caller(Some(who));
+            claim(&cluster.state, &id, said, &caller).is_some()
+        };
+        assert!(!claims(None, "other"));
+        assert!(!claims(Some("other"), "other"));
+        assert!(claims(Some("golden-principal"), "golden-principal"));
+    }
 }

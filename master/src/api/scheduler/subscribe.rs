@@ -54,9 +54,10 @@ pub(super) async fn subscribe(
     if let Err(denied) = needs::of_framework(&subject, &parsed.spec) {
         return refused(content, stream, &denied.to_string());
     }
+    let said = parsed.spec.principal.clone();
     // A known id is claimed before its stream is taken over, a new one before anybody is told it.
     let not_owned = async |id: &FrameworkId| {
-        let claim = authorize::claim(&leader.state().state, id, caller);
+        let claim = authorize::claim(&leader.state().state, id, said.as_deref(), caller);
         if let Some(claim) = claim
             && let Err(error) = leader.consensus.propose(claim).await
         {
