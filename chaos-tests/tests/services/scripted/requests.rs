@@ -36,6 +36,18 @@ fn an_app_that_was_deleted_and_forgotten_is_created_again() {
 }
 
 #[test]
+fn the_largest_deployment_can_be_rolled_back() {
+    let mut scene = Scene::new(&[]);
+    let apps = |n: u32| {
+        let apps = (0..n).map(|n| app(json!({"id": n.to_string()})));
+        Request::UpdateApps(apps.collect(), Update::Replace)
+    };
+    assert_eq!(scene.ask(&apps(98), false).unwrap_err().status(), 422);
+    let largest = scene.ask(&apps(97), false).unwrap();
+    scene.ask(&Request::RollBack(largest.id), false).unwrap();
+}
+
+#[test]
 fn a_lock_covers_the_apps_of_a_deployment_and_ends_with_it() {
     let mut scene = Scene::new(&[]);
     let stuck = scene.put("web", app(json!({})));

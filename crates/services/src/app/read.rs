@@ -45,7 +45,8 @@ fn simplified(value: &Value) -> Value {
 }
 
 /// Reads the app `id`. Fields that `body` lacks are those of `base`, or else the defaults. Its dependencies
-/// are relative to `group`: the one whose body lists it, or else the root.
+/// are relative to `group`: the one whose body lists it, or else the root, as in `withCanonizedIds` of Marathon's
+/// `AppNormalization.scala`.
 pub(crate) fn read(
     id: &PathId,
     group: &PathId,

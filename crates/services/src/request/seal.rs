@@ -44,12 +44,16 @@ impl Draft<'_> {
     }
 
     pub(super) fn check_count(&self) -> Result<(), Error> {
-        match self.apps.len() + self.groups.len() + self.ended.len() {
+        // Room for one at least: the request that rolls this one back has to end it, too.
+        let n_ended = self.ended.len().max(1);
+        match self.apps.len() + self.groups.len() + n_ended {
             ..=CHANGES_MAX => Ok(()),
             _ => Err(Error::invalid(
                 "/",
                 format!(
-                    "changes more than {CHANGES_MAX} apps, groups and deployments; split the request"
+                    "changes more than {} apps and groups, less one for each further deployment that it supersedes; \
+                     split the request",
+                    CHANGES_MAX - 1
                 ),
             )),
         }
