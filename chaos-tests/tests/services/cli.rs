@@ -33,6 +33,18 @@ async fn a_file_whose_deployment_is_stalled_fails_again() {
 }
 
 #[tokio::test]
+async fn a_file_without_apps_can_be_applied_again() {
+    let cluster = one_master().await;
+    let file = cluster.dir().join("apps.json").display().to_string();
+    for text in ["[]", r#"{"id": "shop", "apps": []}"#] {
+        std::fs::write(&file, text).unwrap();
+        for _ in 0..2 {
+            service(&cluster, &["apply", &file], true).await;
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_removal_in_progress_can_be_rolled_back() {
     let cluster = one_master().await;
     let file = cluster.dir().join("app.json").display().to_string();

@@ -155,6 +155,15 @@ impl Api {
             .await
     }
 
+    /// Whether a deployment that was just begun exists. That of a request which concerns no app or group is not stored.
+    pub(super) async fn has_deployment(&self, id: &str) -> anyhow::Result<bool> {
+        match self.0.read_value(&path("deployments", id), None).await {
+            Ok(_) => Ok(true),
+            Err(Failure::Refused { why, .. }) if why.contains("does not exist") => Ok(false),
+            Err(failure) => Err(explained(failure)),
+        }
+    }
+
     pub(super) async fn deployments(&self) -> anyhow::Result<Vec<Running>> {
         self.get("/v2/deployments", "").await
     }

@@ -29,7 +29,9 @@ struct Action {
 /// Waits until the apps of a change are as it defines them. One that was defined so before is no part of its
 /// deployment, and may still be in an earlier one.
 pub(super) async fn complete(api: &Api, change: &Change, begun: &Begun) -> anyhow::Result<()> {
-    follow(api, &begun.deployment_id).await?;
+    if api.has_deployment(&begun.deployment_id).await? {
+        follow(api, &begun.deployment_id).await?;
+    }
     loop {
         let earlier = api.deployments().await?.into_iter().find(|it| {
             it.version < begun.version && it.affected_apps.iter().any(|app| change.names(app))
