@@ -1,9 +1,11 @@
 //! The demo framework of `regency local` as a separate program, for any cluster.
 //!
 //! ```sh
-//! cargo run -p regency -- local --no-demo          # in one terminal
-//! cargo run -p regency-client --example demo -- 127.0.0.1:5050 127.0.0.1:5051 127.0.0.1:5052
+//! export REGENCY_TLS_CA=ca.pem REGENCY_TLS_CERT=client-demo.pem REGENCY_TLS_KEY=client-demo.key
+//! cargo run -p regency-client --example demo -- m1.example:5050 m2.example:5050 m3.example:5050
 //! ```
+//!
+//! Without these variables it speaks plain HTTP, as `regency local --no-demo` does on ports 5050 to 5052.
 //!
 //! It launches short tasks until Ctrl-C, and then prints their outcomes. You can kill and restart
 //! masters during the run. Its tasks write to a file in the temporary directory, so the agents have to be
@@ -15,10 +17,12 @@
 mod accounts;
 mod framework;
 
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::bail;
 use regency_client::Http;
+use regency_client::tls::{Files, KeyFiles, Mode, Tls};
 use tokio::sync::watch;
 
 use accounts::Ending;
@@ -29,6 +33,22 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 /// How long open tasks may take to end at the end.
 const DRAIN: Duration = Duration::from_secs(20);
 
+/// A client with the certificates that the commands of `regency` use.
+fn http() -> anyhow::Result<Http> {
+    let file = |name| {
+        let value = std::env::var_os(name).filter(|value| !value.is_empty());
+        value.map(PathBuf::from)
+    };
+    let files = ["REGENCY_TLS_CA", "REGENCY_TLS_CERT", "REGENCY_TLS_KEY"].map(file);
+    let (ca, own) = match files {
+        [None, None, None] => return Ok(Http::default()),
+        [Some(ca), None, None] => (ca, None),
+        [Some(ca), Some(cert), Some(key)] => (ca, Some(KeyFiles { cert, key })),
+        _ => bail!("set REGENCY_TLS_CA, with both REGENCY_TLS_CERT and REGENCY_TLS_KEY or neither"),
+    };
+    Ok(Http::new(&Tls::client(Mode::Require, Files { ca, own })?))
+}
+
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     let masters: Vec<String> = std::env::args().skip(1).collect();
@@ -37,7 +57,7 @@ async fn main() -> anyhow::Result<()> {
     }
     let ledger = std::env::temp_dir().join(format!("regency-demo-{}", std::process::id()));
     let began = Instant::now();
-    let demo = Demo::start(masters, Http::default(), ledger.clone(), move |told| {
+    let demo = Demo::start(masters, http()?, ledger.clone(), move |told| {
         let at = began.elapsed().as_secs_f64();
         match told {
             DemoEvent::Subscribed { master, resumed } => {
