@@ -19,7 +19,7 @@ module.exports = async (test, cluster, { store }) => {
     tab.on('request', (request) => hosts.add(new URL(request.url()).host));
     const gate = `${cluster.dir}/gate`;
     const after = (n) => `until [ -e '${gate}${n}' ]; do sleep 0.1; done`;
-    const command = `seq 15000; ${after(1)}; printf 'caf\\303\\251 \\377 done\\n'; ${after(2)}; seq -f %099g 20000; echo end`;
+    const command = `seq 15000; ${after(1)}; printf 'caf\\303\\251 \\377 done\\n'; ${after(2)}; seq -f ${'€'.repeat(31)}%06g 20000; echo end`;
     await store.launch('talker', command, { inGroup: true });
     await open(tab, master, store.pageOf('talker'));
     await shows(tab, 'pre', '15000');
@@ -41,6 +41,17 @@ module.exports = async (test, cluster, { store }) => {
     fs.writeFileSync(`${gate}2`, '');
     await shows(tab, 'pre', /bytes skipped[^]*20000\nend/);
     assert.equal(await tab.locator('.scroll').evaluate((box) => box.scrollTop), 0, 'the end is in view');
+
+    // Its parts begin within characters, and the oldest is short.
+    await store.reaches('talker', 'TASK_FINISHED');
+    await tab.reload();
+    const kept = Buffer.from(await (await cluster.get(master, await tab.getAttribute('a[download]', 'href'))).arrayBuffer()).toString();
+    let parts = await tab.textContent('pre');
+    for (const earlier = tab.getByRole('link', { name: 'Earlier' }); await earlier.count();) {
+      await open(tab, master, await earlier.getAttribute('href'));
+      parts = await tab.textContent('pre') + parts;
+    }
+    assert(parts === kept, `the parts have ${parts.length} characters, what is kept of the file has ${kept.length}`);
     assert.deepEqual([...hosts], [master.http]);
   });
 

@@ -106,21 +106,32 @@ impl Sandbox {
             .await?;
         let end = end.unwrap_or(u64::MAX).min(size.offset);
         let begin = end.saturating_sub(EXCERPT_BYTES);
-        // No further than `end`, where the script goes on, even if the file has grown since.
-        let query = format!("{}&offset={begin}&length={}", self.query(), end - begin);
-        let part: Read = visitor.files(cx, &self.agent, "read", &query).await?;
-        // It begins later than asked when older output was rotated away.
+        let mut part = self.read(cx, visitor, begin, end).await?;
         let earlier = Some(begin).filter(|begin| *begin > 0 && *begin == part.offset);
-        // Half a line at the beginning goes to the earlier part, unless that leaves little of this one.
-        let cut = earlier.and(part.data.find('\n')).map(|at| at + 1);
-        let cut = cut
-            .filter(|cut| (*cut as u64) < EXCERPT_BYTES / 2)
-            .unwrap_or(0);
+        // When older output was rotated away, it begins later than asked, and so ends later.
+        if part.offset > begin {
+            part = self.read(cx, visitor, part.offset, end).await?;
+        }
+        let half = earlier.and_then(|_| half_line(&part.data));
+        let (cut, cut_bytes) = half.unwrap_or_default();
         Ok(Excerpt {
             text: part.data[cut..].to_owned(),
-            earlier: earlier.map(|begin| begin + cut as u64),
+            earlier: earlier.map(|begin| begin + cut_bytes),
             end,
         })
+    }
+
+    /// No further than `end`, where the next part or the script goes on, even if the file has grown since.
+    async fn read(
+        &self,
+        cx: &ApiCx,
+        visitor: &Visitor,
+        begin: u64,
+        end: u64,
+    ) -> Result<Read, Failure> {
+        let length = end.saturating_sub(begin);
+        let query = format!("{}&offset={begin}&length={length}", self.query());
+        visitor.files(cx, &self.agent, "read", &query).await
     }
 
     /// The part of a file before `end`; without one its last part, which the page's script follows.
@@ -158,6 +169,17 @@ impl Sandbox {
     }
 }
 
+/// The half line at the beginning of a part, which goes to the earlier one: its length in `text`, and in the file.
+/// `None` if that would leave little of this part, or if the line is not UTF-8, so that its length is not known.
+fn half_line(text: &str) -> Option<(usize, u64)> {
+    let half = &text[..=text.find('\n')?];
+    // Each byte of a character that began in the earlier part has become one of these.
+    let rest = half.trim_start_matches(char::REPLACEMENT_CHARACTER);
+    let bytes = (half.chars().count() - rest.chars().count() + rest.len()) as u64;
+    let is_text = !rest.contains(char::REPLACEMENT_CHARACTER);
+    (is_text && bytes < EXCERPT_BYTES / 2).then_some((half.len(), bytes))
+}
+
 /// The ends of stderr and stdout on the page of a task; nothing on others.
 pub(super) async fn output(cx: &ApiCx, visitor: &Visitor, state: &State, page: &Page) -> Markup {
     let row = match page {
@@ -175,4 +197,18 @@ pub(super) async fn output(cx: &ApiCx, visitor: &Visitor, state: &State, page: &
         stdout.shown(cx, visitor, None)
     );
     html! { div.output { (stderr) (stdout) } }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn half_a_line_is_measured_in_bytes_of_the_file() {
+        let of = |bytes: &[u8]| half_line(&String::from_utf8_lossy(bytes));
+        assert_eq!(of(b"ab\ncd\n"), Some((3, 3)));
+        assert_eq!(of(b"\x82\xac\xe2\x82\xac\ncd"), Some((10, 6)));
+        assert_eq!(of(b"a\xffb\ncd"), None);
+        assert_eq!(of(b"ab"), None);
+    }
 }
