@@ -60,7 +60,7 @@ pub(super) fn page(look: &Look) -> Markup {
         }
         (agents::resources(state.agents().filter(|agent| agent.is_registered())))
         // By themselves, or tasks that finish would push them off the page.
-        @if !failed.is_empty() { (newest("failed tasks", failed, &in_state(TaskState::Failed))) }
+        @if !failed.is_empty() { (newest("failed tasks", failed, &format!("{tasks}?search=failed"))) }
         (newest("active tasks", active, &tasks))
         @if !unreachable.is_empty() { (newest("unreachable tasks", unreachable, &in_state(TaskState::Unreachable))) }
         (newest("completed tasks", completed, &format!("{tasks}?sort=-Stopped")))

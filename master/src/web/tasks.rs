@@ -6,12 +6,12 @@ use std::sync::Arc;
 use maud::{Markup, html};
 use regency_state::State;
 use regency_state::model::{Agent, Framework, Task};
-use regency_types::{FrameworkId, TaskId, TaskKey, WallTime};
+use regency_types::{FrameworkId, TaskId, TaskKey, TaskState, WallTime};
 
 use super::column::Column;
 use super::listing::Listing;
 use super::look::Look;
-use super::parts::{agent_link, badge, framework_link, task_link, task_state};
+use super::parts::{agent_link, badge, framework_link, has_failed, task_link, task_state};
 use super::sandbox::Sandbox;
 use super::table::{listed, short};
 use crate::query::task::{began, sent};
@@ -126,6 +126,12 @@ impl<'a> TaskRow<'a> {
     }
 }
 
+/// What a state is searched by. `failed` finds all that the overview lists as failed: also lost tasks, for example.
+fn state_words(state: TaskState) -> String {
+    let failed = if has_failed(state) { " failed" } else { "" };
+    format!("{}{failed}", state.name())
+}
+
 fn columns<'a>() -> [Column<TaskRow<'a>>; 10] {
     [
         Column::text("Framework", |row: &TaskRow<'_>| {
@@ -136,10 +142,8 @@ fn columns<'a>() -> [Column<TaskRow<'a>>; 10] {
             .shown(|row| task_link(&row.task.key)),
         Column::text("Name", |row| row.task.name.clone()),
         Column::text("Role", |row| row.task.role.clone()),
-        Column::text("State", |row: &TaskRow<'_>| {
-            row.task.state.name().to_owned()
-        })
-        .shown(|row| task_state(row.task.state)),
+        Column::text("State", |row: &TaskRow<'_>| state_words(row.task.state))
+            .shown(|row| task_state(row.task.state)),
         Column::text("Health", |row: &TaskRow<'_>| row.health().to_owned())
             .shown(|row| badge(row.health()))
             .optional(),

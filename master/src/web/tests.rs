@@ -152,6 +152,21 @@ fn actions_say_what_they_will_do_and_read_only_pages_have_none() {
 }
 
 #[test]
+fn a_search_for_failed_tasks_finds_all_that_the_overview_calls_so() {
+    let (mut cluster, _) = cluster();
+    let key = cluster.state.tasks().next().expect("a task").key.clone();
+    cluster.report(&key, 2, TaskState::Gone);
+    let look = look(&cluster);
+    let shown = |page: Page, query: &str| {
+        let listing = Listing::of(Some(query));
+        page.render(&look, &listing).expect("it is known").0
+    };
+    assert!(shown(Page::Overview, "").contains("failed-tasks"));
+    assert!(shown(Page::Tasks, "search=failed").contains(">1 of 1"));
+    assert!(shown(Page::Tasks, "search=TASK_FAILED").contains(">0 of 1"));
+}
+
+#[test]
 fn what_is_not_known_has_no_page() {
     let (cluster, _) = cluster();
     let look = look(&cluster);
