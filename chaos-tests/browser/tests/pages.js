@@ -14,6 +14,7 @@ module.exports = async (test, cluster, { store, reports }) => {
       ['masters', '/ui/masters', 'Changes of leader'], ['maintenance', '/ui/maintenance', 'in 3 d'],
       ['agents', '/ui/agents', 'rack:r1'], ['agent', `/ui/agents/${agent}`, 'shop-1'],
       ['frameworks', '/ui/frameworks', '25.0%'], ['framework', reports.page, 'forecast'], ['action', `${store.page}/teardown`, 'kills 3 tasks'],
+      ['kill', `${store.pageOf('shop-1')}/kill`, 'kills the task'], ['drain', `/ui/agents/${agent}/drain`, 'Nothing is offered'],
       ['tasks', '/ui/tasks', '6 of 6'], ['task', reports.pageOf('orders'), 'part 6 of 8'],
     ];
     for (const [name, path, text] of pages) {
@@ -26,6 +27,9 @@ module.exports = async (test, cluster, { store, reports }) => {
       await shows(tab, 'main', text);
       await audit(tab, name);
     }
+    await tab.goto(leader.origin + store.pageOf('nobody'));
+    await shows(tab, 'main', 'Not Found');
+    await audit(tab, 'not-found');
     await store.want(false);
   });
 
