@@ -27,6 +27,8 @@ module.exports = async (test, cluster, { store, reports }) => {
       await shows(tab, 'main', text);
       await audit(tab, name);
     }
+    await open(tab, leader, '/ui/maintenance');
+    assert.match(await tab.locator('time[title]').first().evaluate((time) => getComputedStyle(time, '::before').content), /T\d\d:\d\d/);
     await tab.goto(leader.origin + store.pageOf('nobody'));
     await shows(tab, 'main', 'Not Found');
     await audit(tab, 'not-found');

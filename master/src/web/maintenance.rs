@@ -45,7 +45,7 @@ pub(super) fn page(look: &Look, listing: &Listing) -> Markup {
     ];
     html! {
         h1 { "Maintenance" }
-        (listed("maintenance windows", &columns, rows.collect(), listing))
+        div.exact { (listed("maintenance windows", &columns, rows.collect(), listing)) }
     }
 }
 
