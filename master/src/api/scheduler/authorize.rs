@@ -130,8 +130,9 @@ fn refuse(state: &State, task: &mut LaunchSpec, denied: &Denied) {
 
 #[cfg(test)]
 mod tests {
-    use regency_state::RaiseFeatureLevel;
     use regency_state::model::Capabilities;
+    use regency_state::{Outcome, RaiseFeatureLevel, SubscribeFramework};
+    use regency_types::StreamId;
 
     use super::*;
     use crate::query::fixture::Cluster;
@@ -141,13 +142,22 @@ mod tests {
         let mut cluster = Cluster::new();
         let level = FEATURE_LEVEL_ACCESS;
         cluster.ok(Command::RaiseFeatureLevel(RaiseFeatureLevel { level }));
-        let id = cluster.subscribe("batch", Capabilities::default());
-        let claims = |said, who| {
-            let caller = Access::default().caller(Some(who));
-            claim(&cluster.state, &id, said, &caller).is_some()
+        let named = cluster.subscribe("batch", Capabilities::default());
+        let mut spec = cluster.state.framework(&named).expect("known").spec.clone();
+        spec.principal = None;
+        let outcome = cluster.ok(Command::SubscribeFramework(SubscribeFramework {
+            framework: None,
+            spec,
+            suppressed: Vec::new(),
+            stream: StreamId(99),
+            kept: None,
+        }));
+        let Outcome::Subscribed { framework } = outcome else {
+            panic!("{outcome:?}");
         };
-        assert!(!claims(None, "other"));
-        assert!(!claims(Some("other"), "other"));
-        assert!(claims(Some("golden-principal"), "golden-principal"));
+        let caller = Access::default().caller(Some("ops"));
+        let claims = |said| claim(&cluster.state, &framework, said, &caller).is_some();
+        assert!(!claims(Some("ops")));
+        assert!(claims(None));
     }
 }
