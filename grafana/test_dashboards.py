@@ -33,7 +33,11 @@ class Dashboards(unittest.TestCase):
             if panel["type"] != "row":
                 self.assertIn("Healthy: ", panel["description"], place)
 
-    @unittest.skipUnless(RUNBOOKS.exists(), "there are no runbooks yet")
+    def test_rates_of_agents_do_not_take_the_interval_of_masters(self):
+        for place, panel in self.panels():
+            for target in panel.get("targets", []):
+                self.assertNotRegex(target["expr"], r"regency_agent_\w+\{[^}]*\}\[\$__rate_interval\]", place)
+
     def test_runbooks_exist(self):
         named = {problem.runbook for problem in PROBLEMS}
         for _, panel in self.panels():

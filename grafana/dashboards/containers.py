@@ -14,7 +14,8 @@ def exceeded(where="", span="1h"):
 
 
 def _cpus():
-    return f"sum by (role) (rate(regency_agent_role_cpu_seconds_total{{{AGENT}}}[$__rate_interval]))"
+    # Not $__rate_interval: that fits the 5 s at which masters are scraped, and often holds only one scrape of an agent.
+    return f"sum by (role) (rate(regency_agent_role_cpu_seconds_total{{{AGENT}}}[1m]))"
 
 
 def _memory():
@@ -130,9 +131,9 @@ def _roles():
         [
             column("role", "Role"),
             column("Value #B", "CPUs used", 100),
-            column("Value #A", "requested", 90),
+            column("Value #A", "CPUs requested", 130),
             column("Value #D", "Memory used", 120, unit="bytes"),
-            column("Value #C", "requested ", 90, unit="bytes"),
+            column("Value #C", "Memory requested", 150, unit="bytes"),
         ],
         sort="Memory used",
         empty="No roles, or no master answers",
