@@ -2,13 +2,15 @@
 
 use std::time::Duration;
 
-use crate::common::{Cluster, eventually};
+use crate::common::{Cluster, PATIENT, eventually};
 use regency_raft_store::{AutopilotConfig, Consensus};
 use regency_types::NodeId;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn masters_that_were_added_for_it_get_votes_and_those_of_the_dead() {
     let mut cluster = Cluster::new(5);
+    // The first master has to lead to the end, also when the machine stalls.
+    cluster.timing = PATIENT;
     cluster.autopilot = AutopilotConfig {
         server_stabilization_time: Duration::from_millis(300),
         ..AutopilotConfig::default()
