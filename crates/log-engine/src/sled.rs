@@ -44,7 +44,7 @@ use bytes::Bytes;
 use sled::{Db, IVec};
 
 use self::entries::{Entries, entry_key, index_of, link, sled_error, value_of};
-use self::open::open_db;
+use self::open::{open_db, unless_damaged};
 use self::reader::{SharedDb, SledReader};
 use self::rebuild::Rebuild;
 use crate::ahead::Ahead;
@@ -161,7 +161,7 @@ impl SledEngine {
             number: 0,
             rebuild: Rebuild::new(RebuildWhen::NEVER),
         };
-        let recovered = engine.recover(dir, progress)?;
+        let recovered = unless_damaged(dir, || engine.recover(dir, progress))??;
         Ok((engine, recovered))
     }
 

@@ -135,27 +135,31 @@ fn open_once(dir: &Path) -> Result<io::Result<Db>, EngineError> {
             .cache_capacity(CACHE_BYTES)
             // Its own flusher costs latency and syncs nothing that we do not sync ourselves.
             .flush_every_ms(None);
-        let opened = std::panic::catch_unwind(AssertUnwindSafe(|| config.open()));
-        let damage = |detail: String| EngineError::Damaged {
-            path: dir.to_path_buf(),
-            detail,
-        };
-        match opened {
-            Ok(Ok(db)) => return Ok(Ok(db)),
+        match unless_damaged(dir, || config.open())? {
+            Ok(db) => return Ok(Ok(db)),
             // A database closes in the background; one that was just dropped may hold its lock.
-            Ok(Err(sled::Error::Io(error)))
+            Err(sled::Error::Io(error))
                 if error.to_string().contains("lock") && begun.elapsed() < LOCK_WAIT =>
             {
                 std::thread::sleep(Duration::from_millis(20));
             }
-            Ok(Err(sled::Error::Io(error))) => return Ok(Err(error)),
-            Ok(Err(error)) => return Err(damage(error.to_string())),
-            Err(panic) => {
-                return Err(damage(regency_runtime::tasks::panic_message(
-                    panic.as_ref(),
-                )));
-            }
+            Err(sled::Error::Io(error)) => return Ok(Err(error)),
+            Err(error) => return Err(damaged(dir, error.to_string())),
         }
+    }
+}
+
+/// Does what is the first to read the database in `dir`. sled 0.34.7 answers some damage with a panic: when it opens
+/// (`serialization.rs`), or only when a read needs a page that is lost (`Tree::view_for_key`).
+pub(super) fn unless_damaged<T>(dir: &Path, read: impl FnOnce() -> T) -> Result<T, EngineError> {
+    std::panic::catch_unwind(AssertUnwindSafe(read))
+        .map_err(|panic| damaged(dir, regency_runtime::tasks::panic_message(panic.as_ref())))
+}
+
+pub(super) fn damaged(dir: &Path, detail: String) -> EngineError {
+    EngineError::Damaged {
+        path: dir.to_path_buf(),
+        detail,
     }
 }
 

@@ -5,6 +5,7 @@ use std::io;
 use std::path::Path;
 
 use super::entries::{Entries, value_of};
+use super::open::damaged;
 use super::{COMMITTED_KEY, PURGED_KEY, SledEngine, VOTE_KEY, size_of};
 use crate::chain::Chain;
 use crate::engine::{LogEngine as _, Recovered};
@@ -20,10 +21,7 @@ impl SledEngine {
         dir: &Path,
         progress: &Progress,
     ) -> Result<Recovered, EngineError> {
-        let damage = |detail: String| EngineError::Damaged {
-            path: dir.to_path_buf(),
-            detail,
-        };
+        let damage = |detail: String| damaged(dir, detail);
         let meta = |key: &[u8]| -> Result<Option<Record>, EngineError> {
             let value = self.db.get(key).map_err(|e| damage(e.to_string()))?;
             value
