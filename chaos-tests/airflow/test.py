@@ -11,7 +11,7 @@ import tempfile
 import traceback
 
 from cluster import Cluster
-from engine import IMAGE, Engine
+from engine import IMAGE, Engine, fetch
 
 INSIDE = 'INSIDE_NAMESPACE'
 # For each task. The library sees an update when the next event comes, which may be a heartbeat.
@@ -97,6 +97,7 @@ if __name__ == '__main__':
         sys.exit(__doc__)
     # Without root there is no engine either, which is said.
     if os.getuid() == 0 and INSIDE not in os.environ:
+        fetch()
         os.environ[INSIDE] = '1'
         # Agents look for processes of their address, which may be that of another one outside; those there see these.
         os.environ.setdefault('PORT_BASE', '23000')

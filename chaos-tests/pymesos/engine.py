@@ -12,6 +12,12 @@ IMAGE = 'busybox'
 CANNOT = 3
 
 
+def fetch():
+    """Gets the packages, for a test that is about to leave the network. Whether an engine can run shows at its start."""
+    if subprocess.call([SCRIPT, '--fetch']) not in (0, CANNOT):
+        raise RuntimeError('the packages of Docker cannot be fetched')
+
+
 class Engine(object):
     """Ends with the `with` block. Where none can run, `flags` is None; the script has said why."""
 
