@@ -264,9 +264,12 @@ groups:
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/peer-refused.md'
 
       # During an upgrade they differ for minutes, not for hours.
+      # Masters of 0.1.0 have no build metric, and count as one version without labels.
       - alert: RegencyVersionsDiffer
         expr: >-
-          count(count by (version) (regency_build_info{component="master"})) > 1
+          count(count by (version, feature_level) (
+            regency_build_info{component="master"} or on(instance) regency_raft_is_leader
+          )) > 1
           unless on() regency:page:firing
         for: 6h
         labels: { severity: warning }

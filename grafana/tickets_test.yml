@@ -576,6 +576,19 @@ tests:
           - { labels: '{alertname="RegencyVersionsDiffer"}', value: 1 }
       - { expr: *firing, eval_time: 6h30m }
 
+  # Masters of 0.1.0, which has no build metric, beside an upgraded one.
+  - interval: 5m
+    input_series:
+      - { series: 'regency_build_info{component="master", version="0.3.0", feature_level="6", instance="m1"}', values: 1x119 }
+      - { series: 'up{job="regency-master", instance="m1"}', values: 1x119 }
+      - { series: 'regency_raft_is_leader{instance="m1"}', values: 1x119 }
+      - { series: 'regency_raft_is_leader{instance="m2"}', values: 0x119 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 6h
+        exp_samples:
+          - { labels: '{alertname="RegencyVersionsDiffer"}', value: 1 }
+
   # An agent differed once.
   - interval: 15s
     input_series:

@@ -253,7 +253,7 @@ mod tests {
     /// Needs root. The mounts are those of a thread, and end with it.
     #[test]
     fn what_is_mounted_stays_and_is_named_and_the_rest_goes() {
-        if !nix::unistd::geteuid().is_root() {
+        if !regency_testkit::prerequisites::has_root() {
             return;
         }
         let folder = tempfile::tempdir().expect("a folder");

@@ -84,7 +84,6 @@ pub async fn run_until(
         .iter()
         .copied()
         .for_each(catalogue::begin);
-    regency_telemetry::build_info("agent", env!("CARGO_PKG_VERSION"));
     let begun = std::time::Instant::now();
     process::check_kernel()?;
     let security = Security::start(&flags)?;

@@ -13,7 +13,7 @@ use anyhow::Context;
 pub const BINARY_VARIABLE: &str = "REGENCY_BINARY";
 
 /// A test of the package that the binary belongs to.
-const OWN_TEST: &str = "help";
+const OWN_TEST: &str = "commands";
 
 /// The binary `regency`, up to date.
 ///

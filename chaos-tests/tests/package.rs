@@ -150,6 +150,24 @@ async fn the_package_runs_masters_and_agents_from_its_units() {
     tls(&certificates, &["cert", "--client", "admin"]);
     run_cluster(&package, &dir.path().join("new"), Some(&certificates)).await;
     run_cluster(&package, &dir.path().join("upgraded"), None).await;
+    let program = dir
+        .path()
+        .join("new")
+        .join(HOSTS[0])
+        .join("usr/bin/regency");
+    assert_symbols_are_apart(&program, dir.path());
+}
+
+/// The program has no symbols, and names the file in `out` that has them.
+fn assert_symbols_are_apart(program: &Path, out: &Path) {
+    let readelf = |flag: &str, file: &Path| done(Command::new("readelf").arg(flag).arg(file));
+    assert!(!readelf("--sections", program).contains(".symtab"));
+    let link = readelf("--string-dump=.gnu_debuglink", program);
+    let name = link
+        .split_whitespace()
+        .find(|word| word.ends_with(".debug"));
+    let symbols = out.join(name.expect("the name of a file"));
+    assert!(readelf("--sections", &symbols).contains(".symtab"));
 }
 
 async fn run_cluster(package: &Path, dir: &Path, certificates: Option<&Path>) {

@@ -1,6 +1,6 @@
 //! Clusters that an earlier release began, and that are upgraded to this one.
 //!
-//! `REGENCY_RELEASED=$(chaos-tests/released) cargo test --workspace --test released -- --ignored`
+//! `REGENCY_RELEASED=$(chaos-tests/released VERSION) cargo test --workspace --test released -- --ignored`
 //! builds that release and runs them.
 
 use std::collections::BTreeSet;
@@ -43,6 +43,13 @@ async fn members_are_upgraded_one_after_the_other_while_tasks_run_and_nothing_is
     // Each release leads masters and agents of the other one, and a master may go back.
     let first = Member::Master(followers[0]);
     upgrade.change(first, &new).await;
+    // The alert for mixed versions compares these labels.
+    let versions = (
+        upgrade.exported_version(followers[0]).await,
+        upgrade.exported_version(leader).await,
+    );
+    assert_eq!(versions.0.as_deref(), Some(env!("CARGO_PKG_VERSION")));
+    assert_ne!(versions.0, versions.1);
     upgrade.lead(followers[0]).await;
     upgrade.lead(leader).await;
     upgrade.change(first, &old).await;
@@ -67,14 +74,15 @@ async fn members_are_upgraded_one_after_the_other_while_tasks_run_and_nothing_is
     upgrade.finish().await;
 }
 
-/// What the earlier release started knows no control groups, and its agents limited nothing.
+/// Agents of 0.1.0 limit nothing; later ones that run as root do.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs an earlier release"]
-async fn tasks_of_upgraded_agents_go_on_without_limits_and_can_be_killed() {
+async fn upgraded_agents_limit_as_before_and_their_tasks_can_be_killed() {
     let mut upgrade = Upgrade::begin(&[]).await;
     // One process leaves the session of its command.
     let stays = "setsid sleep 1000 & exec sleep 1000";
-    upgrade.run("stays", stays, TaskState::TaskRunning).await;
+    upgrade.run("stays", stays, &[TaskState::TaskRunning]).await;
+    let end_before = upgrade.exceed_memory("grows-before").await;
     let new = upgrade.new.clone();
     for id in AGENTS {
         upgrade.change(Member::Agent(id), &new).await;
@@ -83,9 +91,7 @@ async fn tasks_of_upgraded_agents_go_on_without_limits_and_can_be_killed() {
     assert_eq!(state, Some(TaskState::TaskRunning));
     assert!(upgrade.ledger.processes("stays").len() > 1);
 
-    // It asked for 32 MB.
-    let grows = "head -c 200M /dev/zero | tail > /dev/null";
-    upgrade.run("grows", grows, TaskState::TaskFinished).await;
+    assert_eq!(upgrade.exceed_memory("grows-after").await, end_before);
     let stays = TaskId {
         value: "stays".to_owned(),
     };
@@ -210,13 +216,36 @@ impl Upgrade {
         offer.agent_id.value
     }
 
-    /// Launches a task that runs these lines of shell, and waits until it is so far.
-    async fn run(&mut self, id: &str, lines: &str, state: TaskState) {
+    /// Launches a task that runs these lines of shell, and waits until it is in one of these states.
+    async fn run(&mut self, id: &str, lines: &str, states: &[TaskState]) {
         let offer = self.scheduler.take_offer().await;
         let task = self.ledger.task(id, lines).on(&offer);
         self.scheduler.launch(offer.id, vec![task]).await;
-        self.scheduler.until_all_are(state, &[id]).await;
+        let reached = |it: &Scheduler| it.state(id).is_some_and(|state| states.contains(&state));
+        self.scheduler
+            .until(&format!("{id} is one of {states:?}"), reached)
+            .await;
         self.n_launched += 1;
+    }
+
+    /// Runs a task that takes 200 MB and asked for 32. Gives its end.
+    async fn exceed_memory(&mut self, id: &str) -> Option<TaskState> {
+        let grows = "head -c 200M /dev/zero | tail > /dev/null";
+        self.run(id, grows, &[TaskState::TaskFinished, TaskState::TaskFailed])
+            .await;
+        self.scheduler.state(id)
+    }
+
+    /// The version in the build metric of a master. Those of 0.1.0 have no such metric.
+    async fn exported_version(&self, id: u64) -> Option<String> {
+        let address = &self.cluster.info(Member::Master(id)).http;
+        let answer = Http::default().get(address, "/metrics", PATIENCE).await;
+        let text = answer.expect("an answer").text();
+        let line = text
+            .lines()
+            .find(|line| line.starts_with("regency_build_info{"))?;
+        let (_, rest) = line.split_once("version=\"").expect("a version");
+        rest.split('"').next().map(str::to_owned)
     }
 
     /// Asks a member to stop, and starts it with another program.

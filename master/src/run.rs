@@ -41,7 +41,6 @@ const AGENT_THREADS: usize = 1;
 pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
     let recorder = regency_telemetry::install_metrics()?;
     metrics::begin();
-    regency_telemetry::build_info("master", VERSION);
     ::metrics::gauge!(metrics::STREAM_LIMIT_BYTES).set(flags.max_stream_buffer_bytes as f64);
     let clock: Arc<dyn Clock> = Arc::new(SystemClock::default());
     let ids: Arc<dyn IdMint> = Arc::new(RandomIds);

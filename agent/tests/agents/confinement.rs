@@ -10,7 +10,7 @@ use serde_json::json;
 /// An agent with these isolators; `None` when only root could have them.
 fn pair(isolation: &str) -> Option<(Master, Agent)> {
     let for_root = isolation.contains("namespaces/") || isolation.contains("capabilities");
-    if for_root && !nix::unistd::geteuid().is_root() {
+    if for_root && !regency_testkit::prerequisites::has_root() {
         return None;
     }
     let master = Master::leader();

@@ -243,7 +243,7 @@ async fn a_copied_file_keeps_its_mode_and_time_also_through_the_cache_and_for_ot
     let file = std::fs::File::options().write(true).open(&tool);
     let set = file.and_then(|file| file.set_modified(changed));
     set.expect("our file");
-    let users = match nix::unistd::geteuid().is_root() {
+    let users = match regency_testkit::prerequisites::has_root() {
         true => vec![None, Some("nobody".to_owned())],
         false => vec![None],
     };
@@ -379,7 +379,7 @@ async fn a_user_gets_no_file_that_only_root_may_read() {
     let generation = master.launch_info(info);
     let updates = master.wait_for("t", generation, "TASK_FAILED").await;
     let message = updates[0].message.as_deref().unwrap_or_default();
-    if nix::unistd::geteuid().is_root() {
+    if regency_testkit::prerequisites::has_root() {
         let is_told = message.contains("cannot read it") || message.contains("cannot start");
         assert!(is_told, "{message}");
         let left = std::fs::read(agent.sandbox("t").join("secret")).unwrap_or_default();

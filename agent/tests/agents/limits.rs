@@ -11,6 +11,7 @@ use crate::common::agent::Agent;
 use crate::common::eventually;
 use crate::common::master::Master;
 use crate::common::mouth::{subscribe, task};
+use regency_testkit::prerequisites::not_checked;
 use regency_wire::v1::executor::call::Subscribe;
 use regency_wire::v1::executor::event::Type;
 use regency_wire::{ContentType, v1};
@@ -23,10 +24,6 @@ struct Groups {
 }
 
 impl Groups {
-    #[allow(
-        clippy::print_stderr,
-        reason = "whoever reads the output learns what was not tested"
-    )]
     fn new(test: &str) -> Option<Self> {
         let root = format!("regency-test-{}-{test}", std::process::id());
         let own = Self { root };
@@ -34,7 +31,9 @@ impl Groups {
         let present = |name: &&str| own.hierarchy(name).join("cgroup.procs").exists();
         let is_root = nix::unistd::geteuid().is_root();
         if !is_root || !controllers.iter().all(present) {
-            eprintln!("skipped: this needs root and control groups for {controllers:?}");
+            not_checked(format_args!(
+                "needs root and control groups for {controllers:?}"
+            ));
             return None;
         }
         Some(own)

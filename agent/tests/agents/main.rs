@@ -5,6 +5,7 @@ mod common;
 
 mod checks;
 mod confinement;
+mod disk_full;
 mod environment;
 mod executors;
 mod fetch;

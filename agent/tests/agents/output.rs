@@ -94,7 +94,7 @@ async fn what_is_not_kept_is_left_out_and_the_rest_stays_where_it_was() {
 
 #[tokio::test]
 async fn another_user_may_open_its_output_again() {
-    if !nix::unistd::geteuid().is_root() {
+    if !regency_testkit::prerequisites::has_root() {
         return;
     }
     let master = Master::leader();

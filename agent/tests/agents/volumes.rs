@@ -31,7 +31,7 @@ fn volume(path: &Path, at: &str, mode: &str) -> Json {
 
 #[tokio::test]
 async fn volumes_are_mounted_for_their_task_alone() {
-    if !nix::unistd::geteuid().is_root() {
+    if !regency_testkit::prerequisites::has_root() {
         return;
     }
     let (master, agent) = pair(&["--isolation=filesystem/linux"]);
@@ -71,7 +71,7 @@ async fn volumes_are_mounted_for_their_task_alone() {
 
 #[tokio::test]
 async fn a_volume_that_does_not_exist_is_named() {
-    if !nix::unistd::geteuid().is_root() {
+    if !regency_testkit::prerequisites::has_root() {
         return;
     }
     let host = tempfile::tempdir().expect("a folder");

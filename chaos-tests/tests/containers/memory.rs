@@ -1,6 +1,5 @@
 //! Who takes more memory than was asked for dies alone, and its framework hears why.
 
-use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -31,8 +30,7 @@ async fn a_memory_hog_dies_alone_where_it_could_be_swapped_out() {
     let _swap = match Swap::on(dir.path()) {
         Ok(swap) => swap,
         Err(why) => {
-            // Past what holds back the output of tests that succeed.
-            let _ = writeln!(std::io::stderr(), "NOT CHECKED with swap: {why}");
+            regency_testkit::prerequisites::not_checked(format_args!("needs swap: {why}"));
             return;
         }
     };

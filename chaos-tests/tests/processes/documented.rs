@@ -58,6 +58,9 @@ const FRAMEWORK: [(&str, &str); 5] = [
 
 #[tokio::test]
 async fn the_commands_of_the_pages_work() {
+    if !regency_testkit::prerequisites::has_programs(&["curl"]) {
+        return;
+    }
     let mut cluster = Cluster::start(&["--agents", "2"]).await;
     cluster.agreed_leader().await;
     let http = Http::default();

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use regency_chaos_tests::binary;
 use regency_chaos_tests::cluster::{Cluster, Member};
 use regency_chaos_tests::ledger::Ledger;
 use regency_chaos_tests::metrics::{Catalogue, Mention, exported};
@@ -115,6 +116,28 @@ async fn emit(catalogue: &Catalogue, addresses: &[String]) {
     }
 }
 
+/// The build metric has what `regency version` prints.
+async fn assert_build_is_exported(address: &str) {
+    let mut version = std::process::Command::new(binary::regency());
+    let printed = version
+        .args(["version", "--json"])
+        .output()
+        .expect("it runs");
+    let build: BTreeMap<String, serde_json::Value> =
+        serde_json::from_slice(&printed.stdout).expect("JSON");
+    let answer = Http::default().get(address, "/metrics", PATIENCE).await;
+    let text = answer.expect("an answer").text();
+    let line = text
+        .lines()
+        .find(|line| line.starts_with("regency_build_info{"));
+    let line = line.expect("the build metric");
+    for label in ["version", "commit", "feature_level"] {
+        let value = build[label].to_string();
+        let pair = format!("{label}=\"{}\"", value.trim_matches('"'));
+        assert!(line.contains(&pair), "no {pair} in {line}");
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn masters_and_agents_emit_what_is_listed() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -130,6 +153,9 @@ async fn masters_and_agents_emit_what_is_listed() {
         .await;
     emit(&Catalogue::of("Masters"), &cluster.masters()).await;
     let agent = cluster.info(Member::Agent(1)).http.clone();
-    emit(&Catalogue::of("Agents"), &[agent]).await;
+    emit(&Catalogue::of("Agents"), std::slice::from_ref(&agent)).await;
+    for address in [&agent, &cluster.masters()[0]] {
+        assert_build_is_exported(address).await;
+    }
     ledger.release("measured");
 }

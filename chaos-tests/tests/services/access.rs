@@ -26,6 +26,9 @@ fn write_acls(path: &Path, user_of_team: &str) {
 
 #[tokio::test]
 async fn nobody_reads_changes_or_runs_more_than_the_acls_allow() {
+    if !regency_testkit::prerequisites::has_programs(&["curl"]) {
+        return;
+    }
     let dir = tempfile::tempdir().unwrap();
     let (acls, credentials) = (dir.path().join("acls"), dir.path().join("credentials"));
     write_acls(&acls, "nobody");

@@ -135,6 +135,9 @@ async fn bad_requests_get_the_codes_of_marathon_and_change_nothing() {
 
 #[tokio::test]
 async fn a_client_goes_on_at_another_master_without_missing_an_event() {
+    if !regency_testkit::prerequisites::has_programs(&["curl"]) {
+        return;
+    }
     let mut cluster = Cluster::start(&["--agents=1", "--timing=wan"]).await;
     let leader = cluster.agreed_leader().await.node_id;
     let [first, second, third] =
@@ -156,6 +159,9 @@ async fn a_client_goes_on_at_another_master_without_missing_an_event() {
 
 #[tokio::test]
 async fn an_unhealthy_instance_is_replaced_and_a_late_client_hears_of_its_app() {
+    if !regency_testkit::prerequisites::has_programs(&["curl"]) {
+        return;
+    }
     let (cluster, client) = one_master(&["--master-flag=--service-events-kept-bytes=4000"]).await;
     let sick = cluster.dir().join("sick");
     let check = json!({

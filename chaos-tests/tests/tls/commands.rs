@@ -56,6 +56,9 @@ async fn leaders_are_killed_and_nothing_is_lost() {
 
 #[tokio::test]
 async fn curl_and_python_get_in_and_a_stranger_gets_401() {
+    if !regency_testkit::prerequisites::has_programs(&["curl", "python3"]) {
+        return;
+    }
     let cluster = Cluster::start(&SMALL).await;
     let dir = &cluster.dir().join("tls");
     let curl = "curl -sS --cacert ca.pem -o /dev/null -w '%{http_code}'";

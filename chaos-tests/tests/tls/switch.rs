@@ -99,6 +99,9 @@ fn strict_flags(member: Member) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_under_load_is_switched_without_losing_a_task_or_a_framework() {
+    if !regency_testkit::prerequisites::has_programs(&["python3"]) {
+        return;
+    }
     let tmp = tempfile::tempdir().expect("a directory");
     let dir = tmp.path();
     let (authority, ledger, access) = (authority(dir, "prod"), Ledger::new(dir), access_flags(dir));

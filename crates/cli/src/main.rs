@@ -110,8 +110,8 @@ enum Command {
     Completions(commands::completions::CompletionFlags),
     /// Write manual pages.
     Man(commands::completions::ManFlags),
-    /// Print the version.
-    Version,
+    /// Print version, commit and feature level.
+    Version(commands::version::Flags),
 }
 
 fn main() -> ExitCode {
@@ -166,7 +166,7 @@ fn main() -> ExitCode {
             Program::command(),
         )),
         Command::Man(flags) => commands::completions::man(&flags, Program::command()),
-        Command::Version => commands::version::run(),
+        Command::Version(flags) => commands::version::run(flags),
     };
     result.unwrap_or_else(|error| errors::failed(&error, format))
 }

@@ -182,6 +182,9 @@ async fn a_bad_certificate_is_no_reason_to_speak_plain() {
 
 #[tokio::test]
 async fn neither_the_ca_of_agents_nor_an_agent_makes_a_master() {
+    if !regency_testkit::prerequisites::has_programs(&["openssl"]) {
+        return;
+    }
     let cas = Cas::new();
     let (server, agent) = (master(Require, cas.issue(&MASTER)), cas.agent(Require));
     let signed_by = |ca| cas.openssl("made", ca, "subjectAltName=URI:regency://prod/master/2");
@@ -201,6 +204,9 @@ async fn neither_the_ca_of_agents_nor_an_agent_makes_a_master() {
 
 #[tokio::test]
 async fn a_company_ca_works_with_intermediates_and_host_names() {
+    if !regency_testkit::prerequisites::has_programs(&["openssl"]) {
+        return;
+    }
     let cas = Cas::new();
     sh(
         cas.1.path(),

@@ -1,20 +1,42 @@
-//! Which version runs, as a metric.
+//! The build of the running program, as a metric.
 
 use metrics::gauge;
 
 /// Label: what the program is started as.
 const COMPONENT: &str = "component";
 const VERSION: &str = "version";
+const COMMIT: &str = "commit";
+const FEATURE_LEVEL: &str = "feature_level";
 
 crate::catalogue! {
     /// What each program emits.
     pub const METRICS;
 
-    /// 1. Its labels say what this process is.
-    BUILD_INFO = "regency_build_info", Gauge, Process, [VERSION], [COMPONENT => ["master", "agent"]];
+    /// Always 1. The labels name the version and commit of the program, and the highest feature level that it supports.
+    BUILD_INFO = "regency_build_info", Gauge, Process, [VERSION], [COMMIT], [FEATURE_LEVEL], [COMPONENT => ["master", "agent"]];
 }
 
-/// Sets it.
-pub fn build_info(component: &'static str, version: &'static str) {
-    gauge!(BUILD_INFO, VERSION => version, COMPONENT => component).set(1.0);
+/// Identifies a build of the program.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct BuildInfo {
+    /// The release number.
+    pub version: &'static str,
+    /// The abbreviated commit, or `unknown`.
+    pub commit: &'static str,
+    /// The highest feature level that it supports.
+    pub feature_level: u32,
+}
+
+impl BuildInfo {
+    /// Sets the metric, for `master` or `agent`.
+    pub fn export(&self, component: &'static str) {
+        gauge!(
+            BUILD_INFO,
+            VERSION => self.version,
+            COMMIT => self.commit,
+            FEATURE_LEVEL => self.feature_level.to_string(),
+            COMPONENT => component,
+        )
+        .set(1.0);
+    }
 }

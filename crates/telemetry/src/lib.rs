@@ -22,7 +22,7 @@ mod raise;
 mod summary;
 mod verbosity;
 
-pub use build_info::build_info;
+pub use build_info::BuildInfo;
 pub use events::{ClusterEvent, EVENTS, EventKind, event_table};
 pub use filter::{BadFilter, DEFAULT_FILTER, log_filter};
 pub use gauges::Gauges;

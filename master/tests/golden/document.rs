@@ -124,24 +124,16 @@ fn row(one: &Difference) -> String {
     format!("| {} | {what} | {} |", code(one.cases), one.reason)
 }
 
-/// `.ci/run` regenerates the document and fails on any change, so it holds nothing else either.
 #[test]
-fn the_document_tells_all_that_is_listed() {
+fn the_document_is_that_of_the_list() {
     if std::env::var_os(WRITE).is_some() {
         std::fs::write(place(), document()).expect("the document can be written");
     }
     let there = std::fs::read_to_string(place()).expect("there is a document");
-    let missing: Vec<String> = DIFFERENCES
-        .iter()
-        .chain(OF_FRAMEWORKS)
-        .chain(OF_AGENTS)
-        .map(row)
-        .chain([figures()])
-        .filter(|row| !there.contains(row.as_str()))
-        .collect();
+    let expected = document();
+    let differing = there.lines().zip(expected.lines()).find(|(a, b)| a != b);
     assert!(
-        missing.is_empty(),
-        "docs/mesos-differences.md lacks these; regenerate it with {WRITE}=1:\n{}",
-        missing.join("\n")
+        there == expected,
+        "docs/mesos-differences.md is outdated; regenerate it with {WRITE}=1. First difference: {differing:?}"
     );
 }

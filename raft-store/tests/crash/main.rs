@@ -4,14 +4,11 @@
 //!
 //! ```sh
 //! cargo test -p regency-raft-store --test crash
-//! cargo test -p regency-raft-store --test crash -- points --restarts 1000
-//! cargo test -p regency-raft-store --test crash -- restore --restarts 1000
-//! cargo test -p regency-raft-store --test crash -- flips --restarts 200
-//! cargo test -p regency-raft-store --test crash -- large
+//! REGENCY_RESTARTS=1000 cargo test -p regency-raft-store --test crash -- points
 //! ```
 //!
-//! Without arguments it does a little of everything. `--restarts` is shared by the kinds of
-//! clusters; `--seed` repeats the choices, though not the moments, of a run.
+//! The tests are `points`, `restore`, `flips` and `large`. `REGENCY_RESTARTS` is shared by the kinds of clusters;
+//! `REGENCY_SEED` repeats the choices, though not the moments, of a run.
 #![allow(clippy::print_stdout, reason = "printing what happened is part of it")]
 #![allow(unreachable_pub, reason = "a program of its own")]
 
@@ -23,10 +20,12 @@ mod points;
 mod restore;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, bail, ensure};
-use regency_testkit::Rng;
+use anyhow::{Context as _, ensure};
+use libtest_mimic::{Arguments, Trial};
+use regency_testkit::{Rng, prerequisites};
 
 const RESTARTS_SHORT: usize = 40;
 /// With this many, somebody has to have died at each point.
@@ -35,51 +34,47 @@ const RESTORES_SHORT: usize = 20;
 const FLIPS_SHORT: usize = 12;
 const ENGINES: [&str; 2] = ["sled", "segment"];
 
-fn main() -> anyhow::Result<()> {
+fn main() -> anyhow::Result<ExitCode> {
     let args: Vec<String> = std::env::args().skip(1).collect();
     if let Some((word, rest)) = args.split_first()
         && word == "member"
     {
-        return member::run(rest);
+        return member::run(rest).map(|()| ExitCode::SUCCESS);
     }
-    let mut only = None;
-    let mut restarts = None;
-    let mut seed = u64::from(std::process::id());
-    let mut left = args.iter();
-    while let Some(arg) = left.next() {
-        let mut number = || -> anyhow::Result<u64> {
-            let text = left
-                .next()
-                .with_context(|| format!("{arg} needs a number"))?;
-            text.parse().with_context(|| format!("{arg} {text}"))
-        };
-        match arg.as_str() {
-            "points" | "restore" | "flips" | "large" => only = Some(arg.as_str()),
-            "--restarts" => restarts = Some(usize::try_from(number()?)?),
-            "--seed" => seed = number()?,
-            _ => bail!(
-                "'{arg}' is unknown; there are points, restore, flips, large, --restarts N, --seed N"
-            ),
-        }
-    }
-    println!("seed {seed}");
-    let wanted = |part: &str| only.is_none_or(|only| only == part);
-    if wanted("points") {
-        points(seed, restarts.unwrap_or(RESTARTS_SHORT))?;
-    }
-    if wanted("restore") {
-        restore(seed, restarts.unwrap_or(RESTORES_SHORT))?;
-    }
-    if wanted("flips") {
-        flips(seed, restarts.unwrap_or(FLIPS_SHORT))?;
-    }
-    if wanted("large") {
-        for engine in ENGINES {
-            let begun = Instant::now();
-            large::run(engine).with_context(|| format!("large entries on {engine}"))?;
-            let took = begun.elapsed().as_secs_f64();
-            println!("large: {engine}: nobody lost the lead; {took:.0} s");
-        }
+    let seed = prerequisites::seed();
+    let restarts = std::env::var("REGENCY_RESTARTS").ok().map(|text| {
+        text.parse::<usize>()
+            .with_context(|| format!("REGENCY_RESTARTS is '{text}'"))
+    });
+    let restarts = restarts.transpose()?;
+    let trials = vec![
+        trial("points", move || {
+            points(seed, restarts.unwrap_or(RESTARTS_SHORT))
+        }),
+        trial("restore", move || {
+            restore(seed, restarts.unwrap_or(RESTORES_SHORT))
+        }),
+        trial("flips", move || {
+            flips(seed, restarts.unwrap_or(FLIPS_SHORT))
+        }),
+        trial("large", large),
+    ];
+    let mut arguments = Arguments::from_args();
+    // One cluster at a time: test machines are small.
+    arguments.test_threads.get_or_insert(1);
+    Ok(libtest_mimic::run(&arguments, trials).exit_code())
+}
+
+fn trial(name: &str, test: impl FnOnce() -> anyhow::Result<()> + Send + 'static) -> Trial {
+    Trial::test(name, || test().map_err(|error| format!("{error:?}").into()))
+}
+
+fn large() -> anyhow::Result<()> {
+    for engine in ENGINES {
+        let begun = Instant::now();
+        large::run(engine).with_context(|| format!("large entries on {engine}"))?;
+        let took = begun.elapsed().as_secs_f64();
+        println!("large: {engine}: nobody lost the lead; {took:.0} s");
     }
     Ok(())
 }

@@ -22,9 +22,9 @@ use crate::member::Arm;
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 /// Writes that are under way at once.
 const IN_FLIGHT_MAX: usize = 8;
-/// Ports of masters are looked for among these.
-const FIRST_PORT: u32 = 10_000;
-const PORTS: u32 = 20_000;
+/// Ports of masters are looked for among these, below the blocks that `regency local` claims.
+const FIRST_PORT: u32 = 6_000;
+const PORTS: u32 = 4_000;
 /// Of what each member said, so much is shown of a round that failed.
 const TAIL_LINES: usize = 25;
 /// Pause between two looks of whoever sends writes.

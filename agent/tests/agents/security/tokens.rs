@@ -141,7 +141,7 @@ async fn a_session_does_not_inherit_the_token() {
 
 #[tokio::test]
 async fn a_token_does_not_make_an_executor_root() {
-    if !nix::unistd::geteuid().is_root() {
+    if !regency_testkit::prerequisites::has_root() {
         return;
     }
     let world = World::start(&AUTHENTICATE);

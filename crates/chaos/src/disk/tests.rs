@@ -15,13 +15,7 @@ fn mounted(dir: &Path) -> Option<(FaultyDisk, PathBuf)> {
             !nix::unistd::geteuid().is_root() || !Path::new("/dev/fuse").exists(),
             "{why}"
         );
-        #[allow(
-            clippy::print_stderr,
-            reason = "a test that was not made has to be told"
-        )]
-        {
-            eprintln!("NOT CHECKED: {why}");
-        }
+        regency_testkit::prerequisites::not_checked(why);
         return None;
     }
     let at = dir.join("disk");

@@ -22,6 +22,6 @@ pub(crate) struct Flags {
 pub(crate) fn run(flags: Flags, logs: &LogFlags) -> anyhow::Result<ExitCode> {
     let work_dir = flags.agent.work_dir.clone();
     flags.parent.watch(move || reap::destroy_tasks(&work_dir))?;
-    super::run_component(logs, regency_agent::run(flags.agent))?;
+    super::run_component("agent", logs, regency_agent::run(flags.agent))?;
     Ok(ExitCode::SUCCESS)
 }

@@ -24,6 +24,6 @@ pub(crate) fn run(flags: Flags, logs: &LogFlags) -> anyhow::Result<ExitCode> {
         regency_master::failpoint::heed(&flags.master.data_dir);
         crate::clock::follow_file(&flags.master.data_dir)?;
     }
-    super::run_component(logs, regency_master::run(flags.master))?;
+    super::run_component("master", logs, regency_master::run(flags.master))?;
     Ok(ExitCode::SUCCESS)
 }

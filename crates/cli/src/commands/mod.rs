@@ -94,12 +94,14 @@ fn master(text: &str) -> Result<String, String> {
 
 /// Runs a component in its own async runtime, with logs and metrics set up, until it returns.
 fn run_component(
+    name: &'static str,
     logs: &LogFlags,
     component: impl Future<Output = anyhow::Result<()>>,
 ) -> anyhow::Result<()> {
     regency_telemetry::init_tracing(logs.log_format, &logs.log_filter)?;
     // Installed before the first measurement; the component serves the metrics.
     regency_telemetry::install_metrics()?;
+    version::BUILD.export(name);
     tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()

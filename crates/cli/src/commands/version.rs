@@ -3,8 +3,34 @@
 use std::io::Write;
 use std::process::ExitCode;
 
-/// Prints the version of this binary.
-pub(crate) fn run() -> anyhow::Result<ExitCode> {
-    writeln!(std::io::stdout(), "regency {}", env!("CARGO_PKG_VERSION"))?;
+use regency_telemetry::BuildInfo;
+
+/// The build of this program.
+pub(super) const BUILD: BuildInfo = BuildInfo {
+    version: env!("CARGO_PKG_VERSION"),
+    commit: env!("REGENCY_COMMIT"),
+    feature_level: regency_state::FEATURE_LEVEL,
+};
+
+/// Flags of the command.
+#[derive(Debug, Clone, Copy, clap::Args)]
+pub(crate) struct Flags {
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
+}
+
+/// Prints version, commit and highest feature level. Scripts take the second word for the version.
+pub(crate) fn run(flags: Flags) -> anyhow::Result<ExitCode> {
+    let BuildInfo {
+        version,
+        commit,
+        feature_level,
+    } = BUILD;
+    let line = match flags.json {
+        true => serde_json::json!({"version": version, "commit": commit, "feature_level": feature_level}).to_string(),
+        false => format!("regency {version} (commit {commit}, feature level {feature_level})"),
+    };
+    writeln!(std::io::stdout(), "{line}")?;
     Ok(ExitCode::SUCCESS)
 }

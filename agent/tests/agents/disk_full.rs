@@ -1,12 +1,10 @@
 //! Tasks that fill the disk of their agent. Needs to mount file systems, so root, and is asked for:
-//! `cargo test --workspace --test disk_full -- --ignored`.
-
-mod common;
+//! `cargo test --workspace --test agents -- --ignored`.
 
 use std::path::PathBuf;
 
-use common::agent::Agent;
-use common::master::Master;
+use crate::common::agent::Agent;
+use crate::common::master::Master;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sys::statvfs::{Statvfs, statvfs};
 
@@ -65,7 +63,7 @@ async fn an_agent_outlives_a_full_disk_and_tells_how_tasks_ended_on_it() {
         waits(&go("noisy"))
     );
     let noisy = master.launch("noisy", &fills);
-    common::eventually("the disk is full", || async {
+    crate::common::eventually("the disk is full", || async {
         go("full").exists().then_some(())
     })
     .await;
@@ -82,7 +80,7 @@ async fn an_agent_outlives_a_full_disk_and_tells_how_tasks_ended_on_it() {
     master.wait_for("noisy", noisy, "TASK_FINISHED").await;
     let next = master.launch("next", "echo here");
     master.wait_for("next", next, "TASK_FINISHED").await;
-    common::eventually("there is space again", || async {
+    crate::common::eventually("there is space again", || async {
         (disk.state().blocks_free() > disk.state().blocks() / 2).then_some(())
     })
     .await;

@@ -1,10 +1,10 @@
 //! `regency snapshot` on files, and against masters that are not there.
 
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output};
+use std::process::Output;
 
 fn regency(args: &[&str]) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_regency"))
+    crate::program::command()
         .args(args)
         .output()
         .expect("the binary runs")

@@ -1,8 +1,12 @@
 //! `regency chaos` as a chaos tester runs it, against real processes.
 
+#[path = "../common/program.rs"]
+mod program;
+mod within_masters;
+
 use std::io::{BufRead, BufReader};
 use std::path::Path;
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Child, Output, Stdio};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -26,7 +30,7 @@ fn turn() -> MutexGuard<'static, ()> {
 fn chaos(args: &[&str]) -> Output {
     // A run that does not pass leaves its data and logs in the directory for temporary files.
     let dir = tempfile::tempdir().expect("a directory");
-    Command::new(env!("CARGO_BIN_EXE_regency"))
+    program::command()
         .env("TMPDIR", dir.path())
         .arg("chaos")
         .args(args)
@@ -170,7 +174,7 @@ impl Drop for Own {
 
 /// Starts it, and describes it as a chaos tester would: by lines of shell.
 fn own_cluster(dir: &Path) -> (Own, String) {
-    let mut local = Command::new(env!("CARGO_BIN_EXE_regency"))
+    let mut local = program::command()
         .args(["local", "--json", "--no-demo", "--no-restart"])
         .args(["--port-base", "0", "--agents", "1"])
         .stdin(Stdio::null())
@@ -244,7 +248,7 @@ fn an_interrupted_run_leaves_nobody_dead_or_frozen() {
              [[nemesis]]\nkind = \"{kind}\"\nlasts = [\"50s\", \"50s\"]\n"
         );
         std::fs::write(path("scenario.toml"), scenario).expect("a file");
-        let mut run = Command::new(env!("CARGO_BIN_EXE_regency"))
+        let mut run = program::command()
             .env("TMPDIR", dir.path())
             .args(["chaos", "run", "--scenario", &path("scenario.toml")])
             .args(["--cluster", &path("cluster.toml")])

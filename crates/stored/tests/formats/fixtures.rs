@@ -2,13 +2,13 @@
 //! release. A missing fixture is made by `cargo run -p regency-stored --example bless_fixtures`,
 //! which never changes one that is there.
 
-mod samples;
-
 use std::path::{Path, PathBuf};
 
 use regency_state::State;
 use regency_stored::{COMMAND_VERSION, STATE_VERSION, decode_proposal, decode_state};
 use regency_testkit::arbitrary;
+
+use crate::samples;
 
 fn read(name: &str) -> Vec<u8> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/v1");

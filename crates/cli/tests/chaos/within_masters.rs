@@ -2,21 +2,18 @@
 //! and clocks that jump.
 
 use std::process::Command;
-use std::sync::{Mutex, PoisonError};
 
 use regency_chaos::report::{Report, Result as Ended};
-
-/// One cluster at a time: test machines are small.
-static TURN: Mutex<()> = Mutex::new(());
 
 /// Runs a scenario in which every fault must take effect and every invariant hold. Returns the number of
 /// faults.
 fn passes(scenario: &str, run_for: &str) -> usize {
-    let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
+    let _turn = crate::turn();
     let dir = tempfile::tempdir().expect("a directory");
     let json = dir.path().join("report.json");
     let output = Command::new(env!("CARGO_BIN_EXE_regency"))
         .args(["chaos", "run", "--scenario", scenario, "--for", run_for])
+        .arg(format!("--seed={}", regency_testkit::prerequisites::seed()))
         .arg("--json")
         .arg(&json)
         .output()

@@ -1,9 +1,9 @@
 //! Command lines and variables as people leave them.
 
-use std::process::{Command, Output};
+use std::process::Output;
 
 fn regency(args: &[&str], variables: &[(&str, &str)]) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_regency"))
+    crate::program::command()
         .args(args)
         .env_remove("REGENCY_MASTERS")
         .envs(variables.iter().copied())

@@ -2,7 +2,6 @@
 //! systemd.exec(5), systemd.kill(5).
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 /// The space-separated values of a setting in a section.
 fn words(unit: &str, section: &str, setting: &str) -> Vec<String> {
@@ -52,7 +51,7 @@ fn no_unit_owns_the_files_of_another() {
 fn the_units_give_flags_that_there_are() {
     for unit in ["agent", "master"] {
         let line = words(unit, "Service", "ExecStart");
-        let help = Command::new(env!("CARGO_BIN_EXE_regency"))
+        let help = crate::program::command()
             .args([unit, "--help"])
             .output()
             .expect("the binary runs");

@@ -1,0 +1,50 @@
+//! Help and version of the program.
+
+use std::process::Output;
+
+fn regency(args: &[&str]) -> Output {
+    crate::program::command()
+        .args(args)
+        .output()
+        .expect("the binary runs")
+}
+
+#[test]
+fn the_version_is_that_of_the_package() {
+    let printed = |args: &[&str]| {
+        let output = regency(args);
+        assert!(output.status.success());
+        String::from_utf8_lossy(&output.stdout).into_owned()
+    };
+    let (version, commit) = (env!("CARGO_PKG_VERSION"), env!("REGENCY_COMMIT"));
+    let level = regency_state::FEATURE_LEVEL;
+    assert_eq!(printed(&["--version"]), format!("regency {version}\n"));
+    assert_eq!(
+        printed(&["version"]),
+        format!("regency {version} (commit {commit}, feature level {level})\n")
+    );
+    let json: serde_json::Value =
+        serde_json::from_str(&printed(&["version", "--json"])).expect("JSON");
+    assert_eq!(
+        json,
+        serde_json::json!({"version": version, "commit": commit, "feature_level": level})
+    );
+}
+
+#[test]
+fn help_goes_to_standard_output_and_hides_what_is_not_for_people() {
+    for command in ["master", "agent", "local"] {
+        let output = regency(&[command, "--help"]);
+        assert!(output.status.success());
+        assert!(output.stderr.is_empty());
+        let help = String::from_utf8_lossy(&output.stdout);
+        assert!(
+            help.contains(&format!("Usage: regency {command}")),
+            "{help}"
+        );
+        assert!(
+            !help.contains("stop-with-stdin") && !help.contains("task-shim"),
+            "{help}"
+        );
+    }
+}
