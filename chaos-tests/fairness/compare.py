@@ -194,6 +194,8 @@ def main():
     parser.add_argument('--only', metavar='WORD', default='')
     parser.add_argument('--allocator', default='drf')
     options = parser.parse_args()
+    if not any(options.only in scenario.name for scenario in SCENARIOS):
+        parser.error("--only: no scenario has '%s' in its name" % options.only)
     failed = False
     print('| scenario | offers in %, Mesos | ours | difference | chance |')
     print('|---|---|---|---|---|')

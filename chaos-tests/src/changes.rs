@@ -21,7 +21,7 @@ const NOT_COPIED: [&str; 2] = [".git", "target"];
 pub struct Change {
     /// The file, below the root of the tree.
     pub file: PathBuf,
-    /// Whole lines that stand there once.
+    /// Text that stands there once.
     pub find: String,
     /// What stands there in the copy.
     pub put: String,

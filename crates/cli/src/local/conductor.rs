@@ -76,6 +76,7 @@ pub(crate) async fn ready(cluster: &mut Cluster, http: &Http) -> anyhow::Result<
             return Ok(());
         }
         if Instant::now() >= deadline {
+            // `.ci/gate/retry.py` recognizes a timeout of a test's set-up by this text.
             anyhow::bail!(
                 "no leader with {n_agents} agents within {} s; see the logs next to {}",
                 READY_LIMIT.as_secs(),

@@ -1,0 +1,142 @@
+"""Execution of a step: its processes, its log and its retry."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+import signal
+import subprocess
+import threading
+import time
+import traceback
+from collections.abc import Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from xml.etree.ElementTree import ParseError
+
+from gate import nextest, retry
+from gate.model import Kind, Result, Status, Step
+
+# A step that takes this much longer than its budget hangs, and is stopped.
+HANG_FACTOR = 3
+HANG_MARGIN_S = 600
+# Time for a stopped step to end its clusters.
+STOP_GRACE_S = 30
+
+NOT_CHECKED = re.compile(r"\bNOT CHECKED\b.*")
+# Each step is a session. With autogroups the kernel shares processors between sessions first, by the nice value in
+# /proc/self/autogroup, and a process's own counts only within its session: sched(7).
+IDLE_PRIORITY = "[ ! -w /proc/self/autogroup ] || echo 19 >/proc/self/autogroup || true; renice -n 19 $$ >/dev/null\n"
+
+
+@dataclass(frozen=True)
+class Attempt:
+    """One run of a command."""
+
+    passed: bool
+    stopped: bool
+    cpu_s: float
+    output: str
+
+
+class Executor:
+    """Runs steps, from any thread."""
+
+    def __init__(self, logs: Path, environment: Mapping[str, str]) -> None:
+        self._logs = logs
+        self._environment = environment
+        self._started = time.monotonic()
+        self._interrupted = threading.Event()
+
+    def elapsed_s(self) -> float:
+        return time.monotonic() - self._started
+
+    def log(self, step: Step) -> Path:
+        """The output of all attempts of a step."""
+        return self._logs / f"{step.name}.log"
+
+    def interrupt(self) -> None:
+        """Stops the steps that run, and fails those that start later."""
+        self._interrupted.set()
+
+    def run(self, step: Step) -> Result:
+        """Runs a step. If its outcome cannot be read, it has failed, and its log says why."""
+        started_s = self.elapsed_s()
+        self.log(step).write_bytes(b"")
+        try:
+            return self._run(step, started_s)
+        except (OSError, ValueError, ParseError):
+            with self.log(step).open("a") as log:
+                traceback.print_exc(file=log)
+            return Result(step, Status.FAILED, started_s, self.elapsed_s() - started_s)
+
+    def _run(self, step: Step, started_s: float) -> Result:
+        attempts = [self._attempt(step, step.command)]
+        not_checked = _not_checked(step, attempts[0])
+        second = None if attempts[0].passed or attempts[0].stopped else retry.plan(step, attempts[0].output)
+        if second:
+            attempts.append(self._attempt(step, second.command))
+            not_checked += _not_checked(step, attempts[1])
+        return Result(
+            step,
+            Status.PASSED if attempts[-1].passed else Status.FAILED,
+            started_s=started_s,
+            wall_s=self.elapsed_s() - started_s,
+            cpu_s=sum(attempt.cpu_s for attempt in attempts),
+            not_checked=tuple(dict.fromkeys(not_checked)),
+            retried=second.reasons if second else (),
+        )
+
+    def _attempt(self, step: Step, command: str) -> Attempt:
+        if step.junit:
+            step.junit.unlink(missing_ok=True)
+        script = command if step.kind is Kind.REALTIME else IDLE_PRIORITY + command
+        limit_s = HANG_FACTOR * step.budget_s + HANG_MARGIN_S
+        with self.log(step).open("a+b", buffering=0) as log:
+            log.write(f"$ {command}\n".encode())
+            offset = log.tell()
+            process = subprocess.Popen(
+                ["bash", "-euo", "pipefail", "-c", script],
+                env=self._environment,
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+                start_new_session=True,
+            )
+            cpu_s, stopped = self._wait(process, time.monotonic() + limit_s)
+            # What it left running would keep resources that the next step gets.
+            _signal_group(process, signal.SIGKILL)
+            if process.returncode == 0 and step.junit and not nextest.read(step.junit):
+                raise ValueError(f"{step.junit} reports no test")
+            if stopped:
+                cause = "interrupted" if self._interrupted.is_set() else f"stopped after {limit_s} s"
+                log.write(f"\nerror: {cause}\n".encode())
+            log.seek(offset)
+            output = log.read().decode(errors="replace")
+        return Attempt(process.returncode == 0 and not stopped, stopped, cpu_s, output)
+
+    def _wait(self, process: subprocess.Popen[bytes], deadline: float) -> tuple[float, bool]:
+        """Waits for the end of a process. Returns its processor time, and whether it had to be stopped."""
+        stopped = False
+        while True:
+            pid, status, usage = os.wait4(process.pid, os.WNOHANG)
+            if pid:
+                process.returncode = os.waitstatus_to_exitcode(status)
+                return usage.ru_utime + usage.ru_stime, stopped
+            if time.monotonic() > deadline or (self._interrupted.is_set() and not stopped):
+                _signal_group(process, signal.SIGKILL if stopped else signal.SIGINT)
+                stopped, deadline = True, time.monotonic() + STOP_GRACE_S
+            time.sleep(0.1)
+
+
+def _signal_group(process: subprocess.Popen[bytes], number: int) -> None:
+    # The group may be empty.
+    with contextlib.suppress(ProcessLookupError):
+        os.killpg(process.pid, number)
+
+
+def _not_checked(step: Step, attempt: Attempt) -> list[str]:
+    """The lines by which a command, or a test in it, reports that it left something out."""
+    outputs = [case.output for case in nextest.read(step.junit)] if step.junit else []
+    return [line for output in [attempt.output, *outputs] for line in NOT_CHECKED.findall(output)]

@@ -1,0 +1,325 @@
+"""The steps of the gate. Earlier ones start first."""
+
+from __future__ import annotations
+
+import os
+import shutil
+from dataclasses import replace
+from pathlib import Path
+
+from gate import prerequisites as has
+from gate.model import Kind, Step
+
+CAPACITY = {
+    # Cargo locks its build directory.
+    "cargo": 1,
+    # Clusters at the same time. More would starve each other on two processors.
+    "clusters": 4,
+    # The tasks of all local clusters get the same ports.
+    "task ports": 1,
+    # apt and micromamba lock their caches.
+    "package cache": 1,
+}
+CARGO = {"cargo": 1}
+SHIPPED = "target/shipped/debug/regency"
+# What nextest needs to run tests without cargo, which is busy with other steps then.
+TEST_BINARIES = "target/ci/test-binaries.json"
+CARGO_METADATA = "target/ci/cargo-metadata.json"
+PYPI_CLIENTS = ("kazoo", "mesoshttp", "avmesos")
+
+
+def environment(root: Path, seed: int) -> dict[str, str]:
+    """The environment of all steps."""
+    defaults = {
+        "CARGO_TERM_COLOR": "never",
+        "CARGO_TERM_PROGRESS_WHEN": "never",
+        "CARGO_INCREMENTAL": "0",
+        # A panic names its line without it, and test programs link faster.
+        "CARGO_PROFILE_TEST_DEBUG": "false",
+        # Fewer units, and no optimization across them: a quarter less processor time for optimized crates.
+        "CARGO_PROFILE_DEV_CODEGEN_UNITS": str(os.cpu_count() or 1),
+        "CARGO_PROFILE_DEV_LTO": "off",
+    }
+    fixed = {
+        "CARGO_TARGET_DIR": str(root / "target"),
+        "NEXTEST_RETRIES": "0",
+        "PROPTEST_RNG_SEED": str(seed),
+        "REGENCY_BINARY": str(root / SHIPPED),
+        # Of each call. `cargo test`, and so .ci/nightly, sends a thousand.
+        "REGENCY_MALFORMED_REQUESTS": "250",
+        "REGENCY_SEED": str(seed),
+    }
+    # Settings of single tests, which would shorten or change them.
+    inherited = {
+        name: value for name, value in os.environ.items() if not name.startswith("REGENCY_") and name != "ONLY"
+    }
+    return {**defaults, **inherited, **fixed}
+
+
+def all_steps(root: Path) -> list[Step]:
+    return [*_builds(), *_downloads(), *_rust_tests(root), _build_release(), *_analysis(), *_black_box_tests()]
+
+
+def _builds() -> list[Step]:
+    build_tests = "cargo test --workspace --locked --no-run"
+    if shutil.which("cargo-nextest"):
+        build_tests += f"""
+cargo nextest list --workspace --locked --list-type binaries-only --message-format json >{TEST_BINARIES}
+cargo metadata --locked --format-version 1 >{CARGO_METADATA}"""
+    return [
+        Step("format", "rustfmt", "cargo fmt --all --check", Kind.COMPUTE, 60),
+        Step(
+            "build-shipped",
+            "the program with the features that ship; process tests run it",
+            # Alone, because `--workspace` would add the features of the simulator. Its own target directory keeps it
+            # from replacing the program that is built with the tests.
+            "CARGO_BUILD_BUILD_DIR=$PWD/target CARGO_TARGET_DIR=$PWD/target/shipped "
+            "cargo build --locked -p regency --config .ci/shipped.toml",
+            Kind.COMPUTE,
+            480,
+            resources=CARGO,
+        ),
+        Step("build-tests", "all test programs", build_tests, Kind.COMPUTE, 900, resources=CARGO),
+    ]
+
+
+def _build_release() -> Step:
+    description = "the newest release, from its commit"
+    return Step("build-release", description, "chaos-tests/released", Kind.COMPUTE, 480, ("build-shipped",), CARGO)
+
+
+def _downloads() -> list[Step]:
+    def download(name: str, description: str, command: str, missing: tuple[str, ...]) -> Step:
+        return Step(f"get-{name}", description, command, Kind.DOWNLOAD, 180, (), {"package cache": 1}, missing)
+
+    apt, npm = has.programs("apt-get"), has.programs("npm")
+    pypi_clients = "\n".join(f"chaos-tests/environment chaos-tests/{client}" for client in PYPI_CLIENTS)
+    pymesos = "PYTHON=$(chaos-tests/pymesos/python)\nexport PYTHON\n"
+    pymesos += "chaos-tests/environment chaos-tests/pymesos\nchaos-tests/environment chaos-tests/credentials"
+    prometheus = has.installed_or(apt, "prometheus", "promtool")
+    browser = npm + has.installed_or(apt + has.root(), os.environ.get("CHROMIUM", "chromium"))
+    return [
+        download("linters", "linters", ".ci/lint/run --install", npm),
+        download("cargo-deny", "cargo-deny", ".ci/tool cargo-deny", ()),
+        download("prometheus", "Prometheus", ".ci/prometheus", prometheus),
+        download("spark", "PySpark", "chaos-tests/spark/run --install", has.programs("javac")),
+        download("clients", "Mesos clients from PyPI", pypi_clients, ()),
+        download("pymesos", "pymesos", pymesos, has.python_for_pymesos()),
+        download("npm-client", "mesos-framework", "chaos-tests/environment chaos-tests/mesos-framework", npm),
+        download(
+            "marathon",
+            "Marathon's Python client and Traefik",
+            "chaos-tests/marathon/run --install",
+            has.programs("micromamba") + prometheus,
+        ),
+        download("browser", "Chromium and Playwright", "chaos-tests/browser/run --install", browser),
+        download("docker", "a Docker engine", ".ci/docker --fetch", has.root() + apt + has.programs("ip")),
+    ]
+
+
+def _rust_tests(root: Path) -> list[Step]:
+    built = ("build-tests", "build-shipped")
+    unit = Step(
+        "unit-tests",
+        "unit tests and examples in documentation",
+        "cargo test --workspace --locked --no-fail-fast --lib --bins\n"
+        "cargo test --workspace --locked --no-fail-fast --doc",
+        Kind.REALTIME,
+        240,
+        after=("build-tests",),
+        resources={**CARGO, "clusters": 3},
+    )
+    cluster = Step(
+        "cluster-tests",
+        "integration tests with sockets and processes",
+        "cargo test --workspace --locked --no-fail-fast --test '*'",
+        Kind.REALTIME,
+        780,
+        after=built,
+        resources={"clusters": 3, "task ports": 1},
+    )
+    released = "REGENCY_RELEASED=$(chaos-tests/released)\nexport REGENCY_RELEASED\n"
+    privileged = Step(
+        "root-tests",
+        "full disks, the Debian package, limits of containers, Docker",
+        released + "cargo test --workspace --locked --no-fail-fast --test '*' -- --ignored --test-threads 1 "
+        "--skip on_an_idle_machine --skip a_starved_leader",
+        Kind.REALTIME,
+        360,
+        after=(*built, "get-docker"),
+        resources={"clusters": 2, "task ports": 1},
+        missing=has.root() + has.control_groups() + has.programs("dpkg-deb", "objcopy", "readelf"),
+    )
+    upgrade = Step(
+        "upgrade-tests",
+        "clusters of the newest release are upgraded; .ci/nightly starts from every release",
+        released + "cargo test --workspace --locked --test released -- --ignored",
+        Kind.REALTIME,
+        180,
+        after=(*built, "build-release"),
+        resources={"clusters": 2},
+    )
+    drill = Step(
+        "drill",
+        "a real Prometheus shows each fault of a cluster",
+        "prometheus=$(.ci/prometheus)\nPATH=$prometheus:$PATH target/debug/drill --speed 20",
+        Kind.REALTIME,
+        480,
+        after=(*built, "get-prometheus"),
+        resources={"clusters": 1},
+        missing=has.root(),
+    )
+    if not shutil.which("cargo-nextest"):
+        serial = [replace(step, resources={**step.resources, **CARGO}) for step in (cluster, privileged, upgrade)]
+        return [unit, drill, *serial]
+
+    def with_nextest(step: Step, profile: str, flags: str = "", before: str = "") -> Step:
+        command = (
+            f"{before}cargo nextest run --binaries-metadata {TEST_BINARIES} --cargo-metadata {CARGO_METADATA} "
+            f"--config-file .ci/nextest.toml --profile {profile} {flags}"
+        )
+        return replace(step, command=command, junit=root / "target/nextest" / profile / "junit.xml")
+
+    pure = Step("pure-tests", "integration tests that only compute", "", Kind.COMPUTE, 900, after=("build-tests",))
+    return [
+        unit,
+        drill,
+        with_nextest(cluster, "cluster"),
+        with_nextest(privileged, "root", "--run-ignored only"),
+        with_nextest(upgrade, "upgrade", "--run-ignored only", before=released),
+        with_nextest(pure, "pure"),
+    ]
+
+
+def _analysis() -> list[Step]:
+    def compute(name: str, description: str, command: str, budget_s: int, *after: str, cargo: bool = False) -> Step:
+        return Step(name, description, command, Kind.COMPUTE, budget_s, after, CARGO if cargo else {})
+
+    return [
+        compute("lint", "linters of Python, shell, JavaScript and Java", ".ci/lint/run", 120, "get-linters"),
+        compute(
+            "lint-tests",
+            "each linter finds a fault",
+            "python3 -B -m unittest discover -s .ci/lint",
+            180,
+            "get-linters",
+            "get-spark",
+        ),
+        compute("gate-tests", "tests of this gate", "python3 -B -m unittest discover -s .ci/gate/tests -t .ci", 60),
+        compute(
+            "dependencies",
+            "licences, bans and sources of deny.toml; .ci/nightly has the advisories",
+            'deny=$(.ci/tool cargo-deny)\n"$deny" --workspace check licenses bans sources',
+            120,
+            "get-cargo-deny",
+        ),
+        compute(
+            "dashboards",
+            "dashboards are those of their source",
+            "grafana/generate --check\npython3 -B -m unittest discover -s grafana",
+            60,
+        ),
+        compute(
+            "alerts",
+            "each alert fires when it should, and only then",
+            'prometheus=$(.ci/prometheus)\n"$prometheus/promtool" test rules grafana/*_test.yml',
+            300,
+            "get-prometheus",
+        ),
+        compute(
+            "clippy",
+            "no warnings",
+            "cargo clippy --workspace --all-targets --locked -- -D warnings",
+            600,
+            cargo=True,
+        ),
+        compute(
+            "rustdoc",
+            "no warnings",
+            "RUSTDOCFLAGS='-D warnings' cargo doc --workspace --no-deps --locked",
+            240,
+            cargo=True,
+        ),
+        compute(
+            "fuzz",
+            "damaged messages, for 10 s",
+            "REGENCY_FUZZ_SEED=$REGENCY_SEED REGENCY_FUZZ_SECS=10 "
+            "cargo test --workspace --locked --test every_message -- --test-threads 4",
+            60,
+            "build-tests",
+            cargo=True,
+        ),
+        compute(
+            "mutants",
+            "the model test finds the defects that are put into a copy of the tree",
+            # The bound is the number of histories, since this step may get little processor time.
+            "SECONDS_MAX=1200 chaos-tests/mutants/run model",
+            420,
+            "build-tests",
+            cargo=True,
+        ),
+    ]
+
+
+def _black_box_tests() -> list[Step]:
+    def test(name: str, description: str, command: str, budget_s: int, *after: str) -> Step:
+        return Step(name, description, command, Kind.REALTIME, budget_s, ("build-shipped", *after), {"clusters": 2})
+
+    def with_task_ports(step: Step) -> Step:
+        return replace(step, resources={**step.resources, "task ports": 1})
+
+    chaos = f'{SHIPPED} chaos run --seed "$REGENCY_SEED"'
+    power_loss = 'target/debug/power-loss --seed "$REGENCY_SEED"'
+    fuse = has.root() + has.devices("/dev/fuse")
+    return [
+        test("chaos-kills", "60 masters die by kill -9", f"{chaos} --scenario kills --for 10m --kills 60", 240),
+        replace(
+            test("chaos-disks", "disks are full, stalled or broken", f"{chaos} --scenario disks --for 1m", 150),
+            missing=fuse,
+        ),
+        test("spark", "jobs outlive leaders", f"chaos-tests/spark/run {SHIPPED} leaders", 240, "get-spark"),
+        test("java", "each task of the Java driver runs once", f"crates/client/java/test {SHIPPED}", 240, "get-spark"),
+        test("pymesos", "schedulers and executors", f"chaos-tests/pymesos/run {SHIPPED}", 240, "get-pymesos"),
+        with_task_ports(
+            test("browser", "the web pages in Chromium", f"chaos-tests/browser/run {SHIPPED}", 240, "get-browser")
+        ),
+        with_task_ports(
+            test(
+                "marathon",
+                "its client, Traefik, Prometheus",
+                f"chaos-tests/marathon/run {SHIPPED}",
+                240,
+                "get-marathon",
+            )
+        ),
+        test("credentials", "answers are those of Mesos", f"chaos-tests/credentials/run {SHIPPED}", 60, "get-pymesos"),
+        test(
+            "fairness",
+            "offers under quotas are those of Mesos; .ci/nightly has all ten scenarios",
+            f"python3 -B chaos-tests/fairness/compare.py {SHIPPED} --runs 4 --interval 0.4 --only 'one role of three'",
+            120,
+        ),
+        *(
+            test(client, "this client finds the leader", f"chaos-tests/client {client} {SHIPPED}", 60, "get-clients")
+            for client in PYPI_CLIENTS
+        ),
+        test(
+            "mesos-framework",
+            "this client finds the leader",
+            f"chaos-tests/client mesos-framework {SHIPPED}",
+            60,
+            "get-npm-client",
+        ),
+        Step(
+            "power-loss",
+            "no log loses what it acknowledged",
+            f"{power_loss} --model loop --rounds 2\n"
+            f"{power_loss} --model fuse --rounds 6\n"
+            f"{power_loss} --model fuse --rounds 3 --tear 512",
+            Kind.REALTIME,
+            120,
+            after=("build-tests",),
+            resources={"clusters": 1},
+            missing=fuse + has.devices("/dev/loop-control") + has.programs("mkfs.ext4"),
+        ),
+    ]

@@ -1,0 +1,48 @@
+"""The table of steps and the verdict."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from gate.model import Result, Status
+
+TOTAL_BUDGET_S = 40 * 60
+
+
+def is_green(results: Sequence[Result], strict: bool) -> bool:
+    """Whether the run passes. With `strict`, it does only if everything was checked."""
+    if any(result.status in (Status.FAILED, Status.SKIPPED) for result in results):
+        return False
+    return not (strict and any(result.not_checked for result in results))
+
+
+def render(results: Sequence[Result], total_s: float, seed: int, strict: bool) -> str:
+    lines = [f"{'step':20} {'result':11} {'start':>6} {'cpu':>6} {'wall':>6} {'budget':>6}  (seconds)"]
+    for result in sorted(results, key=lambda result: result.started_s):
+        times = _times(result.cpu_s, result.wall_s, result.step.budget_s)
+        lines.append(f"{result.step.name:20} {result.status.value:11} {result.started_s:6.0f} {times}")
+    lines.append(f"{'total':39} {_times(sum(result.cpu_s for result in results), total_s, TOTAL_BUDGET_S)}")
+
+    for title, entries in (
+        ("RETRIED after a failed set-up", [(result, reason) for result in results for reason in result.retried]),
+        ("NOT CHECKED", [(result, line) for result in results for line in result.not_checked]),
+    ):
+        if entries:
+            lines += ["", f"{title}:"]
+            lines += [f"  {result.step.name}: {text.removeprefix('NOT CHECKED: ')}" for result, text in entries]
+
+    statuses = [result.status for result in results]
+    n_passed, n_failed = statuses.count(Status.PASSED), statuses.count(Status.FAILED)
+    lines += ["", f"steps: {n_passed} passed, {n_failed} failed, {len(results) - n_passed - n_failed} skipped"]
+    failed = " ".join(result.step.name for result in results if result.status is Status.FAILED)
+    if is_green(results, strict):
+        lines.append(f"=== GREEN (seed {seed})")
+    elif failed:
+        lines.append(f"=== RED; to repeat: REGENCY_SEED={seed} .ci/run {failed}")
+    else:
+        lines.append("=== RED: with CI=true everything must be checked")
+    return "\n".join(lines)
+
+
+def _times(cpu_s: float, wall_s: float, budget_s: int) -> str:
+    return f"{cpu_s:6.0f} {wall_s:6.0f} {budget_s:6}{'  over budget' if wall_s > budget_s else ''}"

@@ -1,0 +1,152 @@
+"""Real shell commands as steps: what is retried, and what makes a run red."""
+
+from __future__ import annotations
+
+import os
+import tempfile
+import threading
+import time
+import unittest
+from dataclasses import replace
+from pathlib import Path
+
+from gate import retry, scheduler, summary
+from gate.execution import Executor
+from gate.model import Kind, Result, Status, Step
+
+TIMEOUT = "error: no leader with 2 agents within 60 s; see the logs"
+PANIC = "thread 'a_test' (7) panicked at src/cluster.rs:1:1:"
+LOST = f"{PANIC}\nwrite 7 was lost"
+
+
+def step(command: str, kind: Kind = Kind.REALTIME) -> Step:
+    return Step("a", "", command, kind, budget_s=60)
+
+
+def junit(**outputs: str) -> str:
+    """A report in which the tests with these names failed, and one more passed."""
+    failed = "".join(
+        f'<testcase classname="crate::bin" name="{name}"><failure/><system-err>{output}</system-err></testcase>'
+        for name, output in outputs.items()
+    )
+    passed = '<testcase classname="crate::bin" name="c"><system-err>NOT CHECKED: c: needs curl</system-err></testcase>'
+    return f"<testsuites><testsuite>{failed}{passed}</testsuite></testsuites>"
+
+
+class VerdictTest(unittest.TestCase):
+    def setUp(self) -> None:
+        directory = tempfile.TemporaryDirectory()
+        self.addCleanup(directory.cleanup)
+        self.dir = Path(directory.name)
+        self.executor = Executor(self.dir, {**os.environ, "REGENCY_SEED": "7", "DIR": directory.name})
+
+    def script(self, body: str) -> str:
+        """A command that notes the seed and the arguments of each attempt, and then runs `body`."""
+        (self.dir / "script").write_text(f'echo "$REGENCY_SEED" "$@" >>"$DIR/attempts"\n{body}\n')
+        return 'bash "$DIR/script"'
+
+    def fails_once(self, output: str) -> str:
+        (self.dir / "output").write_text(output)
+        return self.script('[ "$(wc -l <"$DIR/attempts")" = 2 ] || { cat "$DIR/output"; exit 1; }')
+
+    def nextest(self, first_report: str, n_run: str = "3") -> Step:
+        """A step that fails with this report, and passes when it is given a filter."""
+        (self.dir / "first.xml").write_text(first_report)
+        (self.dir / "second.xml").write_text(junit())
+        command = self.script(
+            f"echo 'Summary [ 1.0s] {n_run} tests run'\n"
+            '[ $# -gt 0 ] || { cp "$DIR/first.xml" "$DIR/junit.xml"; exit 100; }\n'
+            'cp "$DIR/second.xml" "$DIR/junit.xml"'
+        )
+        return replace(step(command), junit=self.dir / "junit.xml")
+
+    def attempts(self) -> list[str]:
+        return (self.dir / "attempts").read_text().splitlines()
+
+    def test_a_defect_that_strikes_in_one_of_ten_runs_makes_that_run_red(self) -> None:
+        defective = step(self.script('[ "$(wc -l <"$DIR/attempts")" != 4 ] || { echo "I1 VIOLATED"; exit 1; }'))
+        verdicts = [summary.is_green([self.executor.run(defective)], strict=False) for _ in range(10)]
+        self.assertEqual(verdicts, [True] * 3 + [False] + [True] * 6)
+
+    def test_a_setup_timeout_is_retried_with_the_same_seed_and_named(self) -> None:
+        result = self.executor.run(step(self.fails_once(TIMEOUT)))
+        self.assertEqual((result.status, self.attempts()), (Status.PASSED, ["7", "7"]))
+        self.assertIn("a: cluster start timed out", summary.render([result], 1, 7, strict=True))
+
+    def test_a_setup_timeout_is_retried_only_once(self) -> None:
+        result = self.executor.run(step(self.script(f"echo '{TIMEOUT}'; exit 1")))
+        self.assertEqual((result.status, len(self.attempts())), (Status.FAILED, 2))
+
+    def test_other_failures_are_final_even_beside_a_setup_timeout(self) -> None:
+        for output in (
+            LOST,
+            f"{PANIC}\nwithin 60s never: all tasks are finished",
+            f"{LOST}\n{TIMEOUT}\n{PANIC}",
+            f"AssertionError: a task ran twice\n{TIMEOUT}",
+            f"{TIMEOUT}\ntest result: FAILED. 0 passed; 2 failed",
+        ):
+            with self.subTest(output):
+                (self.dir / "attempts").unlink(missing_ok=True)
+                result = self.executor.run(step(self.fails_once(output)))
+                self.assertEqual((result.status, len(self.attempts())), (Status.FAILED, 1))
+
+    def test_a_download_is_retried_and_named(self) -> None:
+        result = self.executor.run(step(self.fails_once("connection reset"), Kind.DOWNLOAD))
+        self.assertEqual((result.status, result.retried), (Status.PASSED, ("download failed",)))
+
+    def test_of_nextest_only_the_tests_with_a_setup_timeout_are_retried(self) -> None:
+        result = self.executor.run(self.nextest(junit(a=f"{TIMEOUT}\n{PANIC}")))
+        self.assertEqual(result.status, Status.PASSED)
+        self.assertEqual(self.attempts(), ["7", "7 --filterset (binary_id(=crate::bin) & test(=a))"])
+        self.assertEqual(result.not_checked, ("NOT CHECKED: c: needs curl",))
+
+    def test_nextest_is_not_retried_if_another_test_failed_too(self) -> None:
+        result = self.executor.run(self.nextest(junit(a=TIMEOUT, b=LOST)))
+        self.assertEqual((result.status, self.attempts()), (Status.FAILED, ["7"]))
+
+    def test_nextest_is_not_retried_without_a_failed_test(self) -> None:
+        self.assertIs(self.executor.run(self.nextest(junit())).status, Status.FAILED)
+
+    def test_nextest_is_not_retried_if_it_did_not_run_all_tests(self) -> None:
+        result = self.executor.run(self.nextest(junit(a=TIMEOUT), n_run="2/3"))
+        self.assertEqual((result.status, self.attempts()), (Status.FAILED, ["7"]))
+
+    def test_nextest_passes_only_with_a_readable_report(self) -> None:
+        for report, status in ((None, Status.FAILED), ("<", Status.FAILED), (junit() + "\uffff", Status.PASSED)):
+            with self.subTest(report):
+                (self.dir / "report").write_text(report or "", encoding="utf-8")
+                command = 'cp "$DIR/report" "$DIR/junit.xml"' if report else "true"
+                self.assertIs(self.executor.run(replace(step(command), junit=self.dir / "junit.xml")).status, status)
+
+    def test_a_failure_before_the_last_line_of_a_command_counts(self) -> None:
+        self.assertIs(self.executor.run(step("false | cat\ntrue")).status, Status.FAILED)
+
+    def test_what_was_not_checked_is_listed_and_red_in_ci(self) -> None:
+        reported = step("echo 'test x ... NOT CHECKED: x: needs swap'")
+        impossible = replace(step("false"), name="b", missing=("root",))
+        dependent = replace(step("false"), name="c", after=("b",))
+        results = list(scheduler.run_all([reported, impossible, dependent], {}, self.executor.run))
+        for result in results:
+            self.assertTrue(summary.is_green([result], strict=False))
+            self.assertFalse(summary.is_green([result], strict=True))
+        text = summary.render(results, 1, 7, strict=True)
+        for line in ("a: x: needs swap", "b: needs root", "c: needs the step b", "=== RED"):
+            self.assertIn(line, text)
+
+    def test_an_interrupted_step_fails_even_if_it_exits_with_0(self) -> None:
+        def interrupt() -> None:
+            while not (self.dir / "started").exists():
+                time.sleep(0.01)
+            self.executor.interrupt()
+
+        threading.Thread(target=interrupt, daemon=True).start()
+        result = self.executor.run(step('trap "exit 0" INT; touch "$DIR/started"; while :; do sleep 0.1; done'))
+        self.assertIs(result.status, Status.FAILED)
+
+    def test_a_step_over_its_budget_is_named_and_green(self) -> None:
+        text = summary.render([Result(step("true"), Status.PASSED, wall_s=61)], 61, 7, strict=True)
+        self.assertRegex(text, r"\na +passed .* over budget\n(?s:.*)=== GREEN")
+
+    def test_the_program_prints_the_text_of_a_setup_timeout(self) -> None:
+        source = (Path(__file__).parents[3] / "crates/cli/src/local/conductor.rs").read_text()
+        self.assertRegex(source.replace("{n_agents}", "2").replace("{}", "60"), retry.SETUP_TIMEOUT)
