@@ -12,6 +12,17 @@ from scene import until
 raises = unittest.TestCase().assertRaises
 
 
+def spread(scene):
+    """instances go to different agents"""
+    # Before any leader dies: the next one offers each agent as it returns, and the first may get all instances.
+    client = scene.client
+    client.create_app('pair', scene.gated('pair', instances=2))
+    scene.deployed('pair')
+    assert len({task.slave_id for task in client.list_tasks('pair')}) == 2
+    client.delete_app('pair')
+    scene.deployed()
+
+
 def create(scene):
     """create"""
     client = scene.client
@@ -26,7 +37,7 @@ def create(scene):
     [listed] = client.list_apps(label='tier==front', embed_tasks=True, embed_task_stats=True, embed_readiness=True)
     assert listed.tasks_healthy == listed.task_stats.total_summary.stats.counts.healthy == 2
     assert {task.id for task in listed.tasks} == scene.starts('web')
-    assert len({task.slave_id for task in listed.tasks}) == len(client.list_endpoints()) == 2
+    assert len(client.list_endpoints()) == 2
 
 
 def scale(scene):
@@ -135,4 +146,4 @@ def queue(scene):
     assert client.list_queue() == []
 
 
-SCENARIOS = [create, scale, roll_back, kill, groups, events, queue]
+SCENARIOS = [spread, create, scale, roll_back, kill, groups, events, queue]

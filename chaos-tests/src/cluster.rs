@@ -298,7 +298,7 @@ impl Cluster {
         .await;
     }
 
-    /// SIGSTOP: the process holds all its connections, and says nothing.
+    /// SIGSTOP, and waits until the process is stopped: it holds all its connections, and says nothing.
     ///
     /// # Panics
     /// When it is not running.
@@ -306,6 +306,12 @@ impl Cluster {
         let pid = self.info(member).pid;
         kill(Pid::from_raw(pid), Signal::SIGSTOP).expect("a process to freeze");
         self.frozen.push(pid);
+        // Until the thread that gets the signal has had a processor, the others go on answering.
+        let deadline = Instant::now() + PATIENCE;
+        while observe(pid) == Process::Runs {
+            assert!(Instant::now() < deadline, "{member:?} does not stop");
+            std::thread::sleep(Duration::from_millis(1));
+        }
     }
 
     /// SIGCONT: the process goes on as if no time had passed.

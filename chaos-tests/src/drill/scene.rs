@@ -230,7 +230,10 @@ impl Scene {
             }
             Kind::LeaderFrozen => {
                 self.cluster.freeze(leader);
-                self.cluster.leader().await;
+                until("another master leads", || async {
+                    (self.cluster.leader().await.node_id != led).then_some(())
+                })
+                .await;
                 self.cluster.thaw(leader);
                 replaced
             }
