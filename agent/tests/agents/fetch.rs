@@ -375,11 +375,13 @@ async fn a_user_gets_no_file_that_only_root_may_read() {
         vec![uri(secret.to_str().expect("a path"))],
     );
     let command = info.command.as_mut().expect("a command");
-    command.user = Some("nobody".to_owned());
+    let is_root = regency_testkit::prerequisites::has_root();
+    // Another user than the agent's, which may be nobody.
+    command.user = Some(if is_root { "nobody" } else { "root" }.to_owned());
     let generation = master.launch_info(info);
     let updates = master.wait_for("t", generation, "TASK_FAILED").await;
     let message = updates[0].message.as_deref().unwrap_or_default();
-    if regency_testkit::prerequisites::has_root() {
+    if is_root {
         let is_told = message.contains("cannot read it") || message.contains("cannot start");
         assert!(is_told, "{message}");
         let left = std::fs::read(agent.sandbox("t").join("secret")).unwrap_or_default();

@@ -39,6 +39,12 @@ const RARE: [(&str, &str); 8] = [
     ),
 ];
 
+/// Metrics that come from control groups, which an agent has only as root.
+const OF_CONTROL_GROUPS: [&str; 2] = [
+    "regency_agent_role_cpu_seconds_total",
+    "regency_agent_role_memory_bytes",
+];
+
 /// What one process emits.
 struct Scraped {
     series: Vec<(Mention, f64)>,
@@ -153,7 +159,12 @@ async fn masters_and_agents_emit_what_is_listed() {
         .await;
     emit(&Catalogue::of("Masters"), &cluster.masters()).await;
     let agent = cluster.info(Member::Agent(1)).http.clone();
-    emit(&Catalogue::of("Agents"), std::slice::from_ref(&agent)).await;
+    let mut of_agents = Catalogue::of("Agents");
+    if !regency_testkit::prerequisites::has_root() {
+        let expected = &mut of_agents.0;
+        expected.retain(|name, _| !OF_CONTROL_GROUPS.contains(&name.as_str()));
+    }
+    emit(&of_agents, std::slice::from_ref(&agent)).await;
     for address in [&agent, &cluster.masters()[0]] {
         assert_build_is_exported(address).await;
     }

@@ -231,6 +231,8 @@ mod tests {
     use std::net::TcpStream;
     use std::time::Duration;
 
+    use regency_testkit::prerequisites;
+
     use super::*;
 
     #[test]
@@ -244,10 +246,16 @@ mod tests {
 
     #[test]
     fn a_pulled_cable_loses_packets_and_one_that_is_back_does_not() {
+        if !prerequisites::has_programs(&["ip"]) {
+            return;
+        }
         let all = match Namespaces::make(2) {
             Ok(all) => all,
-            // The reason that a run reports.
-            Err(error) => return assert!(format!("{error:#}").contains("root"), "{error:#}"),
+            Err(error) => {
+                // The reason that a run reports.
+                assert!(format!("{error:#}").contains("root"), "{error:#}");
+                return prerequisites::not_checked(error);
+            }
         };
         let listener = all.listen(1).expect("a port");
         let mut here = TcpStream::connect(listener.local_addr().expect("bound")).expect("a way");
