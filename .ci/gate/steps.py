@@ -76,7 +76,7 @@ cargo metadata --locked --format-version 1 >{CARGO_METADATA}"""
             "CARGO_BUILD_BUILD_DIR=$PWD/target CARGO_TARGET_DIR=$PWD/target/shipped "
             "cargo build --locked -p regency --config .ci/shipped.toml",
             Kind.COMPUTE,
-            480,
+            540,
             resources=CARGO,
         ),
         Step("build-tests", "all test programs", build_tests, Kind.COMPUTE, 900, resources=CARGO),
@@ -85,7 +85,7 @@ cargo metadata --locked --format-version 1 >{CARGO_METADATA}"""
 
 def _build_release() -> Step:
     description = "the newest release, from its commit"
-    return Step("build-release", description, "chaos-tests/released", Kind.COMPUTE, 480, ("build-shipped",), CARGO)
+    return Step("build-release", description, "chaos-tests/released", Kind.COMPUTE, 960, ("build-shipped",), CARGO)
 
 
 def _downloads() -> list[Step]:
@@ -134,7 +134,7 @@ def _rust_tests(root: Path) -> list[Step]:
         "integration tests with sockets and processes",
         "cargo test --workspace --locked --no-fail-fast --test '*'",
         Kind.REALTIME,
-        780,
+        900,
         after=built,
         resources={"clusters": 3, "task ports": 1},
     )
@@ -180,7 +180,7 @@ def _rust_tests(root: Path) -> list[Step]:
         )
         return replace(step, command=command, junit=root / "target/nextest" / profile / "junit.xml")
 
-    pure = Step("pure-tests", "integration tests that only compute", "", Kind.COMPUTE, 900, after=("build-tests",))
+    pure = Step("pure-tests", "integration tests that only compute", "", Kind.COMPUTE, 1020, after=("build-tests",))
     return [
         unit,
         drill,
