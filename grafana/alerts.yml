@@ -265,6 +265,30 @@ groups:
 
       # During an upgrade they differ for minutes, not for hours.
       # Masters of 0.1.0 have no build metric, and count as one version without labels.
+      - alert: RegencyOverloaded
+        expr: >-
+          avg_over_time(regency_master_overloaded[10m]) > 0.8
+          unless on() regency:page:firing
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.instance }} has been overloaded for ten minutes'
+          description: >-
+            Offers and updates are late, and nothing is lost. `regency status` says what waits.
+          runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/overloaded.md'
+
+      - alert: RegencyOpenFilesLow
+        expr: >-
+          regency_master_agent_connections / regency_master_agent_connections_limit > 0.8
+          unless on() regency:page:firing
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: agents use {{ $value | humanizePercentage }} of the files that {{ $labels.instance }} has for them
+          description: >-
+            Further agents will be refused. Raise `LimitNOFILE` on all masters.
+          runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/open-files-low.md'
+
       - alert: RegencyVersionsDiffer
         expr: >-
           count(count by (version, feature_level) (

@@ -549,6 +549,56 @@ tests:
           - { labels: '{alertname="RegencyPeerRefused"}', value: 1 }
       - { expr: *firing, eval_time: 13m }
 
+  # A burst of overload, then twenty minutes of it.
+  - interval: 15s
+    input_series:
+      - { series: 'up{job="regency-master", instance="m1"}', values: 1x240 }
+      - { series: 'regency_raft_is_leader{instance="m1"}', values: 1x240 }
+      - { series: 'regency_master_overloaded{instance="m1"}', values: 0x19 1x19 0x39 1x79 0x80 }
+    alert_rule_test:
+      - alertname: RegencyOverloaded
+        eval_time: 32m
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: m1 }
+            exp_annotations:
+              summary: m1 has been overloaded for ten minutes
+              description: >-
+                Offers and updates are late, and nothing is lost. `regency status` says what waits.
+              runbook_url: deploy/runbooks/overloaded.md
+    promql_expr_test:
+      - { expr: *firing, eval_time: 12m }
+      - { expr: *firing, eval_time: 27m }
+      - expr: *firing
+        eval_time: 32m
+        exp_samples:
+          - { labels: '{alertname="RegencyOverloaded"}', value: 1 }
+      - { expr: *firing, eval_time: 44m }
+
+  # The cluster grows towards the limit of open files, which is then raised.
+  - interval: 15s
+    input_series:
+      - { series: 'up{job="regency-master", instance="m1"}', values: 1x160 }
+      - { series: 'regency_raft_is_leader{instance="m1"}', values: 1x160 }
+      - { series: 'regency_master_agent_connections{instance="m1"}', values: 800x39 900x120 }
+      - { series: 'regency_master_agent_connections_limit{instance="m1"}', values: 1000x79 9000x80 }
+    alert_rule_test:
+      - alertname: RegencyOpenFilesLow
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: m1 }
+            exp_annotations:
+              summary: agents use 90% of the files that m1 has for them
+              description: >-
+                Further agents will be refused. Raise `LimitNOFILE` on all masters.
+              runbook_url: deploy/runbooks/open-files-low.md
+    promql_expr_test:
+      - { expr: *firing, eval_time: 14m }
+      - expr: *firing
+        eval_time: 16m
+        exp_samples:
+          - { labels: '{alertname="RegencyOpenFilesLow"}', value: 1 }
+      - { expr: *firing, eval_time: 21m }
+
   # Masters run two versions for more than six hours.
   - interval: 5m
     input_series:

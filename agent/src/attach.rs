@@ -1,24 +1,28 @@
 //! The stream to whichever master leads.
 //!
 //! Tries the masters in turn until one of them keeps the stream, and does so again when it ends. What
-//! keeps the agent from attaching is logged, see `search`.
+//! keeps the agent from attaching is logged, see `search`. An overloaded leader is given more time, and is asked
+//! again when it says.
 //! A master that does not lead names the leader, which is tried next. Whether a stream stands is
 //! decided by the machine behind [`Event`]; here only addresses, delays and bytes are known.
 
 mod search;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
 use regency_agent_core::StreamNo;
-use regency_rpc::ChannelSettings;
 use regency_rpc::proto::regency::agent::v1 as rpc;
 use regency_rpc::proto::regency::agent::v1::agent_attachment_client::AgentAttachmentClient;
 use regency_rpc::proto::regency::agent::v1::master_message::Message;
 use regency_rpc::proto::regency::agent::v1::refused::Reason;
+use regency_rpc::{AddressError, ChannelSettings};
 use regency_runtime::Backoff;
+use regency_runtime::backoff::jitter;
+use regency_tls::Connector;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
+use tonic::transport::Channel;
 
 use search::{Failure, Search};
 
@@ -27,6 +31,10 @@ const BACKOFF_FIRST: Duration = Duration::from_millis(50);
 /// How long a master may take to answer an attachment before the next one is tried. A leader
 /// answers a known agent at once and a new one after a commit, any other master at once.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+/// It is doubled up to this for a master that did not answer, which may be busy.
+const ANSWER_TIMEOUT_MAX: Duration = Duration::from_secs(8);
+/// The longest wait that a master can ask for.
+const DELAY_MAX: Duration = Duration::from_secs(30);
 /// Messages to the master that may wait; more of them means that it does not read.
 const OUTBOUND_MAX: usize = 256;
 /// Follow this many "ask that one instead" before waiting: right after an election masters may
@@ -35,7 +43,7 @@ const REDIRECTS_MAX: usize = 3;
 
 /// What happens on a stream.
 #[derive(Debug)]
-pub(crate) enum Event {
+pub enum Event {
     /// A stream is about to be opened; what is sent goes here.
     Opened(StreamNo, mpsc::Sender<rpc::AgentMessage>),
     /// The master said something.
@@ -46,11 +54,13 @@ pub(crate) enum Event {
 
 /// Leave a stream.
 #[derive(Debug)]
-pub(crate) struct Leave {
-    pub(crate) stream: StreamNo,
-    pub(crate) why: String,
+pub struct Leave {
+    /// Which.
+    pub stream: StreamNo,
+    /// For the log.
+    pub why: String,
     /// "host:port" to try first.
-    pub(crate) hint: Option<String>,
+    pub hint: Option<String>,
 }
 
 /// How one attempt ended.
@@ -60,6 +70,11 @@ struct Attempt {
     stood: bool,
     /// The master said that it does not lead.
     follows: bool,
+    /// It did not answer in time.
+    unanswered: bool,
+    /// What the leader asked for, if it did.
+    retry_after: Option<Duration>,
+    reattach_spread: Duration,
     why: Option<String>,
     hint: Option<String>,
 }
@@ -71,12 +86,40 @@ impl Attempt {
             self.hint = leave.hint;
         }
     }
+
+    fn note(&mut self, message: &Message) {
+        let delay = |ms| Duration::from_millis(ms).min(DELAY_MAX);
+        match message {
+            Message::Refused(refused) => {
+                self.follows = refused.reason() == Reason::NotLeader;
+                self.why = Some(refused.message.clone());
+                // The driver's `Leave` names it too, but may come late.
+                self.hint = Some(refused.leader_address.clone()).filter(|hint| !hint.is_empty());
+                self.retry_after = Some(delay(refused.retry_after_ms)).filter(|d| !d.is_zero());
+            }
+            Message::Attached(attached) => {
+                self.reattach_spread = delay(attached.reattach_spread_ms)
+            }
+            Message::PingSchedule(times) => self.reattach_spread = delay(times.reattach_spread_ms),
+            _ => {}
+        }
+    }
+}
+
+/// Makes channels to masters. They have no HTTP/2 pings: the leader's own show that it is there.
+pub fn dial(connector: Connector) -> impl Fn(&str) -> Result<Channel, AddressError> + Clone {
+    let settings = ChannelSettings {
+        connector,
+        keepalive_interval: None,
+        ..ChannelSettings::default()
+    };
+    move |address| regency_rpc::channel(address, &settings)
 }
 
 /// Keeps a stream to the leader until nobody listens to `events` any more.
-pub(crate) async fn keep_attached(
+pub async fn keep_attached(
     masters: Vec<String>,
-    settings: ChannelSettings,
+    dial: impl Fn(&str) -> Result<Channel, AddressError>,
     backoff_max: Duration,
     events: mpsc::Sender<Event>,
     mut leaves: mpsc::Receiver<Leave>,
@@ -85,6 +128,7 @@ pub(crate) async fn keep_attached(
     let mut order: VecDeque<String> = masters.into();
     let mut last_stream = StreamNo(0);
     let mut search = Search::begin(Instant::now());
+    let mut answer_timeouts = BTreeMap::new();
     while !events.is_closed() {
         for _ in 0..order.len() {
             let Some(address) = order.pop_front() else {
@@ -97,25 +141,32 @@ pub(crate) async fn keep_attached(
             let mut stood = false;
             while let Some(address) = next.take() {
                 last_stream = StreamNo(last_stream.0 + 1);
-                let attempt = attempt(
-                    &address,
-                    &settings,
-                    last_stream,
-                    &events,
-                    &mut leaves,
-                    &mut search,
-                )
-                .await;
+                let timeout = answer_timeouts.remove(&address).unwrap_or(ANSWER_TIMEOUT);
+                let master = Master {
+                    address: &address,
+                    channel: dial(&address),
+                    answer_timeout: timeout,
+                };
+                let attempt = attempt(master, last_stream, &events, &mut leaves, &mut search);
+                let attempt = attempt.await;
                 stood = attempt.stood;
                 let why = attempt.why.unwrap_or_else(|| "the stream ended".to_owned());
                 if stood {
                     tracing::info!(master = address, why, "detached");
                     search = search.again(Instant::now());
-                } else {
-                    let follows = attempt.follows;
-                    search.failed(&address, Failure { why, follows });
+                    answer_timeouts.clear();
+                    tokio::time::sleep(jitter(attempt.reattach_spread)).await;
+                    break;
                 }
-                if !stood && n_redirects < REDIRECTS_MAX {
+                let follows = attempt.follows;
+                search.failed(&address, Failure { why, follows });
+                if let Some(within) = attempt.retry_after {
+                    search.end_round(Instant::now());
+                    tokio::time::sleep(within / 2 + jitter(within / 2)).await;
+                    next = Some(address).filter(|_| !events.is_closed());
+                } else if attempt.unanswered {
+                    answer_timeouts.insert(address, (timeout * 2).min(ANSWER_TIMEOUT_MAX));
+                } else if n_redirects < REDIRECTS_MAX {
                     next = attempt.hint;
                     n_redirects += 1;
                 }
@@ -131,9 +182,15 @@ pub(crate) async fn keep_attached(
     }
 }
 
+/// Whom an attempt asks.
+struct Master<'a> {
+    address: &'a str,
+    channel: Result<Channel, AddressError>,
+    answer_timeout: Duration,
+}
+
 async fn attempt(
-    address: &str,
-    settings: &ChannelSettings,
+    master: Master<'_>,
     stream: StreamNo,
     events: &mpsc::Sender<Event>,
     leaves: &mut mpsc::Receiver<Leave>,
@@ -146,7 +203,7 @@ async fn attempt(
         return attempt;
     }
     let talk = talk(
-        (address, settings),
+        master,
         stream,
         inbound,
         events,
@@ -163,7 +220,7 @@ async fn attempt(
 }
 
 async fn talk(
-    (address, settings): (&str, &ChannelSettings),
+    master: Master<'_>,
     stream: StreamNo,
     outbound: mpsc::Receiver<rpc::AgentMessage>,
     events: &mpsc::Sender<Event>,
@@ -171,7 +228,7 @@ async fn talk(
     attempt: &mut Attempt,
     search: &mut Search,
 ) -> Result<(), String> {
-    let channel = regency_rpc::channel(address, settings).map_err(|error| error.to_string())?;
+    let channel = master.channel.map_err(|error| error.to_string())?;
     let mut client = AgentAttachmentClient::new(channel)
         .max_decoding_message_size(regency_rpc::MESSAGE_BYTES_MAX)
         .max_encoding_message_size(regency_rpc::MESSAGE_BYTES_MAX);
@@ -189,9 +246,12 @@ async fn talk(
         Ok::<_, String>((inbound, first))
     };
     let (mut inbound, mut message) = tokio::select! {
-        answer = tokio::time::timeout(ANSWER_TIMEOUT, answer) => match answer {
+        answer = tokio::time::timeout(master.answer_timeout, answer) => match answer {
             Ok(answer) => answer?,
-            Err(_) => return Err(format!("no answer within {ANSWER_TIMEOUT:?}")),
+            Err(_) => {
+                attempt.unanswered = true;
+                return Err(format!("no answer within {:?}", master.answer_timeout));
+            }
         },
         leave = left(stream, leaves) => {
             attempt.leave(leave);
@@ -200,16 +260,15 @@ async fn talk(
     };
     while let Some(said) = message {
         let stands = matches!(said.message, Some(Message::Attached(_)));
-        if let Some(Message::Refused(refused)) = &said.message {
-            attempt.follows = refused.reason() == Reason::NotLeader;
-            attempt.why = Some(refused.message.clone());
+        if let Some(message) = &said.message {
+            attempt.note(message);
         }
         if events.send(Event::Said(stream, said)).await.is_err() {
             return Ok(());
         }
         if stands && !attempt.stood {
             attempt.stood = true;
-            search.attached(address);
+            search.attached(master.address);
         }
         tokio::select! {
             // What the master said before the stream was left is of no interest any more.

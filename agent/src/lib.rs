@@ -28,7 +28,7 @@
 //! Each may use what stands above it in this list; nobody knows the `driver` but `run`, which puts all together.
 
 mod abilities;
-mod attach;
+pub mod attach;
 mod attributes;
 mod checkpoint;
 mod checks;

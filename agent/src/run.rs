@@ -11,7 +11,6 @@ use std::time::Duration;
 use anyhow::Context;
 use regency_agent_core::{Core, Timing};
 use regency_http::server::Listener;
-use regency_rpc::ChannelSettings;
 use regency_runtime::net::TcpListener;
 use regency_runtime::{IdMint, RandomIds, TaskSet};
 use regency_telemetry::catalogue;
@@ -287,10 +286,7 @@ pub async fn run_until(
         "attach",
         attach::keep_attached(
             flags.master,
-            ChannelSettings {
-                connector: security.tls.connector(Expected::Master),
-                ..ChannelSettings::default()
-            },
+            attach::dial(security.tls.connector(Expected::Master)),
             flags.registration_backoff_factor,
             stream_events,
             leaves_rx,

@@ -367,7 +367,7 @@ pub async fn run(flags: AgentFlags, machine: Machine) -> anyhow::Result<()> {
         "attach",
         attach::keep_attached(
             flags.master,
-            regency_rpc::ChannelSettings::default(),
+            attach::dial(regency_tls::Connector::default()),
             flags.registration_backoff_factor,
             stream_events,
             leaves_rx,

@@ -1,5 +1,6 @@
 //! The master's flags.
 
+mod admission;
 mod autopilot;
 pub(crate) mod duration;
 mod events;
@@ -25,6 +26,7 @@ use regency_types::NodeId;
 
 use self::duration::duration;
 
+pub use self::admission::AdmissionFlags;
 pub use self::autopilot::AutopilotFlags;
 pub use self::duration::StallAbort;
 pub use self::events::EventFlags;
@@ -202,6 +204,10 @@ pub struct MasterFlags {
         value_name = "N"
     )]
     pub max_agent_ping_timeouts: u32,
+
+    /// How much work is taken from agents at once.
+    #[command(flatten, next_help_heading = "Agents and frameworks")]
+    pub admission: AdmissionFlags,
 
     /// When agents that are gone are forgotten.
     #[command(flatten, next_help_heading = "Agents and frameworks")]

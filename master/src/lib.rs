@@ -19,6 +19,7 @@ mod leader_metrics;
 pub mod metrics;
 mod offer_constraints;
 mod offer_filters;
+mod open_files;
 pub mod query;
 mod rpc;
 mod run;

@@ -46,9 +46,21 @@ regency_telemetry::catalogue! {
     /// Agents removed from the registry: gone or unreachable for too long, or too many.
     AGENTS_FORGOTTEN = "regency_master_agents_forgotten_total", Counter, Process;
     /// Attachments of agents, by result: `attached` without a difference, `resynced`, or `adopted` with the agent's
-    /// state.
+    /// state; `deferred` if an overloaded leader told the agent to come back.
     ATTACHMENTS = "regency_master_agent_attachments_total", Counter, Process,
-        [RESULT => ["attached", "resynced", "adopted", "refused"]];
+        [RESULT => ["attached", "resynced", "adopted", "refused", "deferred"]];
+    /// 1 while this leader does not keep up with its agents or its commits; `/regency/status` says with what.
+    OVERLOADED = "regency_master_overloaded", FromZero, Process;
+    /// Agents that wait to attach because of `--max-attaching-agents`.
+    ATTACHMENTS_WAITING = "regency_master_agent_attachments_waiting", FromZero, Process;
+    /// Agents whose reports wait because of `--max-reporting-agents`.
+    REPORTS_WAITING = "regency_master_agent_reports_waiting", FromZero, Process;
+    /// Time in which this leader could not have heard its agents, and which does not count as their silence.
+    NOT_LISTENING_MS = "regency_master_not_listening_milliseconds_total", Counter, Process;
+    /// Offers that were left for a later round because the leader was overloaded.
+    OFFERS_WITHHELD = "regency_master_offers_withheld_total", Counter, Process;
+    /// ACCEPT calls that waited, for at most 2 s, because the leader was overloaded.
+    ACCEPTS_DELAYED = "regency_master_accepts_delayed_total", Counter, Process;
     /// Status updates whose data was dropped: larger than `--max-proposal-bytes` allows.
     UPDATES_CUT = "regency_master_updates_cut_total", Counter, Process;
     /// Agents whose tasks differed from the replicated state although both were up to date.

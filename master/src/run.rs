@@ -7,8 +7,7 @@ use std::sync::Arc;
 use anyhow::{Context, anyhow, bail};
 use regency_http::Http;
 use regency_raft_store::{Config, Consensus, Limits, Listens, LogConfig, Removed, Timing};
-use regency_rpc::Listener;
-use regency_rpc::proto::regency::agent::v1::agent_attachment_server::AgentAttachmentServer;
+use regency_rpc::{AgentPort, Listener};
 use regency_runtime::{Clock, IdMint, RandomIds, SystemClock, stop_signal, text};
 use regency_telemetry::ClusterEvent;
 use regency_tls::{Mode, Port};
@@ -20,8 +19,9 @@ use crate::api::{self, ApiCx};
 use crate::figures::KeptFigures;
 use crate::flags::{MasterFlags, StallAbort};
 use crate::leader::{LeaderConfig, OFFER_TIMEOUT, supervise};
+use crate::open_files::FileBudget;
 use crate::query::Identity;
-use crate::rpc::{AgentAccess, AttachService};
+use crate::rpc::{self, AgentAccess, AttachService};
 use crate::services::{self, Services};
 use crate::{advertised, http_server, metrics, starving, write_outage, zk_facade};
 
@@ -30,8 +30,6 @@ const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// Threads that serve nothing but replication. What blocks or takes long there is done elsewhere or in
 /// pieces; a second one would be woken up in vain with each commit (docs/adr/0022).
 const RAFT_THREADS: usize = 1;
-/// Threads that serve nothing but agents.
-const AGENT_THREADS: usize = 1;
 
 /// Runs a master until it is asked to stop, or cannot go on.
 ///
@@ -67,10 +65,11 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
         domain: flags.domain.clone(),
     });
 
+    let files = FileBudget::raise();
+    let clients_max = &mut flags.http.capacity.http_connections_max;
+    *clients_max = files.clients.min(*clients_max);
     let http = bind(flags.ip, http_port, "--port")?;
-    let agents = bind(flags.ip, agent_port, "--agent-port")?
-        .with_tls(tls.acceptor(Port::Agent))
-        .with_handshakes_max(flags.security.agent_handshakes_max);
+    let agents = bind(flags.ip, agent_port, "--agent-port")?.with_tls(tls.acceptor(Port::Agent));
     let raft = bind(flags.ip, raft_port, "--raft-port")?.with_tls(tls.acceptor(Port::Raft));
     let zookeeper = match flags.zk_facade.zk_facade_port {
         Some(port) => Some(bind(flags.ip, port, "--zk-facade-port")?),
@@ -133,7 +132,8 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
             needs_certificate: flags.security.authenticate_agents,
         },
     };
-    serve_agents(agents, service, stopped.clone())?;
+    let port = AgentPort::new(flags.security.agent_handshakes_max, files.agents);
+    rpc::serve(agents, port, service, stopped.clone())?;
     let cx = ApiCx {
         consensus: consensus.clone(),
         leader: leader.clone(),
@@ -151,7 +151,6 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
         http: Http::new(&tls),
         tls: tls.clone(),
         access,
-        leader_age_max: timing.election_max,
     };
     let http = http
         .into_net()
@@ -284,7 +283,7 @@ fn bind(ip: IpAddr, port: u16, flag: &str) -> anyhow::Result<Listener> {
 fn shown_flags(flags: &MasterFlags, timing: &Timing) -> BTreeMap<String, String> {
     let duration = |d| humantime::format_duration(d).to_string();
     let abort = |after: StallAbort| after.0.map_or_else(|| "off".to_owned(), duration);
-    let fast_election = if timing.fast_election { "on" } else { "off" };
+    let on_off = |is_on| if is_on { "on" } else { "off" }.to_owned();
     let domain = flags.domain.as_ref().map(|domain| {
         let json = regency_wire::encode(regency_wire::ContentType::Json, domain);
         String::from_utf8_lossy(&json).into_owned()
@@ -295,7 +294,8 @@ fn shown_flags(flags: &MasterFlags, timing: &Timing) -> BTreeMap<String, String>
         ("heartbeat_interval", Some(duration(timing.heartbeat))),
         ("election_timeout_min", Some(duration(timing.election_min))),
         ("election_timeout_max", Some(duration(timing.election_max))),
-        ("fast_election", Some(fast_election.to_owned())),
+        ("fast_election", Some(on_off(timing.fast_election))),
+        ("adaptive_timing", Some(on_off(timing.adaptive))),
         (
             "allocation_interval",
             Some(duration(flags.allocation_interval)),
@@ -330,44 +330,6 @@ fn shown_flags(flags: &MasterFlags, timing: &Timing) -> BTreeMap<String, String>
         shown.extend(value.map(|value| (name.to_owned(), value)));
     }
     shown
-}
-
-/// Serves agents on threads of their own: no flood of clients can starve a ping. Nobody waits for their end: a
-/// thread that hangs must not hold up that of the process.
-fn serve_agents(
-    listener: Listener,
-    service: AttachService,
-    mut stop: watch::Receiver<bool>,
-) -> anyhow::Result<()> {
-    let server = AgentAttachmentServer::new(service)
-        .max_decoding_message_size(regency_rpc::MESSAGE_BYTES_MAX)
-        .max_encoding_message_size(regency_rpc::MESSAGE_BYTES_MAX);
-    let serve = async move {
-        let over = async move {
-            // An error says that the master is gone, which is a stop as well.
-            let _ = stop.wait_for(|stop| *stop).await;
-        };
-        let routes = tonic::service::Routes::new(server);
-        if let Err(error) = regency_rpc::serve(listener, routes, over).await {
-            tracing::error!(%error, "cannot serve agents");
-        }
-    };
-    if regency_runtime::simulated() {
-        // Which has one thread and one runtime.
-        tokio::spawn(serve);
-        return Ok(());
-    }
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(AGENT_THREADS)
-        .thread_name("agents")
-        .enable_all()
-        .build()
-        .context("cannot make the runtime that serves agents")?;
-    std::thread::Builder::new()
-        .name("agents".to_owned())
-        .spawn(move || runtime.block_on(serve))
-        .context("cannot start the thread that serves agents")?;
-    Ok(())
 }
 
 #[cfg(test)]

@@ -86,7 +86,7 @@ async fn follow(cx: &ApiCx, publish: &watch::Sender<Shown>) {
     let mut leadership = cx.consensus.leadership();
     let mut here = cx.leader.clone();
     // Contact with a leader is not published, so it is looked at now and then as well.
-    let mut look = tokio::time::interval(cx.leader_age_max);
+    let mut look = tokio::time::interval(cx.consensus.timing().election_max);
     loop {
         let applied = states.get();
         let known = cx.leader();

@@ -230,8 +230,10 @@ pub(crate) fn entry_from_proto(entry: proto::Entry) -> Result<Entry, ConvertErro
 pub(crate) fn append_to_proto(
     request: &AppendEntriesRequest<TypeConfig>,
     envelope: Option<proto::Envelope>,
+    timing_level: u32,
 ) -> proto::AppendRequest {
     proto::AppendRequest {
+        timing_level,
         envelope,
         vote: Some(vote_to_proto(&request.vote)),
         previous: request.prev_log_id.as_ref().map(log_id_to_proto),
@@ -255,9 +257,13 @@ pub(crate) fn append_from_proto(
     })
 }
 
-pub(crate) fn appended_to_proto(result: &StreamAppendResult<TypeConfig>) -> proto::AppendResponse {
+pub(crate) fn appended_to_proto(
+    result: &StreamAppendResult<TypeConfig>,
+    timing_level: u32,
+) -> proto::AppendResponse {
     use proto::append_response::Result as Appended;
     proto::AppendResponse {
+        timing_level,
         result: Some(match result {
             Ok(matched) => Appended::Matched(proto::Matched {
                 log_id: matched.as_ref().map(log_id_to_proto),
@@ -424,7 +430,7 @@ mod tests {
             ],
             leader_commit: None,
         };
-        let back = append_from_proto(append_to_proto(&request, None)).expect("valid");
+        let back = append_from_proto(append_to_proto(&request, None, 0)).expect("valid");
         assert_eq!(back.vote, request.vote);
         assert_eq!(back.prev_log_id, request.prev_log_id);
         assert_eq!(back.entries, request.entries);

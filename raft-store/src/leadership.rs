@@ -31,8 +31,8 @@ pub struct Leadership {
 /// What a master is in a term.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
-    /// It leads and serves: its own `BeginTerm` is applied here, and a majority answered it
-    /// within the last election timeout.
+    /// It leads: its own `BeginTerm` is applied here, and a majority answered it lately. It may be in doubt; see
+    /// [`ServingGate`](crate::ServingGate).
     Leader,
     /// It follows the leader named beside this.
     Follower,

@@ -4,7 +4,7 @@
 //! Reading order: [`Consensus`] is what the rest of the program sees, with [`Leadership`],
 //! [`StateReader`] and [`EffectReceiver`]. What lies below it, each knowing only what stands after it:
 //! `startup` opens a data directory and starts everything; `server` answers other masters; `consensus` is the
-//! handle; `leader` and `fast_election` see to it that there is a leader; `health` tells whether it may serve;
+//! handle; `leader` and `election` see to it that there is a leader, at the pace of `ticker`; `health` tells whether it may serve;
 //! `network` calls other masters; `state` applies entries; `log` and `snapshot` keep them, over
 //! `regency-log-engine`. Beside them, `members` changes who belongs to the cluster, and `offline` and `recover`
 //! work on data directories that no master uses.
@@ -20,12 +20,13 @@
 //! - A restarted master never leads in a term it led before (`enable_leader_restore` is off).
 //! - A member is a node id with the incarnation of its data directory; see `identity`.
 
+mod adaptive_timing;
 pub mod config;
 mod consensus;
 mod convert;
 mod data_dir;
 mod disk;
-mod fast_election;
+mod election;
 mod former;
 mod gauges;
 mod health;
@@ -47,10 +48,12 @@ pub mod simulation;
 mod snapshot;
 mod startup;
 mod state;
+mod ticker;
 mod timing;
 mod types;
 mod uptime;
 
+pub use adaptive_timing::StretchCause;
 pub use config::{Config, ConfigError, EngineKind, Limits, Listens, LogConfig, PeerSpec};
 pub use consensus::{
     Backlog, Consensus, MemberStatus, ProposeError, ReadError, SaveError, SavedSnapshot, Status,

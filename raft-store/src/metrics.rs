@@ -93,7 +93,12 @@ regency_telemetry::catalogue! {
         [OUTCOME => ["elected", "undecided", "false_alarm", "locked"]];
     /// 1 while that member runs with another timing than this master.
     TIMING_DIFFERS = "regency_raft_timing_differs", Gauge, Process, [PEER];
-    /// Times that the watchdog found a leader unfit to serve.
+    /// The greatest election timeout in force; more than configured under overload.
+    ELECTION_TIMEOUT_SECONDS = "regency_raft_election_timeout_seconds", Gauge, Process;
+    /// Times that a leader's lease lapsed, so that it held its answers.
+    DOUBTS = "regency_raft_leader_doubts_total", Counter, Process,
+        [REASON => ["core_stalled", "disk_stalled", "quorum_lost"]];
+    /// Times that a leader stepped down because it was unfit to serve for two election timeouts.
     GATE_CLOSED = "regency_raft_serving_gate_closed_total", Counter, Process,
         [REASON => ["core_stalled", "disk_stalled", "quorum_lost"]];
     /// How long ago the core of replication answered.
@@ -403,6 +408,14 @@ pub(crate) fn campaigned() {
 
 pub(crate) fn timing_differs(peer: NodeId, differs: bool) {
     gauge!(TIMING_DIFFERS, PEER => peer.to_string()).set(bit(differs));
+}
+
+pub(crate) fn election_timeout(in_force: Duration) {
+    gauge!(ELECTION_TIMEOUT_SECONDS).set(in_force.as_secs_f64());
+}
+
+pub(crate) fn doubt(reason: &'static str) {
+    counter!(DOUBTS, REASON => reason).increment(1);
 }
 
 pub(crate) fn gate_closed(reason: &'static str) {

@@ -4,7 +4,7 @@ pub use regency_log_engine::simulation::{
     DiskCounts, Lies, Pace, add_disk, cut_power, disk_counts, set_pace,
 };
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 
 use openraft::async_runtime::watch::WatchReceiver as _;
 
@@ -13,6 +13,17 @@ use crate::types::Vote;
 
 thread_local! {
     static BALLOTS: RefCell<Vec<Ballot>> = const { RefCell::new(Vec::new()) };
+    static SENT_IN_DOUBT: Cell<Option<&'static str>> = const { Cell::new(None) };
+}
+
+/// What a leader sent while it was in doubt, if anything, since the last call.
+#[must_use]
+pub fn take_sent_in_doubt() -> Option<&'static str> {
+    SENT_IN_DOUBT.take()
+}
+
+pub(crate) fn sent_in_doubt(what: &'static str) {
+    SENT_IN_DOUBT.set(Some(what));
 }
 
 /// A vote that another master knows of.

@@ -56,6 +56,7 @@ impl Profile {
             election_min: Duration::from_millis(election_min),
             election_max: Duration::from_millis(election_max),
             fast_election: true,
+            adaptive: true,
         }
     }
 }
@@ -89,6 +90,9 @@ pub struct Timing {
     /// Whether a leader whose sockets break and refuse is taken for lost before its lease ends.
     /// Each master decides this for itself alone.
     pub fast_election: bool,
+    /// Whether the times grow under overload, at most to those of [`Profile::Wan`]. Each master decides this for
+    /// itself alone.
+    pub adaptive: bool,
 }
 
 impl Default for Timing {
@@ -191,6 +195,44 @@ impl Timing {
             == (other.heartbeat, other.election_min, other.election_max)
     }
 
+    /// The longest times that may be in force.
+    pub(crate) fn ceiling(&self) -> Self {
+        if !self.adaptive {
+            return *self;
+        }
+        let wan = Profile::Wan.timing();
+        Self {
+            heartbeat: self.heartbeat.max(wan.heartbeat),
+            election_min: self.election_min.max(wan.election_min),
+            election_max: self.election_max.max(wan.election_max),
+            ..*self
+        }
+    }
+
+    /// The times, doubled `level` times but not beyond the ceiling.
+    pub(crate) fn stretched(&self, level: u32) -> Self {
+        let (ceiling, factor) = (self.ceiling(), 2_u32.saturating_pow(level));
+        let stretch = |time: Duration, max| time.saturating_mul(factor).min(max);
+        Self {
+            heartbeat: stretch(self.heartbeat, ceiling.heartbeat),
+            election_min: stretch(self.election_min, ceiling.election_min),
+            election_max: stretch(self.election_max, ceiling.election_max),
+            ..*self
+        }
+    }
+
+    /// The level at which all times are at the ceiling.
+    pub(crate) fn level_max(&self) -> u32 {
+        let levels = 0..u32::BITS;
+        let below = levels.take_while(|level| self.stretched(*level) != self.ceiling());
+        below.count() as u32
+    }
+
+    /// How long a leader whose lease has lapsed holds its answers before it closes its streams.
+    pub(crate) fn doubt_max(&self) -> Duration {
+        self.election_max * 2
+    }
+
     /// How old a leader's last proof of a majority may be while it serves. Nobody else is elected
     /// out of silence before: a follower campaigns no sooner.
     #[must_use]
@@ -198,8 +240,7 @@ impl Timing {
         self.election_max + self.election_min
     }
 
-    /// How long a leader without a majority goes on calling itself one to those it reaches. Without
-    /// this limit a bridge between two halves would hear it for ever and elect nobody.
+    /// For how long a leader without a majority pauses its heartbeats: enough for an election.
     pub(crate) fn quorum_loss_probe(&self) -> Duration {
         self.election_max * 2
     }
@@ -283,7 +324,7 @@ mod tests {
             heartbeat: Duration::from_millis(heartbeat),
             election_min: Duration::from_millis(min),
             election_max: Duration::from_millis(max),
-            fast_election: true,
+            ..Timing::default()
         }
     }
 
@@ -323,6 +364,24 @@ mod tests {
         odd.heartbeat += Duration::from_micros(500);
         let error = odd.check().expect_err("cannot work").to_string();
         assert!(error.contains("--heartbeat-interval=50.5ms"), "{error}");
+    }
+
+    #[test]
+    fn stretched_times_are_valid_and_end_at_those_of_wan() {
+        let wan = Profile::Wan.timing();
+        assert_eq!(Profile::ALL.map(|p| p.timing().level_max()), [5, 3, 0]);
+        assert_eq!(Timing::default().stretched(u32::MAX), wan);
+        assert_eq!(Timing::default().stretched(1), ms(100, 300, 600));
+        for timing in [
+            ms(5, 10, 11),
+            ms(400, 800, 900),
+            ms(50, 1500, 1800),
+            ms(50, 100, 5000),
+        ] {
+            for level in 0..=timing.level_max() {
+                assert_eq!(timing.stretched(level).check(), Ok(()), "{timing}, {level}");
+            }
+        }
     }
 
     #[test]

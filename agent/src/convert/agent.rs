@@ -39,6 +39,7 @@ pub(crate) fn to_master(
             command_seq,
             digest: bytes_of(digest.0.to_be_bytes()),
             abilities: abilities::words(&constants.abilities),
+            follows_ping_schedule: true,
         }),
         AgentMessage::Reports {
             reports,

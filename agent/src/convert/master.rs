@@ -56,6 +56,10 @@ pub(crate) fn from_master(
         Wire::Ping(ping) => MasterMessage::Ping {
             quorum_ack_age: DurationMs(ping.quorum_ack_age_ms),
         },
+        Wire::PingSchedule(schedule) => MasterMessage::PingSchedule {
+            interval: DurationMs(schedule.interval_ms),
+            timeout: DurationMs(schedule.timeout_ms),
+        },
         Wire::ResyncRequest(request) => MasterMessage::ResyncRequest {
             inventory: request.inventory,
         },

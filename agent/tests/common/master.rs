@@ -342,6 +342,7 @@ impl Service {
                 reason: reason as i32,
                 message: "as the test wants it".to_owned(),
                 leader_address: manner.leader.clone().unwrap_or_default(),
+                retry_after_ms: 0,
             };
             outbound.send(Ok(self.say(Say::Refused(refused)))).await?;
             return Ok(());
@@ -357,6 +358,7 @@ impl Service {
             applied_report_seq,
             ping_interval_ms: 50,
             ping_timeout_ms: 1_000,
+            reattach_spread_ms: 0,
             adoption: None,
             master_hostname: "m1.example".to_owned(),
         };

@@ -11,6 +11,7 @@ mod figures;
 mod isolation;
 mod pages;
 mod raft;
+mod scale;
 mod scrape;
 mod services;
 mod simulated_agent;
@@ -32,6 +33,8 @@ struct Program {
 
 #[derive(Debug, Subcommand)]
 enum Command {
+    /// Launch tasks on many simulated agents, also under overload, and kill the leader: is anything lost?
+    Cluster(scale::Flags),
     /// Kill the leader again and again; how soon is a subscribed framework served again?
     Failover(failover::Flags),
     /// Write to a cluster whose leader is scraped each second, and is not: what does it cost?
@@ -52,6 +55,7 @@ enum Command {
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     match Program::parse().command {
+        Command::Cluster(flags) => scale::run(flags).await,
         Command::Failover(flags) => failover::run(flags).await,
         Command::Scrape(flags) => scrape::run(flags).await,
         Command::Isolation(flags) => isolation::run(flags).await,

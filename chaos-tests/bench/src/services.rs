@@ -11,8 +11,9 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use crate::cluster::Cluster;
+use crate::figures;
 use crate::scrape::commit_latencies;
-use crate::{figures, simulated_agent};
+use crate::simulated_agent::SimulatedAgent;
 
 const TIMEOUT: Duration = Duration::from_secs(300);
 /// Of each instance.
@@ -76,7 +77,11 @@ async fn with_agents(cluster: &Cluster, flags: &Flags) -> anyhow::Result<()> {
     let cpus =
         (2.0 * CPUS * f64::from(flags.apps * flags.instances) / f64::from(flags.agents)).ceil();
     let mut agents: JoinSet<_> = (0..flags.agents)
-        .map(|n| simulated_agent::run(port.to_owned(), n, cpus))
+        .map(|n| {
+            let agent = SimulatedAgent::new(n, cpus, std::sync::Arc::default());
+            let dial = regency_agent::attach::dial(regency_tls::Connector::default());
+            agent.run(vec![port.to_owned()], dial)
+        })
         .collect();
     tokio::select! {
         measured = measure(&leader, flags) => measured,

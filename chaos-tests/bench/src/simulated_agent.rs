@@ -1,170 +1,206 @@
-//! An agent without processes or disk. It speaks the real protocol; its tasks run as soon as they are launched,
-//! and end as soon as they are killed. It does not follow a change of leader.
+//! An agent without processes or disk. It looks for the leader with the code of the real one and speaks the real
+//! protocol; its tasks run as soon as they are launched, and end as soon as they are killed.
 
-use std::collections::HashMap;
+mod tasks;
 
-use anyhow::bail;
-use bytes::Bytes;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+
+use anyhow::{Context as _, bail};
 use prost::Message as _;
-use regency_client::v1::{AgentInfo, TaskInfo, TaskState, TaskStatus, task_status};
+use regency_agent::attach::{Event, Leave, keep_attached};
+use regency_agent_core::StreamNo;
+use regency_client::v1::AgentInfo;
 use regency_client::{ports, scalar};
-use regency_rpc::proto::regency::agent::v1::agent_attachment_client::AgentAttachmentClient;
-use regency_rpc::proto::regency::agent::v1::agent_message::Message as Said;
-use regency_rpc::proto::regency::agent::v1::command::Command;
-use regency_rpc::proto::regency::agent::v1::master_message::Message as Heard;
-use regency_rpc::proto::regency::agent::v1::{
-    AgentMessage, Attach, Commands, Pong, Report, Reports, Resync,
-};
+use regency_rpc::AddressError;
+use regency_rpc::proto::regency::agent::v1 as rpc;
+use rpc::agent_message::Message as ToMaster;
+use rpc::master_message::Message as ToAgent;
+use rpc::refused::Reason;
 use tokio::sync::mpsc;
-use tonic::codegen::tokio_stream::wrappers::UnboundedReceiverStream;
+use tokio::time::{Instant, sleep_until};
+use tonic::transport::Channel;
 
-/// Registers at the leader's port for agents, and serves it until something fails.
-pub(crate) async fn run(leader: String, number: u32, cpus: f64) -> anyhow::Result<()> {
-    let (sender, said) = mpsc::unbounded_channel();
-    let say = |message| {
-        sender
-            .send(AgentMessage {
-                message: Some(message),
-            })
-            .map_err(|_| anyhow::anyhow!("the stream to the leader is closed"))
-    };
-    let info = AgentInfo {
-        hostname: format!("agent-{number}.test"),
-        resources: vec![
-            scalar("cpus", cpus),
-            scalar("mem", cpus * 1024.0),
-            ports([20_000..=32_000]),
-        ],
-        ..AgentInfo::default()
-    };
-    say(Said::Attach(Attach {
-        epoch: uuid(),
-        boot_id: uuid(),
-        agent_info: info.encode_to_vec().into(),
-        // Nobody connects to it, but agents with one address would replace each other.
-        address: format!("127.1.{}.{}:0", number / 256, number % 256),
-        version: env!("CARGO_PKG_VERSION").to_owned(),
-        ..Attach::default()
-    }))?;
-    let channel = tonic::transport::Endpoint::from_shared(format!("http://{leader}"))?
-        .connect()
-        .await?;
-    let mut client = AgentAttachmentClient::new(channel);
-    let mut heard = client
-        .attach(UnboundedReceiverStream::new(said))
-        .await?
-        .into_inner();
-    let mut agent = Agent::default();
-    loop {
-        match heard.message().await?.and_then(|heard| heard.message) {
-            Some(Heard::Ping(_)) => say(Said::Pong(Pong {
-                command_seq: agent.command_seq,
-            }))?,
-            Some(Heard::Commands(commands)) => say(Said::Reports(agent.obey(commands)?))?,
-            Some(Heard::ResyncRequest(_)) if agent.command_seq == 0 => {
-                say(Said::Resync(Resync::default()))?
+use self::tasks::{Tasks, uuid};
+
+/// The default of `--registration-backoff-factor`.
+const BACKOFF_MAX: Duration = Duration::from_secs(1);
+
+/// Of all agents together.
+#[derive(Debug, Default)]
+pub(crate) struct Counts {
+    pub(crate) attached: AtomicU64,
+    pub(crate) attempts: AtomicU64,
+    /// Attempts that an overloaded leader told to come back.
+    pub(crate) deferred: AtomicU64,
+    /// Attachments that stood and ended.
+    pub(crate) detached: AtomicU64,
+}
+
+pub(crate) struct SimulatedAgent {
+    counts: Arc<Counts>,
+    attach: rpc::Attach,
+    tasks: Tasks,
+    stream: Option<(StreamNo, mpsc::Sender<rpc::AgentMessage>)>,
+    /// While it is attached: the ping timeout, and when the leader was heard.
+    pings: Option<(Duration, Instant)>,
+}
+
+/// The hostname of an agent, by which its offers are recognized.
+pub(crate) fn hostname(number: u32) -> String {
+    format!("agent-{number}.test")
+}
+
+impl SimulatedAgent {
+    pub(crate) fn new(number: u32, cpus: f64, counts: Arc<Counts>) -> Self {
+        let info = AgentInfo {
+            hostname: hostname(number),
+            resources: vec![
+                scalar("cpus", cpus),
+                scalar("mem", cpus * 1024.0),
+                scalar("disk", 1_048_576.0),
+                ports([20_000..=32_000]),
+            ],
+            ..AgentInfo::default()
+        };
+        let [_, high, middle, low] = number.to_be_bytes();
+        let attach = rpc::Attach {
+            epoch: uuid(),
+            boot_id: uuid(),
+            agent_info: info.encode_to_vec().into(),
+            // Nobody connects to it, but agents with one address would replace each other.
+            address: format!("127.{}.{middle}.{low}:0", high + 1),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            follows_ping_schedule: true,
+            ..rpc::Attach::default()
+        };
+        Self {
+            counts,
+            attach,
+            tasks: Tasks::default(),
+            stream: None,
+            pings: None,
+        }
+    }
+
+    /// Serves whichever master leads, until it meets something that it cannot simulate.
+    pub(crate) async fn run(
+        mut self,
+        masters: Vec<String>,
+        dial: impl Fn(&str) -> Result<Channel, AddressError>,
+    ) -> anyhow::Result<()> {
+        let (events, happened) = mpsc::channel(4);
+        let (leaves, left) = mpsc::channel(4);
+        tokio::select! {
+            () = keep_attached(masters, dial, BACKOFF_MAX, events, left) => bail!("no masters"),
+            ended = self.serve(happened, leaves) => ended,
+        }
+    }
+
+    async fn serve(
+        &mut self,
+        mut events: mpsc::Receiver<Event>,
+        leaves: mpsc::Sender<Leave>,
+    ) -> anyhow::Result<()> {
+        loop {
+            let silent_at = self.pings.map(|(timeout, heard)| heard + timeout);
+            let leave = tokio::select! {
+                biased;
+                event = events.recv() => self.follow(event.context("the search ended")?).await?,
+                () = sleep_until(silent_at.unwrap_or_else(Instant::now)), if silent_at.is_some() => {
+                    Some(None)
+                }
+            };
+            if let Some(hint) = leave
+                && let Some(stream) = self.close()
+            {
+                let why = "refused, or the leader is silent".to_owned();
+                leaves.send(Leave { stream, why, hint }).await?;
             }
-            Some(Heard::Attached(_) | Heard::ReportsCommitted(_) | Heard::DrainNotice(_)) => {}
-            other => bail!("simulated agent {number} cannot go on after {other:?}"),
+        }
+    }
+
+    fn close(&mut self) -> Option<StreamNo> {
+        if self.pings.take().is_some() {
+            self.counts.attached.fetch_sub(1, Relaxed);
+            self.counts.detached.fetch_add(1, Relaxed);
+        }
+        self.stream.take().map(|(stream, _)| stream)
+    }
+
+    /// Returns `Some` if the stream is to be left, with the master to ask next.
+    async fn follow(&mut self, event: Event) -> anyhow::Result<Option<Option<String>>> {
+        match event {
+            Event::Opened(stream, outbound) => {
+                self.counts.attempts.fetch_add(1, Relaxed);
+                self.stream = Some((stream, outbound));
+                let attach = self.tasks.with_cursors(self.attach.clone());
+                self.send(ToMaster::Attach(attach)).await;
+            }
+            Event::Said(_, message) if self.stream.is_some() => return self.receive(message).await,
+            Event::Said(..) => {}
+            Event::Closed(_) => drop(self.close()),
+        }
+        Ok(None)
+    }
+
+    async fn receive(
+        &mut self,
+        said: rpc::MasterMessage,
+    ) -> anyhow::Result<Option<Option<String>>> {
+        let mut timeout = self.pings.map(|(timeout, _)| timeout);
+        let answer = match said.message.context("an empty message")? {
+            ToAgent::Refused(refused)
+                if matches!(refused.reason(), Reason::NotLeader | Reason::Retry) =>
+            {
+                let is_deferred = refused.retry_after_ms > 0;
+                self.counts.deferred.fetch_add(is_deferred.into(), Relaxed);
+                return Ok(Some(
+                    Some(refused.leader_address).filter(|hint| !hint.is_empty()),
+                ));
+            }
+            ToAgent::Attached(attached) => {
+                self.counts.attached.fetch_add(1, Relaxed);
+                // Copies, or they would keep the whole buffer of the connection.
+                self.attach.cluster_id = said.cluster_id.to_vec().into();
+                (self.attach.agent_id, self.attach.highest_term) = (attached.agent_id, said.term);
+                timeout = Some(Duration::from_millis(attached.ping_timeout_ms));
+                self.tasks.committed(attached.applied_report_seq);
+                self.tasks.reports_from(0)
+            }
+            ToAgent::PingSchedule(schedule) => {
+                timeout = Some(Duration::from_millis(schedule.timeout_ms));
+                None
+            }
+            ToAgent::Ping(_) => Some(self.tasks.pong()),
+            ToAgent::Commands(commands) => self.tasks.obey(commands)?,
+            ToAgent::ReportsCommitted(committed) => {
+                self.tasks.committed(committed.report_seq);
+                None
+            }
+            ToAgent::DrainNotice(_) => None,
+            other => bail!("a simulated agent cannot go on after {other:?}"),
+        };
+        self.pings = timeout.map(|timeout| (timeout, Instant::now()));
+        if let Some(answer) = answer {
+            self.send(answer).await;
+        }
+        Ok(None)
+    }
+
+    async fn send(&self, message: ToMaster) {
+        if let Some((_, outbound)) = &self.stream {
+            let message = Some(message);
+            // An error says that the stream ended, and its event follows.
+            let _ = outbound.send(rpc::AgentMessage { message }).await;
         }
     }
 }
 
-fn uuid() -> Bytes {
-    rand::random::<[u8; 16]>().to_vec().into()
-}
-
-#[derive(Default)]
-struct Agent {
-    command_seq: u64,
-    report_seq: u64,
-    /// By generation.
-    tasks: HashMap<u64, Task>,
-}
-
-struct Task {
-    framework: String,
-    /// The last one sent, and its number.
-    status: TaskStatus,
-    task_seq: u64,
-    /// The next update waits for that.
-    is_acknowledged: bool,
-    state: TaskState,
-}
-
-impl Agent {
-    fn obey(&mut self, commands: Commands) -> anyhow::Result<Reports> {
-        let mut reports = Vec::new();
-        for numbered in commands.commands {
-            if numbered.command_seq > self.command_seq {
-                self.command_seq = numbered.command_seq;
-                let generation = self.apply(numbered.command)?;
-                reports.extend(self.next_report(generation));
-            }
-        }
-        Ok(Reports {
-            reports,
-            command_seq: self.command_seq,
-        })
-    }
-
-    /// Returns which task it concerns.
-    fn apply(&mut self, command: Option<Command>) -> anyhow::Result<u64> {
-        Ok(match command {
-            Some(Command::Launch(launch)) => {
-                let info = TaskInfo::decode(launch.task_info)?;
-                let status = TaskStatus {
-                    task_id: info.task_id,
-                    agent_id: Some(info.agent_id),
-                    state: TaskState::TaskStaging.into(),
-                    source: Some(task_status::Source::Executor.into()),
-                    ..TaskStatus::default()
-                };
-                let task = Task {
-                    framework: launch.framework_id,
-                    status,
-                    task_seq: 0,
-                    is_acknowledged: true,
-                    state: TaskState::TaskRunning,
-                };
-                self.tasks.insert(launch.generation, task);
-                launch.generation
-            }
-            Some(Command::Kill(kill)) => {
-                self.tasks
-                    .entry(kill.generation)
-                    .and_modify(|task| task.state = TaskState::TaskKilled);
-                kill.generation
-            }
-            Some(Command::Acknowledge(ack)) => {
-                self.tasks
-                    .entry(ack.generation)
-                    .and_modify(|task| task.is_acknowledged = true);
-                ack.generation
-            }
-            other => bail!("a simulated agent cannot carry out {other:?}"),
-        })
-    }
-
-    fn next_report(&mut self, generation: u64) -> Option<Report> {
-        let task = self
-            .tasks
-            .get_mut(&generation)
-            .filter(|task| task.is_acknowledged && task.status.state() != task.state)?;
-        task.status.set_state(task.state);
-        task.status.uuid = Some(uuid());
-        task.is_acknowledged = false;
-        task.task_seq += 1;
-        self.report_seq += 1;
-        Some(Report {
-            report_seq: self.report_seq,
-            framework_id: task.framework.clone(),
-            task_id: task.status.task_id.value.clone(),
-            generation,
-            task_seq: task.task_seq,
-            status: task.status.encode_to_vec().into(),
-            latest_state: task.status.state,
-            task_info: Bytes::new(),
-        })
+impl Drop for SimulatedAgent {
+    fn drop(&mut self) {
+        let was_attached = self.pings.is_some();
+        self.counts.attached.fetch_sub(was_attached.into(), Relaxed);
     }
 }

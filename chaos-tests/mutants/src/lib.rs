@@ -155,6 +155,10 @@ mutants! {
         CondemnUnheard,
         /// An agent's silence is counted from time 0, not from the start of the term.
         SilenceBeforeTerm,
+        /// Time in which a leader turned agents away counts as their silence.
+        SilenceUnderOverload,
+        /// The same, but only once an agent is suspected.
+        SuspicionUnderOverload,
         /// An agent that responds again stays suspected.
         SuspectForever,
         /// An unreachable agent that responds again stays unreachable.
@@ -259,6 +263,10 @@ mutants! {
         SendOffersTwice,
         /// A deposed leader continues to serve.
         ServeOnWhenDeposed,
+        /// A leader in doubt sends to its agents.
+        SendInDoubt,
+        /// A leader in doubt appends to its log.
+        AppendInDoubt,
 
         // The port for frameworks.
         /// A call, such as an acknowledgement, is answered before it is committed.

@@ -1,5 +1,6 @@
 //! I9: no agent is given up, and no task lost, because of an election: it takes the whole timeout in
-//! which nobody who served heard the agent, a third of it under the leader that gives it up.
+//! which nobody who served heard the agent, a third of it under the leader that gives it up. Nor
+//! because of overload: the time in which that leader turned agents away comes on top.
 
 use std::collections::BTreeMap;
 
@@ -40,10 +41,10 @@ pub(super) fn check(entry: &Entry<'_>) -> Checked {
         );
         return Err(Broken::new("I9", what));
     }
-    if evidence.unheard_ms < timeout_ms {
+    if evidence.unheard_ms < timeout_ms + evidence.overloaded_ms {
         let what = format!(
-            "{} is given up after {} ms of silence",
-            evidence.agent, evidence.unheard_ms
+            "{} is given up after {} ms of silence, {} ms of them under overload",
+            evidence.agent, evidence.unheard_ms, evidence.overloaded_ms
         );
         return Err(Broken::new("I9", what));
     }

@@ -70,6 +70,8 @@ pub struct Evidence {
     pub agent: AgentId,
     /// For how long this leader did not hear it.
     pub silent_ms: u64,
+    /// For how long this leader turned agents away since it heard it.
+    pub overloaded_ms: u64,
     /// For how long no serving leader heard it, without the time in which nobody served.
     pub unheard_ms: u64,
 }

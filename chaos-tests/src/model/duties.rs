@@ -8,7 +8,7 @@ use super::coverage::Fault;
 use super::log::Caller;
 use crate::invariants::Checked;
 
-/// Between two looks while time passes: half of what a leader takes for a stall of its own.
+/// Between two looks while time passes.
 const SLICE_MS: u64 = 1_500;
 
 impl World {
@@ -99,6 +99,10 @@ impl World {
         let until = self.now_ms + ms;
         while self.now_ms < until {
             let slice = SLICE_MS.min(until - self.now_ms);
+            if let Some(leader) = &mut self.leader {
+                leader.listen(self.now_ms, false);
+                leader.listen(self.now_ms + slice, self.leader_is_overloaded);
+            }
             self.now_ms += slice;
             // A leader that works does not take seconds to commit.
             self.commit_all(0)?;

@@ -7,6 +7,7 @@ use regency_leader_core::awaited::Awaited;
 use regency_leader_core::held_offers::HeldOffers;
 use regency_leader_core::incumbent::Seen;
 use regency_leader_core::last_heard::LastHeard;
+use regency_leader_core::listening::{Listening, REPORT_INTERVAL_MS};
 use regency_leader_core::liveness::{Presence, judge, silence};
 use regency_leader_core::resumption::Resumption;
 use regency_leader_core::retries::{Retries, Subject};
@@ -60,14 +61,13 @@ pub struct Leader {
     pub turns: Turns,
     /// What came back since it began, until that is recorded.
     pub resumption: Option<Resumption>,
-    /// Until when it stood still.
-    pub stalled_ms: u64,
-    last_look_ms: u64,
+    /// When it could not hear agents.
+    listening: Listening,
+    reported_ms: u64,
+    /// The same, kept for the invariants: from when to when it was overloaded.
+    overloads: Vec<(u64, u64)>,
     cycles: u64,
 }
-
-/// Between two looks of the liveness duty without which a leader stood still.
-const STALL_MS: u64 = 3_000;
 
 /// Declines that a leader remembers: so few that some are forgotten.
 const DECLINES_MAX: usize = 4;
@@ -90,8 +90,9 @@ impl Leader {
             retries: Retries::default(),
             held_offers: HeldOffers::default(),
             turns: Turns::new(DECLINES_MAX),
-            stalled_ms: 0,
-            last_look_ms: now_ms,
+            listening: Listening::new(now_ms),
+            reported_ms: now_ms,
+            overloads: Vec::new(),
             cycles: 0,
         }
     }
@@ -102,12 +103,40 @@ impl Leader {
         self.began_at + DurationMs(now_ms.saturating_sub(self.began_ms))
     }
 
-    /// For how long it has not heard an agent.
+    /// Time has passed, in which it admitted agents or was overloaded.
+    pub fn listen(&mut self, now_ms: u64, is_overloaded: bool) {
+        if is_overloaded {
+            self.overloads.push((self.reported_ms, now_ms));
+        }
+        while self.reported_ms < now_ms {
+            self.reported_ms = now_ms.min(self.reported_ms + REPORT_INTERVAL_MS);
+            self.listening.report(self.reported_ms, !is_overloaded);
+        }
+    }
+
+    /// For how long it was overloaded since it heard an agent.
+    #[must_use]
+    pub fn overloaded_ms(&self, agent: &AgentId) -> u64 {
+        let since_ms = self.last_heard.last_ms(agent).unwrap_or(self.began_ms);
+        let overloads = self.overloads.iter();
+        overloads
+            .map(|(from_ms, to_ms)| to_ms.saturating_sub(since_ms.max(*from_ms)))
+            .sum()
+    }
+
+    /// For how long it has not heard an agent while it listened.
     #[must_use]
     pub fn silent_ms(&self, agent: &AgentId, now_ms: u64) -> u64 {
+        u64::try_from(self.presence(agent, now_ms).silent.as_millis()).unwrap_or(u64::MAX)
+    }
+
+    fn presence(&self, agent: &AgentId, now_ms: u64) -> Presence {
         let heard_ms = self.last_heard.last_ms(agent);
-        let silent = silence(heard_ms, self.began_ms, self.stalled_ms, now_ms);
-        u64::try_from(silent.as_millis()).unwrap_or(u64::MAX)
+        let missed = |since_ms| self.listening.missed_ms(since_ms, now_ms);
+        Presence {
+            left: heard_ms.is_some() && !self.attached.contains_key(agent),
+            ..silence(heard_ms, self.began_ms, now_ms, missed)
+        }
     }
 
     /// What it saw of an agent whose place another one wants.
@@ -119,22 +148,11 @@ impl Leader {
 
     /// The liveness duty.
     pub fn look_at_agents(&mut self, now_ms: u64) -> Vec<Command> {
-        let lag_ms = now_ms.saturating_sub(self.last_look_ms);
-        self.last_look_ms = now_ms;
-        if lag_ms > STALL_MS {
-            self.stalled_ms = now_ms;
-            return Vec::new();
-        }
-        judge(
-            &self.state,
-            self.cluster_time(now_ms),
-            AGENT_TIMEOUT,
-            |agent| Presence {
-                silent: std::time::Duration::from_millis(self.silent_ms(agent, now_ms)),
-                left: self.last_heard.last_ms(agent).is_some()
-                    && !self.attached.contains_key(agent),
-            },
-        )
+        self.listen(now_ms, false);
+        let now = self.cluster_time(now_ms);
+        judge(&self.state, now, AGENT_TIMEOUT, |agent| {
+            self.presence(agent, now_ms)
+        })
     }
 
     /// The duty that records how it came to lead.

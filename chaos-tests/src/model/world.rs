@@ -54,6 +54,8 @@ pub struct World {
     pub(super) n_streams: u64,
     pub(super) healing: bool,
     pub(super) agents_stand_still: bool,
+    /// The leader takes no attachments at the moment.
+    pub(super) leader_is_overloaded: bool,
     /// Whether who attaches is asked for its picture.
     pub(super) asks_pictures: bool,
     /// Milliseconds in which nobody served, up to the beginning of the present leader.
@@ -83,6 +85,7 @@ impl World {
             n_streams: 0,
             healing: false,
             agents_stand_still: false,
+            leader_is_overloaded: false,
             asks_pictures: false,
             unserved_ms: 0,
             leaderless_since_ms: 0,
@@ -180,6 +183,7 @@ impl World {
                 Some(Evidence {
                     agent: c.agent.clone(),
                     silent_ms: leader.silent_ms(&c.agent, now_ms),
+                    overloaded_ms: leader.overloaded_ms(&c.agent),
                     unheard_ms: self.invariants.unheard_ms(&c.agent, served_ms),
                 })
             }
@@ -736,8 +740,10 @@ impl World {
             Kind::SilentMinute => {
                 // Sometimes because the agents' machines stand still.
                 self.agents_stand_still = b & 1 == 0;
+                // Sometimes because the leader turns everybody away.
+                self.leader_is_overloaded = b >> 30 == 0;
                 let passed = self.pass(30_000 + u64::from((b >> 1) % 90_000), true);
-                self.agents_stand_still = false;
+                (self.agents_stand_still, self.leader_is_overloaded) = (false, false);
                 passed?;
             }
         }

@@ -26,6 +26,7 @@ mod members;
 mod mesos_metrics;
 mod metrics;
 mod native_driver;
+mod overload;
 mod program_file;
 mod quota;
 mod restore;

@@ -58,6 +58,13 @@ pub enum MasterMessage {
         /// Age of the leader's last proof that a majority follows it.
         quorum_ack_age: DurationMs,
     },
+    /// Replaces the times of [`Self::Attached`].
+    PingSchedule {
+        /// The master sends a ping this often.
+        interval: DurationMs,
+        /// Without one for this long the agent looks for another leader.
+        timeout: DurationMs,
+    },
     /// Asks for the whole picture.
     ResyncRequest {
         /// With what was launched.

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use regency_allocator::{ClusterView, Cycle, Options, allocate};
 use regency_leader_core::allocation;
-use regency_leader_core::partial::LastRound;
 use regency_leader_core::turns::Turns;
+use regency_leader_core::view_tracker::ViewTracker;
 use regency_resources::{Resources, parse};
 use regency_state::model::{AgentSpec, Capabilities, FrameworkSpec};
 use regency_state::{
@@ -187,12 +187,11 @@ fn main() {
     let only = BTreeSet::from([agents[0].clone()]);
     let (agents, frameworks) = (BTreeSet::from_iter(agents), BTreeSet::from_iter(frameworks));
     let full = || allocation::view(&state, &agents, &frameworks, |_| false);
-    measure("all agents", full);
-    let mut last_round = LastRound::default();
-    last_round.note(&state, &full());
+    measure("all agents, counted from nothing", full);
+    let mut tracker = ViewTracker::default();
+    tracker.follow(&state, agents.iter().map(|agent| (agent.clone(), true)));
+    measure("all agents", || tracker.view(None, &frameworks, |_| false));
     measure("one agent", || {
-        let is_there = |agent: &AgentId| agents.contains(agent);
-        let view = last_round.view(&state, &only, is_there, &frameworks, |_| false, |_, _| {});
-        view.expect("there are no quotas")
+        tracker.view(Some(&only), &frameworks, |_| false)
     });
 }

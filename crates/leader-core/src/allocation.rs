@@ -9,7 +9,7 @@ use regency_allocator::{
 use regency_resources::Resources;
 use regency_state::model::{Agent, Capabilities, Filter, Framework};
 use regency_state::{IssueOffers, OfferPlan, State, bounds};
-use regency_types::{AgentId, DurationMs, FrameworkId, PortionMax, TaskState, portions};
+use regency_types::{AgentId, DurationMs, FrameworkId, PortionMax, portions};
 
 /// About how many bytes of offers one entry may carry; the log accepts four times as much.
 pub const ENTRY_BYTES_MAX: usize = 200 * 1024;
@@ -154,37 +154,40 @@ pub fn capabilities(of: &Capabilities) -> FrameworkCapabilities {
     }
 }
 
-/// The roles of a framework, with what it holds in each.
-pub(crate) fn roles(state: &State, framework: &Framework) -> Vec<FrameworkRole> {
-    let mut roles: Vec<FrameworkRole> = framework
-        .spec
-        .roles
-        .iter()
+/// The roles that a framework subscribes to, with nothing in them.
+pub(crate) fn subscribed_roles(framework: &Framework) -> Vec<FrameworkRole> {
+    let roles = framework.spec.roles.iter();
+    roles
         .map(|role| FrameworkRole {
             active: !framework.suppressed.contains(role),
             ..FrameworkRole::new(role)
         })
-        .collect();
-    let mut charge = |role: &str, resources: &Resources| {
-        let index = roles
-            .iter()
-            .position(|r| r.role == role)
-            .unwrap_or_else(|| {
-                // A role it left while tasks run in it.
-                roles.push(FrameworkRole {
-                    active: false,
-                    ..FrameworkRole::new(role)
-                });
-                roles.len() - 1
-            });
-        roles[index].charge(resources);
-    };
-    // What is on an agent that was given up counts for nobody, as its resources do not count as the
-    // cluster's: a framework may replace it.
-    for task in state.tasks_of(framework) {
-        if !task.is_terminal() && task.state != TaskState::Unreachable {
-            charge(&task.role, &task.resources);
-        }
+        .collect()
+}
+
+/// One of a framework's roles. One that it left while it holds something there is added.
+pub(crate) fn role_entry<'a>(
+    roles: &'a mut Vec<FrameworkRole>,
+    name: &str,
+) -> &'a mut FrameworkRole {
+    let index = roles.iter().position(|role| role.role == name);
+    let index = index.unwrap_or_else(|| {
+        roles.push(FrameworkRole {
+            active: false,
+            ..FrameworkRole::new(name)
+        });
+        roles.len() - 1
+    });
+    &mut roles[index]
+}
+
+/// The roles of a framework, with what it holds in each; those that it left come last, by name.
+fn roles(state: &State, framework: &Framework) -> Vec<FrameworkRole> {
+    let mut roles = subscribed_roles(framework);
+    let n_subscribed = roles.len();
+    let mut charge = |role: &str, resources| role_entry(&mut roles, role).charge(resources);
+    for task in state.tasks_of(framework).filter(|task| task.is_charged()) {
+        charge(&task.role, &task.resources);
     }
     for (agent, executor) in state.executors_of(&framework.id) {
         if state.agent(agent).is_some_and(|a| a.is_registered()) {
@@ -194,6 +197,7 @@ pub(crate) fn roles(state: &State, framework: &Framework) -> Vec<FrameworkRole> 
     for offer in framework.offers.iter().filter_map(|id| state.offer(*id)) {
         charge(&offer.role, &offer.resources);
     }
+    roles[n_subscribed..].sort_by(|a, b| a.role.cmp(&b.role));
     roles
 }
 

@@ -50,8 +50,7 @@ impl Incumbent {
     #[must_use]
     pub fn find(state: &State, attach: &Attach, is_former: bool) -> Option<Self> {
         let Some(agent) = known(state, attach, is_former) else {
-            let mut agents = state.agents();
-            let there = agents.find(|agent| agent.spec.address == attach.spec.address);
+            let there = state.agents_at(&attach.spec.address).next();
             return there.map(|agent| Self::of(agent, Claim::Address));
         };
         if agent.boot != attach.boot {

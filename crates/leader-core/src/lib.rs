@@ -10,7 +10,9 @@
 //! * [`incumbent`]: whether an agent may take the place of another one.
 //! * [`last_heard`]: when each agent was heard.
 //! * [`allocation`]: the cluster as the allocator is to see it, and rounds cut into entries.
-//! * [`partial`]: the same for a few agents, without looking at all of the cluster.
+//! * [`view_tracker`]: the same view, kept up to date by the differences between states.
+//! * [`listening`]: when the leader could not have heard its agents.
+//! * [`pacing`]: how often agents are pinged, and how much is offered under overload.
 //! * [`liveness`]: which agents are silent, for how long, and what follows.
 //! * [`awaited`]: frameworks whose stream is missing after a change of leader.
 //! * [`expiry`]: what is due by cluster time.
@@ -29,9 +31,10 @@ pub mod expiry;
 pub mod held_offers;
 pub mod incumbent;
 pub mod last_heard;
+pub mod listening;
 pub mod liveness;
 pub mod maintenance;
-pub mod partial;
+pub mod pacing;
 pub mod registry;
 pub mod reports;
 pub mod resumption;
@@ -39,3 +42,4 @@ pub mod retries;
 pub mod session;
 pub mod subscription;
 pub mod turns;
+pub mod view_tracker;

@@ -3,7 +3,8 @@
 //! Silence is measured by this leader's own clock from its own last contact, or from its own
 //! beginning: nobody is condemned for what an earlier leader did not hear. That an agent was
 //! silent before is kept in the state, so that a leader dying every half minute cannot keep a dead
-//! agent alive for ever.
+//! agent alive for ever. Time in which the leader could not have heard an agent does not count; see
+//! [`listening`](crate::listening).
 
 use std::time::Duration;
 
@@ -24,8 +25,10 @@ pub const MARKED_MAX: usize = 20;
 /// What this leader knows of an agent's presence.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Presence {
-    /// For how long it was not heard.
+    /// For how long it was not heard while this leader listened.
     pub silent: Duration,
+    /// For how long this leader has not listened since it heard it, or began.
+    pub missed: Duration,
     /// Whether it was attached to this leader and is not any more.
     pub left: bool,
 }
@@ -42,7 +45,16 @@ pub fn judge(
     let (mut suspect, mut clear, mut marked) = (Vec::new(), Vec::new(), Vec::new());
     let mut offers = Vec::new();
     for agent in state.agents().filter(|a| a.is_registered()) {
-        let Presence { silent, left } = presence(&agent.id);
+        let Presence {
+            silent,
+            missed,
+            left,
+        } = presence(&agent.id);
+        let timeout = if silent < timeout {
+            timeout + missed
+        } else {
+            timeout
+        };
         match agent.suspect_since {
             None if silent >= grace => {
                 let ms = u64::try_from(silent.as_millis()).unwrap_or(u64::MAX);
@@ -82,10 +94,21 @@ pub fn judge(
     commands
 }
 
-/// For how long a leader has not heard an agent: since it last did, or since it began to serve, and
-/// never since before it stood still itself. All in milliseconds of its own monotonic clock.
+/// For how long a leader has not heard an agent: since it last did, or since it began to serve, but for the time
+/// that it `missed` since a moment. All in milliseconds of its own monotonic clock.
 #[must_use]
-pub fn silence(heard_ms: Option<u64>, began_ms: u64, stalled_ms: u64, now_ms: u64) -> Duration {
-    let since_ms = heard_ms.unwrap_or(began_ms).max(stalled_ms);
-    Duration::from_millis(now_ms.saturating_sub(since_ms))
+pub fn silence(
+    heard_ms: Option<u64>,
+    began_ms: u64,
+    now_ms: u64,
+    missed: impl Fn(u64) -> u64,
+) -> Presence {
+    let since_ms = heard_ms.unwrap_or(began_ms);
+    let missed = Duration::from_millis(missed(since_ms));
+    let elapsed = Duration::from_millis(now_ms.saturating_sub(since_ms));
+    Presence {
+        silent: elapsed.saturating_sub(missed),
+        missed,
+        left: false,
+    }
 }

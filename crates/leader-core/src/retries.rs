@@ -1,10 +1,10 @@
 //! When unacknowledged updates of tasks and operations are sent again, as Mesos' agents do: after
 //! 10 s, then twice as long, up to 10 minutes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use regency_state::State;
-use regency_types::{OperationKey, TaskKey, UpdateUuid};
+use regency_types::{FrameworkId, OperationKey, TaskKey, UpdateUuid};
 
 /// Until an update is sent for the second time.
 const FIRST_MS: u64 = 10_000;
@@ -35,6 +35,36 @@ struct Retry {
     uuid: UpdateUuid,
     next_ms: u64,
     delay_ms: u64,
+}
+
+/// The tasks with an unacknowledged update, kept up to date by the differences between states.
+#[derive(Debug, Default)]
+pub struct Unacknowledged {
+    state: State,
+    tasks: BTreeMap<FrameworkId, BTreeSet<TaskKey>>,
+}
+
+impl Unacknowledged {
+    /// Follows a later state.
+    pub fn follow(&mut self, after: &State) {
+        let before = std::mem::replace(&mut self.state, after.clone());
+        for task in after.tasks_since(&before) {
+            if let Some(task) = task.after.filter(|task| task.unacked.is_some()) {
+                let tasks = self.tasks.entry(task.key.framework.clone()).or_default();
+                tasks.insert(task.key.clone());
+            } else if let Some(task) = task.before
+                && let Some(tasks) = self.tasks.get_mut(&task.key.framework)
+            {
+                tasks.remove(&task.key);
+            }
+        }
+        self.tasks.retain(|_, tasks| !tasks.is_empty());
+    }
+
+    /// Those of a framework.
+    pub fn of(&self, framework: &FrameworkId) -> impl Iterator<Item = &TaskKey> {
+        self.tasks.get(framework).into_iter().flatten()
+    }
 }
 
 /// When what is to be sent again.

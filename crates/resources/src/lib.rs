@@ -23,6 +23,7 @@ mod conversion;
 mod filters;
 mod quantities;
 mod resources;
+mod tally;
 
 mod attribute;
 pub mod parse;
@@ -37,4 +38,5 @@ pub use ranges::{Range, RangeError, Ranges};
 pub use reservation::{Reservation, ReservationKind};
 pub use resources::{Resource, Resources, Shortage};
 pub use set::Set;
+pub use tally::{Sign, Tally};
 pub use value::{Value, ValueKind};

@@ -31,6 +31,15 @@ pub struct Resource {
 }
 
 impl Resource {
+    /// Name and amount of a scalar. However many hold a shared resource, it is there once.
+    #[must_use]
+    pub fn scalar_sum(&self) -> Option<(&str, Milli)> {
+        let one = self.value.as_scalar()?;
+        let times = if self.key.shared { 1 } else { self.copies };
+        let amount = Milli(one.0.saturating_mul(i64::from(times)));
+        Some((self.key.name.as_str(), amount))
+    }
+
     /// The order of entries: sizes of whole things tell them apart, amounts of others do not.
     fn place(&self, key: &ResourceKey, value: &Value) -> Ordering {
         self.key
@@ -126,14 +135,7 @@ impl Resources {
 
     /// Name and amount of each scalar entry, in the order of names, which may repeat.
     pub fn scalar_sums(&self) -> impl Iterator<Item = (&str, Milli)> {
-        self.entries.iter().filter_map(|entry| {
-            let one = entry.value.as_scalar()?;
-            let times = if entry.key.shared { 1 } else { entry.copies };
-            Some((
-                entry.key.name.as_str(),
-                Milli(one.0.saturating_mul(i64::from(times))),
-            ))
-        })
+        self.entries.iter().filter_map(Resource::scalar_sum)
     }
 
     /// The names, each once, in order.

@@ -20,7 +20,8 @@ pub struct ChannelSettings {
     /// Longest time to wait for a TCP connection.
     pub connect_timeout: Duration,
     /// How often an HTTP/2 ping asks whether the other side is alive, also while nothing is said.
-    pub keepalive_interval: Duration,
+    /// `None` for a protocol with pings of its own.
+    pub keepalive_interval: Option<Duration>,
     /// How long an unanswered ping may stay unanswered before the connection is given up. Without
     /// this a connection whose other side vanished would be used for ever.
     pub keepalive_timeout: Duration,
@@ -31,7 +32,7 @@ impl Default for ChannelSettings {
         Self {
             connector: Connector::default(),
             connect_timeout: Duration::from_secs(1),
-            keepalive_interval: Duration::from_secs(2),
+            keepalive_interval: Some(Duration::from_secs(2)),
             keepalive_timeout: Duration::from_secs(3),
         }
     }
@@ -63,8 +64,11 @@ pub fn channel(address: &str, settings: &ChannelSettings) -> Result<Channel, Add
             address: address.to_owned(),
             source: Some(source),
         })?;
+    let endpoint = match settings.keepalive_interval {
+        Some(interval) => endpoint.http2_keep_alive_interval(interval),
+        None => endpoint,
+    };
     let endpoint = endpoint
-        .http2_keep_alive_interval(settings.keepalive_interval)
         .keep_alive_timeout(settings.keepalive_timeout)
         .keep_alive_while_idle(true)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)

@@ -13,6 +13,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Sleep, sleep};
 use tonic::transport::server::Connected;
 
+use crate::admission::Slot;
+
 /// How long a client may take for the preface of HTTP/2.
 const GREETING_TIMEOUT: Duration = Duration::from_secs(10);
 /// Length of that preface.
@@ -23,6 +25,7 @@ const GREETING_BYTES: usize = 24;
 pub(crate) struct Greeted<S> {
     stream: S,
     awaited: Option<Awaited>,
+    _slot: Option<Slot>,
 }
 
 #[derive(Debug)]
@@ -32,8 +35,11 @@ struct Awaited {
 }
 
 impl<S> Greeted<S> {
-    pub(crate) fn new(stream: S) -> Self {
-        Self::within(GREETING_TIMEOUT, stream)
+    pub(crate) fn new(stream: S, slot: Option<Slot>) -> Self {
+        Self {
+            _slot: slot,
+            ..Self::within(GREETING_TIMEOUT, stream)
+        }
     }
 
     fn within(timeout: Duration, stream: S) -> Self {
@@ -41,7 +47,11 @@ impl<S> Greeted<S> {
             bytes: GREETING_BYTES,
             until: Box::pin(sleep(timeout)),
         });
-        Self { stream, awaited }
+        Self {
+            stream,
+            awaited,
+            _slot: None,
+        }
     }
 }
 
@@ -129,7 +139,7 @@ mod tests {
         let (mut client, server) = duplex(64);
         let sent = client.write_all(&[b'x'; GREETING_BYTES]).await;
         sent.expect("sent");
-        let mut server = Greeted::new(server);
+        let mut server = Greeted::new(server, None);
         let mut greeting = [0; GREETING_BYTES];
         server.read_exact(&mut greeting).await.expect("greeted");
         assert!(server.awaited.is_none(), "nothing more is awaited");

@@ -2,18 +2,19 @@
 
 use std::convert::Infallible;
 use std::io;
-use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use hyper::server::conn::http2;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use metrics::{counter, gauge};
-use regency_runtime::net::{TcpListener, TcpStream};
+use regency_runtime::net::{TcpListener, find_dead_peer};
 use regency_tls::{Accepted, Acceptor, Stream};
 use tokio::task::JoinSet;
 use tonic::Status;
 
+use crate::admission::{AgentPort, ConnectionQueue, Waiting};
 use crate::greeting::Greeted;
 use crate::metrics::{HANDSHAKES, HANDSHAKES_FULL};
 
@@ -21,41 +22,48 @@ use crate::metrics::{HANDSHAKES, HANDSHAKES_FULL};
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// How long a plain connection is answered with refusals before it is closed.
 const REFUSAL_TIME: Duration = Duration::from_secs(1);
+/// Connections that are taken from the queue before the other tasks of the runtime have their turn.
+const ADMITTED_AT_ONCE: usize = 16;
+/// A connection whose peer answers nothing for this long is closed by the kernel.
+const DEAD_PEER_AFTER: Duration = Duration::from_secs(90);
 
 struct Incoming {
     listener: TcpListener,
     acceptor: Acceptor,
-    handshakes: JoinSet<Option<Stream>>,
-    handshakes_max: Option<usize>,
+    port: Option<Arc<AgentPort>>,
+    queue: ConnectionQueue,
+    handshakes: JoinSet<Option<Greeted<Stream>>>,
 }
 
-/// Handshakes run side by side. Beyond `handshakes_max` connections wait in the system's backlog.
+/// Handshakes run side by side, as many as `port` allows.
 pub(crate) fn incoming(
     listener: TcpListener,
     acceptor: Acceptor,
-    handshakes_max: Option<usize>,
+    port: Option<Arc<AgentPort>>,
 ) -> impl futures::Stream<Item = io::Result<Greeted<Stream>>> {
     let incoming = Incoming {
         listener,
         acceptor,
+        queue: ConnectionQueue::new(port.clone()),
+        port,
         handshakes: JoinSet::new(),
-        handshakes_max,
     };
     futures::stream::unfold(incoming, |mut incoming| async {
         let stream = incoming.next().await;
-        Some((Ok(Greeted::new(stream)), incoming))
+        Some((Ok(stream), incoming))
     })
 }
 
 impl Incoming {
-    async fn next(&mut self) -> Stream {
+    async fn next(&mut self) -> Greeted<Stream> {
         loop {
             let running = self.handshakes.len();
-            let full = self.handshakes_max.is_some_and(|max| running >= max.max(1));
-            if self.handshakes_max.is_some() {
+            let max = self.port.as_ref().map(|port| port.handshakes_max);
+            let room = max.map_or(ADMITTED_AT_ONCE, |max| max.saturating_sub(running));
+            if max.is_some() {
                 gauge!(HANDSHAKES).set(running as f64);
             }
-            if full {
+            if room == 0 {
                 counter!(HANDSHAKES_FULL).increment(1);
             }
             tokio::select! {
@@ -65,12 +73,17 @@ impl Incoming {
                     Ok(None) => {}
                     Err(error) => tracing::debug!(%error, "handshake aborted"),
                 },
-                accepted = self.listener.accept(), if !full => match accepted {
-                    Ok((tcp, peer)) => {
-                        self.handshakes.spawn(handshake(self.acceptor.clone(), tcp, peer));
+                () = tokio::task::yield_now(), if room > 0 && !self.queue.is_empty() => {
+                    let admitted = std::iter::from_fn(|| self.queue.pop());
+                    for waiting in admitted.take(room.min(ADMITTED_AT_ONCE)) {
+                        self.handshakes.spawn(handshake(self.acceptor.clone(), waiting));
                     }
+                }
+                accepted = self.listener.accept() => match accepted {
+                    Ok((tcp, peer)) => self.queue.push(tcp, peer),
                     Err(error) => {
                         tracing::warn!(%error, "cannot accept connection");
+                        self.port.iter().for_each(|port| port.fall_behind());
                         tokio::time::sleep(ACCEPT_PAUSE).await;
                     }
                 },
@@ -79,11 +92,19 @@ impl Incoming {
     }
 }
 
-async fn handshake(acceptor: Acceptor, tcp: TcpStream, peer: SocketAddr) -> Option<Stream> {
+async fn handshake(acceptor: Acceptor, waiting: Waiting) -> Option<Greeted<Stream>> {
+    let Waiting {
+        tcp, peer, slot, ..
+    } = waiting;
     // Small messages must not wait for each other; a failure only makes them slower.
     let _ = tcp.set_nodelay(true);
+    if slot.is_some()
+        && let Err(error) = find_dead_peer(&tcp, DEAD_PEER_AFTER)
+    {
+        tracing::debug!(%error, %peer, "cannot enable TCP keep-alive");
+    }
     match acceptor.accept(tcp, peer).await {
-        Accepted::Open(stream) => return Some(stream),
+        Accepted::Open(stream) => return Some(Greeted::new(stream, slot)),
         Accepted::NeedsTls(stream) => refuse(stream).await,
         Accepted::Closed => {}
     }

@@ -4,6 +4,7 @@
 //! Knows nothing about what is said. Every setting here answers one question: how soon does one
 //! side notice that the other is gone, without being fooled by a busy moment.
 
+mod admission;
 pub mod channel;
 mod greeting;
 mod incoming;
@@ -14,6 +15,7 @@ pub mod server;
 mod simulation;
 pub mod status;
 
+pub use admission::AgentPort;
 pub use channel::{AddressError, ChannelSettings, channel, knock};
 pub use server::{BindError, HANDSHAKES_MAX, Listener, serve, transport};
 

@@ -3,16 +3,23 @@
 use std::future::Future;
 use std::io;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use regency_tls::{Acceptor, Tls, Transport};
+use socket2::SockRef;
 use tonic::service::Routes;
 use tonic::transport::Server;
 
+use crate::admission::AgentPort;
 use crate::incoming::incoming;
 
-/// The default for [`Listener::with_handshakes_max`] on the port for agents.
+/// The default for the handshakes of an [`AgentPort`].
 pub const HANDSHAKES_MAX: usize = 1024;
+
+/// Connections that the kernel holds until they are accepted. It takes no more than `net.core.somaxconn`, and a
+/// second listen(2) changes the number (`inet_listen` in Linux' `net/ipv4/af_inet.c`).
+const BACKLOG: i32 = 65_535;
 
 /// How often a server asks a silent client whether it is alive, and how long it waits for the
 /// answer before it drops the connection and all streams on it.
@@ -39,7 +46,7 @@ pub struct BindError {
 pub struct Listener {
     bound: Bound,
     acceptor: Acceptor,
-    handshakes_max: Option<usize>,
+    agent_port: Option<Arc<AgentPort>>,
 }
 
 #[derive(Debug)]
@@ -59,8 +66,11 @@ impl Listener {
         if regency_runtime::simulated() {
             return Ok(Self::simulated(address));
         }
-        let bound = std::net::TcpListener::bind(address)
-            .and_then(|listener| listener.set_nonblocking(true).map(|()| listener));
+        let bound = std::net::TcpListener::bind(address).and_then(|listener| {
+            SockRef::from(&listener).listen(BACKLOG)?;
+            listener.set_nonblocking(true)?;
+            Ok(listener)
+        });
         match bound {
             Ok(listener) => Ok(Self::new(Bound::Port(listener))),
             Err(source) => Err(BindError { address, source }),
@@ -78,7 +88,7 @@ impl Listener {
         Self {
             bound,
             acceptor: Acceptor::default(),
-            handshakes_max: None,
+            agent_port: None,
         }
     }
 
@@ -88,11 +98,12 @@ impl Listener {
         Self { acceptor, ..self }
     }
 
-    /// Limits the connections that have not proved yet who they are; further ones wait.
+    /// Limits the connections as `port` says. They get no HTTP/2 pings: agents have pings of their own, whose
+    /// timeouts know when this master is late.
     #[must_use]
-    pub fn with_handshakes_max(self, max: usize) -> Self {
+    pub fn for_agents(self, port: Arc<AgentPort>) -> Self {
         Self {
-            handshakes_max: Some(max),
+            agent_port: Some(port),
             ..self
         }
     }
@@ -159,7 +170,7 @@ pub async fn serve(
     stop: impl Future<Output = ()>,
 ) -> Result<(), ServeError> {
     let server = Server::builder()
-        .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
+        .http2_keepalive_interval(listener.agent_port.is_none().then_some(KEEPALIVE_INTERVAL))
         .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
@@ -172,9 +183,9 @@ pub async fn serve(
             .await
             .map_err(ServeError::Server);
     }
-    let (acceptor, handshakes_max) = (listener.acceptor.clone(), listener.handshakes_max);
+    let (acceptor, agent_port) = (listener.acceptor.clone(), listener.agent_port.clone());
     let listener = listener.into_net().await.map_err(ServeError::Listener)?;
-    let incoming = incoming(listener, acceptor, handshakes_max);
+    let incoming = incoming(listener, acceptor, agent_port);
     server
         .serve_with_incoming_shutdown(incoming, stop)
         .await

@@ -59,6 +59,12 @@ impl Backoff {
     }
 }
 
+/// A random part of `max`.
+#[must_use]
+pub fn jitter(max: Duration) -> Duration {
+    max.mul_f64(rand::rng().random_range(0.0..=1.0))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -6,6 +6,7 @@
 use std::io;
 use std::time::Duration;
 
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use socket2::{SockRef, TcpKeepalive};
 
 #[cfg(not(feature = "simulation"))]
@@ -35,6 +36,18 @@ pub fn find_dead_peer(stream: &TcpStream, silence: Duration) -> io::Result<()> {
     socket.set_tcp_keepalive(&keepalive)?;
     // With it, the system no longer counts how many keep-alives were in vain.
     socket.set_tcp_user_timeout(Some(silence))
+}
+
+/// Whether the peer has closed its side, even if what it sent before is unread (`POLLRDHUP` in poll(2)).
+#[must_use]
+pub fn is_closed_by_peer(stream: &TcpStream) -> bool {
+    #[cfg(feature = "simulation")]
+    let Some(stream) = stream.real() else {
+        return false;
+    };
+    let mut polled = [PollFd::new(stream, PollFlags::RDHUP)];
+    // After an error the connection is served, and reading it tells.
+    poll(&mut polled, Some(&Timespec::default())).is_ok_and(|n_ready| n_ready > 0)
 }
 
 /// Waits for the first byte of a connection and leaves it to be read; `None` when it was closed without one.

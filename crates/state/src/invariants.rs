@@ -11,6 +11,7 @@ use crate::model::{
     could_be,
 };
 use crate::state::State;
+use crate::state::indexes::Indexes;
 
 /// A broken invariant.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -70,7 +71,11 @@ impl State {
         self.check_operations()?;
         self.check_roles()?;
         self.check_leader_changes()?;
-        self.check_bounds()
+        self.check_bounds()?;
+        let counted = Indexes::of(self);
+        check(self.indexes == counted, "indexes are true", || {
+            format!("{:?} kept, {counted:?} counted", self.indexes)
+        })
     }
 
     /// I3: on each agent used + offered never exceeds the total, and the sums kept are the sums.

@@ -5,6 +5,7 @@ pub(crate) mod access;
 mod agent;
 mod document;
 mod framework;
+pub(crate) mod indexes;
 mod maintenance;
 mod offer;
 mod operation;
@@ -78,6 +79,7 @@ pub struct State {
     pub(crate) documents: OrdMap<String, Arc<Document>>,
     pub(crate) documents_version: u64,
     pub(crate) documents_bytes: usize,
+    pub(crate) indexes: indexes::Indexes,
 }
 
 impl State {

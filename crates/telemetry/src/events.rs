@@ -106,6 +106,10 @@ events! {
     /// This master does not lead any more. `reason` is `replaced` (another one leads), `unfit` (no majority
     /// answered, or its disk or the core of replication stalled) or `failed`
     WARN LeaderSteppedDown = "leader_stepped_down" "no longer leader" { node: number, term: number, reason: word, served_seconds: number }
+    /// The leader does not keep up with what `reason` names; see `docs/overload.md`
+    WARN OverloadBegan = "overload_began" "leader overloaded; making fewer offers" { node: number, reason: word }
+    /// It has kept up for five seconds
+    INFO OverloadEnded = "overload_ended" "leader no longer overloaded" { node: number }
     /// A follower heard nothing from the leader for longer than an election timeout: frozen or partitioned
     WARN LeaderSilent = "leader_silent" "leader silent" { leader: number, term: number, silent_ms: number }
     /// A follower's connection to the leader broke and its port refuses new ones: the process died

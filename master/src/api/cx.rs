@@ -40,8 +40,6 @@ pub(crate) struct ApiCx {
     pub(crate) http: Http,
     pub(crate) tls: Tls,
     pub(crate) access: Access,
-    /// Greatest election timeout: a leader not heard for longer is not pointed to.
-    pub(crate) leader_age_max: Duration,
 }
 
 /// Where a call that only the leader answers has to go.
@@ -62,10 +60,12 @@ impl ApiCx {
             return Where::Here(leader);
         }
         let leadership = self.consensus.leadership().borrow().clone();
+        // A leader that was not heard for longer is not pointed to.
+        let age_max = self.consensus.timing_in_force().election_max;
         let heard = self
             .consensus
             .last_leader_contact()
-            .is_some_and(|a| a <= self.leader_age_max);
+            .is_some_and(|a| a <= age_max);
         match leadership.leader {
             Some(leader) if heard && leader.node != self.consensus.node() => Where::There(leader),
             _ => Where::Nowhere,
@@ -78,7 +78,7 @@ impl ApiCx {
         let mut here = self.leader.clone();
         let deadline = tokio::time::Instant::now() + LEADER_WAIT;
         // Contact with a leader is not published, so it is looked at now and then as well.
-        let mut look = tokio::time::interval(self.leader_age_max / 4);
+        let mut look = tokio::time::interval(self.consensus.timing().election_max / 4);
         loop {
             match self.leader() {
                 Where::Nowhere => {}
@@ -99,11 +99,17 @@ impl ApiCx {
         leader.filter(|_| self.gate.is_open())
     }
 
+    /// The leader at this master, also while it is in doubt. Nothing may be sent in its name.
+    pub(crate) fn leading(&self) -> Option<Arc<Leader>> {
+        let leader = self.leader.borrow().clone();
+        leader.filter(|_| self.gate.has_session())
+    }
+
     /// What this process knows beside the replicated state.
     pub(crate) fn live(&self) -> Live {
-        let leader = self.serving();
+        let leader = self.leading();
         Live {
-            leader: leader.is_some(),
+            leader: self.serving().is_some(),
             attached: leader
                 .as_ref()
                 .map(|l| l.attachments.attached())

@@ -40,9 +40,10 @@ mod timed;
 use std::sync::Arc;
 
 use axum::Router;
-use axum::extract::{DefaultBodyLimit, Request};
-use axum::middleware::{from_fn, from_fn_with_state, map_request};
+use axum::extract::{DefaultBodyLimit, Request, State};
+use axum::middleware::{from_fn, from_fn_with_state, map_request, map_request_with_state};
 use axum::routing::{any, get};
+use regency_raft_store::ServingGate;
 use regency_wire::path;
 
 use self::forward::Forwarder;
@@ -58,7 +59,7 @@ pub(crate) use scheduler::{Session, SessionError};
 
 /// Everything this master answers over HTTP.
 pub(crate) fn router(cx: ApiCx, events: Arc<EventHub>) -> Router {
-    let (body_max, access) = (cx.max_request_bytes, cx.access.clone());
+    let (body_max, access, gate) = (cx.max_request_bytes, cx.access.clone(), cx.gate.clone());
     let own = Router::new()
         .route("/api/v1/scheduler", any(scheduler::call))
         .route("/master/api/v1/scheduler", any(scheduler::call))
@@ -92,12 +93,21 @@ pub(crate) fn router(cx: ApiCx, events: Arc<EventHub>) -> Router {
         .merge(pages)
         .fallback(operator::not_found)
         .layer(DefaultBodyLimit::max(body_max))
+        .layer(map_request_with_state(gate, hold_in_doubt))
         .layer(from_fn(timed::timed));
     // Around all routes, so that it comes before one is chosen.
     Router::new()
         .fallback_service(routes)
         .layer(from_fn_with_state(access, realm::admit))
         .layer(map_request(plain_path))
+}
+
+/// A leader in doubt holds calls until it serves again or steps down. Status, health and metrics are answered.
+async fn hold_in_doubt(State(gate): State<ServingGate>, request: Request) -> Request {
+    if !request.method().is_safe() {
+        gate.confirmed().await;
+    }
+    request
 }
 
 /// Reads the path as Mesos does.

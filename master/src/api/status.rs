@@ -2,7 +2,7 @@
 
 use axum::Json;
 use axum::extract::State;
-use regency_raft_store::{Role, Room, SnapshotProgress};
+use regency_raft_store::{Role, Room, SnapshotProgress, StretchCause};
 use serde::Serialize;
 
 use super::cx::ApiCx;
@@ -24,6 +24,11 @@ pub(crate) struct StatusBody {
     leader: Option<LeaderBody>,
     /// Whether this master leads and its duties run.
     serving: bool,
+    /// Whether it leads, and holds its answers until a majority confirms that.
+    in_doubt: bool,
+    /// As leader: what it did not keep up with in the last seconds.
+    overload: Option<&'static str>,
+    timing: TimingBody,
     /// Whether writes are committed, as far as this master can tell.
     writable: bool,
     /// Why not.
@@ -57,6 +62,16 @@ pub(crate) struct StatusBody {
     security: SecurityBody,
 }
 
+/// The timing in force.
+#[derive(Debug, Serialize)]
+struct TimingBody {
+    heartbeat_ms: u64,
+    election_timeout_min_ms: u64,
+    election_timeout_max_ms: u64,
+    /// Why it is longer than configured, if it is.
+    stretched_by: Option<&'static str>,
+}
+
 #[derive(Debug, Serialize)]
 struct SecurityBody {
     tls: regency_tls::Status,
@@ -81,14 +96,15 @@ pub(super) struct Counts {
 
 impl Counts {
     pub(super) fn of(cx: &ApiCx) -> Self {
-        let live = cx.live();
+        let leader = cx.leading();
+        let leader = leader.as_deref();
         let figures = cx.figures.get();
         let frameworks = figures.frameworks();
         Self {
             serving_ms: cx.serving().map(|leader| leader.serving_ms()),
-            agents_attached: live.attached.len(),
+            agents_attached: leader.map_or(0, |leader| leader.attachments.n_attached()),
             agents_registered: figures.agents_registered(),
-            frameworks_connected: live.connected.len(),
+            frameworks_connected: leader.map_or(0, |leader| leader.streams.all().len()),
             frameworks: frameworks.subscribed + frameworks.disconnected,
             offers_outstanding: figures.offers(),
             tasks_active: figures.tasks_active(),
@@ -173,6 +189,7 @@ pub(crate) async fn status(State(cx): State<ApiCx>) -> Json<StatusBody> {
     let applied = cx.consensus.state().get();
     let state = &applied.state;
     let outage = cx.consensus.write_outage();
+    let timing = cx.consensus.timing_in_force();
     let ms = |d: std::time::Duration| u64::try_from(d.as_millis()).unwrap_or(u64::MAX);
     Json(StatusBody {
         node_id: status.node.0,
@@ -193,6 +210,16 @@ pub(crate) async fn status(State(cx): State<ApiCx>) -> Json<StatusBody> {
             agent: l.agent,
         }),
         serving: cx.serving().is_some(),
+        in_doubt: cx.gate.is_in_doubt(),
+        overload: cx
+            .leading()
+            .and_then(|leader| Some(leader.overload()?.overload.name())),
+        timing: TimingBody {
+            heartbeat_ms: ms(timing.heartbeat),
+            election_timeout_min_ms: ms(timing.election_min),
+            election_timeout_max_ms: ms(timing.election_max),
+            stretched_by: cx.consensus.stretch_cause().map(StretchCause::name),
+        },
         writable: outage.is_none(),
         write_outage: outage,
         newest_entry_age_ms: ms(cx.consensus.newest_entry_age()),

@@ -36,6 +36,16 @@ pub struct TimingFlags {
         action = clap::ArgAction::Set
     )]
     pub fast_election: bool,
+
+    /// Whether heartbeats and timeouts grow under overload, at most to those of `wan`, and shrink again in calm.
+    #[arg(
+        long,
+        default_value = "on",
+        value_name = "on|off",
+        value_parser = on_off,
+        action = clap::ArgAction::Set
+    )]
+    pub adaptive_timing: bool,
 }
 
 impl TimingFlags {
@@ -50,6 +60,7 @@ impl TimingFlags {
             election_min: self.election_timeout_min.unwrap_or(profile.election_min),
             election_max: self.election_timeout_max.unwrap_or(profile.election_max),
             fast_election: self.fast_election,
+            adaptive: self.adaptive_timing,
         };
         timing.check()?;
         Ok(timing)
@@ -73,6 +84,9 @@ impl TimingFlags {
         }
         if !self.fast_election {
             args.push("--fast-election=off".to_owned());
+        }
+        if !self.adaptive_timing {
+            args.push("--adaptive-timing=off".to_owned());
         }
         args
     }
@@ -112,13 +126,14 @@ mod tests {
             "--heartbeat-interval=100ms",
             "--election-timeout-max=3000ms",
             "--fast-election=off",
+            "--adaptive-timing=off",
         ];
         let flags = parse(&args);
         let timing = flags.timing().expect("fits");
         assert_eq!(timing.heartbeat, Duration::from_millis(100));
         assert_eq!(timing.election_min, Duration::from_secs(1));
         assert_eq!(timing.election_max, Duration::from_secs(3));
-        assert!(!timing.fast_election);
+        assert!(!timing.fast_election && !timing.adaptive);
         assert_eq!(flags.args(), args);
     }
 

@@ -53,6 +53,8 @@ impl Attachment {
 #[derive(Debug, Default)]
 struct Inner {
     attached: BTreeMap<AgentId, Attachment>,
+    /// Agents that attached (`true`) or detached since the allocator looked.
+    changes: BTreeMap<AgentId, bool>,
     last_heard: LastHeard,
     next_generation: u64,
     closed: bool,
@@ -85,6 +87,7 @@ impl Attachments {
         inner.next_generation += 1;
         let generation = inner.next_generation;
         inner.last_heard.attached(agent.clone(), now_ms);
+        inner.changes.insert(agent.clone(), true);
         if let Some(old) = inner.attached.insert(
             agent,
             Attachment {
@@ -106,6 +109,7 @@ impl Attachments {
         let is_last = attached.is_some_and(|a| a.generation == generation);
         if is_last {
             inner.attached.remove(agent);
+            inner.changes.insert(agent.clone(), false);
             count(&inner);
         }
         is_last
@@ -140,9 +144,14 @@ impl Attachments {
         self.lock().attached.contains_key(agent)
     }
 
-    /// Whether no agent is attached.
-    pub(crate) fn is_empty(&self) -> bool {
-        self.lock().attached.is_empty()
+    /// How many agents are attached.
+    pub(crate) fn n_attached(&self) -> usize {
+        self.lock().attached.len()
+    }
+
+    /// Agents that attached (`true`) or detached since the last call.
+    pub(super) fn take_changes(&self) -> BTreeMap<AgentId, bool> {
+        std::mem::take(&mut self.lock().changes)
     }
 
     /// The agents attached.
@@ -186,6 +195,7 @@ impl Attachments {
         let mut inner = self.lock();
         inner.last_heard.removed(agent);
         if let Some(attachment) = inner.attached.remove(agent) {
+            inner.changes.insert(agent.clone(), false);
             attachment.tell(Signal::Removed);
         }
         count(&inner);

@@ -5,12 +5,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use prost::Message;
-use regency_allocator::{AgentView, ClusterView, Cycle, FrameworkRole, allocate};
+use regency_allocator::{AgentView, ClusterView, Cycle, allocate};
 use regency_leader_core::allocation;
-use regency_leader_core::partial::LastRound;
+use regency_leader_core::pacing::OVERLOAD_OFFERS_MAX;
+use regency_leader_core::view_tracker::ViewTracker;
 use regency_resources::Resources;
-use regency_state::model::{Agent, Capabilities, Framework};
-use regency_state::{Command, Outcome, State};
+use regency_state::model::{Agent, Capabilities};
+use regency_state::{Command, OfferPlan, Outcome, State};
 use regency_types::{AgentId, DurationMs, FrameworkId};
 use regency_wire::v1::DomainInfo;
 
@@ -19,34 +20,41 @@ use super::requests::Due;
 use super::{Leader, LeaderConfig, OFFER_TIMEOUT};
 use crate::{counters, metrics, offer_filters};
 
-/// Between two rounds over some agents, as a multiple of the time that the first one took: a large cluster that
-/// declines a lot must not keep its leader busy.
+/// Between two rounds, as a multiple of the time that the first one took: a large cluster must not keep its leader
+/// busy with allocation.
 const REST_FACTOR: u32 = 4;
+/// After a shorter round, only rounds over some agents wait.
+const LONG_ROUND: Duration = Duration::from_millis(10);
+/// A round over more agents is planned on a thread of its own.
+const INLINE_AGENTS_MAX: usize = 200;
 
-/// The cluster as the allocator is to see it, with what this master's flags say.
+/// The cluster as the allocator is to see it, with what this master's flags say, counted from nothing.
 pub(crate) fn view(
     state: &State,
     attached: &BTreeSet<AgentId>,
     connected: &BTreeSet<FrameworkId>,
     domain: Option<&DomainInfo>,
 ) -> ClusterView {
-    let region = domain.and_then(regency_wire::flags::region);
-    let mut view = allocation::view(state, attached, connected, |agent| {
-        region.is_some_and(|region| is_remote(agent, region))
-    });
-    // The same frameworks in the same order.
-    for (framework, shown) in state.frameworks().zip(&mut view.frameworks) {
-        note_minimums(framework, &mut shown.roles);
-    }
+    let mut view = allocation::view(state, attached, connected, remote_from(domain));
+    note_minimums(state, &mut view);
     view
 }
 
-/// Notes what offers must at least hold, where the framework says so.
-fn note_minimums(framework: &Framework, roles: &mut [FrameworkRole]) {
-    let mut minimums = offer_filters::of_framework(&framework.spec);
-    for role in roles {
-        role.min_allocatable = minimums.remove(&role.role);
+/// Notes what offers must at least hold, where frameworks say so.
+fn note_minimums(state: &State, view: &mut ClusterView) {
+    // The same frameworks in the same order.
+    for (framework, shown) in state.frameworks().zip(&mut view.frameworks) {
+        let mut minimums = offer_filters::of_framework(&framework.spec);
+        for role in &mut shown.roles {
+            role.min_allocatable = minimums.remove(&role.role);
+        }
     }
+}
+
+/// Tells whether an agent is in another region than masters with this domain.
+fn remote_from(domain: Option<&DomainInfo>) -> impl Fn(&Agent) -> bool {
+    let region = domain.and_then(regency_wire::flags::region);
+    move |agent| region.is_some_and(|region| is_remote(agent, region))
 }
 
 /// All of an `AgentInfo` that counts here.
@@ -72,9 +80,8 @@ pub(crate) fn fits(
     able: &Capabilities,
     config: &LeaderConfig,
 ) -> bool {
-    let region = config.domain.as_ref().and_then(regency_wire::flags::region);
     let view = AgentView {
-        remote: region.is_some_and(|region| is_remote(agent, region)),
+        remote: remote_from(config.domain.as_ref())(agent),
         ..AgentView::new(agent.id.clone(), agent.total.clone())
     };
     let able = allocation::capabilities(able);
@@ -85,69 +92,112 @@ pub(crate) fn fits(
 pub(crate) async fn run(leader: Arc<Leader>) {
     let mut period = tokio::time::interval(leader.config.allocation_interval);
     period.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    let mut cycles = 0_u64;
-    let mut memory = Memory::default();
-    let mut partial_after = Instant::now();
+    let mut planner = Planner::default();
+    let mut rested_at = Instant::now();
     loop {
         let due = tokio::select! {
-            due = leader.allocate.next(partial_after) => due,
+            due = leader.allocate.next(rested_at) => due,
             tick = period.tick() => leader.allocate.take_all(tick.into_std()),
         };
-        cycles = cycles.wrapping_add(1);
-        let took = round(&leader, &due, cycles, &mut memory).await;
-        partial_after = Instant::now() + took * REST_FACTOR;
+        let started = Instant::now();
+        let plans = if is_long(&leader, &due) {
+            let leader = Arc::clone(&leader);
+            let planning = move || (planner.plan(&leader, &due), planner);
+            let (plans, returned) = match regency_runtime::spawn_blocking(planning).await {
+                Ok(planned) => planned,
+                // A duty that ends makes the leader step down.
+                Err(error) => return tracing::error!(%error, "allocation failed"),
+            };
+            planner = returned;
+            plans
+        } else {
+            planner.plan(&leader, &due)
+        };
+        let took = started.elapsed();
+        rested_at = Instant::now() + took * REST_FACTOR;
+        issue(&leader, plans).await;
+        if took > LONG_ROUND {
+            // Full rounds rest as well.
+            tokio::time::sleep_until(rested_at.into()).await;
+        }
     }
+}
+
+/// Whether the round may take too long for a thread that others wait for.
+fn is_long(leader: &Leader, due: &Due) -> bool {
+    let only = due.only.as_ref().map(BTreeSet::len);
+    let n_agents = only.unwrap_or_else(|| leader.state().state.n_agents());
+    n_agents > INLINE_AGENTS_MAX
 }
 
 /// What one round leaves for the next.
 #[derive(Default)]
-struct Memory {
+struct Planner {
+    cycles: u64,
+    tracker: ViewTracker,
     exclusions: Exclusions,
-    last_round: LastRound,
 }
 
-/// One round; gives how long it took to plan it. The next one starts from a state that contains this one's
-/// offers.
-async fn round(leader: &Leader, due: &Due, cycle: u64, memory: &mut Memory) -> Duration {
-    let Some(now) = leader.consensus.cluster_time() else {
-        return Duration::ZERO;
-    };
-    let state = leader.state().state.clone();
-    let connected: BTreeSet<FrameworkId> = leader
-        .streams
-        .all()
-        .into_iter()
-        .map(|s| s.framework.clone())
-        .collect();
-    let started = Instant::now();
-    let waited = started.saturating_duration_since(due.since);
-    counters::ALLOCATION_RUN_LATENCY.record(waited);
-    stage("wait", waited);
-    if leader.attachments.is_empty() || connected.is_empty() {
-        // Mesos counts it as well: who watches the count sees that the allocator lives.
+impl Planner {
+    /// Plans one round. The next one starts from a state that contains this one's offers.
+    fn plan(&mut self, leader: &Leader, due: &Due) -> Vec<OfferPlan> {
+        let Some(now) = leader.consensus.cluster_time() else {
+            return Vec::new();
+        };
+        let started = Instant::now();
+        let waited = started.saturating_duration_since(due.since);
+        counters::ALLOCATION_RUN_LATENCY.record(waited);
+        stage("wait", waited);
+        let state = leader.state().state.clone();
+        self.tracker
+            .follow(&state, leader.attachments.take_changes());
+        let streams = leader.streams.all().into_iter();
+        let connected: BTreeSet<FrameworkId> = streams.map(|s| s.framework.clone()).collect();
+        if leader.attachments.n_attached() == 0 || connected.is_empty() {
+            // Mesos counts it as well: who watches the count sees that the allocator lives.
+            counted(started);
+            return Vec::new();
+        }
+        let is_remote = remote_from(leader.config.domain.as_ref());
+        let mut view = self.tracker.view(due.only.as_ref(), &connected, is_remote);
+        note_minimums(&state, &mut view);
+        self.exclusions.note(&state, &mut view);
+        leader.held_offers().exclude(&mut view, now);
+        leader.turns().note(&mut view, due.only.is_none(), now);
+        stage("view", started.elapsed());
+        let viewed = Instant::now();
+        self.cycles = self.cycles.wrapping_add(1);
+        let seed = leader
+            .term
+            .0
+            .wrapping_mul(1 << 32)
+            .wrapping_add(self.cycles);
+        let mut plans = allocate(&view, &leader.config.options, &Cycle { now, seed });
+        if leader.is_backed_up() {
+            // The first ones are those that are most due, by quota and share.
+            withhold(plans.len().saturating_sub(OVERLOAD_OFFERS_MAX));
+            plans.truncate(OVERLOAD_OFFERS_MAX);
+        }
+        leader.turns().offered(&plans);
+        ::metrics::histogram!(metrics::ALLOCATION_SECONDS).record(started.elapsed());
+        stage("plan", viewed.elapsed());
         counted(started);
-        return started.elapsed();
+        allocation::plans(&state, plans)
     }
-    let mut view = seen(leader, &state, &connected, due, &mut memory.last_round);
-    memory.exclusions.note(&state, &mut view);
-    leader.held_offers().exclude(&mut view, now);
-    leader.turns().note(&mut view, due.only.is_none(), now);
-    stage("view", started.elapsed());
-    let viewed = Instant::now();
-    let cycle = Cycle {
-        now,
-        seed: leader.term.0.wrapping_mul(1 << 32).wrapping_add(cycle),
-    };
-    let plans = allocate(&view, &leader.config.options, &cycle);
-    leader.turns().offered(&plans);
-    let plans = allocation::plans(&state, plans);
-    let took = started.elapsed();
-    ::metrics::histogram!(metrics::ALLOCATION_SECONDS).record(took.as_secs_f64());
-    stage("plan", viewed.elapsed());
-    counted(started);
+}
+
+/// Proposes the offers of a round, for as long as the leader keeps up with what they cause.
+async fn issue(leader: &Leader, plans: Vec<OfferPlan>) {
     let timeout = leader.config.offer_timeout.unwrap_or(OFFER_TIMEOUT);
     let timeout = DurationMs(u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX));
-    for entry in allocation::entries(plans, Some(timeout)) {
+    for (nth, entry) in allocation::entries(plans, Some(timeout))
+        .into_iter()
+        .enumerate()
+    {
+        if nth > 0 && leader.is_backed_up() {
+            withhold(entry.plans.len());
+            continue;
+        }
         let proposed = Instant::now();
         let command = Command::IssueOffers(entry);
         let result = leader.consensus.propose(command).await;
@@ -168,42 +218,11 @@ async fn round(leader: &Leader, due: &Due, cycle: u64, memory: &mut Memory) -> D
             }
         }
     }
-    took
 }
 
-/// What a round sees: the whole cluster, or only the agents that it is about if that is enough.
-fn seen(
-    leader: &Leader,
-    state: &State,
-    connected: &BTreeSet<FrameworkId>,
-    due: &Due,
-    last_round: &mut LastRound,
-) -> ClusterView {
-    let domain = leader.config.domain.as_ref();
-    if let Some(only) = &due.only {
-        let region = domain.and_then(regency_wire::flags::region);
-        let partial = last_round.view(
-            state,
-            only,
-            |agent| leader.attachments.is_attached(agent),
-            connected,
-            |agent| region.is_some_and(|region| is_remote(agent, region)),
-            note_minimums,
-        );
-        if let Some(view) = partial {
-            return view;
-        }
-    }
-    let mut view = view(state, &leader.attachments.attached(), connected, domain);
-    match &due.only {
-        Some(only) => {
-            for agent in &mut view.agents {
-                agent.candidate &= only.contains(&agent.id);
-            }
-        }
-        None => last_round.note(state, &view),
-    }
-    view
+/// Counts offers that wait for a later round.
+fn withhold(n_offers: usize) {
+    ::metrics::counter!(metrics::OFFERS_WITHHELD).increment(n_offers as u64);
 }
 
 /// Records how long a part of an allocation took.
@@ -224,7 +243,7 @@ mod tests {
     use regency_leader_core::allocation::{ENTRY_BYTES_MAX, entries, size};
     use regency_resources::Quantities;
     use regency_state::model::Quota;
-    use regency_state::{IssueOffers, OfferPlan, QuotaConfig, RescindOffers, UpdateQuota};
+    use regency_state::{IssueOffers, QuotaConfig, RescindOffers, UpdateQuota};
 
     #[test]
     fn offers_come_from_attached_agents_and_go_to_connected_frameworks() {
@@ -393,66 +412,6 @@ mod tests {
                 }
             }
         }
-    }
-
-    #[test]
-    fn a_partial_round_offers_what_a_full_one_would() {
-        let mut cluster = Cluster::new();
-        let agents: Vec<AgentId> = (1..=4).map(|n| cluster.agent(n, "cpus:4;mem:64")).collect();
-        let frameworks: Vec<FrameworkId> = ["eng", "ops", "eng/web"]
-            .map(|role| cluster.subscribe(role, Capabilities::default()))
-            .into();
-        let attached = BTreeSet::from_iter(agents[..3].to_vec());
-        let connected = BTreeSet::from_iter(frameworks[..2].to_vec());
-        let mut last_round = LastRound::default();
-        let full = view(&cluster.state, &attached, &connected, None);
-        last_round.note(&cluster.state, &full);
-        let plans = |view: &ClusterView, now| {
-            allocate(
-                view,
-                &regency_allocator::Options::default(),
-                &Cycle { now, seed: 1 },
-            )
-        };
-        // What changes since is seen: tasks, offers, declines.
-        let task = |n: u64| vec![(Cluster::task_info(&format!("t{n}")), "cpus:1")];
-        cluster.launch(&frameworks[0], "eng", &agents[0], task(1));
-        let mut made = 0;
-        for (n, agent) in (2..).zip(&agents) {
-            let only = BTreeSet::from([agent.clone()]);
-            let seen = last_round.view(
-                &cluster.state,
-                &only,
-                |agent| attached.contains(agent),
-                &connected,
-                |_| false,
-                note_minimums,
-            );
-            let seen = plans(&seen.expect("there are no quotas"), cluster.state.now());
-            let mut full = view(&cluster.state, &attached, &connected, None);
-            for other in &mut full.agents {
-                other.candidate &= other.id == *agent;
-            }
-            assert_eq!(seen, plans(&full, cluster.state.now()));
-            made += seen.len();
-            if let Some(plan) = seen.first() {
-                let role = plan.role.clone();
-                cluster.launch(&plan.framework, &role, agent, task(n));
-            }
-        }
-        assert_eq!(made, 3, "one agent is not attached");
-        decide(&mut cluster, &[("ops", "cpus:1", "")]);
-        let only = BTreeSet::from([agents[0].clone()]);
-        let (there, near) = (|_: &AgentId| true, |_: &Agent| false);
-        let seen = last_round.view(
-            &cluster.state,
-            &only,
-            there,
-            &connected,
-            near,
-            note_minimums,
-        );
-        assert_eq!(seen, None, "a guarantee needs to see all agents");
     }
 
     #[test]

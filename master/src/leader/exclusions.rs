@@ -7,7 +7,7 @@ use bytes::Bytes;
 use regency_allocator::ClusterView;
 use regency_allocator::constraints::AgentFacts;
 use regency_state::State;
-use regency_state::model::{Agent, Framework};
+use regency_state::model::Framework;
 use regency_types::{AgentId, FrameworkId};
 
 use crate::offer_constraints::{self, Excluded};
@@ -15,16 +15,10 @@ use crate::offer_constraints::{self, Excluded};
 /// What is remembered.
 #[derive(Debug, Default)]
 pub(crate) struct Exclusions {
-    agents: BTreeMap<AgentId, Known>,
-    /// Counts the changes of `agents`.
-    version: u64,
+    /// The state that was seen last; empty while no framework has constraints.
+    state: State,
+    agents: BTreeMap<AgentId, AgentFacts>,
     frameworks: BTreeMap<FrameworkId, Remembered>,
-}
-
-#[derive(Debug)]
-struct Known {
-    info: Bytes,
-    facts: AgentFacts,
 }
 
 #[derive(Debug)]
@@ -32,88 +26,110 @@ struct Remembered {
     /// As the framework described itself when these were found.
     described: u64,
     constraints: Bytes,
-    /// Of the agents.
-    version: u64,
     excluded: Excluded,
 }
 
 impl Exclusions {
-    /// Notes in a view of this state which agents are excluded from which roles.
+    /// Notes in a view of this state which of its agents are excluded from which roles.
     pub(crate) fn note(&mut self, state: &State, view: &mut ClusterView) {
-        let constrained =
-            |framework: &&std::sync::Arc<Framework>| !framework.spec.offer_constraints.is_empty();
-        if !state.frameworks().any(|f| constrained(&f)) {
+        let is_constrained = |framework: &Framework| !framework.spec.offer_constraints.is_empty();
+        if !state
+            .frameworks()
+            .any(|framework| is_constrained(framework))
+        {
             *self = Self::default();
             return;
         }
-        self.look_at_agents(state);
+        let changed = self.follow_agents(state);
         let mut frameworks = std::mem::take(&mut self.frameworks);
-        for framework in state.frameworks().filter(constrained) {
+        // The same frameworks in the same order.
+        for (framework, shown) in state.frameworks().zip(&mut view.frameworks) {
+            if !is_constrained(framework) {
+                continue;
+            }
             let remembered = match frameworks.remove(&framework.id) {
-                Some(known) if self.is_fresh(&known, framework) => known,
-                _ => self.find(framework),
+                Some(known) if known.is_of(framework) => self.update(known, framework, &changed),
+                _ => Remembered {
+                    described: framework.described,
+                    constraints: framework.spec.offer_constraints.clone(),
+                    excluded: find(framework, self.agents.iter()),
+                },
             };
-            if let Some(shown) = view.frameworks.iter_mut().find(|f| f.id == framework.id) {
-                for role in &mut shown.roles {
-                    if let Some(excluded) = remembered.excluded.get(&role.role) {
-                        role.excluded_agents.clone_from(excluded);
-                    }
+            for role in &mut shown.roles {
+                if let Some(excluded) = remembered.excluded.get(&role.role) {
+                    let agents = view.agents.iter().map(|agent| &agent.id);
+                    role.excluded_agents = agents
+                        .filter(|id| excluded.contains(*id))
+                        .cloned()
+                        .collect();
                 }
             }
             self.frameworks.insert(framework.id.clone(), remembered);
         }
     }
 
-    fn is_fresh(&self, known: &Remembered, framework: &Framework) -> bool {
-        known.version == self.version
-            && known.described == framework.described
-            && known.constraints == framework.spec.offer_constraints
-    }
-
-    fn look_at_agents(&mut self, state: &State) {
-        let mut before = std::mem::take(&mut self.agents);
-        let mut changed = false;
-        for agent in state.agents().filter(|agent| agent.is_registered()) {
-            let known = match before.remove(&agent.id) {
-                Some(known) if known.info == agent.spec.info && is_at(agent, &known) => known,
-                _ => {
-                    changed = true;
-                    Known {
-                        info: agent.spec.info.clone(),
-                        facts: offer_constraints::facts(agent),
-                    }
-                }
-            };
-            self.agents.insert(agent.id.clone(), known);
-        }
-        if changed || !before.is_empty() {
-            self.version += 1;
-        }
-    }
-
-    fn find(&self, framework: &Framework) -> Remembered {
-        let agents = self.agents.iter().map(|(id, known)| (id, &known.facts));
-        let excluded = match offer_constraints::of_framework(&framework.spec) {
-            Ok(constraints) => offer_constraints::excluded(&framework.spec, &constraints, agents),
-            Err(error) => {
-                // It was taken by a master that could read it. Better no offers than wrong ones.
-                tracing::error!(framework_id = %framework.id, %error, "cannot parse offer constraints");
-                let all = || agents.clone().map(|(id, _)| id.clone()).collect();
-                let roles = framework.spec.roles.iter();
-                roles.map(|role| (role.clone(), all())).collect()
+    /// Returns the agents that came, went or describe themselves differently.
+    fn follow_agents(&mut self, state: &State) -> Vec<AgentId> {
+        let before = std::mem::replace(&mut self.state, state.clone());
+        let mut changed = Vec::new();
+        for agent in state.agents_since(&before) {
+            let [old, new] = [agent.before, agent.after].map(|a| a.filter(|a| a.is_registered()));
+            if let Some(new) = new.filter(|new| old.is_none_or(|old| old.spec != new.spec)) {
+                self.agents
+                    .insert(new.id.clone(), offer_constraints::facts(new));
+                changed.push(new.id.clone());
+            } else if let (Some(old), None) = (old, new) {
+                self.agents.remove(&old.id);
+                changed.push(old.id.clone());
             }
-        };
-        Remembered {
-            described: framework.described,
-            constraints: framework.spec.offer_constraints.clone(),
-            version: self.version,
-            excluded,
         }
+        changed
+    }
+
+    fn update(
+        &self,
+        mut known: Remembered,
+        framework: &Framework,
+        changed: &[AgentId],
+    ) -> Remembered {
+        if changed.is_empty() {
+            return known;
+        }
+        let agents = changed
+            .iter()
+            .filter_map(|id| self.agents.get_key_value(id));
+        for (role, mut found) in find(framework, agents) {
+            let excluded = known.excluded.entry(role).or_default();
+            for id in changed {
+                excluded.remove(id);
+                excluded.extend(found.take(id));
+            }
+        }
+        known
     }
 }
 
-fn is_at(agent: &Agent, known: &Known) -> bool {
-    agent.spec.hostname == known.facts.hostname
+impl Remembered {
+    fn is_of(&self, framework: &Framework) -> bool {
+        self.described == framework.described
+            && self.constraints == framework.spec.offer_constraints
+    }
+}
+
+fn find<'a>(
+    framework: &Framework,
+    agents: impl Iterator<Item = (&'a AgentId, &'a AgentFacts)> + Clone,
+) -> Excluded {
+    match offer_constraints::of_framework(&framework.spec) {
+        Ok(constraints) => offer_constraints::excluded(&framework.spec, &constraints, agents),
+        Err(error) => {
+            // It was taken by a master that could read it. Better no offers than wrong ones.
+            tracing::error!(framework_id = %framework.id, %error, "cannot parse offer constraints");
+            let all = || agents.clone().map(|(id, _)| id.clone()).collect();
+            let roles = framework.spec.roles.iter();
+            roles.map(|role| (role.clone(), all())).collect()
+        }
+    }
 }
 
 #[cfg(test)]

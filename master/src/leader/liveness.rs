@@ -4,7 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use regency_leader_core::liveness::{Presence, judge, silence};
+use futures::future::join_all;
+use regency_leader_core::liveness::judge;
 
 use super::Leader;
 
@@ -14,18 +15,9 @@ const PERIOD: Duration = Duration::from_secs(1);
 pub(crate) async fn run(leader: Arc<Leader>) {
     let mut period = tokio::time::interval(PERIOD);
     period.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    let mut last_ms = leader.clock.monotonic_ms();
-    // Time in which this master itself stood still is nobody's silence.
-    let mut stalled_ms = 0_u64;
     loop {
         period.tick().await;
         let now_ms = leader.clock.monotonic_ms();
-        let lag_ms = now_ms.saturating_sub(last_ms);
-        last_ms = now_ms;
-        if lag_ms > 3 * PERIOD.as_millis() as u64 {
-            stalled_ms = now_ms;
-            continue;
-        }
         let Some(now) = leader.consensus.cluster_time() else {
             continue;
         };
@@ -33,18 +25,11 @@ pub(crate) async fn run(leader: Arc<Leader>) {
             &leader.state().state,
             now,
             leader.config.agent_timeout,
-            |agent| {
-                let heard_ms = leader.attachments.last_heard_ms(agent);
-                Presence {
-                    silent: silence(heard_ms, leader.began_ms, stalled_ms, now_ms),
-                    left: leader.attachments.has_left(agent),
-                }
-            },
+            |agent| leader.presence(agent, now_ms),
         );
-        for command in commands {
-            // Without a verdict the next period tries again.
-            let _ = leader.consensus.propose(command).await;
-        }
+        // Together, so that none is proposed long after it was judged. Without a verdict the next period tries again.
+        let proposals = commands.into_iter();
+        join_all(proposals.map(|command| leader.consensus.propose(command))).await;
     }
 }
 
@@ -52,7 +37,7 @@ pub(crate) async fn run(leader: Arc<Leader>) {
 mod tests {
     use super::*;
     use crate::query::fixture::Cluster;
-    use regency_leader_core::liveness::MARKED_MAX;
+    use regency_leader_core::liveness::{MARKED_MAX, Presence};
     use regency_state::model::Capabilities;
     use regency_state::{
         ClearSuspicion, Command, MarkAgentUnreachable, RescindOffers, SuspectAgents,
@@ -64,7 +49,7 @@ mod tests {
     fn silent(seconds: u64) -> Presence {
         Presence {
             silent: Duration::from_secs(seconds),
-            left: false,
+            ..Presence::default()
         }
     }
 
@@ -117,6 +102,27 @@ mod tests {
                 agent
             })]
         );
+    }
+
+    #[test]
+    fn time_in_which_the_leader_did_not_listen_condemns_nobody() {
+        let mut cluster = Cluster::new();
+        let agent = cluster.agent(1, "cpus:1");
+        cluster.at = 30_000;
+        cluster.ok(Command::SuspectAgents(SuspectAgents {
+            agents: vec![(agent, ClusterTime(0))],
+        }));
+        let n_marked = |seconds: u64| {
+            let presence = Presence {
+                missed: Duration::from_secs(60),
+                ..silent(seconds - 60)
+            };
+            judge(&cluster.state, ClusterTime(seconds * 1000), TIMEOUT, |_| {
+                presence
+            })
+            .len()
+        };
+        assert_eq!([100, 134, 135].map(n_marked), [0, 0, 1]);
     }
 
     #[test]

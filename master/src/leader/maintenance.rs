@@ -28,7 +28,8 @@ pub(crate) async fn run(leader: Arc<Leader>) {
         };
         let applied = leader.state();
         let mut commands = drained(&applied.state);
-        if asked.is_none_or(|at| at.elapsed() >= config.allocation_interval) {
+        let is_scheduled = applied.state.machines().next().is_some();
+        if is_scheduled && asked.is_none_or(|at| at.elapsed() >= config.allocation_interval) {
             asked = Some(Instant::now());
             let streams = leader.streams.all().into_iter();
             let connected = streams.map(|stream| stream.framework.clone()).collect();

@@ -14,9 +14,11 @@ mod expiry;
 mod frameworks;
 mod level;
 mod liveness;
+mod load;
 mod maintenance;
 mod outlook;
 mod probe;
+mod queue;
 mod registry;
 mod requests;
 mod secrets;
@@ -49,18 +51,14 @@ pub(crate) use agents::{Attachments, Signal, ToExecutor};
 pub(crate) use allocation::fits;
 #[cfg(test)]
 pub(crate) use allocation::view;
+pub(crate) use load::monitor as monitor_load;
 pub(crate) use requests::AllocationRequests;
 pub(crate) use stream::{EventBody, FrameworkStream, Subscription};
 pub(crate) use streams::Streams;
 pub(crate) use supervise::{LeaderWatch, supervise};
 
-use crate::flags::{Allocator, MasterFlags};
+use crate::flags::{AdmissionFlags, Allocator, MasterFlags};
 use crate::metrics;
-
-/// How often an agent is shown that its leader is there.
-pub(crate) const PING_INTERVAL: Duration = Duration::from_secs(2);
-/// Without a ping for this long an agent looks for another leader.
-pub(crate) const PING_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// How long an offer may be held while others wait, unless a flag says otherwise.
 pub(crate) const OFFER_TIMEOUT: Duration = Duration::from_secs(30);
@@ -79,6 +77,7 @@ pub(crate) struct LeaderConfig {
     pub(crate) pattern_limits: PatternLimits,
     /// Silence after which an agent is marked unreachable.
     pub(crate) agent_timeout: Duration,
+    pub(crate) admission: AdmissionFlags,
     /// How often agents are looked for that are to be forgotten.
     pub(crate) registry_gc_interval: Duration,
     pub(crate) registry_limits: RegistryLimits,
@@ -100,6 +99,7 @@ impl LeaderConfig {
             weights: flags.weights.clone(),
             pattern_limits: flags.offers.pattern_limits(),
             agent_timeout: flags.agent_ping_timeout * flags.max_agent_ping_timeouts,
+            admission: flags.admission,
             registry_gc_interval: flags.registry.registry_gc_interval,
             registry_limits: flags.registry.limits(),
             offer_grace: flags.offer_grace,
@@ -121,6 +121,10 @@ impl LeaderConfig {
             weights: Vec::new(),
             pattern_limits: PatternLimits::NONE,
             agent_timeout: Duration::from_secs(75),
+            admission: AdmissionFlags {
+                max_attaching_agents: 1,
+                max_reporting_agents: 1,
+            },
             registry_gc_interval: Duration::from_secs(900),
             registry_limits: RegistryLimits {
                 max_age: DurationMs::from_secs(3600),
@@ -146,6 +150,7 @@ pub(crate) struct Leader {
     pub(crate) began_ms: u64,
     pub(crate) streams: Streams,
     pub(crate) attachments: Attachments,
+    pub(crate) load: load::Load,
     /// Who held offers for too long while others waited.
     pub(crate) held_offers: Mutex<HeldOffers>,
     /// Who is asked first.

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use regency_allocator::Cycle;
-use regency_leader_core::liveness::silence;
 use regency_types::ClusterTime;
 
 use super::exclusions::Exclusions;
@@ -27,8 +26,7 @@ impl Leader {
         let away = state.agents().filter(|agent| agent.is_registered());
         let away = away.filter(|agent| !live.attached.contains(&agent.id));
         let silent = away.map(|agent| {
-            let heard_ms = self.attachments.last_heard_ms(&agent.id);
-            let here = silence(heard_ms, self.began_ms, 0, now_ms);
+            let here = self.presence(&agent.id, now_ms).silent;
             // Earlier leaders may have noticed it before.
             let before = agent.suspect_since.map(|since| now.since(since).to_std());
             (agent.id.clone(), here.max(before.unwrap_or(Duration::ZERO)))

@@ -39,7 +39,7 @@ impl AllocationRequests {
     }
 
     /// Requests a round over agents with resources that became free.
-    pub(super) fn notify_free(&self, agents: impl IntoIterator<Item = AgentId>) {
+    pub(crate) fn notify_free(&self, agents: impl IntoIterator<Item = AgentId>) {
         let mut pending = self.pending();
         pending.since.get_or_insert_with(Instant::now);
         pending.agents.extend(agents);

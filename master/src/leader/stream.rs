@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
-use futures::Stream;
+use futures::{Stream, StreamExt as _};
 use prost::Message;
 use regency_leader_core::subscription;
 use regency_state::State;
@@ -318,20 +318,21 @@ pub(crate) struct EventBody {
 }
 
 impl EventBody {
-    /// The same, but ends as soon as `may_serve` says no. Then it is not the framework that left.
-    pub(crate) fn while_serving(
-        mut self,
-        may_serve: impl Fn() -> bool + Send + 'static,
+    /// The same, but each record waits for `may_serve`. If that says no, the body ends, and it is not the framework
+    /// that left.
+    pub(crate) fn while_serving<F: Future<Output = bool> + Send>(
+        self,
+        may_serve: impl Fn() -> F + Send + 'static,
     ) -> impl Stream<Item = Result<Bytes, std::convert::Infallible>> + Send {
-        futures::stream::poll_fn(move |cx| {
-            let next = std::task::ready!(Pin::new(&mut self).poll_next(cx));
-            if next.is_none() || may_serve() {
-                return Poll::Ready(next);
+        futures::stream::unfold((self, may_serve), |(mut body, may_serve)| async move {
+            let record = body.next().await?;
+            if may_serve().await {
+                return Some((record, (body, may_serve)));
             }
-            if let Some((departure, _)) = &mut self.departure {
+            if let Some((departure, _)) = &mut body.departure {
                 departure.left = false;
             }
-            Poll::Ready(None)
+            None
         })
     }
 }

@@ -168,7 +168,8 @@ async fn a_stream_with_which_this_master_must_not_go_on_is_not_left_by_the_frame
     let mut opened = open(1 << 20);
     let serves = std::sync::Arc::new(AtomicBool::new(true));
     let may_serve = std::sync::Arc::clone(&serves);
-    let mut body = opened.body.while_serving(move || may_serve.load(Relaxed));
+    let may_serve = move || std::future::ready(may_serve.load(Relaxed));
+    let mut body = Box::pin(opened.body.while_serving(may_serve));
     assert!(body.next().await.is_some());
     opened.stream.send(&Event::heartbeat());
     serves.store(false, Relaxed);

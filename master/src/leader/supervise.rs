@@ -8,6 +8,7 @@ use regency_runtime::{Clock, TaskSet};
 use regency_telemetry::ClusterEvent;
 use tokio::sync::{mpsc, watch};
 
+use super::load::Load;
 use super::{AllocationRequests, Attachments, Leader, LeaderConfig, Streams};
 use super::{
     allocation, audit, effects, expiry, frameworks, level, liveness, maintenance, probe, registry,
@@ -30,7 +31,7 @@ pub(crate) async fn supervise(
     let mut gate = consensus.gate();
     loop {
         let now = leadership.borrow_and_update().clone();
-        // The watchdog may have found this leader unfit, and may find it fit again.
+        // The watchdog may have ended its session while replication stood still.
         tokio::select! {
             () = gate.opened(), if now.is_leader() => {
                 lead(&consensus, &clock, &config, &current, &mut leadership, &now).await;
@@ -69,6 +70,7 @@ async fn lead(
         began_ms,
         streams: Streams::new(departures),
         attachments: Attachments::default(),
+        load: Load::new(config.admission, state.state.n_agents(), began_ms),
         held_offers: Mutex::default(),
         turns: Mutex::new(Turns::new(config.remembered_declines_max)),
         allocate: AllocationRequests::default(),

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use regency_leader_core::retries::{Retries, Subject};
+use regency_leader_core::retries::{Retries, Subject, Unacknowledged};
 
 use super::Leader;
 
@@ -13,6 +13,7 @@ const PERIOD: Duration = Duration::from_secs(1);
 /// Until the term ends. An update is first seen here at most one period after it was sent.
 pub(crate) async fn run(leader: Arc<Leader>) {
     let mut retries = Retries::default();
+    let mut unacknowledged = Unacknowledged::default();
     let mut period = tokio::time::interval(PERIOD);
     period.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
@@ -21,6 +22,7 @@ pub(crate) async fn run(leader: Arc<Leader>) {
         let applied = leader.state();
         let state = &applied.state;
         retries.tidy(state);
+        unacknowledged.follow(state);
         for stream in leader.streams.all() {
             let Some(framework) = state.framework(&stream.framework) else {
                 continue;
@@ -31,10 +33,10 @@ pub(crate) async fn run(leader: Arc<Leader>) {
                     stream.send_operation(state, &operation.key);
                 }
             }
-            if framework.n_unacked == 0 {
-                continue;
-            }
-            for task in state.tasks_of(framework) {
+            for task in unacknowledged
+                .of(&framework.id)
+                .filter_map(|key| state.task(key))
+            {
                 let Some(update) = &task.unacked else {
                     continue;
                 };

@@ -1,10 +1,13 @@
 //! Where agents attach: what comes before a leader has a session with one.
 
 use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
 
 use futures::Stream;
+use regency_leader_core::pacing::retry_after;
 use regency_leader_core::session::message::{Reason, Refused};
-use regency_raft_store::{Consensus, ServingGate};
+use regency_raft_store::{Consensus, Role, ServingGate};
 use regency_rpc::proto::regency::agent::v1 as wire;
 use regency_rpc::proto::regency::agent::v1::agent_attachment_server::AgentAttachment;
 use regency_rpc::proto::regency::agent::v1::agent_message::Message as FromAgent;
@@ -15,13 +18,20 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::authorize::AgentAccess;
+use super::pings::{Pings, ms};
 use super::session::Driver;
 use super::{convert, outgoing};
-use crate::leader::{LeaderWatch, PING_TIMEOUT};
+use crate::leader::{Leader, LeaderWatch};
 use crate::metrics;
 
 /// Messages to an agent that may wait for it to read.
 const OUTGOING_MAX: usize = 64;
+/// An agent that reads none of them for this long is stuck.
+const UNREAD_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long an attachment waits for the end of an election, and then for its turn. Waiting costs less than another
+/// connection; together they are below the 2 s after which agents give up.
+const LEADER_WAIT: Duration = Duration::from_millis(500);
+const TURN_WAIT: Duration = Duration::from_secs(1);
 
 /// Serves attachments while this master leads; others are told who does.
 #[derive(Debug, Clone)]
@@ -48,9 +58,13 @@ impl AgentAttachment for AttachService {
         };
         let service = self.clone();
         tokio::spawn(async move {
-            service
-                .serve(name.as_deref(), request.into_inner(), outgoing)
-                .await
+            let caller = outgoing.clone();
+            tokio::select! {
+                biased;
+                // Nothing more is done for an agent that has gone.
+                () = caller.closed() => {}
+                () = service.serve(name.as_deref(), request.into_inner(), outgoing) => {}
+            }
         });
         Ok(Response::new(Box::pin(ReceiverStream::new(receiver))))
     }
@@ -68,17 +82,22 @@ pub(super) struct Outbox {
 pub(super) struct Over;
 
 impl Outbox {
+    /// Waits while the leader is in doubt: in its name only what a leader may say.
+    pub(super) async fn confirmed(&self) -> Result<(), Over> {
+        let may_speak = self.header.term == 0 || self.gate.confirmed().await;
+        may_speak.then_some(()).ok_or(Over)
+    }
+
     pub(super) async fn send(&self, message: ToAgent) -> Result<(), Over> {
-        // In the leader's name only what a leader may say.
-        if self.header.term > 0 && !self.gate.is_open() {
-            return Err(Over);
+        self.confirmed().await?;
+        if self.header.term > 0 {
+            self.gate.witness("a message to an agent");
         }
         let message = wire::MasterMessage {
             message: Some(message),
             ..self.header.clone()
         };
-        // An agent that does not read for as long as it would be patient itself is stuck.
-        match tokio::time::timeout(PING_TIMEOUT, self.messages.send(Ok(message))).await {
+        match tokio::time::timeout(UNREAD_TIMEOUT, self.messages.send(Ok(message))).await {
             Ok(Ok(())) => Ok(()),
             Ok(Err(_)) | Err(_) => Err(Over),
         }
@@ -90,17 +109,52 @@ impl Outbox {
         let refused = ToAgent::Refused(outgoing::refused(refused));
         let _ = self.send(refused).await;
     }
+
+    /// Tells the agent when to come back.
+    async fn defer(&self, leader: &Leader) {
+        ::metrics::counter!(metrics::ATTACHMENTS, metrics::RESULT => "deferred").increment(1);
+        leader.load.turn_away();
+        let n_agents = leader.state().state.n_agents();
+        let n_absent = n_agents.saturating_sub(leader.attachments.n_attached());
+        let refused = Refused::new(Reason::Retry, "the leader is overloaded");
+        let refused = ToAgent::Refused(wire::Refused {
+            retry_after_ms: ms(retry_after(n_absent.max(leader.load.attaching.n_waiting()))),
+            ..outgoing::refused(refused)
+        });
+        // Whether it still hears this or not, the attachment is over.
+        let _ = self.send(refused).await;
+    }
 }
 
 impl AttachService {
+    /// The leader at this master, unless another one is known or none serves soon.
+    async fn leader(&self) -> Option<Arc<Leader>> {
+        let (mut here, mut leadership) = (self.leader.clone(), self.consensus.leadership());
+        let decided = async {
+            loop {
+                let leader = here.borrow_and_update().clone();
+                if leader.is_some() && self.consensus.gate().confirmed().await {
+                    return leader;
+                }
+                if leadership.borrow_and_update().role == Role::Follower {
+                    return None;
+                }
+                tokio::select! {
+                    changed = here.changed() => changed.ok()?,
+                    changed = leadership.changed() => changed.ok()?,
+                }
+            }
+        };
+        tokio::time::timeout(LEADER_WAIT, decided).await.ok()?
+    }
+
     async fn serve(
         self,
         name: Option<&str>,
         mut incoming: Streaming<wire::AgentMessage>,
         messages: mpsc::Sender<Result<wire::MasterMessage, Status>>,
     ) {
-        let leader = self.leader.borrow().clone();
-        let leader = leader.filter(|_| self.consensus.gate().is_open());
+        let leader = self.leader().await;
         let header = wire::MasterMessage {
             cluster_id: leader
                 .as_ref()
@@ -132,6 +186,7 @@ impl AttachService {
                 .borrow()
                 .leader
                 .as_ref()
+                .filter(|l| l.node != self.consensus.node())
                 .map(|l| l.agent.clone());
             let refused = Refused {
                 leader: known,
@@ -139,6 +194,10 @@ impl AttachService {
             };
             return outbox.refuse(refused).await;
         };
+        let Ok(turn) = tokio::time::timeout(TURN_WAIT, leader.load.attaching.turn()).await else {
+            return outbox.defer(&leader).await;
+        };
+        let pings = Pings::new(leader.ping_schedule(), attach.follows_ping_schedule);
         let attach = match convert::attach(attach) {
             Ok(attach) => attach,
             Err(error) => {
@@ -154,7 +213,7 @@ impl AttachService {
         tokio::select! {
             // Dropping the stream is all an agent needs to be told: another master leads or will.
             () = leader.over() => {}
-            _ = Driver::run(&leader, &outbox, name, attach, incoming) => {}
+            _ = Driver::run(&leader, &outbox, name, (attach, pings, turn), incoming) => {}
         }
     }
 }

@@ -8,9 +8,12 @@ mod entry_tests;
 mod executor;
 mod notices;
 mod outgoing;
+mod pings;
 mod resync;
 mod said;
+mod server;
 mod session;
 
 pub(crate) use attach::AttachService;
 pub(crate) use authorize::AgentAccess;
+pub(crate) use server::serve;

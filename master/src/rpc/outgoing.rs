@@ -23,6 +23,7 @@ pub(super) fn refused(refused: Refused) -> wire::Refused {
         reason: reason.into(),
         message: refused.message,
         leader_address: refused.leader.unwrap_or_default(),
+        retry_after_ms: 0,
     }
 }
 

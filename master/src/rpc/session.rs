@@ -16,15 +16,17 @@ use regency_state::{Command, Verdict};
 use regency_telemetry::ClusterEvent;
 use regency_types::{AgentId, DurationMs, PortionMax, portions};
 use regency_wire::v1::scheduler::Event;
-use tokio::sync::mpsc;
+use tokio::sync::{SemaphorePermit, mpsc};
+use tokio::time::sleep_until;
 use tonic::Streaming;
 
 use super::attach::{Outbox, Over};
+use super::pings::{Pings, ms};
 use super::resync::ResyncParts;
 use super::{authorize, executor, notices, outgoing, said};
 use crate::counters::{self, Count, count_either};
 use crate::failpoint::failpoint;
-use crate::leader::{Leader, PING_INTERVAL, PING_TIMEOUT, Signal, ToExecutor};
+use crate::leader::{Leader, Signal, ToExecutor};
 
 /// Signals that may wait. When it is full one of them is that there is news, and none is lost that ends a
 /// session: then the sender is gone.
@@ -33,8 +35,6 @@ const SIGNALS_MAX: usize = 4;
 const MESSAGES_MAX: usize = 64;
 /// Commands in one message.
 const COMMANDS_MAX: PortionMax = PortionMax::of_items(256);
-/// How long an agent may be silent before another one may take its place.
-const PATIENCE: DurationMs = DurationMs(PING_TIMEOUT.as_millis() as u64);
 
 /// A session under one leader, and what it needs to do as it says.
 pub(super) struct Driver<'a> {
@@ -43,6 +43,7 @@ pub(super) struct Driver<'a> {
     /// In its certificate.
     name: Option<&'a str>,
     session: Session,
+    pings: Pings,
     /// What the registry gets, until it has it.
     senders: Option<(mpsc::Sender<Signal>, mpsc::Sender<ToExecutor>)>,
     registered: Option<Registered<'a>>,
@@ -63,6 +64,7 @@ impl Drop for Registered<'_> {
         if !was_last || !self.leader.consensus.gate().is_open() {
             return;
         }
+        self.leader.load.count_disconnect();
         if let Some(agent) = self.leader.state().state.agent(&self.agent) {
             ClusterEvent::AgentDisconnected {
                 agent_id: agent.id.to_string(),
@@ -75,12 +77,12 @@ impl Drop for Registered<'_> {
 }
 
 impl<'a> Driver<'a> {
-    /// Serves an agent that asked to attach, until that is over.
+    /// Serves an agent that asked to attach, until that is over. Its turn ends when it has its answer.
     pub(super) async fn run(
         leader: &'a Leader,
         outbox: &'a Outbox,
         name: Option<&'a str>,
-        attach: Attach,
+        (attach, pings, turn): (Attach, Pings, SemaphorePermit<'_>),
         mut incoming: Streaming<wire::AgentMessage>,
     ) -> Result<(), Over> {
         let host = Host {
@@ -97,12 +99,13 @@ impl<'a> Driver<'a> {
             outbox,
             name,
             session,
+            pings,
             senders: Some((signals, messages)),
             registered: None,
         };
         driver.carry_out(actions).await?;
+        drop(turn);
         let mut parts = ResyncParts::default();
-        let mut ping = tokio::time::interval(PING_INTERVAL);
         loop {
             tokio::select! {
                 message = incoming.message() => {
@@ -131,14 +134,21 @@ impl<'a> Driver<'a> {
                     };
                     outbox.send(ToAgent::ExecutorMessage(message)).await?;
                 }
-                _ = ping.tick() => {
-                    let age = leader.consensus.last_quorum_ack();
-                    let quorum_ack_age_ms =
-                        age.map_or(u64::MAX, |a| u64::try_from(a.as_millis()).unwrap_or(u64::MAX));
-                    outbox.send(ToAgent::Ping(wire::Ping { quorum_ack_age_ms })).await?;
+                () = sleep_until(driver.pings.next()) => {
+                    if driver.is_silent() {
+                        return Ok(());
+                    }
+                    driver.pings.send(leader, outbox).await?;
                 }
             }
         }
+    }
+
+    /// Whether the agent left its pings unanswered for the whole timeout, while this leader listened.
+    fn is_silent(&self) -> bool {
+        let (leader, now_ms) = (self.leader, self.leader.clock.monotonic_ms());
+        let presence = self.session.agent().map(|id| leader.presence(id, now_ms));
+        presence.is_some_and(|presence| presence.silent >= leader.ping_schedule().timeout)
     }
 
     /// Hands an input in with the newest state.
@@ -171,9 +181,14 @@ impl<'a> Driver<'a> {
                     let now_ms = self.leader.clock.monotonic_ms();
                     let attachments = &self.leader.attachments;
                     let seen = attachments.ask_for(&incumbent.agent, self.leader.began_ms, now_ms);
-                    Input::Place(incumbent.judge(seen, now_ms, PATIENCE))
+                    let missed_ms = self.leader.missed_ms(seen.heard_ms, now_ms);
+                    let patience = DurationMs(ms(self.leader.ping_schedule().timeout) + missed_ms);
+                    Input::Place(incumbent.judge(seen, now_ms, patience))
                 }
-                Action::Propose(command) => Input::Verdict(self.propose(command).await),
+                Action::Propose(command) if self.registered.is_some() => {
+                    Input::Verdict(self.report(command).await?)
+                }
+                Action::Propose(command) => Input::Verdict(propose(self.leader, command).await),
                 Action::Join(agent) => {
                     self.claim(&agent).await?;
                     self.join(agent)?;
@@ -190,18 +205,23 @@ impl<'a> Driver<'a> {
         Ok(())
     }
 
-    async fn propose(&self, command: Command) -> Result<Verdict, NoVerdict> {
-        let proposed = self.leader.consensus.propose(command).await;
-        proposed.map_err(|error| NoVerdict {
-            message: error.to_string(),
-            cause: match error {
-                ProposeError::NotLeader { leader } => Cause::NotLeader {
-                    leader: leader.map(|leader| leader.agent),
-                },
-                ProposeError::TooLarge { .. } => Cause::TooLarge,
-                _ => Cause::Other,
-            },
-        })
+    /// Commits what an attached agent said, when it is its turn. Until then the agent is pinged and not read, so it
+    /// does not count as silent.
+    async fn report(&mut self, command: Command) -> Result<Result<Verdict, NoVerdict>, Over> {
+        let leader = self.leader;
+        let mut committed = Box::pin(async {
+            let _turn = leader.load.reporting.turn().await;
+            propose(leader, command).await
+        });
+        loop {
+            tokio::select! {
+                verdict = &mut committed => return Ok(verdict),
+                () = sleep_until(self.pings.next()) => {
+                    self.heard();
+                    self.pings.send(leader, self.outbox).await?;
+                }
+            }
+        }
     }
 
     /// Binds the agent to the name in its certificate, once in its life.
@@ -210,7 +230,7 @@ impl<'a> Driver<'a> {
             .name
             .and_then(|name| authorize::claim(&self.leader.state().state, agent, name));
         let Some(claim) = claim else { return Ok(()) };
-        let why = match self.propose(claim).await {
+        let why = match propose(self.leader, claim).await {
             Ok(Ok(_)) => return Ok(()),
             Ok(Err(_)) => {
                 format!("agent {agent} was removed, or belongs to another certificate name")
@@ -244,10 +264,12 @@ impl<'a> Driver<'a> {
             }
             .log();
         }
+        let generation = generation.ok_or(Over)?;
+        self.pings.begin(generation);
         self.registered = Some(Registered {
             leader: self.leader,
             agent,
-            generation: generation.ok_or(Over)?,
+            generation,
         });
         Ok(())
     }
@@ -260,8 +282,8 @@ impl<'a> Driver<'a> {
     }
 
     fn note(&self, notice: Notice) {
-        if matches!(notice, Notice::Attached(_)) {
-            self.leader.allocate.notify_one();
+        if let (Notice::Attached(_), Some(agent)) = (&notice, self.session.agent()) {
+            self.leader.allocate.notify_free([agent.clone()]);
         }
         notices::tell(&self.session, notice);
     }
@@ -290,8 +312,9 @@ impl<'a> Driver<'a> {
             } => ToAgent::Attached(wire::Attached {
                 agent_id: agent.to_string(),
                 applied_report_seq,
-                ping_interval_ms: PING_INTERVAL.as_millis() as u64,
-                ping_timeout_ms: PING_TIMEOUT.as_millis() as u64,
+                ping_interval_ms: self.pings.schedule().interval_ms,
+                ping_timeout_ms: self.pings.schedule().timeout_ms,
+                reattach_spread_ms: self.pings.schedule().reattach_spread_ms,
                 adoption: adoption.map(outgoing::adoption),
                 master_hostname,
             }),
@@ -361,4 +384,18 @@ impl<'a> Driver<'a> {
             stream.send(&Event::message(agent.into(), executor, message.data));
         }
     }
+}
+
+async fn propose(leader: &Leader, command: Command) -> Result<Verdict, NoVerdict> {
+    let proposed = leader.consensus.propose(command).await;
+    proposed.map_err(|error| NoVerdict {
+        message: error.to_string(),
+        cause: match error {
+            ProposeError::NotLeader { leader } => Cause::NotLeader {
+                leader: leader.map(|leader| leader.agent),
+            },
+            ProposeError::TooLarge { .. } => Cause::TooLarge,
+            _ => Cause::Other,
+        },
+    })
 }

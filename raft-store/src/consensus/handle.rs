@@ -9,6 +9,7 @@ use regency_runtime::Clock;
 use regency_types::{ClusterId, ClusterTime, Incarnation, NodeId};
 use tokio::sync::{Semaphore, watch};
 
+use crate::adaptive_timing::{AdaptiveTiming, StretchCause};
 use crate::config::Limits;
 use crate::data_dir::identity::Identity;
 use crate::disk::{Room, Space};
@@ -40,7 +41,7 @@ pub(crate) struct Inner {
     pub(crate) networks: PeerNetworks,
     pub(crate) read_index: ReadIndex,
     pub(crate) clock: Arc<dyn Clock>,
-    pub(crate) timing: Timing,
+    pub(crate) timing: Arc<AdaptiveTiming>,
     pub(crate) limits: Limits,
     pub(crate) in_flight: Arc<Semaphore>,
     /// How many proposals have no verdict yet.
@@ -186,8 +187,8 @@ impl Consensus {
     /// the time since a majority last confirmed it, on others since it last had all that its leader knew
     /// to be committed. `None` before it had that once since it started.
     ///
-    /// A leader that is cut off from the majority is followed for up to two of the greatest election
-    /// timeouts; for so long, who hears nobody else may be as much older.
+    /// A leader that is cut off from the majority is followed until its lease and its doubt are
+    /// over; for so long, who hears nobody else may be as much older.
     #[must_use]
     pub fn staleness(&self) -> Option<Duration> {
         let since_level = || self.inner.contact.level_age(self.state().get().index);
@@ -211,10 +212,22 @@ impl Consensus {
         }
     }
 
-    /// The times this master runs with.
+    /// The times this master was started with.
     #[must_use]
     pub fn timing(&self) -> Timing {
-        self.inner.timing
+        self.inner.timing.configured()
+    }
+
+    /// The times it runs with at this moment.
+    #[must_use]
+    pub fn timing_in_force(&self) -> Timing {
+        self.inner.timing.in_force()
+    }
+
+    /// Why those are longer, if they are.
+    #[must_use]
+    pub fn stretch_cause(&self) -> Option<StretchCause> {
+        self.inner.timing.cause()
     }
 
     /// Members that run with other times than this master, as they were heard last. All should

@@ -41,7 +41,7 @@ impl Consensus {
     /// # Errors
     /// When this master does not lead or `to` cannot or did not take over.
     pub async fn transfer_leader(&self, to: NodeId) -> Result<(), TransferError> {
-        let patience = self.inner.timing.hand_over_patience();
+        let patience = self.timing_in_force().hand_over_patience();
         self.transfer_within(to, patience).await
     }
 
@@ -112,7 +112,7 @@ impl Consensus {
         let Some(address) = address else {
             return false;
         };
-        let patience = inner.timing.election_min;
+        let patience = self.timing_in_force().election_min;
         let answer = identify(&inner.peers, self.member(), &address, patience).await;
         // An older version does not say; that it leads was all that was waited for then.
         answer.is_ok_and(|answer| answer.serves.unwrap_or(true))
@@ -124,9 +124,10 @@ impl Consensus {
     pub async fn shutdown(&self) {
         let inner = &*self.inner;
         if inner.session.borrow().is_some()
-            && let Some(heir) = transfer_target(&inner.raft, &inner.conditions, &inner.timing)
+            && let Some(heir) =
+                transfer_target(&inner.raft, &inner.conditions, &self.timing_in_force())
             && let Err(error) = self
-                .transfer_within(heir, inner.timing.leave_patience())
+                .transfer_within(heir, self.timing_in_force().leave_patience())
                 .await
         {
             tracing::warn!(%error, "leaving without leadership transfer");

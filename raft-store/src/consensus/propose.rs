@@ -45,7 +45,8 @@ impl Consensus {
 
     async fn propose_unmeasured(&self, command: Command) -> Result<Verdict, ProposeError> {
         let inner = &*self.inner;
-        let patience = tokio::time::Instant::now() + inner.limits.lease_wait;
+        let begun = tokio::time::Instant::now();
+        let patience = begun + inner.limits.lease_wait;
         let mut permits = None;
         let mut command = command;
         loop {
@@ -70,11 +71,17 @@ impl Consensus {
             if permits.is_none() {
                 permits = Some(self.acquire(bytes.len()).await?);
             }
+            if inner.gate.is_in_doubt() {
+                // It appends nothing, and stamps the proposal again afterwards.
+                inner.gate.confirmed().await;
+                continue;
+            }
+            inner.gate.witness("a proposal");
             match self.write(bytes, &session).await {
                 Ok(verdict) => return Ok(verdict),
-                Err(WriteError::NoLease) if tokio::time::Instant::now() < patience => {
-                    // Not appended: it is safe to try again.
-                    tokio::time::sleep(inner.timing.lease_retry()).await;
+                Err(WriteError::NoLease) if begun.elapsed() < inner.limits.propose_timeout => {
+                    // Not appended: it is safe to try again, for as long as the session lasts.
+                    tokio::time::sleep(self.timing_in_force().lease_retry()).await;
                 }
                 Err(WriteError::NoLease | WriteError::NotLeader) => {
                     return Err(self.not_leader());
@@ -113,8 +120,11 @@ impl Consensus {
     /// The present session, or that of a master that is about to begin one.
     async fn serving(&self, patience: tokio::time::Instant) -> Result<Session, ProposeError> {
         let inner = &*self.inner;
-        if let Some(session) = *inner.session.borrow() {
-            return Ok(session);
+        let session = *inner.session.borrow();
+        if let Some(session) = session {
+            // The watchdog ends a session before the task that publishes them does.
+            let lasts = inner.gate.has_session();
+            return lasts.then_some(session).ok_or_else(|| self.not_leader());
         }
         let mut sessions = inner.session.clone();
         loop {
@@ -131,7 +141,7 @@ impl Consensus {
                 return Err(self.not_leader());
             }
             // Elected and not yet serving: look again soon, or when the session begins.
-            let look_again = (tokio::time::Instant::now() + inner.timing.heartbeat).min(patience);
+            let look_again = (tokio::time::Instant::now() + self.timing().heartbeat).min(patience);
             match tokio::time::timeout_at(look_again, sessions.wait_for(Option::is_some)).await {
                 Ok(Ok(session)) => {
                     if let Some(session) = *session {
@@ -201,7 +211,7 @@ impl Consensus {
             result = &mut written => outcome(result),
             _ = over => {
                 // The entry may still be committed, or be discarded for all to see: both soon.
-                let last_chance = tokio::time::timeout(inner.timing.fate_patience(), written);
+                let last_chance = tokio::time::timeout(self.timing_in_force().fate_patience(), written);
                 last_chance.await.map_or(Err(WriteError::Unknown), outcome)
             }
             () = tokio::time::sleep(inner.limits.propose_timeout) => Err(WriteError::Unknown),

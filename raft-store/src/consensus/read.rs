@@ -37,10 +37,10 @@ impl Consensus {
             if let Some(index) = self.confirmed_index(deadline).await {
                 break index;
             }
-            if tokio::time::Instant::now() + inner.timing.heartbeat >= deadline {
+            if tokio::time::Instant::now() + self.timing().heartbeat >= deadline {
                 return Err(ReadError::NoLeader);
             }
-            tokio::time::sleep(inner.timing.heartbeat).await;
+            tokio::time::sleep(self.timing().heartbeat).await;
         };
         let left = deadline.saturating_duration_since(tokio::time::Instant::now());
         inner
@@ -66,7 +66,7 @@ impl Consensus {
             let confirming = inner.read_index.confirmed();
             return tokio::time::timeout(left, confirming).await.ok()?;
         }
-        let patience = inner.timing.read_patience().min(left);
+        let patience = self.timing_in_force().read_patience().min(left);
         match read_index(&inner.networks, leader, &info, patience).await {
             Ok(index) => index,
             Err(error) => {

@@ -12,5 +12,5 @@ pub(crate) use self::pulse::{last_quorum_ack, pulse};
 pub(crate) use self::start_progress::{StartProgress, Step};
 pub(crate) use self::start_watch::StartWatch;
 pub use self::vitals::ServingGate;
-pub(crate) use self::vitals::{STOP_FACTOR, UnfitReason, Vitals};
+pub(crate) use self::vitals::{UnfitReason, Vitals};
 pub(crate) use self::watchdog::Watchdog;

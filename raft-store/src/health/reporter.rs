@@ -14,8 +14,10 @@ const LAST_WORDS: Duration = Duration::from_secs(1);
 
 /// Something to say.
 pub(super) enum Report {
+    Doubt(UnfitReason),
+    /// After so long.
+    DoubtOver(Duration),
     Closed(UnfitReason),
-    Opened,
     Figures {
         core: Duration,
         disk: Duration,
@@ -69,7 +71,14 @@ fn write_out(reports: Receiver<Report>) {
                     "leader stopped serving until it recovers"
                 );
             }
-            Report::Opened => tracing::info!("leader is serving again"),
+            Report::Doubt(unfit_reason) => {
+                metrics::doubt(unfit_reason.name());
+                tracing::warn!(
+                    reason = unfit_reason.name(),
+                    "leader lease lapsed; holding answers"
+                );
+            }
+            Report::DoubtOver(lasted) => tracing::info!(?lasted, "leader is serving again"),
             Report::Figures { core, disk } => metrics::stalls(core, disk),
             Report::Starting(at) => {
                 starting = true;

@@ -5,6 +5,9 @@
 //! runtime that may be the one that stands still. A process that was frozen and wakes up reads an
 //! old time here before anything else of it has run.
 //!
+//! A leader that is unfit is in doubt: it holds its answers and keeps its streams. It steps down when the watchdog
+//! finds that the doubt has lasted too long, or when it hears of a higher term.
+//!
 //! A disk that stands still does not stop a leader by itself: its followers make entries durable
 //! without it, and heartbeats need no disk. But such a leader cannot vote, cannot shrink its log,
 //! and loses everything it did not write when it dies. So it hands leadership over, and when nobody
@@ -15,13 +18,14 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use regency_log_engine::DiskWatch;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
+use crate::adaptive_timing::AdaptiveTiming;
 use crate::uptime::now;
 
 /// How many times longer than until it looks for a successor a leader waits for its disk before it
 /// stops serving without one.
-pub(crate) const STOP_FACTOR: u32 = 2;
+const STOP_FACTOR: u32 = 2;
 
 /// Why a leader must not serve.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -48,13 +52,14 @@ impl UnfitReason {
 /// The numbers.
 #[derive(Debug)]
 pub(crate) struct Vitals {
-    /// How old the proof of a majority, and of a core that runs, may be.
-    support_max: Duration,
-    /// How long one group of writes may take.
-    disk_stop_after: Duration,
+    timing: Arc<AdaptiveTiming>,
     disk: Arc<DiskWatch>,
     /// This master was elected, and its term began.
     leading: AtomicBool,
+    /// Its doubt has lasted too long.
+    given_up: AtomicBool,
+    /// Wakes those who hold something back when a doubt ends, one way or the other.
+    doubt_ended: Notify,
     /// When the core answered last, in microseconds of [`now`].
     core_us: AtomicU64,
     /// When the newest message that a majority answered was sent; 0 for never.
@@ -62,16 +67,13 @@ pub(crate) struct Vitals {
 }
 
 impl Vitals {
-    pub(crate) fn new(
-        support_max: Duration,
-        disk_stop_after: Duration,
-        disk: Arc<DiskWatch>,
-    ) -> Self {
+    pub(crate) fn new(timing: Arc<AdaptiveTiming>, disk: Arc<DiskWatch>) -> Self {
         Self {
-            support_max,
-            disk_stop_after,
+            timing,
             disk,
             leading: AtomicBool::new(false),
+            given_up: AtomicBool::new(false),
+            doubt_ended: Notify::new(),
             core_us: AtomicU64::new(micros(now())),
             quorum_us: AtomicU64::new(0),
         }
@@ -79,10 +81,27 @@ impl Vitals {
 
     pub(crate) fn set_leading(&self, leading: bool) {
         self.leading.store(leading, Ordering::Release);
+        self.given_up.store(false, Ordering::Release);
+        self.doubt_ended.notify_waiters();
     }
 
     pub(crate) fn is_leading(&self) -> bool {
         self.leading.load(Ordering::Acquire)
+    }
+
+    /// Ends the session of a leader in doubt.
+    pub(super) fn give_up(&self) {
+        self.given_up.store(true, Ordering::Release);
+        self.doubt_ended.notify_waiters();
+    }
+
+    /// Whether it leads, in doubt or not.
+    pub(crate) fn has_session(&self) -> bool {
+        self.is_leading() && !self.given_up.load(Ordering::Acquire)
+    }
+
+    pub(super) fn timing(&self) -> &AdaptiveTiming {
+        &self.timing
     }
 
     pub(crate) fn core_answered(&self) {
@@ -93,6 +112,9 @@ impl Vitals {
     pub(crate) fn quorum_answered(&self, age: Option<Duration>) {
         let at = age.map_or(0, |age| micros(now().saturating_sub(age)));
         self.quorum_us.store(at, Ordering::Release);
+        if self.may_serve() {
+            self.doubt_ended.notify_waiters();
+        }
     }
 
     /// The last time that the core answered, as a number that changes when it does.
@@ -113,11 +135,12 @@ impl Vitals {
     pub(crate) fn unfit_reason(&self, now: Duration) -> Option<UnfitReason> {
         let quorum_us = self.quorum_us.load(Ordering::Acquire);
         let quorum_age = now.saturating_sub(Duration::from_micros(quorum_us));
-        if self.core_age(now) > self.support_max {
+        let support_max = self.timing.common().support_max();
+        if self.core_age(now) > support_max {
             Some(UnfitReason::CoreStalled)
-        } else if self.disk.busy_for() >= self.disk_stop_after {
+        } else if self.disk.busy_for() >= self.timing.disk_stall_max() * STOP_FACTOR {
             Some(UnfitReason::DiskStalled)
-        } else if quorum_us == 0 || quorum_age > self.support_max {
+        } else if quorum_us == 0 || quorum_age > support_max {
             Some(UnfitReason::QuorumLost)
         } else {
             None
@@ -126,7 +149,7 @@ impl Vitals {
 
     /// Whether this master may serve as leader at this moment.
     pub(crate) fn may_serve(&self) -> bool {
-        self.is_leading() && self.unfit_reason(now()).is_none()
+        self.has_session() && self.unfit_reason(now()).is_none()
     }
 }
 
@@ -153,14 +176,54 @@ impl ServingGate {
         self.vitals.may_serve()
     }
 
-    /// Waits until the watchdog saw it closed; a moment late, so that [`Self::is_open`] has to be
-    /// asked as well.
+    /// Whether this master leads, in doubt or not.
+    #[must_use]
+    pub fn has_session(&self) -> bool {
+        self.vitals.has_session()
+    }
+
+    /// Whether this master leads, and holds its answers until it is sure of that again.
+    #[must_use]
+    pub fn is_in_doubt(&self) -> bool {
+        self.vitals.has_session() && !self.is_open()
+    }
+
+    /// Waits while this leader is in doubt. Returns whether the gate is open then.
+    pub async fn confirmed(&self) -> bool {
+        loop {
+            if self.is_open() {
+                return true;
+            }
+            // It gets every `notify_waiters` from its creation on (tokio's `Notify::notified`).
+            let ended = self.vitals.doubt_ended.notified();
+            if !self.vitals.has_session() {
+                return false;
+            }
+            if !self.is_open() {
+                ended.await;
+            }
+        }
+    }
+
+    /// Lets the simulator see that `what` leaves in the leader's name. Its clock stands still from
+    /// [`Self::confirmed`] to here, so the gate must be open.
+    pub fn witness(&self, what: &'static str) {
+        #[cfg(feature = "simulation")]
+        if regency_runtime::simulated() && self.is_in_doubt() {
+            crate::simulation::sent_in_doubt(what);
+        }
+        #[cfg(not(feature = "simulation"))]
+        let _ = what;
+    }
+
+    /// Waits until this leader steps down. Before that it may be in doubt, so [`Self::is_open`] has to be asked as
+    /// well.
     pub async fn closed(&mut self) {
         // An error says that this master stopped.
         let _ = self.open.wait_for(|open| !*open).await;
     }
 
-    /// Waits until the watchdog saw it open, or the term began.
+    /// Waits until this master begins to serve.
     pub async fn opened(&mut self) {
         if self.open.wait_for(|open| *open).await.is_err() {
             // This master stopped: it will not open any more.
@@ -173,10 +236,38 @@ impl ServingGate {
 mod tests {
     use super::*;
 
+    use crate::timing::Timing;
+
     const SUPPORT: Duration = Duration::from_millis(450);
 
+    fn timing(disk_stall_max: Duration) -> Arc<AdaptiveTiming> {
+        Arc::new(AdaptiveTiming::new(Timing::default(), disk_stall_max))
+    }
+
     fn vitals() -> Vitals {
-        Vitals::new(SUPPORT, Duration::from_secs(2), Arc::default())
+        Vitals::new(timing(Duration::from_secs(1)), Arc::default())
+    }
+
+    #[test]
+    fn a_doubt_holds_the_gate_until_a_majority_answers_or_the_leader_gives_up() {
+        use futures::FutureExt as _;
+
+        let vitals = Arc::new(vitals());
+        let gate = ServingGate::new(Arc::clone(&vitals), watch::channel(true).1);
+        assert_eq!(gate.confirmed().now_or_never(), Some(false));
+        vitals.set_leading(true);
+        for recovers in [true, false] {
+            vitals.quorum_answered(Some(SUPPORT * 2));
+            assert!(gate.is_in_doubt() && !gate.is_open());
+            let mut held = Box::pin(gate.confirmed());
+            assert_eq!((&mut held).now_or_never(), None);
+            if !recovers {
+                vitals.give_up();
+            }
+            vitals.core_answered();
+            vitals.quorum_answered(Some(Duration::ZERO));
+            assert_eq!(held.now_or_never(), Some(recovers));
+        }
     }
 
     #[test]
@@ -202,7 +293,7 @@ mod tests {
     #[test]
     fn a_disk_that_stands_still_closes_the_gate() {
         let disk = Arc::<DiskWatch>::default();
-        let vitals = Vitals::new(SUPPORT, Duration::from_millis(1), Arc::clone(&disk));
+        let vitals = Vitals::new(timing(Duration::from_micros(500)), Arc::clone(&disk));
         vitals.quorum_answered(Some(Duration::ZERO));
         assert_eq!(vitals.unfit_reason(now()), None);
         disk.wanted();

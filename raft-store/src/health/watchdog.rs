@@ -39,6 +39,7 @@ impl Watchdog {
             abort_after,
             reporter: Reporter::start()?,
             stalls: Stalls::default(),
+            doubt: None,
             told: now(),
         };
         let thread = PeriodicThread::start("watchdog", every, move |awake| watch.look(awake))?;
@@ -52,13 +53,15 @@ struct Watch {
     abort_after: Option<Duration>,
     reporter: Reporter,
     stalls: Stalls,
+    /// How long this thread ran since the leader fell into doubt.
+    doubt: Option<Duration>,
     told: Duration,
 }
 
 impl Watch {
     fn look(&mut self, awake: Duration) {
         let now = now();
-        self.look_at_gate(now);
+        self.look_at_doubt(now, awake);
         self.stalls.look(&self.vitals, awake);
         if now.saturating_sub(self.told) >= TELL_EVERY {
             self.told = now;
@@ -74,18 +77,27 @@ impl Watch {
         }
     }
 
-    /// Closes what must be closed, and opens it again.
-    fn look_at_gate(&self, now: Duration) {
-        let unfit_reason = self.vitals.unfit_reason(now);
-        let changed = self.gate.send_if_modified(|open| {
-            // Asked while nobody else can change it: the end of a term is never overwritten.
-            let changed = self.vitals.is_leading() && *open == unfit_reason.is_some();
-            *open ^= changed;
-            changed
-        });
-        if changed {
-            self.reporter
-                .send(unfit_reason.map_or(Report::Opened, Report::Closed));
+    /// Ends the session of a leader whose doubt has lasted too long.
+    fn look_at_doubt(&mut self, now: Duration, awake: Duration) {
+        if !self.vitals.has_session() {
+            self.doubt = None;
+            return;
+        }
+        let Some(reason) = self.vitals.unfit_reason(now) else {
+            if let Some(lasted) = self.doubt.take() {
+                self.reporter.send(Report::DoubtOver(lasted));
+            }
+            return;
+        };
+        if self.doubt.is_none() {
+            self.reporter.send(Report::Doubt(reason));
+        }
+        let lasted = self.doubt.map_or(Duration::ZERO, |lasted| lasted + awake);
+        self.doubt = Some(lasted);
+        if lasted >= self.vitals.timing().in_force().doubt_max() {
+            self.vitals.give_up();
+            self.gate.send_replace(false);
+            self.reporter.send(Report::Closed(reason));
         }
     }
 }
@@ -145,13 +157,15 @@ impl Stalls {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::adaptive_timing::AdaptiveTiming;
+    use crate::timing::Timing;
 
     const AWAKE: Duration = Duration::from_millis(10);
     const LIMIT: Duration = Duration::from_millis(95);
 
     fn vitals() -> Arc<Vitals> {
-        let support = Duration::from_millis(450);
-        let vitals = Vitals::new(support, Duration::from_secs(2), Arc::default());
+        let timing = AdaptiveTiming::new(Timing::default(), Duration::from_secs(1));
+        let vitals = Vitals::new(Arc::new(timing), Arc::default());
         vitals.quorum_answered(Some(Duration::ZERO));
         Arc::new(vitals)
     }
@@ -208,32 +222,30 @@ mod tests {
     }
 
     #[test]
-    fn the_gate_is_closed_and_opened_by_the_thread_alone() {
+    fn a_doubt_closes_the_gate_only_after_two_timeouts_in_which_the_watchdog_ran() {
         let vitals = vitals();
-        let (gate, mut open) = watch::channel(false);
-        let every = Duration::from_millis(1);
-        let watchdog = Watchdog::start(Arc::clone(&vitals), gate, every, None).expect("a thread");
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_time()
-            .build()
-            .expect("a runtime");
-        let mut until = |wanted: bool| {
-            let waiting = open.wait_for(|open| *open == wanted);
-            let waited = runtime.block_on(async {
-                tokio::time::timeout(Duration::from_secs(10), waiting)
-                    .await
-                    .map(|seen| seen.is_ok())
-            });
-            assert_eq!(waited, Ok(true), "not {wanted}");
+        let (gate, open) = watch::channel(true);
+        let mut watch = Watch {
+            vitals: Arc::clone(&vitals),
+            gate,
+            abort_after: None,
+            reporter: Reporter::start().expect("a thread"),
+            stalls: Stalls::default(),
+            doubt: None,
+            told: now(),
         };
         vitals.set_leading(true);
-        until(true);
-        vitals.quorum_answered(Some(Duration::from_secs(1)));
-        until(false);
-        assert!(!vitals.may_serve());
-        vitals.core_answered();
-        vitals.quorum_answered(Some(Duration::ZERO));
-        until(true);
-        drop(watchdog);
+        let (fresh, hour_later) = (now(), now() + Duration::from_secs(3600));
+        let n_looks = Timing::default().doubt_max().as_millis() / AWAKE.as_millis();
+        let doubt = |watch: &mut Watch| {
+            (0..n_looks).for_each(|_| watch.look_at_doubt(hour_later, AWAKE));
+            assert!(*open.borrow() && vitals.has_session());
+        };
+        doubt(&mut watch);
+        // The next doubt is counted from its own beginning.
+        watch.look_at_doubt(fresh - Duration::from_secs(1), AWAKE);
+        doubt(&mut watch);
+        watch.look_at_doubt(hour_later, AWAKE);
+        assert!(!*open.borrow() && !vitals.has_session());
     }
 }

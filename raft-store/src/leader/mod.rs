@@ -2,6 +2,7 @@
 
 mod begin_term;
 mod conditions;
+mod heartbeats;
 mod new_cluster;
 mod no_room;
 mod proposal;
@@ -13,6 +14,7 @@ mod term;
 mod transfer_target;
 
 pub(crate) use self::conditions::{Condition, Conditions};
+pub(crate) use self::heartbeats::Heartbeats;
 pub use self::no_room::NoRoom;
 pub(crate) use self::proposal::{WriteError, outcome, write};
 pub(crate) use self::read_index::ReadIndex;

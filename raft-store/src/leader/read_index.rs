@@ -29,14 +29,12 @@ type Reader = oneshot::Sender<Option<u64>>;
 pub(crate) struct ReadIndex(mpsc::UnboundedSender<Reader>);
 
 impl ReadIndex {
-    /// `patience` is how long a majority may take.
-    pub(crate) fn start(raft: Raft, networks: PeerNetworks, own: u64, patience: Duration) -> Self {
+    pub(crate) fn start(raft: Raft, networks: PeerNetworks, own: u64) -> Self {
         let (readers, mut waiting) = mpsc::unbounded_channel::<Reader>();
         let round = Round {
             raft,
             networks,
             own,
-            patience,
         };
         tokio::spawn(async move {
             let mut asking = Vec::new();
@@ -65,12 +63,16 @@ struct Round {
     raft: Raft,
     networks: PeerNetworks,
     own: u64,
-    patience: Duration,
 }
 
 impl Round {
+    /// How long a majority may take.
+    fn patience(&self) -> Duration {
+        self.networks.timing.in_force().read_patience()
+    }
+
     async fn run(&self) -> Option<u64> {
-        tokio::time::timeout(self.patience, self.confirm())
+        tokio::time::timeout(self.patience(), self.confirm())
             .await
             .ok()?
     }
@@ -120,7 +122,7 @@ impl Round {
         info: MemberInfo,
         vote: Vote,
     ) -> impl Future<Output = Option<u64>> + Send + 'static {
-        let (mut networks, patience) = (self.networks.clone(), self.patience);
+        let (mut networks, patience) = (self.networks.clone(), self.patience());
         async move {
             let mut network = networks.new_heartbeat_client(voter, &info).await;
             // An append without anything: the core answers it by its vote.

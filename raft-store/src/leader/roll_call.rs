@@ -339,7 +339,7 @@ pub(crate) fn timing_from_proto(timing: Option<&proto::Timing>) -> Option<Timing
         heartbeat: Duration::from_millis(timing.heartbeat_ms),
         election_min: Duration::from_millis(timing.election_min_ms),
         election_max: Duration::from_millis(timing.election_max_ms),
-        fast_election: true,
+        ..Timing::default()
     })
 }
 

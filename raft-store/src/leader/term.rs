@@ -2,8 +2,8 @@
 //!
 //! One task watches the consensus core. When this master is elected, it proposes `BeginTerm`; only
 //! when that entry is applied here, and while a majority answers, is the master called leader. It
-//! is no longer called so the moment the core says it was deposed, or when no majority answered for
-//! the largest election timeout: by then somebody else may lead.
+//! is no longer called so the moment the core says it was deposed, or when its doubt has lasted too
+//! long (`health`).
 
 use std::future::Future;
 use std::pin::Pin;
@@ -23,14 +23,14 @@ use tokio::sync::watch;
 use super::conditions::Conditions;
 use super::session::{Begun, Session};
 use super::takeover::{Look, Observer, Takeover};
-use super::transfer_target::transfer_target;
+use super::transfer_target::{has_follower_ahead, transfer_target};
+use crate::adaptive_timing::AdaptiveTiming;
 use crate::data_dir::identity::Identity;
 use crate::health::{UnfitReason, Vitals, last_quorum_ack};
 use crate::leadership::{LeaderContact, Leadership, Role};
 use crate::metrics;
 use crate::network::{Peers, RolledBack};
 use crate::state::{AppliedState, Raft};
-use crate::timing::Timing;
 use crate::types::StoredMembership;
 use crate::uptime::now;
 
@@ -45,14 +45,12 @@ pub(crate) struct TermTask {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) contact: Arc<LeaderContact>,
     pub(crate) vitals: Arc<Vitals>,
-    /// How long one group of writes may take before a successor is looked for.
-    pub(crate) disk_stall_max: Duration,
     /// What clients' callers go by; closed before the end of a term is told to anybody.
     pub(crate) gate: watch::Sender<bool>,
     pub(crate) conditions: Arc<Conditions>,
     pub(crate) states: watch::Receiver<Arc<AppliedState>>,
     pub(crate) master: MasterInfo,
-    pub(crate) timing: Timing,
+    pub(crate) timing: Arc<AdaptiveTiming>,
     pub(crate) leadership: watch::Sender<Leadership>,
     pub(crate) session: watch::Sender<Option<Session>>,
     pub(crate) halted: watch::Sender<Option<String>>,
@@ -80,7 +78,8 @@ impl TermTask {
     pub(crate) async fn run(self) {
         let mut server = self.raft.server_metrics();
         // Between changes, leases run out and failures happen.
-        let mut tick = tokio::time::interval(self.timing.look_every());
+        let configured = self.timing.configured();
+        let mut tick = tokio::time::interval(configured.look_every());
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
         let mut beginning: Option<(u64, Beginning)> = None;
         let mut begun: Option<Begun> = None;
@@ -88,7 +87,7 @@ impl TermTask {
         // The terms in which this leader found a successor for its stalled disk, and found none.
         let (mut relieved_in, mut stuck_in) = (0, 0);
         let mut next_try: Option<Instant> = None;
-        let (settle, silence_min) = (self.timing.heartbeat, self.timing.election_min);
+        let (settle, silence_min) = (configured.heartbeat, configured.election_min);
         let mut observer = Observer::new(self.master.node, settle, silence_min);
         let (mut former, mut takeover) = (None, None);
         loop {
@@ -115,13 +114,16 @@ impl TermTask {
                 observer.serves(view.unfit);
             }
             self.publish(&view, begun, takeover.as_ref());
-            let stalled = view.elected && self.vitals.disk().busy_for() > self.disk_stall_max;
+            let stalled =
+                view.elected && self.vitals.disk().busy_for() > self.timing.disk_stall_max();
             let crowded = begun.is_some() && !self.conditions.has_room(self.master.node);
             if crowded && next_try.is_none_or(|at| Instant::now() >= at) {
                 next_try = Some(Instant::now() + ASK_FOR_ROOM_EVERY);
                 self.ask_for_room();
             }
-            if stalled && relieved_in != view.term {
+            // Masters that share a disk stall together, and then a change of leader helps nobody.
+            let is_worse = || view.unfit.is_some() || has_follower_ahead(&self.raft);
+            if stalled && relieved_in != view.term && is_worse() {
                 if self.ask_to_be_relieved(stuck_in != view.term) {
                     relieved_in = view.term;
                 } else {
@@ -236,7 +238,14 @@ impl TermTask {
 
     fn publish(&self, view: &View, begun: Option<Begun>, takeover: Option<&Takeover>) {
         let own = self.master.node;
-        let serving = begun.filter(|_| view.elected && view.unfit.is_none());
+        let is_fit = match self.vitals.is_leading() {
+            true => self.vitals.has_session(),
+            false => view.unfit.is_none(),
+        };
+        let serving = begun.filter(|_| view.elected && is_fit);
+        if view.elected && self.vitals.is_leading() && !is_fit {
+            self.timing.leader_lost();
+        }
         let node = view.leader.map(NodeId);
         let (role, leader) = match (serving, node) {
             (Some(_), _) => (Role::Leader, Some(own)),
@@ -246,7 +255,7 @@ impl TermTask {
                     && self
                         .contact
                         .age()
-                        .is_some_and(|age| age <= self.timing.leader_silence_max()) =>
+                        .is_some_and(|age| age <= self.timing.in_force().leader_silence_max()) =>
             {
                 (Role::Follower, Some(node))
             }
@@ -287,7 +296,7 @@ impl TermTask {
             if next.leader.is_none()
                 && let Some(silent) = now.leader_other_than(own)
                 && let Some(age) = self.contact.age()
-                && age >= self.timing.election_min
+                && age >= self.timing.configured().election_min
             {
                 ClusterEvent::LeaderSilent {
                     leader: silent.0,
@@ -317,7 +326,7 @@ impl TermTask {
     /// Hands leadership over because the disk stands still. `false` when there is nobody to hand it to
     /// at the moment. `news`: that was not said yet.
     fn ask_to_be_relieved(&self, news: bool) -> bool {
-        let heir = transfer_target(&self.raft, &self.conditions, &self.timing);
+        let heir = transfer_target(&self.raft, &self.conditions, &self.timing.in_force());
         if news || heir.is_some() {
             tracing::error!(
                 busy_ms =
@@ -334,7 +343,7 @@ impl TermTask {
 
     /// Hands leadership to a voter with room on its disk, if there is one.
     fn ask_for_room(&self) {
-        let heir = transfer_target(&self.raft, &self.conditions, &self.timing);
+        let heir = transfer_target(&self.raft, &self.conditions, &self.timing.in_force());
         let Some(heir) = heir.filter(|heir| self.conditions.has_room(*heir)) else {
             return;
         };

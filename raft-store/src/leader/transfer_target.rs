@@ -45,6 +45,17 @@ pub(crate) fn transfer_target(
     best(candidates, timing)
 }
 
+/// Whether a follower has entries on its disk that this leader has not. The library's progress of replication
+/// includes the leader (`update_local_progress` in openraft's `src/engine/handler/replication_handler/mod.rs`).
+pub(super) fn has_follower_ahead(raft: &Raft) -> bool {
+    let metrics = raft.metrics();
+    let metrics = metrics.borrow_watched();
+    metrics.replication.as_ref().is_some_and(|durable| {
+        let own = durable.get(&metrics.id).copied().flatten();
+        durable.values().any(|other| *other > own)
+    })
+}
+
 /// Who answers comes before who may be gone, then who has room on its disk, then who has most of the
 /// log.
 fn best(candidates: impl Iterator<Item = Candidate>, timing: &Timing) -> Option<NodeId> {

@@ -97,7 +97,7 @@ impl Consensus {
 
     /// The same, with the entry that a change has to be based on.
     pub(super) fn members_at(&self) -> (Members, Option<LogId>) {
-        let silence_max = self.autopilot_config().silence_max(&self.timing());
+        let silence_max = self.autopilot_config().silence_max(&self.timing_in_force());
         let own = self.node();
         let former = self.state().get().former.clone();
         // A copy: who holds the original makes the core wait as soon as it has news.

@@ -44,7 +44,7 @@ impl PeerNetwork {
             return Ok(None);
         };
         let vote = first.vote;
-        let first = convert::append_to_proto(&first, Some(self.envelope()?));
+        let first = convert::append_to_proto(&first, Some(self.envelope()?), self.timing.level());
         let mut client = self.client(self.purpose)?;
         // The library's stream of requests is not handed to the transport: when the answers are
         // dropped, it must be gone at once, because its successor waits for what it holds.
@@ -53,7 +53,7 @@ impl PeerNetwork {
         // There is room: nothing was sent yet.
         let _ = outgoing.try_send(first);
         let opened = tokio::time::timeout(
-            self.append_patience,
+            self.append_patience(),
             client.append(ReceiverStream::new(body)),
         );
         let answers = match opened.await {
@@ -61,7 +61,7 @@ impl PeerNetwork {
             Ok(Err(status)) => return Err(self.failed(&status)),
             Err(_) => {
                 self.timed_out(self.purpose);
-                return Err(self.timeout(RPCTypes::AppendEntries, self.append_patience));
+                return Err(self.timeout(RPCTypes::AppendEntries, self.append_patience()));
             }
         };
         Ok(Some(Appends {
@@ -133,12 +133,12 @@ where
                 answer = self.answers.message() => return self.answered(answer),
                 () = sleep_until(held_until), if held_until.is_some() => self.send_held(),
                 () = sleep_until(not_before), if not_before.is_some() => self.not_before = None,
-                () = tokio::time::sleep(self.network.append_patience / 6), if self.in_flight > 0 => {
+                () = tokio::time::sleep(self.network.append_patience() / 6), if self.in_flight > 0 => {
                     let network = self.network;
-                    if self.progress.elapsed() > network.append_patience {
+                    if self.progress.elapsed() > network.append_patience() {
                         network.timed_out(network.purpose);
                         return Some(Err(
-                            network.timeout(RPCTypes::AppendEntries, network.append_patience)
+                            network.timeout(RPCTypes::AppendEntries, network.append_patience())
                         ));
                     }
                 }
@@ -157,7 +157,7 @@ where
             self.progress = Instant::now();
         }
         self.in_flight += 1;
-        let message = convert::append_to_proto(request, None);
+        let message = convert::append_to_proto(request, None, self.network.timing.level());
         let sent = match &self.outgoing {
             Some(outgoing) => outgoing.try_send(message).is_ok(),
             None => false,
@@ -195,6 +195,9 @@ where
                 self.in_flight = self.in_flight.saturating_sub(1);
                 self.progress = Instant::now();
                 network.answered(network.purpose);
+                network
+                    .timing
+                    .follower_has(network.target.node, answer.timing_level);
                 if !self.is_kept(&answer) {
                     return Some(Err(rolled_back()));
                 }

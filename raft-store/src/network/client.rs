@@ -38,6 +38,7 @@ use tonic::transport::Channel;
 use super::gate::Gate;
 use super::pace::Pace;
 use super::peers::{Peers, Purpose};
+use crate::adaptive_timing::AdaptiveTiming;
 use crate::convert;
 use crate::snapshot::{Outgoing, SnapshotFile, Transfer};
 use crate::types::{Member, MemberInfo, TypeConfig, Vote};
@@ -57,8 +58,7 @@ pub(super) fn client(channel: Channel) -> RaftClient<Channel> {
 pub(crate) struct PeerNetworks {
     pub(crate) gate: Arc<Gate>,
     pub(crate) peers: Arc<Peers>,
-    /// How long an append may stay unanswered while nothing else is answered either.
-    pub(crate) append_patience: Duration,
+    pub(crate) timing: Arc<AdaptiveTiming>,
     pub(crate) outgoing: Arc<Outgoing>,
     pub(crate) pace: Arc<Pace>,
 }
@@ -76,7 +76,7 @@ impl PeerNetworks {
             peers: Arc::clone(&self.peers),
             target,
             purpose,
-            append_patience: self.append_patience,
+            timing: Arc::clone(&self.timing),
             outgoing: Arc::clone(&self.outgoing),
             pace: Arc::clone(&self.pace),
             transfer: None,
@@ -109,7 +109,7 @@ pub(crate) struct PeerNetwork {
     known: MemberInfo,
     pub(super) address: String,
     pub(super) purpose: Purpose,
-    pub(super) append_patience: Duration,
+    pub(super) timing: Arc<AdaptiveTiming>,
     pub(super) outgoing: Arc<Outgoing>,
     pub(super) pace: Arc<Pace>,
     /// The snapshot on its way, until it arrived.
@@ -117,6 +117,11 @@ pub(crate) struct PeerNetwork {
 }
 
 impl PeerNetwork {
+    /// How long an append may stay unanswered while nothing else is answered either.
+    pub(super) fn append_patience(&self) -> Duration {
+        self.timing.in_force().append_patience()
+    }
+
     /// Looks where the member is now. The library keeps this for as long as a leader leads.
     pub(super) fn look_up(&mut self) {
         self.address = self.peers.raft_address(self.target.node, &self.known);

@@ -5,7 +5,7 @@
 //! less, and masters that share processors or a disk with anybody leave them more of both.
 //!
 //! Which followers these are does not change with every answer: they are those with the highest ids. The others have
-//! everything that is committed, and are the first to campaign when the leader is lost (`fast_election`). As soon
+//! everything that is committed, and are the first to campaign when the leader is lost (`election`). As soon
 //! as one of those does not keep up, nobody's requests wait.
 
 use std::collections::{BTreeMap, BTreeSet};

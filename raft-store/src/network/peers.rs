@@ -7,6 +7,7 @@ use std::sync::{Mutex, MutexGuard};
 use regency_rpc::{AddressError, ChannelSettings, channel};
 use regency_tls::{Expected, Mode, Tls};
 use regency_types::NodeId;
+use tokio::runtime::Handle;
 use tonic::transport::Channel;
 
 use super::addresses::{Addresses, WrongPeer};
@@ -39,6 +40,9 @@ type Key = (String, Option<NodeId>, Purpose);
 pub(crate) struct Peers {
     configured: BTreeMap<NodeId, PeerSpec>,
     tls: Tls,
+    /// That of replication. A channel is driven by the runtime on which it was made (`connect_with_connector_lazy` in
+    /// tonic's `src/transport/channel/endpoint.rs` spawns its worker), whoever asks for it first.
+    runtime: Handle,
     channels: Mutex<HashMap<Key, Kept>>,
     /// Where members were found.
     pub(crate) addresses: Addresses,
@@ -55,6 +59,7 @@ struct Kept {
 }
 
 impl Peers {
+    /// To be called on the runtime of replication.
     pub(crate) fn new(configured: &[PeerSpec], tls: Tls) -> Self {
         Self {
             configured: configured
@@ -62,6 +67,7 @@ impl Peers {
                 .map(|peer| (peer.id, peer.clone()))
                 .collect(),
             tls,
+            runtime: Handle::current(),
             channels: Mutex::default(),
             addresses: Addresses::default(),
             high_water: HighWaterMarks::default(),
@@ -168,6 +174,7 @@ impl Peers {
             connector: self.tls.connector(expected),
             ..ChannelSettings::default()
         };
+        let _on_replication = self.runtime.enter();
         let channel = channel(address, &settings)?;
         channels.insert(
             key,
@@ -238,8 +245,32 @@ mod tests {
         assert_eq!(peers.lock().len(), 0);
     }
 
-    #[test]
-    fn a_configured_address_wins_over_a_known_one() {
+    #[tokio::test]
+    async fn a_channel_works_when_the_runtime_that_asked_for_it_does_not() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await;
+        let listener = listener.expect("loopback");
+        let address = listener.local_addr().expect("bound").to_string();
+        let peers = Peers::new(&[], Tls::default());
+        // Nobody ever drives it.
+        let blocked = tokio::runtime::Builder::new_current_thread().build();
+        let blocked = blocked.expect("a runtime");
+        let channel = {
+            let _entered = blocked.enter();
+            peers.channel(&address, None, Purpose::Control)
+        };
+        let mut client = crate::network::client::client(channel.expect("address"));
+        let request = regency_rpc::proto::regency::raft::v1::IdentifyRequest::default();
+        let connected = tokio::select! {
+            _ = client.identify(request) => false,
+            accepted = listener.accept() => accepted.is_ok(),
+            () = tokio::time::sleep(std::time::Duration::from_secs(20)) => false,
+        };
+        blocked.shutdown_background();
+        assert!(connected);
+    }
+
+    #[tokio::test]
+    async fn a_configured_address_wins_over_a_known_one() {
         let peers = Peers::new(
             &[PeerSpec {
                 id: NodeId(1),

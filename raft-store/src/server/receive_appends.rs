@@ -99,6 +99,7 @@ impl RaftService {
         // they would stand in front of votes.
         let full = self.space.is_full();
         if follows(raft, &message) {
+            self.timing.leader_has(message.timing_level);
             if let Some(committed) = &message.committed {
                 self.contact.committed(committed.index, self.gate.applied());
             }
@@ -168,7 +169,7 @@ impl RaftService {
         if !matches!(result, Err(StreamAppendError::HigherVote(_))) {
             self.contact.heard();
         }
-        let answer = convert::appended_to_proto(result);
+        let answer = convert::appended_to_proto(result, self.timing.level());
         answers.send(Ok(answer)).await.is_ok()
     }
 }

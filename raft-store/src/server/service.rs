@@ -15,9 +15,10 @@ use regency_types::NodeId;
 use tokio::sync::watch;
 use tonic::{Request, Response, Status, Streaming};
 
+use crate::adaptive_timing::AdaptiveTiming;
 use crate::convert::{self, ConvertError};
 use crate::disk::Space;
-use crate::fast_election::Evidence;
+use crate::election::Evidence;
 use crate::health::Vitals;
 use crate::leader::{ReadIndex, timing_to_proto};
 use crate::leadership::{LeaderContact, Leadership};
@@ -25,7 +26,6 @@ use crate::log::Durable;
 use crate::network::{Gate, Peers};
 use crate::snapshot::SnapshotStore;
 use crate::state::{Audit, Raft};
-use crate::timing::Timing;
 use crate::types::{Member, MemberInfo, Membership, StoredMembership};
 
 /// Where the consensus core will be once it runs. Calls before that are turned away.
@@ -53,7 +53,7 @@ pub(crate) struct RaftService {
     pub(crate) own: MemberInfo,
     /// Whether it listens on the ports that it names there.
     pub(crate) listens_there: bool,
-    pub(crate) timing: Timing,
+    pub(crate) timing: Arc<AdaptiveTiming>,
     pub(crate) version: String,
     /// This run of the process.
     pub(crate) process: u128,
@@ -179,7 +179,7 @@ impl RaftRpc for RaftService {
             members: members.map(convert::member_to_proto).collect(),
             former_members: self.gate.former().to_proto(),
             process: self.process.to_be_bytes().to_vec().into(),
-            timing: Some(timing_to_proto(&self.timing)),
+            timing: Some(timing_to_proto(&self.timing.configured())),
             membership_index: committed.log_id().as_ref().map_or(0, |at| at.index),
             feature_level_max: self.level_max,
             disk_room: Some(convert::room_to_proto(&self.space.room())),

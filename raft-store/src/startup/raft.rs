@@ -7,6 +7,7 @@ use regency_log_engine::failpoint;
 use tokio::sync::watch;
 
 use super::error::StartError;
+use crate::adaptive_timing::AdaptiveTiming;
 use crate::config::{Config, LogConfig};
 use crate::data_dir::identity::Identity;
 use crate::log::LogStore;
@@ -21,7 +22,13 @@ pub(super) fn library_config(
     log: &LogConfig,
 ) -> Result<openraft::Config, StartError> {
     let ms = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
+    // To the library these are only patience: for an answer to a heartbeat or a vote, and for its lease. When to
+    // send and when to campaign is decided by `ticker`.
+    let timing = timing.ceiling();
     openraft::Config {
+        enable_tick: false,
+        enable_heartbeat: false,
+        enable_elect: false,
         cluster_name: "regency".to_owned(),
         heartbeat_interval: ms(timing.heartbeat),
         election_timeout_min: ms(timing.election_min),
@@ -30,7 +37,7 @@ pub(super) fn library_config(
         snapshot_policy: openraft::SnapshotPolicy::LogsSinceLast(log.snapshot_every_entries),
         // What is in a snapshot is removed from the log by `LogBound`.
         max_in_snapshot_log_to_keep: u64::MAX,
-        quorum_loss_probe_interval: Some(ms(timing.quorum_loss_probe())),
+        quorum_loss_probe_interval: None,
         enable_pre_vote: Some(true),
         enable_leader_restore: Some(false),
         allow_log_reversion: Some(false),
@@ -57,11 +64,12 @@ pub(super) fn networks(
     identity: &Arc<Identity>,
     states: watch::Receiver<Arc<AppliedState>>,
     outgoing: &Arc<Outgoing>,
+    timing: &Arc<AdaptiveTiming>,
 ) -> PeerNetworks {
     PeerNetworks {
         gate: Arc::new(Gate::new(Arc::clone(identity), states)),
         peers: Arc::new(Peers::new(&config.peers, config.listener.tls().clone())),
-        append_patience: config.timing.append_patience(),
+        timing: Arc::clone(timing),
         outgoing: Arc::clone(outgoing),
         pace: Arc::new(Pace::default()),
     }

@@ -10,11 +10,12 @@ use super::error::StartError;
 use super::storage::Storage;
 use super::tasks::{self, Tasks, Terms};
 use super::{open, plain_peers, raft, wrong_cluster};
+use crate::adaptive_timing::AdaptiveTiming;
 use crate::config::{Config, ConfigError};
 use crate::consensus::{Consensus, Inner};
 use crate::data_dir::identity::Identity;
-use crate::fast_election::Evidence;
-use crate::health::{STOP_FACTOR, ServingGate, StartProgress, StartWatch, Step, Vitals};
+use crate::election::Evidence;
+use crate::health::{ServingGate, StartProgress, StartWatch, Step, Vitals};
 use crate::leader::{Conditions, ReadIndex};
 use crate::leadership::LeaderContact;
 use crate::level::Program;
@@ -88,11 +89,9 @@ impl Consensus {
         let library = raft::library_config(&config.timing, &config.log)?;
         let opened = open::open_aside(&config, &mint, &progress).await?;
         let stored = Storage::new(opened, &config, progress.pieces())?;
-        let vitals = Arc::new(Vitals::new(
-            config.timing.support_max(),
-            config.limits.disk_stall_max * STOP_FACTOR,
-            stored.log.watch(),
-        ));
+        let timing = AdaptiveTiming::new(config.timing, config.limits.disk_stall_max);
+        let timing = Arc::new(timing);
+        let vitals = Arc::new(Vitals::new(Arc::clone(&timing), stored.log.watch()));
         gauges::limits(&config.limits, &config.log);
         let in_flight = tasks::gauges(&config.limits, &stored.log, &stored.effects);
         let (log, read_in) = (stored.log.gauge(), stored.read_in);
@@ -100,7 +99,13 @@ impl Consensus {
         let states = stored.machine.states();
         let newest = stored.machine.newest();
         let identity = stored.identity;
-        let networks = raft::networks(&config, &identity, states.clone(), &stored.outgoing);
+        let networks = raft::networks(
+            &config,
+            &identity,
+            states.clone(),
+            &stored.outgoing,
+            &timing,
+        );
         networks.peers.high_water.begin(OwnDisk {
             identity: Arc::clone(&identity),
             log: stored.log.gauge(),
@@ -131,21 +136,16 @@ impl Consensus {
             version: config.version.clone(),
             feature_level_max: config.log.feature_level_max,
         };
-        let read_index = ReadIndex::start(
-            raft.clone(),
-            networks.clone(),
-            config.node.0,
-            config.timing.read_patience(),
-        );
+        let read_index = ReadIndex::start(raft.clone(), networks.clone(), config.node.0);
         let tasks = Tasks {
             raft,
             networks,
             read_index,
-            timing: config.timing,
+            timing: Arc::clone(&timing),
             own: own_info(&config, &identity)?,
             ip: config.ip,
             identity,
-            evidence: Arc::new(Evidence::new(Arc::clone(&contact), &config.timing)),
+            evidence: Arc::new(Evidence::new(Arc::clone(&contact), Arc::clone(&timing))),
             contact,
             conditions: Conditions::new(config.node, program, Arc::clone(&stored.space)),
             vitals,
@@ -154,6 +154,7 @@ impl Consensus {
             may_move: config.listens.is_some(),
             listens_there: config.listens_there(),
         };
+        tasks.tick();
         tasks.look_for_broken_connections();
         tasks.bound_the_log(measured, raft::log_bounds(&config.log));
         let disagreements = tasks.call_the_roll(stored.audit.every_entries());
@@ -162,12 +163,7 @@ impl Consensus {
             leadership,
             session,
             halted,
-        } = tasks.follow_terms(
-            Arc::clone(&clock),
-            config.process,
-            config.limits.disk_stall_max,
-            gate.clone(),
-        );
+        } = tasks.follow_terms(Arc::clone(&clock), config.process, gate.clone());
         let stop_server = tasks.serve(
             config.listener,
             config.process,
@@ -188,7 +184,7 @@ impl Consensus {
             networks: tasks.networks,
             read_index: tasks.read_index,
             clock,
-            timing: config.timing,
+            timing,
             limits: config.limits,
             in_flight,
             proposals: AtomicUsize::new(0),

@@ -11,14 +11,17 @@ use tokio::sync::{Semaphore, watch};
 
 use super::bootstrap::Bootstrap;
 use super::error::StartError;
+use crate::adaptive_timing::AdaptiveTiming;
 use crate::config::Limits;
 use crate::consensus::PERMIT_BYTES;
 use crate::data_dir::identity::Identity;
 use crate::disk::Space;
-use crate::fast_election::{Evidence, FastElection};
+use crate::election::{ElectionTimer, Evidence, FastElection};
 use crate::gauges::Gauges;
 use crate::health::{Vitals, Watchdog, pulse};
-use crate::leader::{Conditions, Disagreements, ReadIndex, RollCall, Session, TermTask};
+use crate::leader::{
+    Conditions, Disagreements, Heartbeats, ReadIndex, RollCall, Session, TermTask,
+};
 use crate::leadership::{LeaderContact, Leadership};
 use crate::log::{Durable, LogGauge, LogStore};
 use crate::log_bound::{Bounds, LogBound};
@@ -26,7 +29,7 @@ use crate::network::PeerNetworks;
 use crate::server::{RaftService, Slot};
 use crate::snapshot::SnapshotStore;
 use crate::state::{AppliedState, Audit, CommitAge, EffectSink, Raft};
-use crate::timing::Timing;
+use crate::ticker::Ticker;
 use crate::types::MemberInfo;
 
 /// What of this master's storage others ask about or write to.
@@ -60,7 +63,7 @@ pub(super) struct Tasks {
     pub(super) identity: Arc<Identity>,
     pub(super) networks: PeerNetworks,
     pub(super) read_index: ReadIndex,
-    pub(super) timing: Timing,
+    pub(super) timing: Arc<AdaptiveTiming>,
     pub(super) own: MemberInfo,
     /// Where clients reach this master.
     pub(super) ip: Option<IpAddr>,
@@ -84,9 +87,28 @@ pub(super) struct Terms {
 }
 
 impl Tasks {
+    /// Sends heartbeats, and campaigns after a silence.
+    pub(super) fn tick(&self) {
+        tokio::spawn(
+            Ticker {
+                raft: self.raft.clone(),
+                timing: Arc::clone(&self.timing),
+                vitals: Arc::clone(&self.vitals),
+                heartbeats: Heartbeats::new(self.raft.clone(), Arc::clone(&self.timing)),
+                election: ElectionTimer::new(
+                    self.raft.clone(),
+                    self.networks.clone(),
+                    Arc::clone(&self.contact),
+                    Arc::clone(&self.evidence),
+                ),
+            }
+            .run(),
+        );
+    }
+
     /// Sees that a leader is gone by its connections.
     pub(super) fn look_for_broken_connections(&self) {
-        if !self.timing.fast_election {
+        if !self.timing.configured().fast_election {
             return;
         }
         tokio::spawn(
@@ -95,7 +117,7 @@ impl Tasks {
                 own: self.identity.member(),
                 networks: self.networks.clone(),
                 evidence: Arc::clone(&self.evidence),
-                timing: self.timing,
+                timing: Arc::clone(&self.timing),
             }
             .run(),
         );
@@ -109,7 +131,7 @@ impl Tasks {
                 raft: self.raft.clone(),
                 own: self.identity.member(),
                 networks: self.networks.clone(),
-                timing: self.timing,
+                timing: self.timing.configured(),
                 state_hash_every_entries,
                 disagreements: Arc::clone(&disagreements),
                 conditions: Arc::clone(&self.conditions),
@@ -163,7 +185,7 @@ impl Tasks {
             stopping: stopping.clone(),
             own: self.own.clone(),
             listens_there: self.listens_there,
-            timing: self.timing,
+            timing: Arc::clone(&self.timing),
             version: program.version.clone(),
             process,
         };
@@ -184,7 +206,6 @@ impl Tasks {
         &self,
         clock: Arc<dyn Clock>,
         process: u128,
-        disk_stall_max: Duration,
         gate: watch::Sender<bool>,
     ) -> Terms {
         let (leadership, leadership_rx) = watch::channel(Leadership::nobody());
@@ -199,7 +220,6 @@ impl Tasks {
                 clock,
                 contact: Arc::clone(&self.contact),
                 vitals: Arc::clone(&self.vitals),
-                disk_stall_max,
                 gate,
                 conditions: Arc::clone(&self.conditions),
                 states: self.states.clone(),
@@ -212,7 +232,7 @@ impl Tasks {
                     agent: self.own.agent.clone(),
                     version: self.conditions.own_program().version.clone(),
                 },
-                timing: self.timing,
+                timing: Arc::clone(&self.timing),
                 leadership,
                 session,
                 halted,
@@ -248,7 +268,7 @@ impl Tasks {
         gate: watch::Sender<bool>,
         abort_after: Option<Duration>,
     ) -> Result<Watchdog, StartError> {
-        let every = self.timing.look_every();
+        let every = self.timing.configured().look_every();
         let own = self.identity.member().node;
         let vitals = &self.vitals;
         tokio::spawn(pulse(self.raft.clone(), own, Arc::clone(vitals), every));

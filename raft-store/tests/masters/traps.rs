@@ -17,6 +17,7 @@ const SLOW: Timing = Timing {
     election_min: Duration::from_millis(2000),
     election_max: Duration::from_millis(2200),
     fast_election: true,
+    adaptive: true,
 };
 
 async fn linked(n: usize) -> Cluster {
@@ -277,6 +278,7 @@ async fn pre_votes_are_asked_so_a_partitioned_follower_deposes_nobody() {
         election_min: Duration::from_millis(700),
         election_max: Duration::from_millis(900),
         fast_election: false,
+        adaptive: true,
     };
     for i in 0..3 {
         cluster.start(i).await;

@@ -27,7 +27,7 @@ mod restart;
 mod rows;
 mod snapshot;
 mod system;
-mod table;
+pub(crate) mod table;
 mod targets;
 mod throughput;
 mod zookeeper;

@@ -27,7 +27,7 @@ pub(super) struct Counts {
 }
 
 /// Promises that need what is not in the simulator.
-const NOT_TRIED: [&str; 5] = ["I8", "I14", "I15", "I17", "I18"];
+const NOT_TRIED: [&str; 6] = ["I8", "I14", "I15", "I17", "I18", "I19"];
 
 pub(super) fn of(report: &Report, counts: &Counts, simulated_ms: u64) -> Outcome {
     let violation = match report.result {
@@ -43,6 +43,9 @@ pub(super) fn of(report: &Report, counts: &Counts, simulated_ms: u64) -> Outcome
     let violation = trouble
         .map(|trouble| ("harness".to_owned(), trouble))
         .or(violation);
+    let in_doubt = regency_raft_store::simulation::take_sent_in_doubt();
+    let in_doubt = in_doubt.map(|what| ("I7".to_owned(), format!("a leader in doubt sent {what}")));
+    let violation = violation.or(in_doubt);
     let history = &report.history;
     Outcome {
         violation,

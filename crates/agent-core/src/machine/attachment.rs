@@ -92,6 +92,9 @@ pub(super) fn received(
             executors::forget_committed(core, seq, cx);
         }
         MasterMessage::Ping { quorum_ack_age } => ping(core, quorum_ack_age, cx),
+        MasterMessage::PingSchedule { interval, timeout } => {
+            (attached.ping_interval, attached.ping_timeout) = (interval, timeout);
+        }
         MasterMessage::ResyncRequest { inventory } => reports::resync(core, stream, inventory, cx),
         MasterMessage::Shutdown(why) => removal::removed(core, why, cx),
         MasterMessage::DrainNotice(drain) => {

@@ -38,9 +38,7 @@ pub(crate) fn register(state: &mut State, command: &RegisterAgent) -> Applied {
     }
     let mut effects = Vec::new();
     let superseded: Vec<AgentId> = state
-        .agents
-        .values()
-        .filter(|a| a.spec.address == command.spec.address)
+        .agents_at(&command.spec.address)
         .map(|a| a.id.clone())
         .collect();
     for id in superseded {
@@ -50,38 +48,34 @@ pub(crate) fn register(state: &mut State, command: &RegisterAgent) -> Applied {
     }
     let id = cluster.agent_id(state.counters.agent);
     state.counters.agent += 1;
-    state.epochs.insert(command.epoch, id.clone());
-    state.agents.insert(
-        id.clone(),
-        Arc::new(Agent {
-            id: id.clone(),
-            epoch: command.epoch,
-            boot: command.boot,
-            spec: command.spec.clone(),
-            checkpointed: Resources::default(),
-            total: command.spec.total.clone(),
-            phase: AgentPhase::Registered,
-            suspect_since: None,
-            // It may be an agent of a former cluster that this state never knew.
-            inventory_due: !state.ancestors.is_empty(),
-            deactivated: false,
-            drain: None,
-            answers: OrdMap::new(),
-            registered: state.wall,
-            reregistered: None,
-            report_seq: 0,
-            command_seq: 0,
-            confirmed_seq: 0,
-            outbox: OrdMap::new(),
-            executors: OrdMap::new(),
-            allocated: Resources::default(),
-            offered: Resources::default(),
-            tasks: OrdSet::new(),
-            offers: OrdSet::new(),
-            inverse_offers: OrdSet::new(),
-        }),
-    );
-    effects.push(Effect::WakeAllocator);
+    state.insert_agent(Agent {
+        id: id.clone(),
+        epoch: command.epoch,
+        boot: command.boot,
+        spec: command.spec.clone(),
+        checkpointed: Resources::default(),
+        total: command.spec.total.clone(),
+        phase: AgentPhase::Registered,
+        suspect_since: None,
+        // It may be an agent of a former cluster that this state never knew.
+        inventory_due: !state.ancestors.is_empty(),
+        deactivated: false,
+        drain: None,
+        answers: OrdMap::new(),
+        registered: state.wall,
+        reregistered: None,
+        report_seq: 0,
+        command_seq: 0,
+        confirmed_seq: 0,
+        outbox: OrdMap::new(),
+        executors: OrdMap::new(),
+        allocated: Resources::default(),
+        offered: Resources::default(),
+        tasks: OrdSet::new(),
+        offers: OrdSet::new(),
+        inverse_offers: OrdSet::new(),
+    });
+    effects.push(Effect::ReofferAgent { agent: id.clone() });
     Applied::ok(Outcome::AgentRegistered { agent: id }, effects)
 }
 
@@ -108,8 +102,7 @@ pub(crate) fn remove(
     for key in &agent.tasks {
         lose_as(state, key, end, reason, message, effects);
     }
-    state.epochs.remove(&agent.epoch);
-    state.agents.remove(id);
+    state.remove_agent(id);
     state.owners.remove(&Owned::Agent(id.clone()));
     effects.push(Effect::SendFailure { agent: id.clone() });
     effects.push(Effect::DetachAgent { agent: id.clone() });
@@ -191,30 +184,29 @@ pub(crate) fn reregister(state: &mut State, command: &ReregisterAgent) -> Applie
         forget_filters(state, &command.agent);
     }
     let wall = state.wall;
-    let Some(agent) = state.agent_mut(&command.agent) else {
-        return Refusal::AgentUnknown(command.agent.clone()).into();
-    };
-    if moved {
-        // They were about another machine.
-        agent.answers = OrdMap::new();
-    }
-    agent.spec = command.spec.clone();
-    agent.total = total;
-    agent.boot = command.boot;
-    agent.suspect_since = None;
-    agent.reregistered = Some(wall);
-    let was_unreachable = !agent.is_registered();
-    agent.phase = AgentPhase::Registered;
-    if was_unreachable {
-        let tasks = agent.tasks.clone();
-        for key in &tasks {
+    state.update_agent(&command.agent, |agent| {
+        if moved {
+            // They were about another machine.
+            agent.answers = OrdMap::new();
+        }
+        agent.spec = command.spec.clone();
+        agent.total = total;
+        agent.boot = command.boot;
+        agent.suspect_since = None;
+        agent.reregistered = Some(wall);
+        agent.phase = AgentPhase::Registered;
+    });
+    if !agent.is_registered() {
+        for key in &agent.tasks {
             restore(state, key, &mut effects);
         }
     }
     effects.push(Effect::SyncAgent {
         agent: command.agent.clone(),
     });
-    effects.push(Effect::WakeAllocator);
+    effects.push(Effect::ReofferAgent {
+        agent: command.agent.clone(),
+    });
     Applied::ok(
         Outcome::AgentRegistered {
             agent: command.agent.clone(),
@@ -288,10 +280,10 @@ pub(crate) fn mark_unreachable(state: &mut State, command: &MarkAgentUnreachable
     let mut effects = Vec::new();
     rescind_all(state, &command.agent, &mut effects);
     let (now, wall) = (state.now, state.wall);
-    if let Some(agent) = state.agent_mut(&command.agent) {
+    state.update_agent(&command.agent, |agent| {
         agent.phase = AgentPhase::Unreachable { since: now, wall };
         withdraw_launches(agent, |_| true);
-    }
+    });
     for key in &agent.tasks {
         let Some(before) = state.tasks.get(key).map(|t| t.state) else {
             continue;

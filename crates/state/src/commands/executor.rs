@@ -12,7 +12,7 @@ use crate::command::{EndExecutors, ReportedExecutor, ResyncExecutors, ShutdownEx
 use crate::commands::accept::cx::AcceptCx;
 use crate::commands::agent::known;
 use crate::effect::Effect;
-use crate::model::{Agent, AgentCommand, AgentPhase, Executor, ExecutorKey, TaskExecutor};
+use crate::model::{AgentCommand, AgentPhase, Executor, ExecutorKey, TaskExecutor};
 use crate::outcome::{Outcome, Refusal};
 use crate::state::State;
 
@@ -94,7 +94,7 @@ pub(crate) fn of_task(
                 shutdown: false,
                 launched: now,
             };
-            insert(agent, executor);
+            state.insert_executor(&cx.agent, executor);
             instance
         }
     };
@@ -104,13 +104,6 @@ pub(crate) fn of_task(
     })
 }
 
-fn insert(agent: &mut Agent, executor: Executor) {
-    agent.allocated += &executor.resources;
-    agent
-        .executors
-        .insert(executor.key.clone(), Arc::new(executor));
-}
-
 /// Takes an executor off its agent, if it is still that instance.
 fn remove(
     state: &mut State,
@@ -118,11 +111,10 @@ fn remove(
     key: &ExecutorKey,
     instance: Generation,
 ) -> Option<Arc<Executor>> {
-    let record = state.agent_mut(agent)?;
-    if record.executors.get(key)?.instance != instance {
+    if state.agent(agent)?.executors.get(key)?.instance != instance {
         return None;
     }
-    let executor = record.executors.remove(key)?;
+    let executor = state.remove_executor(agent, key)?;
     state.free(agent, &executor.resources);
     Some(executor)
 }
@@ -288,9 +280,7 @@ fn take_over(state: &mut State, agent: &AgentId, reported: &ReportedExecutor) ->
         shutdown: false,
         launched: state.now,
     };
-    if let Some(agent) = state.agent_mut(agent) {
-        insert(agent, executor);
-    }
+    state.insert_executor(agent, executor);
     true
 }
 

@@ -1,6 +1,5 @@
 //! Filters: what a framework refused is not offered to it again for a while.
 
-use imbl::OrdMap;
 use regency_resources::Resources;
 use regency_types::{AgentId, DurationMs, FrameworkId};
 
@@ -44,30 +43,25 @@ pub(crate) fn add(
 pub(crate) fn expire(state: &mut State) -> Applied {
     let now = state.now;
     let mut n = 0;
-    let ids: Vec<FrameworkId> = state
-        .frameworks
-        .values()
-        .filter(|f| {
-            f.filters
-                .values()
-                .flatten()
-                .any(|filter| filter.until <= now)
-        })
-        .map(|f| f.id.clone())
-        .collect();
-    for id in ids {
+    let mut expired = Vec::new();
+    for framework in state.frameworks.values() {
+        for (agent, filters) in &framework.filters {
+            if filters.iter().any(|filter| filter.until <= now) {
+                expired.push((framework.id.clone(), agent.clone()));
+            }
+        }
+    }
+    for (id, agent) in expired {
         let Some(framework) = state.framework_mut(&id) else {
             continue;
         };
-        let mut kept = OrdMap::new();
-        for (agent, filters) in &framework.filters {
-            let rest: Vec<Filter> = filters.iter().filter(|f| f.until > now).cloned().collect();
-            n += (filters.len() - rest.len()) as u64;
-            if !rest.is_empty() {
-                kept.insert(agent.clone(), rest);
-            }
+        let mut filters = framework.filters.remove(&agent).unwrap_or_default();
+        let n_before = filters.len();
+        filters.retain(|filter| filter.until > now);
+        n += (n_before - filters.len()) as u64;
+        if !filters.is_empty() {
+            framework.filters.insert(agent, filters);
         }
-        framework.filters = kept;
     }
     Applied::ok(Outcome::Removed { n }, Vec::new())
 }

@@ -157,10 +157,10 @@ fn check_all(state: &State, machines: &[MachineId], down: bool, wrong: &str) -> 
 fn take_down(state: &mut State, id: &AgentId, effects: &mut Vec<Effect>) {
     rescind_all(state, id, effects);
     let since = state.now;
+    state.update_agent(id, |agent| agent.phase = AgentPhase::Down { since });
     let Some(agent) = state.agent_mut(id) else {
         return;
     };
-    agent.phase = AgentPhase::Down { since };
     agent.suspect_since = None;
     withdraw_launches(agent, |_| true);
     let (tasks, executors) = (agent.tasks.clone(), agent.executors.clone());

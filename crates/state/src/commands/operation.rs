@@ -247,7 +247,6 @@ fn change_agent(
         .with_checkpointed(&checkpointed)
         .map_err(|shortage| format!("The agent does not have these resources: {shortage}"))?;
     agent.checkpointed = checkpointed;
-    agent.total = total;
     if let ResourceOperation::Destroy(volumes) = operation {
         for entry in volumes.entries() {
             agent.push(AgentCommand::DestroyVolume {
@@ -255,6 +254,7 @@ fn change_agent(
             });
         }
     }
+    state.update_agent(id, |agent| agent.total = total);
     Ok(())
 }
 
@@ -285,10 +285,10 @@ pub(crate) fn make_room(state: &mut State, id: &AgentId, needs: &Resources) -> b
     let (true, true, Ok(total)) = (fits, conversion::are_unique(&checkpointed), total) else {
         return false;
     };
-    if let Some(agent) = state.agent_mut(id) {
+    state.update_agent(id, |agent| {
         agent.checkpointed = checkpointed;
         agent.total = total;
-    }
+    });
     true
 }
 

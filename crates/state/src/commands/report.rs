@@ -89,7 +89,9 @@ pub(crate) fn resync(state: &mut State, command: &ResyncAgent) -> Applied {
     effects.push(Effect::SyncAgent {
         agent: command.agent.clone(),
     });
-    effects.push(Effect::WakeAllocator);
+    effects.push(Effect::ReofferAgent {
+        agent: command.agent.clone(),
+    });
     let report_seq = state.agents.get(&command.agent).map_or(0, |a| a.report_seq);
     Applied::ok(Outcome::ReportsApplied { report_seq }, effects)
 }

@@ -87,6 +87,13 @@ impl Task {
     pub fn is_terminal(&self) -> bool {
         self.state.is_terminal()
     }
+
+    /// Whether it counts for its role's share and quota. One on an unreachable agent does not: a framework may
+    /// replace it.
+    #[must_use]
+    pub fn is_charged(&self) -> bool {
+        !self.is_terminal() && self.state != TaskState::Unreachable
+    }
 }
 
 /// Why a master says something of a task by itself. The names are those of

@@ -124,6 +124,7 @@ impl State {
             }
             shown.agents.insert(id.clone(), Arc::new(agent));
         }
+        shown.indexes = super::indexes::Indexes::of(&shown);
         if !visible.maintenance_schedule() {
             shown.windows = Vector::new();
         }

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use regency_resources::Resources;
+use regency_resources::{Resources, Sign};
 use regency_types::{AgentEpoch, AgentId, ClusterTime, FrameworkId};
 
 use crate::bounds;
-use crate::model::{Agent, Executor};
+use crate::model::{Agent, Executor, ExecutorKey};
 use crate::state::State;
 
 impl State {
@@ -27,12 +27,26 @@ impl State {
         self.agents.values()
     }
 
+    /// How many those are.
+    #[must_use]
+    pub fn n_agents(&self) -> usize {
+        self.agents.len()
+    }
+
+    /// The agents with this address, in the order of their ids.
+    pub fn agents_at(&self, address: &str) -> impl Iterator<Item = &Arc<Agent>> {
+        let ids = self.indexes.agents_at(address).iter();
+        ids.filter_map(|id| self.agents.get(id))
+    }
+
     /// The executors of a framework, in the order of their agents.
     pub fn executors_of<'a>(
         &'a self,
         framework: &'a FrameworkId,
     ) -> impl Iterator<Item = (&'a AgentId, &'a Arc<Executor>)> {
-        self.agents.values().flat_map(move |agent| {
+        let agents = self.indexes.executor_agents(framework);
+        let agents = agents.filter_map(|id| self.agents.get(id));
+        agents.flat_map(move |agent| {
             let executors = agent.executors.values();
             let own = executors.filter(move |e| e.key.framework == *framework);
             own.map(move |executor| (&agent.id, executor))
@@ -56,8 +70,57 @@ impl State {
         self.gone.len()
     }
 
+    /// Not for what [`Self::update_agent`] is for.
     pub(crate) fn agent_mut(&mut self, id: &AgentId) -> Option<&mut Agent> {
         self.agents.get_mut(id).map(Arc::make_mut)
+    }
+
+    /// Changes what the indexes count of an agent: its address, total or phase.
+    pub(crate) fn update_agent<T>(
+        &mut self,
+        id: &AgentId,
+        change: impl FnOnce(&mut Agent) -> T,
+    ) -> Option<T> {
+        let agent = Arc::make_mut(self.agents.get_mut(id)?);
+        self.indexes.agent(Sign::Minus, agent);
+        let result = change(agent);
+        self.indexes.agent(Sign::Plus, agent);
+        Some(result)
+    }
+
+    /// Puts an executor that is not there yet on an agent.
+    pub(crate) fn insert_executor(&mut self, agent: &AgentId, executor: Executor) {
+        if let Some(agent) = self.agents.get_mut(agent).map(Arc::make_mut) {
+            self.indexes.executor(Sign::Plus, agent, &executor);
+            agent.allocated += &executor.resources;
+            let key = executor.key.clone();
+            agent.executors.insert(key, Arc::new(executor));
+        }
+    }
+
+    /// Takes an executor off its agent, without freeing its resources.
+    pub(crate) fn remove_executor(
+        &mut self,
+        agent: &AgentId,
+        key: &ExecutorKey,
+    ) -> Option<Arc<Executor>> {
+        let agent = Arc::make_mut(self.agents.get_mut(agent)?);
+        let executor = agent.executors.remove(key)?;
+        self.indexes.executor(Sign::Minus, agent, &executor);
+        Some(executor)
+    }
+
+    pub(crate) fn insert_agent(&mut self, agent: Agent) {
+        self.indexes.agent(Sign::Plus, &agent);
+        self.epochs.insert(agent.epoch, agent.id.clone());
+        self.agents.insert(agent.id.clone(), Arc::new(agent));
+    }
+
+    pub(crate) fn remove_agent(&mut self, id: &AgentId) {
+        if let Some(agent) = self.agents.remove(id) {
+            self.indexes.agent(Sign::Minus, &agent);
+            self.epochs.remove(&agent.epoch);
+        }
     }
 
     pub(crate) fn free(&mut self, agent: &AgentId, resources: &Resources) {

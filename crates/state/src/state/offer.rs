@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use regency_resources::Sign;
 use regency_types::OfferId;
 
 use crate::bounds;
@@ -58,12 +59,14 @@ impl State {
             .framework_mut(&offer.framework)
             .expect("an offer is made to a known framework");
         framework.offers.insert(offer.id);
+        self.indexes.offer(Sign::Plus, &offer);
         self.offers.insert(offer.id, Arc::new(offer));
     }
 
     /// Ends an offer and remembers how.
     pub(crate) fn consume_offer(&mut self, id: OfferId, how: Consumption) -> Option<Arc<Offer>> {
         let offer = self.offers.remove(&id)?;
+        self.indexes.offer(Sign::Minus, &offer);
         let agent = self
             .agent_mut(&offer.agent)
             .expect("an outstanding offer has its agent");

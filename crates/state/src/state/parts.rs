@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use imbl::OrdSet;
-use regency_resources::{Resources, Shortage};
+use regency_resources::{Resources, Shortage, Sign};
 use regency_types::{AgentId, ClusterId, ClusterTime, FrameworkId, OfferId, WallTime};
 
 use crate::command::{ReportStateHash, SetOwner};
@@ -148,8 +148,7 @@ impl State {
             agent.tasks = OrdSet::new();
             agent.offers = OrdSet::new();
             agent.inverse_offers = OrdSet::new();
-            state.epochs.insert(agent.epoch, agent.id.clone());
-            state.agents.insert(agent.id.clone(), Arc::new(agent));
+            state.insert_agent(agent);
         }
         for mut framework in parts.frameworks {
             framework.tasks = OrdSet::new();
@@ -235,6 +234,9 @@ impl State {
         };
         framework.tasks.insert(task.key.task.clone());
         framework.n_unacked += u64::from(task.unacked.is_some());
+        if task.is_charged() {
+            self.indexes.task(Sign::Plus, task);
+        }
         Ok(())
     }
 

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use regency_resources::{Milli, Quantities, Resource, Resources, role};
-use regency_types::TaskState;
 
 use crate::model::{Quota, RoleConfig};
 use crate::state::State;
@@ -76,60 +75,19 @@ impl State {
     }
 
     /// What counts against the quotas of these top-level roles. Each of them is in the answer.
-    ///
-    /// Costs O(size of the state).
     #[must_use]
     pub fn consumed_quotas<'a>(
         &self,
         roles: &BTreeSet<&'a str>,
     ) -> BTreeMap<&'a str, ConsumedQuota> {
-        let mut all: BTreeMap<&'a str, ConsumedQuota> = roles
-            .iter()
-            .map(|role| (*role, ConsumedQuota::default()))
-            .collect();
-        if all.is_empty() {
-            return all;
-        }
-        for task in self.tasks.values() {
-            if let Some(of_role) = all.get_mut(role::top(&task.role))
-                && !task.is_terminal()
-                && task.state != TaskState::Unreachable
-            {
-                of_role.allocated.add_all(&charged(&task.resources));
-            }
-        }
-        for agent in self.agents.values().filter(|a| a.is_registered()) {
-            for executor in agent.executors.values() {
-                if let Some(of_role) = all.get_mut(role::top(&executor.role)) {
-                    of_role.allocated.add_all(&charged(&executor.resources));
-                }
-            }
-            for entry in agent.total.entries() {
-                if let Some(reserved_for) = entry.key.reserved_role()
-                    && !entry.key.revocable
-                    && let Some(of_role) = all.get_mut(role::top(reserved_for))
-                {
-                    let one = std::iter::once(entry.clone()).collect::<Resources>();
-                    of_role.reserved.add_resources(&one);
-                }
-            }
-        }
-        for offer in self.offers.values() {
-            if let Some(of_role) = all.get_mut(role::top(&offer.role)) {
-                of_role.offered.add_all(&charged(&offer.resources));
-            }
-        }
-        all
+        let consumed = |role: &&'a str| (*role, self.indexes.consumed_quota(role));
+        roles.iter().map(consumed).collect()
     }
 
     /// All non-revocable scalars of the agents that are registered.
     #[must_use]
     pub fn capacity(&self) -> Quantities {
-        let mut sum = Quantities::new();
-        for agent in self.agents.values().filter(|a| a.is_registered()) {
-            sum.add_resources(&agent.total.non_revocable());
-        }
-        sum
+        self.indexes.capacity().quantities()
     }
 }
 

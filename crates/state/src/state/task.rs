@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use regency_resources::Sign;
 use regency_types::{TaskKey, TaskState};
 
 use crate::bounds;
@@ -59,6 +60,9 @@ impl State {
             .framework_mut(&task.key.framework)
             .expect("a task is launched by a known framework");
         framework.tasks.insert(task.key.task.clone());
+        if task.is_charged() {
+            self.indexes.task(Sign::Plus, &task);
+        }
         self.tasks.insert(task.key.clone(), Arc::new(task));
     }
 
@@ -67,13 +71,19 @@ impl State {
     /// A task that has ended keeps its state.
     pub(crate) fn set_task_state(&mut self, key: &TaskKey, to: TaskState) -> bool {
         let wall = self.wall;
-        let Some(task) = self.task_mut(key) else {
+        let Some(task) = self.tasks.get_mut(key).map(Arc::make_mut) else {
             return false;
         };
         if task.is_terminal() || task.state == to {
             return false;
         }
+        let was_charged = task.is_charged();
         task.state = to;
+        match (was_charged, task.is_charged()) {
+            (false, true) => self.indexes.task(Sign::Plus, task),
+            (true, false) => self.indexes.task(Sign::Minus, task),
+            _ => {}
+        }
         task.state_before_unreachable = None;
         task.unreachable = None;
         if task.statuses.len() == bounds::STATUS_HISTORY_MAX {

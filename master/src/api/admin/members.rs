@@ -207,6 +207,14 @@ async fn health(State(cx): State<ApiCx>, uri: Uri) -> Response<Body> {
         ));
     }
     let mut notes = cx.consensus.address_notes();
+    match cx.leading().and_then(|leader| leader.overload()) {
+        Some(episode) if episode.is_lasting() => health.problems.push(episode.to_string()),
+        episode => notes.extend(episode.map(|episode| episode.to_string())),
+    }
+    if let Some(cause) = cx.consensus.stretch_cause() {
+        let (timing, cause) = (cx.consensus.timing_in_force(), cause.name());
+        notes.push(format!("timing is stretched ({cause}): {timing}"));
+    }
     let own = cx.consensus.node();
     // Whoever is not healthy is a problem already.
     let others = now.members.iter().zip(&health.members);

@@ -30,6 +30,9 @@ use crate::api::cx::ApiCx;
 use crate::leader::{Leader, ToExecutor};
 use crate::query::{operation, reconcile};
 
+/// A larger reconciliation is answered on a thread of its own, not on one that others wait for.
+const INLINE_ANSWERS_MAX: usize = 1000;
+
 /// What a call comes to.
 #[derive(Debug)]
 pub(super) enum Decision {
@@ -75,7 +78,7 @@ pub(super) async fn carry_out(
             StatusCode::NOT_IMPLEMENTED,
             format!("{what} is not implemented by this version"),
         ),
-        Decision::Reconcile(items) => reconcile(cx, leader, &framework, &items).await,
+        Decision::Reconcile(items) => reconcile(cx, leader, framework, items).await,
         Decision::ReconcileOperations(items) => {
             reconcile_operations(leader, &framework, &items).await
         }
@@ -145,15 +148,34 @@ pub(super) async fn propose(
 /// Answers a reconciliation once this master certainly leads: it may say that tasks are gone.
 async fn reconcile(
     cx: &ApiCx,
-    leader: &Leader,
-    framework: &FrameworkId,
-    items: &[reconcile::Item],
+    leader: &Arc<Leader>,
+    framework: FrameworkId,
+    items: Vec<reconcile::Item>,
 ) -> Response<Body> {
     if leader.consensus.read_barrier().await.is_err() {
         return answer::no_leader();
     }
-    answer_items(cx, leader, framework, items);
-    answer::accepted()
+    let n_answers = match items.len() {
+        0 => leader
+            .state()
+            .state
+            .framework(&framework)
+            .map_or(0, |f| f.tasks.len()),
+        n_items => n_items,
+    };
+    if n_answers <= INLINE_ANSWERS_MAX {
+        answer_items(cx, leader, &framework, &items);
+        return answer::accepted();
+    }
+    let (cx, leader) = (cx.clone(), Arc::clone(leader));
+    let answering = move || answer_items(&cx, &leader, &framework, &items);
+    match regency_runtime::spawn_blocking(answering).await {
+        Ok(()) => answer::accepted(),
+        Err(error) => {
+            tracing::error!(%error, "reconciliation failed");
+            answer::text(StatusCode::INTERNAL_SERVER_ERROR, "reconciliation failed")
+        }
+    }
 }
 
 /// Answers a reconciliation of operations, once this master certainly leads.

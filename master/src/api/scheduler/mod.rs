@@ -151,6 +151,9 @@ async fn dispatch(
         }
         return subscribe::subscribe(cx, caller, leader, uri, content, call).await;
     }
+    if call_type == Type::Accept {
+        leader.delay_accept().await;
+    }
     match framework_of(caller, leader, headers, &call).await {
         Ok(framework) => {
             counted::call(&framework, &leader.state().state, &call, call_type);

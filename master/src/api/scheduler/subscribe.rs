@@ -89,9 +89,16 @@ pub(super) async fn subscribe(
         Err(NotOpened::NoTerm) => return answer::no_leader(),
         Err(NotOpened::FailedOver) => return refused(content, stream, "Framework failed over"),
     };
-    // What lies here when this master must not lead any more is not sent: the next leader knows.
+    // Events wait while this leader is in doubt, and are not sent if it steps down: the next leader knows.
     let gate = leader.consensus.gate();
-    let body = body.while_serving(move || gate.is_open());
+    let body = body.while_serving(move || {
+        let gate = gate.clone();
+        async move {
+            let may_serve = gate.confirmed().await;
+            gate.witness("an event");
+            may_serve
+        }
+    });
     streaming(content, stream, Body::from_stream(body))
 }
 

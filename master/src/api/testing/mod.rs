@@ -134,7 +134,6 @@ impl Master {
             http: regency_http::Http::default(),
             tls: regency_tls::Tls::default(),
             access: regency_access::Access::default(),
-            leader_age_max: Duration::from_secs(1),
         };
         let applied = consensus.state().get();
         let limits = EventLimits {

@@ -31,6 +31,7 @@ pub const PATIENT: Timing = Timing {
     election_min: Duration::from_millis(500),
     election_max: Duration::from_millis(1000),
     fast_election: true,
+    adaptive: true,
 };
 
 /// As in the addresses of [`Cluster::new`].

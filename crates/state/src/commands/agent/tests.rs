@@ -44,7 +44,7 @@ fn a_new_epoch_on_a_known_address_takes_the_place_of_the_agent_there() {
     assert!(given.state.offer(offer).is_none());
     assert_eq!(statuses(&effects), [("t", TaskState::Gone)]);
     let gone = effects.last();
-    assert_eq!(gone, Some(&Effect::WakeAllocator));
+    assert_eq!(gone, Some(&Effect::ReofferAgent { agent: new }));
     for expected in [
         Effect::SendRescind {
             framework: framework.clone(),

@@ -173,7 +173,7 @@ pub(crate) async fn follow(cx: ApiCx, hub: Arc<EventHub>) {
                 let earlier = std::mem::replace(&mut before, entry.state.clone());
                 // The first one to be received follows what was read above.
                 if entry.follows || entry.index == last + 1 {
-                    if cx.serving().is_some() {
+                    if cx.leading().is_some() {
                         journal::log(&earlier, &entry.state);
                     }
                     hub.apply(entry.index, entry.state);
@@ -183,6 +183,7 @@ pub(crate) async fn follow(cx: ApiCx, hub: Arc<EventHub>) {
                 last = entry.index;
             }
             _ = tick.tick() => match cx.leader() {
+                Where::Nowhere if cx.gate.is_in_doubt() => {}
                 // Silence would pass for quiet.
                 Where::Nowhere => hub.close(Closed::NoLeader),
                 Where::Here(_) | Where::There(_) => hub.heartbeat(),

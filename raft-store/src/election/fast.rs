@@ -10,27 +10,24 @@
 //! After a false alarm this path is locked for a while, for longer after each. An alarm was false
 //! when the leader is heard again, and also when it was replaced and its process turns out to live.
 
-use std::collections::BTreeSet;
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use futures::StreamExt as _;
-use futures::stream::FuturesUnordered;
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver as _;
-use openraft::raft::VoteRequest;
 use regency_runtime::Backoff;
 use regency_telemetry::ClusterEvent;
 use regency_types::NodeId;
 
 use super::evidence::Evidence;
 use super::lock::Lock;
+use super::pre_vote::would_win;
+use crate::adaptive_timing::AdaptiveTiming;
 use crate::metrics;
-use crate::network::{Attendance, PeerNetworks, attend, identify, would_vote};
+use crate::network::{Attendance, PeerNetworks, attend, identify};
 use crate::state::Raft;
-use crate::timing::Timing;
-use crate::types::{Member, MemberInfo, Vote, is_majority};
+use crate::types::{Member, MemberInfo, Vote};
 
 /// Waits between attempts to connect: a process that dies may close its port after its
 /// connections.
@@ -48,7 +45,7 @@ pub(crate) struct FastElection {
     pub(crate) own: Member,
     pub(crate) networks: PeerNetworks,
     pub(crate) evidence: Arc<Evidence>,
-    pub(crate) timing: Timing,
+    pub(crate) timing: Arc<AdaptiveTiming>,
 }
 
 /// Whom this master follows.
@@ -204,7 +201,7 @@ impl FastElection {
             if self.evidence.heard_since(seen) {
                 return false;
             }
-            if refused(&following.address, self.timing.probe_patience()).await {
+            if refused(&following.address, self.timing.in_force().probe_patience()).await {
                 return true;
             }
         }
@@ -213,13 +210,15 @@ impl FastElection {
 
     /// Campaigns until somebody leads, the old leader is heard, or time is up. Survivors take turns.
     async fn campaign(&self, following: &Following, seen: Instant) -> End {
-        let deadline = seen + self.timing.campaign_patience();
-        let turn = self.timing.stagger() * following.rank;
+        // Overload makes this more patient, and never slower.
+        let (timing, in_force) = (self.timing.configured(), self.timing.in_force());
+        let deadline = seen + in_force.campaign_patience();
+        let turn = timing.stagger() * following.rank;
         let mut campaigned = Instant::now();
         let mut wait = turn;
         while Instant::now() < deadline {
             tokio::time::sleep(wait).await;
-            wait = self.timing.campaign_retry();
+            wait = timing.campaign_retry();
             let (vote, leads) = {
                 let server = self.raft.server_metrics();
                 let server = server.borrow_watched();
@@ -230,7 +229,7 @@ impl FastElection {
             }
             if vote != following.vote {
                 // An election began. If it ended without a leader, the next one is open to all.
-                let patience = self.timing.stagger() * 2 + turn;
+                let patience = in_force.stagger() * 2 + turn;
                 if campaigned.elapsed() > patience {
                     campaigned = Instant::now();
                     let _ = self.raft.trigger().elect(true).await;
@@ -242,7 +241,7 @@ impl FastElection {
                 return End::FalseAlarm;
             }
             // Whoever was promised this vote is given the time to use it.
-            if !self.evidence.granted_within(self.timing.stagger())
+            if !self.evidence.granted_within(in_force.stagger())
                 && self.would_win(following).await
                 && self.raft.trigger().elect(false).await.is_err()
             {
@@ -252,51 +251,11 @@ impl FastElection {
         End::Undecided
     }
 
-    /// Asks the other voters, besides the lost leader, whether they would vote for this master, and
-    /// tells whether that would be a majority.
+    /// Whether the other voters, besides the lost leader, would elect this master.
     async fn would_win(&self, following: &Following) -> bool {
-        let state = self
-            .raft
-            .with_raft_state(|state| (*state.vote_ref(), state.log_ids.last().copied()));
-        let Ok((vote, last)) = state.await else {
-            return false;
-        };
-        if vote != following.vote {
-            return false;
-        }
-        let (voter_sets, others) = {
-            let server = self.raft.server_metrics();
-            let server = server.borrow_watched();
-            let membership = server.membership_config.membership();
-            let others: Vec<(u64, MemberInfo)> = membership
-                .voter_ids()
-                .filter(|voter| *voter != self.own.node.0 && *voter != following.node.0)
-                .filter_map(|voter| Some((voter, membership.get_node(&voter)?.clone())))
-                .collect();
-            (membership.get_joint_config().clone(), others)
-        };
-        let next = Vote::new(vote.leader_id.term + 1, self.own.node.0);
-        let request = VoteRequest::new(next, last);
-        let patience = self.timing.probe_patience();
-        let mut answers: FuturesUnordered<_> = others
-            .iter()
-            .map(|(voter, info)| {
-                let request = request.clone();
-                async move {
-                    let networks = &self.networks;
-                    let would = would_vote(networks, *voter, info, request, patience).await;
-                    would.then_some(*voter)
-                }
-            })
-            .collect();
-        let mut granted = BTreeSet::from([self.own.node.0]);
-        while let Some(answer) = answers.next().await {
-            granted.extend(answer);
-            if is_majority(&voter_sets, &granted) {
-                return true;
-            }
-        }
-        is_majority(&voter_sets, &granted)
+        let patience = self.timing.in_force().probe_patience();
+        let (vote, leader) = (following.vote, Some(following.node));
+        would_win(&self.raft, &self.networks, vote, leader, patience).await
     }
 }
 

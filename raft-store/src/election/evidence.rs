@@ -1,6 +1,7 @@
-//! What this master has seen of its leader's death, and what it therefore answers.
+//! What this master has seen of its leader's end, and what it therefore answers.
 //!
-//! Evidence is held for one leader of one term, for a short time, and is void as soon as that
+//! Evidence is a silence as long as the lease in force, or broken connections. The latter is held for one leader of
+//! one term, for a short time. Both are void as soon as that
 //! leader is heard again. While it is held, this master takes its own promise to that leader for
 //! ended when it is asked for its vote. It changes nothing else, and nothing that lasts: a promise
 //! given up in the consensus library itself would stay given up for the rest of the term, false
@@ -11,10 +12,12 @@ use std::time::{Duration, Instant};
 
 use openraft::async_runtime::watch::WatchReceiver as _;
 use regency_state::model::LeaderChangeReason;
+use regency_types::NodeId;
 
+use crate::adaptive_timing::AdaptiveTiming;
+use crate::health::last_quorum_ack;
 use crate::leadership::LeaderContact;
 use crate::state::Raft;
-use crate::timing::Timing;
 use crate::types::{TypeConfig, Vote};
 
 type VoteRequest = openraft::raft::VoteRequest<TypeConfig>;
@@ -34,21 +37,42 @@ struct Seen {
 #[derive(Debug)]
 pub(crate) struct Evidence {
     contact: Arc<LeaderContact>,
-    /// Messages that arrive within this time were on their way when the connection broke.
-    settle: Duration,
-    /// It is held no longer than this.
-    lasts: Duration,
+    timing: Arc<AdaptiveTiming>,
     seen: Mutex<Option<Seen>>,
+    /// As the election timer counts it.
+    silence: Mutex<Duration>,
 }
 
 impl Evidence {
-    pub(crate) fn new(contact: Arc<LeaderContact>, timing: &Timing) -> Self {
+    pub(crate) fn new(contact: Arc<LeaderContact>, timing: Arc<AdaptiveTiming>) -> Self {
         Self {
             contact,
-            settle: timing.heartbeat,
-            lasts: timing.campaign_patience(),
+            timing,
             seen: Mutex::default(),
+            silence: Mutex::default(),
         }
+    }
+
+    pub(super) fn leader_silent_for(&self, silence: Duration) {
+        *self.silence.lock().unwrap_or_else(PoisonError::into_inner) = silence;
+    }
+
+    /// Whether the lease in force is over: as follower that of its leader, as leader its own. The library's lease
+    /// is longer.
+    fn lease_is_over(&self, raft: &Raft) -> bool {
+        let lease = self.timing.in_force().election_max;
+        let own = NodeId(raft.server_metrics().borrow_watched().id);
+        if let Some(unanswered) = last_quorum_ack(raft, own) {
+            return unanswered > lease;
+        }
+        // The timer is a tick behind, and the clock counts the time in which this master did not run.
+        let counted = *self.silence.lock().unwrap_or_else(PoisonError::into_inner);
+        counted + self.timing.configured().heartbeat > lease
+            && self.contact.age().is_some_and(|age| age > lease)
+    }
+
+    fn ends_promise(&self, raft: &Raft, vote: &Vote) -> bool {
+        self.holds(vote) || vote.committed && self.lease_is_over(raft)
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<Seen>> {
@@ -78,19 +102,17 @@ impl Evidence {
     /// Whether a leader whose connection broke at `at` was heard since: later than what was on its
     /// way then.
     pub(super) fn heard_since(&self, at: Instant) -> bool {
+        // Messages that arrive within this time were on their way.
+        let settle = self.timing.in_force().heartbeat;
         let since = at.elapsed();
-        since > self.settle
-            && self
-                .contact
-                .age()
-                .is_some_and(|age| age < since - self.settle)
+        since > settle && self.contact.age().is_some_and(|age| age < since - settle)
     }
 
     /// Whether there is evidence against the leader of `vote` at this moment.
     fn holds(&self, vote: &Vote) -> bool {
-        let seen = *self.lock();
+        let (seen, lasts) = (*self.lock(), self.timing.in_force().campaign_patience());
         seen.is_some_and(|seen| {
-            seen.vote == *vote && seen.at.elapsed() < self.lasts && !self.heard_since(seen.at)
+            seen.vote == *vote && seen.at.elapsed() < lasts && !self.heard_since(seen.at)
         })
     }
 
@@ -109,14 +131,14 @@ impl Evidence {
         request: &VoteRequest,
     ) -> Option<VoteResponse> {
         let vote = raft.server_metrics().borrow_watched().vote;
-        if !self.holds(&vote) {
+        if !self.ends_promise(raft, &vote) {
             return None;
         }
         let (vote, last) = raft
             .with_raft_state(|state| (*state.vote_ref(), state.log_ids.last().copied()))
             .await
             .ok()?;
-        if !self.holds(&vote) {
+        if !self.ends_promise(raft, &vote) {
             return None;
         }
         let granted =
@@ -130,7 +152,7 @@ impl Evidence {
     /// Lifts this master's promise to its leader for one request, if it holds evidence.
     pub(crate) fn lift_promise(&self, raft: &Raft, mut request: VoteRequest) -> VoteRequest {
         let vote = raft.server_metrics().borrow_watched().vote;
-        if self.holds(&vote) {
+        if self.ends_promise(raft, &vote) {
             // To the library this means that no lease protects the leader. Votes and logs decide.
             request.leadership_transfer = true;
         }
@@ -141,19 +163,22 @@ impl Evidence {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::timing::Timing;
 
-    fn evidence() -> (Evidence, Arc<LeaderContact>) {
+    fn evidence(election_max: Duration) -> (Evidence, Arc<LeaderContact>) {
         let contact = Arc::new(LeaderContact::new());
         let timing = Timing {
             heartbeat: Duration::from_millis(5),
+            election_max,
             ..Timing::default()
         };
-        (Evidence::new(Arc::clone(&contact), &timing), contact)
+        let timing = Arc::new(AdaptiveTiming::new(timing, Duration::from_secs(1)));
+        (Evidence::new(Arc::clone(&contact), timing), contact)
     }
 
     #[test]
     fn it_is_against_one_leader_of_one_term_and_void_when_that_is_heard() {
-        let (evidence, contact) = evidence();
+        let (evidence, contact) = evidence(Duration::from_secs(30));
         let (old, new) = (Vote::new_committed(3, 1), Vote::new_committed(4, 1));
         contact.heard();
         assert!(!evidence.holds(&old));
@@ -170,8 +195,7 @@ mod tests {
 
     #[test]
     fn it_does_not_last() {
-        let (mut evidence, _) = evidence();
-        evidence.lasts = Duration::from_millis(1);
+        let (evidence, _) = evidence(Duration::from_micros(500));
         let vote = Vote::new_committed(3, 1);
         evidence.hold(vote, Instant::now());
         std::thread::sleep(Duration::from_millis(2));

@@ -1,0 +1,105 @@
+//! Many simulated agents, on threads of their own.
+
+use std::sync::{Arc, Mutex, PoisonError};
+
+use anyhow::Context as _;
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
+use regency_agent::attach::dial;
+use regency_rpc::AddressError;
+use regency_tls::Connector;
+use tokio::runtime::Runtime;
+use tokio::task::{AbortHandle, JoinSet};
+use tonic::transport::Channel;
+
+use crate::simulated_agent::{Counts, SimulatedAgent};
+
+/// Raises the limit of open files, and returns how many agents must share a connection to stay below it.
+pub(super) fn agents_per_connection(n_agents: u32) -> anyhow::Result<u32> {
+    let (_, files) = getrlimit(Resource::RLIMIT_NOFILE)?;
+    setrlimit(Resource::RLIMIT_NOFILE, files, files)?;
+    let per_connection = u64::from(n_agents).div_ceil(files / 4 * 3);
+    Ok(u32::try_from(per_connection)?)
+}
+
+pub(super) struct Fleet {
+    pub(super) counts: Arc<Counts>,
+    agents: JoinSet<anyhow::Result<()>>,
+    /// By number.
+    handles: Vec<AbortHandle>,
+    /// Absent only while it is dropped.
+    runtime: Option<Runtime>,
+}
+
+impl Fleet {
+    /// Starts all agents at once.
+    pub(super) fn start(
+        masters: &[String],
+        n_agents: u32,
+        cpus: f64,
+        per_connection: u32,
+    ) -> anyhow::Result<Self> {
+        let mut runtime = tokio::runtime::Builder::new_multi_thread();
+        let runtime = runtime.thread_name("simulated").enable_all().build()?;
+        let (counts, mut agents) = (Arc::<Counts>::default(), JoinSet::new());
+        let mut shared = Arc::default();
+        let handles = (0..n_agents).map(|number| {
+            if number % per_connection == 0 {
+                shared = Arc::default();
+            }
+            let shared = (per_connection > 1).then(|| Arc::clone(&shared));
+            let agent = SimulatedAgent::new(number, cpus, Arc::clone(&counts));
+            agents.spawn_on(
+                agent.run(masters.to_vec(), sharing(shared)),
+                runtime.handle(),
+            )
+        });
+        Ok(Self {
+            handles: handles.collect(),
+            counts,
+            agents,
+            runtime: Some(runtime),
+        })
+    }
+
+    pub(super) fn kill(&self, number: u32) {
+        self.handles[number as usize].abort();
+    }
+
+    /// # Errors
+    /// When an agent has ended that was not killed.
+    pub(super) fn check(&mut self) -> anyhow::Result<()> {
+        while let Some(ended) = self.agents.try_join_next() {
+            if !ended.as_ref().is_err_and(|error| error.is_cancelled()) {
+                ended?.context("a simulated agent failed")?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Drop for Fleet {
+    fn drop(&mut self) {
+        if let Some(runtime) = self.runtime.take() {
+            runtime.shutdown_background();
+        }
+    }
+}
+
+/// The master that a group of agents asked last, and the channel to it.
+type SharedChannel = Arc<Mutex<Option<(String, Channel)>>>;
+
+fn sharing(shared: Option<SharedChannel>) -> impl Fn(&str) -> Result<Channel, AddressError> {
+    let dial = dial(Connector::default());
+    move |address| {
+        let Some(shared) = &shared else {
+            return dial(address);
+        };
+        let mut last = shared.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((_, channel)) = last.as_ref().filter(|(to, _)| to == address) {
+            return Ok(channel.clone());
+        }
+        let channel = dial(address)?;
+        *last = Some((address.to_owned(), channel.clone()));
+        Ok(channel)
+    }
+}

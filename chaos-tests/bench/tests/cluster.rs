@@ -1,0 +1,36 @@
+//! `regency-bench cluster` runs, and nothing is lost in it. No figure is asserted.
+
+use std::process::Command;
+
+use serde_json::Value;
+
+#[test]
+fn agents_get_in_through_the_narrowest_queues_and_only_killed_ones_are_given_up() {
+    let mut bench = Command::new(env!("CARGO_BIN_EXE_regency-bench"));
+    bench.args([
+        "cluster",
+        "--json",
+        "--agents=30",
+        "--tasks=2",
+        "--kill-every=10",
+        "--watch=100ms",
+    ]);
+    for flag in [
+        "--max-attaching-agents=1",
+        "--max-reporting-agents=1",
+        "--agent-ping-timeout=2secs",
+    ] {
+        bench.arg(format!("--master-flag={flag}"));
+    }
+    if let Some(program) = std::env::var_os("REGENCY_BINARY") {
+        bench.arg("--regency").arg(program);
+    }
+    let output = bench.output().expect("runs");
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{stdout}\n{stderr}");
+    let report: Value = serde_json::from_str(&stdout).expect("JSON");
+    let last = report["phases"].as_array().and_then(|phases| phases.last());
+    assert_eq!(last.expect("a phase")["tasks_running"], 27 * 2, "{report}");
+    assert!(report["killed_agents_lost_after_s"].is_array(), "{report}");
+}

@@ -1,0 +1,86 @@
+//! Masters that are late: nothing is lost, nobody is given up, and no stream is closed for it.
+
+use std::time::Duration;
+
+use regency_chaos_tests::cluster::{Cluster, Member};
+use regency_chaos_tests::ledger::Ledger;
+use regency_chaos_tests::scheduler::Scheduler;
+use regency_chaos_tests::wait::{PATIENCE, until};
+use regency_client::Http;
+use regency_client::v1::TaskState;
+use serde_json::Value;
+
+async fn status(address: &str) -> Option<Value> {
+    let answer = Http::default()
+        .get(address, "/regency/status", PATIENCE)
+        .await;
+    serde_json::from_slice(&answer.ok()?.body).ok()
+}
+
+#[tokio::test]
+async fn a_leader_in_doubt_holds_its_answers_and_keeps_its_streams() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let ledger = Ledger::new(dir.path());
+    // In doubt after 4.2 s, for 8 s.
+    let mut cluster = Cluster::start(&["--agents=1", "--election-timeout-max=4s"]).await;
+    let mut scheduler = Scheduler::start("held", &cluster.masters()).await;
+    let offer = scheduler.take_offer().await;
+    let leader = cluster.agreed_leader().await;
+    let address = cluster.info(Member::Master(leader.node_id)).http.clone();
+    let followers = (1..=3).filter(|id| *id != leader.node_id);
+    let followers: Vec<Member> = followers.map(Member::Master).collect();
+
+    followers
+        .iter()
+        .for_each(|follower| cluster.freeze(*follower));
+    let in_doubt = until("a leader in doubt", || async {
+        status(&address).await.filter(|now| now["in_doubt"] == true)
+    })
+    .await;
+    assert_eq!(in_doubt["serving"], false);
+    assert_eq!(in_doubt["agents_attached"], 1);
+    let (framework, task) = (
+        scheduler.framework.clone(),
+        ledger.short_task("held").on(&offer),
+    );
+    let mut launch = tokio::spawn(async move { framework.launch([offer.id], [task], None).await });
+    let early = tokio::time::timeout(Duration::from_millis(300), &mut launch).await;
+    assert!(early.is_err(), "answered in doubt: {early:?}");
+    let later = status(&address).await.expect("a status");
+    assert_eq!(later["last_log_index"], in_doubt["last_log_index"]);
+    followers
+        .iter()
+        .for_each(|follower| cluster.thaw(*follower));
+
+    launch.await.expect("no panic").expect("accepted");
+    scheduler
+        .until_all_are(TaskState::TaskFinished, &["held"])
+        .await;
+    ledger.assert_ran_once(["held"]);
+    assert_eq!(cluster.agreed_leader().await.term, leader.term);
+    assert_eq!(scheduler.masters, [address], "one subscription");
+}
+
+#[tokio::test]
+async fn masters_that_all_stand_still_elect_nobody_and_stretch_their_timing() {
+    let mut cluster = Cluster::start(&["--agents=1"]).await;
+    let leader = cluster.agreed_leader().await;
+    let address = cluster.info(Member::Master(leader.node_id)).http.clone();
+    let masters = [1, 2, 3].map(Member::Master);
+
+    for _ in 0..3 {
+        masters.iter().for_each(|master| cluster.freeze(*master));
+        // Twice as long as a follower waits for its leader.
+        tokio::time::sleep(Duration::from_millis(1200)).await;
+        masters.iter().for_each(|master| cluster.thaw(*master));
+        cluster.agreed_leader().await;
+    }
+
+    assert_eq!(cluster.agreed_leader().await.term, leader.term);
+    let timing = status(&address).await.expect("a status")["timing"].clone();
+    assert!(
+        timing["election_timeout_max_ms"].as_u64() > Some(300),
+        "{timing}"
+    );
+    assert!(timing["stretched_by"].is_string(), "{timing}");
+}

@@ -1,0 +1,120 @@
+//! When a leader could not have heard its agents. That time is nobody's silence.
+
+use std::collections::VecDeque;
+
+/// How often the thread that serves agents reports.
+pub const REPORT_INTERVAL_MS: u64 = 250;
+/// Without a report for this long, that thread is late.
+const LATE_AFTER_MS: u64 = 2 * REPORT_INTERVAL_MS;
+/// Beyond this many gaps the two oldest are joined, which can only delay a verdict.
+const GAPS_MAX: usize = 4096;
+
+/// The gaps in a leader's listening. All times are monotonic milliseconds of its own.
+#[derive(Debug)]
+pub struct Listening {
+    reported_ms: u64,
+    /// Oldest first, without overlaps.
+    gaps: VecDeque<Gap>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Gap {
+    from_ms: u64,
+    to_ms: u64,
+    /// The length of all earlier ones.
+    before_ms: u64,
+}
+
+impl Listening {
+    /// Listens from this time on.
+    #[must_use]
+    pub fn new(now_ms: u64) -> Self {
+        Self {
+            reported_ms: now_ms,
+            gaps: VecDeque::new(),
+        }
+    }
+
+    /// The thread that serves agents runs. `was_admitting`: no agent was turned away or kept waiting since its last
+    /// report. Returns how much of that time was a gap.
+    pub fn report(&mut self, now_ms: u64, was_admitting: bool) -> u64 {
+        let last_ms = std::mem::replace(&mut self.reported_ms, now_ms);
+        let from_ms = last_ms + if was_admitting { LATE_AFTER_MS } else { 0 };
+        if from_ms >= now_ms {
+            return 0;
+        }
+        let before_ms = self.gaps_until(from_ms);
+        match self.gaps.back_mut() {
+            Some(last) if last.to_ms == from_ms => last.to_ms = now_ms,
+            _ => self.gaps.push_back(Gap {
+                from_ms,
+                to_ms: now_ms,
+                before_ms,
+            }),
+        }
+        if self.gaps.len() > GAPS_MAX {
+            self.join_oldest();
+        }
+        now_ms - from_ms
+    }
+
+    fn join_oldest(&mut self) {
+        let Some(oldest) = self.gaps.pop_front() else {
+            return;
+        };
+        let between_ms = self.gaps[0].from_ms - oldest.to_ms;
+        (self.gaps[0].from_ms, self.gaps[0].before_ms) = (oldest.from_ms, oldest.before_ms);
+        for gap in self.gaps.iter_mut().skip(1) {
+            gap.before_ms += between_ms;
+        }
+    }
+
+    /// How much of the time from `since_ms` until now was not listened, a report that is overdue included.
+    #[must_use]
+    pub fn missed_ms(&self, since_ms: u64, now_ms: u64) -> u64 {
+        let overdue_ms = now_ms.saturating_sub(since_ms.max(self.reported_ms + LATE_AFTER_MS));
+        let reported_ms = self.gaps_until(now_ms);
+        reported_ms.saturating_sub(self.gaps_until(since_ms)) + overdue_ms
+    }
+
+    fn gaps_until(&self, at_ms: u64) -> u64 {
+        let begun = self.gaps.partition_point(|gap| gap.from_ms < at_ms);
+        let last = begun.checked_sub(1).map(|at| self.gaps[at]);
+        last.map_or(0, |gap| gap.before_ms + gap.to_ms.min(at_ms) - gap.from_ms)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lateness_and_refusals_are_gaps_and_punctual_reports_are_not() {
+        let mut listening = Listening::new(1_000);
+        assert_eq!(listening.report(1_250, true), 0);
+        assert_eq!(listening.missed_ms(1_000, 1_400), 0);
+        // The thread has not reported yet that it is late.
+        assert_eq!(listening.missed_ms(1_000, 4_750), 3_000);
+        assert_eq!(listening.report(4_750, true), 3_000);
+        assert_eq!(listening.missed_ms(1_000, 4_750), 3_000);
+        assert_eq!(listening.report(5_000, true), 0);
+        assert_eq!(listening.report(5_250, false), 250);
+        assert_eq!(listening.report(5_500, false), 250);
+        assert_eq!(listening.missed_ms(1_000, 5_600), 3_500);
+        assert_eq!(listening.missed_ms(4_000, 5_600), 1_250);
+        assert_eq!(listening.missed_ms(5_500, 5_600), 0);
+    }
+
+    #[test]
+    fn memory_is_bounded_and_only_old_gaps_grow() {
+        let mut listening = Listening::new(0);
+        let n_reports = 4 * GAPS_MAX as u64;
+        for n in 1..=n_reports {
+            listening.report(n * 100, n % 2 == 0);
+        }
+        let now_ms = n_reports * 100;
+        assert_eq!(listening.gaps.len(), GAPS_MAX);
+        assert_eq!(listening.missed_ms(now_ms - 10_000, now_ms), 5_000);
+        assert!(listening.missed_ms(0, now_ms) > now_ms / 2);
+    }
+}

@@ -1,0 +1,74 @@
+//! How much a leader asks of its agents and frameworks, by the size of the cluster and by what waits.
+
+use std::time::Duration;
+
+/// The ping interval of a small cluster, which earlier releases have in any cluster.
+const PING_INTERVAL_MIN: Duration = Duration::from_secs(2);
+/// A ping must be answered while an agent waits for another one's place; see `last_heard`.
+const PING_INTERVAL_MAX: Duration = Duration::from_secs(8);
+/// The interval is a second for each so many agents.
+const PINGS_PER_SECOND: usize = 500;
+/// An agent is pinged at least this often before it is marked unreachable.
+const PINGS_PER_AGENT_TIMEOUT: u32 = 12;
+/// Agents of a lost leader look for the next one at this rate.
+const RETURNS_PER_SECOND: usize = 5000;
+/// Offers of one round while the leader is overloaded.
+pub const OVERLOAD_OFFERS_MAX: usize = 50;
+
+/// What a leader tells its agents about time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct PingSchedule {
+    /// Between two pings.
+    pub interval: Duration,
+    /// Silence after which either side gives the stream up.
+    pub timeout: Duration,
+    /// An agent whose stream ended waits for a random part of this before it attaches again.
+    pub reattach_spread: Duration,
+}
+
+impl PingSchedule {
+    /// For a cluster of this size, whose agents are marked unreachable after `agent_timeout`.
+    #[must_use]
+    pub fn of(n_agents: usize, agent_timeout: Duration) -> Self {
+        let longest = agent_timeout / PINGS_PER_AGENT_TIMEOUT;
+        let longest = longest.clamp(PING_INTERVAL_MIN, PING_INTERVAL_MAX);
+        let steps = n_agents / PINGS_PER_SECOND;
+        let interval = Duration::from_secs(steps as u64).clamp(PING_INTERVAL_MIN, longest);
+        let spread_ms = steps * PINGS_PER_SECOND * 1000 / RETURNS_PER_SECOND;
+        Self {
+            interval,
+            timeout: interval * 4 - PING_INTERVAL_MIN,
+            reattach_spread: Duration::from_millis(spread_ms as u64),
+        }
+    }
+}
+
+/// When an agent that was turned away shall come back at the latest, if `n_absent` agents are not attached.
+#[must_use]
+pub fn retry_after(n_absent: usize) -> Duration {
+    let retry_after = Duration::from_millis(n_absent as u64 * 2);
+    retry_after.clamp(Duration::from_secs(1), Duration::from_secs(10))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pings_get_rarer_with_size_but_never_too_rare_for_the_agent_timeout() {
+        let times = |n_agents, timeout_s| {
+            let schedule = PingSchedule::of(n_agents, Duration::from_secs(timeout_s));
+            [
+                schedule.interval,
+                schedule.timeout,
+                schedule.reattach_spread,
+            ]
+            .map(|t| t.as_millis())
+        };
+        assert_eq!(times(3, 75), [2_000, 6_000, 0]);
+        assert_eq!(times(2_000, 75), [4_000, 14_000, 400]);
+        assert_eq!(times(10_000, 75), [6_250, 23_000, 2_000]);
+        assert_eq!(times(10_000, 10), [2_000, 6_000, 2_000]);
+        assert_eq!(times(40_000, 3_600), [8_000, 30_000, 8_000]);
+    }
+}

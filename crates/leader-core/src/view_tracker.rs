@@ -1,0 +1,226 @@
+//! The allocator's view, brought from one state to the next by their differences.
+//!
+//! No view counts tasks again, and that of a partial round does not look at the other agents.
+//! [`allocation::view`] makes the same from nothing; a property test compares the two.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use regency_allocator::{AgentView, ClusterView, FrameworkRole};
+use regency_resources::{Reservation, Resource, ResourceKey, Resources, Sign, Tally, Value, role};
+use regency_state::model::{Agent, Framework};
+use regency_state::{Difference, State, differences, is_charged};
+use regency_types::{AgentId, FrameworkId};
+
+use crate::allocation;
+
+/// Sums over the state that was followed last.
+#[derive(Debug, Default)]
+pub struct ViewTracker {
+    state: State,
+    attached: BTreeSet<AgentId>,
+    /// By framework and role.
+    holdings: BTreeMap<FrameworkId, BTreeMap<String, Holding>>,
+    totals: AgentTotals,
+}
+
+/// What a framework uses or is offered in a role; see [`FrameworkRole`].
+#[derive(Debug, Default)]
+struct Holding {
+    allocated: Tally,
+    charged: Tally,
+    allocations: u64,
+}
+
+/// Scalars of registered agents, as far as shares and quotas depend on them.
+#[derive(Debug, Clone, Default)]
+struct AgentTotals {
+    unreserved: Tally,
+    /// By top-level role.
+    reserved: BTreeMap<String, Tally>,
+    /// What is available and counts against quotas.
+    headroom: Tally,
+}
+
+impl ViewTracker {
+    /// Follows a later state, and agents that attached (`true`) or detached.
+    pub fn follow(
+        &mut self,
+        after: &State,
+        attachments: impl IntoIterator<Item = (AgentId, bool)>,
+    ) {
+        let before = std::mem::replace(&mut self.state, after.clone());
+        for agent in after.agents_since(&before) {
+            self.follow_executors(agent);
+            for (sign, agent) in signed(agent) {
+                let is_attached = self.attached.contains(&agent.id);
+                self.totals.count(sign, agent, is_attached);
+            }
+        }
+        for (sign, task) in after.tasks_since(&before).flat_map(signed) {
+            if task.is_charged() {
+                self.hold(sign, &task.key.framework, &task.role, &task.resources);
+            }
+        }
+        for (sign, offer) in after.offers_since(&before).flat_map(signed) {
+            self.hold(sign, &offer.framework, &offer.role, &offer.resources);
+        }
+        for (id, is_attached) in attachments {
+            let changed = match is_attached {
+                true => self.attached.insert(id.clone()),
+                false => self.attached.remove(&id),
+            };
+            if changed && let Some(agent) = after.agent(&id) {
+                self.totals.count(Sign::Minus, agent, !is_attached);
+                self.totals.count(Sign::Plus, agent, is_attached);
+            }
+        }
+    }
+
+    fn follow_executors(&mut self, agent: Difference<'_, Agent>) {
+        let [old, new] = [agent.before, agent.after].map(|agent| {
+            let registered = agent.filter(|agent| agent.is_registered());
+            registered.map(|agent| agent.executors.clone())
+        });
+        let (old, new) = (old.unwrap_or_default(), new.unwrap_or_default());
+        for (sign, executor) in differences(&old, &new).flat_map(signed) {
+            let framework = &executor.key.framework;
+            self.hold(sign, framework, &executor.role, &executor.resources);
+        }
+    }
+
+    fn hold(&mut self, sign: Sign, framework: &FrameworkId, role: &str, resources: &Resources) {
+        let roles = self.holdings.entry(framework.clone()).or_default();
+        let holding = roles.entry(role.to_owned()).or_default();
+        holding.allocated.count(sign, resources.scalar_sums());
+        let entries = resources.entries().iter();
+        let charged = entries.filter(|e| e.key.reservations.is_empty() && !e.key.revocable);
+        let charged = charged.filter_map(Resource::scalar_sum);
+        holding.charged.count(sign, charged);
+        match sign {
+            Sign::Plus => holding.allocations += 1,
+            Sign::Minus => holding.allocations -= 1,
+        }
+        if holding.allocations == 0 {
+            roles.remove(role);
+        }
+        if roles.is_empty() {
+            self.holdings.remove(framework);
+        }
+    }
+
+    /// The view for a round over all agents, or `only` over some. Then all others are shown as one that is no
+    /// candidate.
+    pub fn view(
+        &self,
+        only: Option<&BTreeSet<AgentId>>,
+        connected: &BTreeSet<FrameworkId>,
+        is_remote: impl Fn(&Agent) -> bool,
+    ) -> ClusterView {
+        let state = &self.state;
+        let mut shown: Vec<&Agent> = match only {
+            Some(only) => only
+                .iter()
+                .filter_map(|id| Some(&**state.agent(id)?))
+                .collect(),
+            None => state.agents().map(|agent| &**agent).collect(),
+        };
+        shown.retain(|agent| agent.is_registered());
+        let is_attached = |agent: &Agent| self.attached.contains(&agent.id);
+        let mut agents: Vec<AgentView> = shown
+            .iter()
+            .map(|agent| allocation::agent_view(agent, is_attached(agent), &is_remote))
+            .collect();
+        if only.is_some() {
+            let mut others = self.totals.clone();
+            for agent in shown {
+                others.count(Sign::Minus, agent, is_attached(agent));
+            }
+            agents.push(others.as_agent());
+        }
+        let frameworks = state.frameworks().map(|framework| {
+            let (is_connected, roles) = (connected.contains(&framework.id), self.roles(framework));
+            let filters = &framework.filters;
+            match only {
+                Some(only) => {
+                    let filters = only.iter().filter_map(|id| filters.get_key_value(id));
+                    allocation::framework_view(framework, is_connected, roles, filters)
+                }
+                None => allocation::framework_view(framework, is_connected, roles, filters.iter()),
+            }
+        });
+        ClusterView {
+            agents,
+            frameworks: frameworks.collect(),
+            roles: allocation::role_views(state),
+        }
+    }
+
+    fn roles(&self, framework: &Framework) -> Vec<FrameworkRole> {
+        let mut roles = allocation::subscribed_roles(framework);
+        for (name, holding) in self.holdings.get(&framework.id).into_iter().flatten() {
+            let role = allocation::role_entry(&mut roles, name);
+            role.allocated = holding.allocated.quantities();
+            role.charged = holding.charged.quantities();
+            role.allocations = holding.allocations;
+        }
+        roles
+    }
+}
+
+/// The new form of a record to be added, then the old one to be subtracted.
+fn signed<T>(difference: Difference<'_, T>) -> impl Iterator<Item = (Sign, &T)> {
+    let after = difference.after.map(|record| (Sign::Plus, &**record));
+    let before = difference.before.map(|record| (Sign::Minus, &**record));
+    after.into_iter().chain(before)
+}
+
+impl AgentTotals {
+    fn count(&mut self, sign: Sign, agent: &Agent, is_attached: bool) {
+        if !agent.is_registered() {
+            return;
+        }
+        for entry in agent.total.entries() {
+            let Some(top) = entry.key.reserved_role().map(role::top) else {
+                self.unreserved.count(sign, entry.scalar_sum());
+                continue;
+            };
+            let reserved = self.reserved.entry(top.to_owned()).or_default();
+            reserved.count(sign, entry.scalar_sum());
+            if reserved.is_empty() {
+                self.reserved.remove(top);
+            }
+        }
+        if allocation::withheld(agent, is_attached).is_none() {
+            let available = agent.available();
+            let charged = available.entries().iter().filter(|entry| is_charged(entry));
+            let charged = charged.filter_map(Resource::scalar_sum);
+            self.headroom.count(sign, charged);
+        }
+    }
+
+    fn as_agent(&self) -> AgentView {
+        let resources = |tally: &Tally, key: &dyn Fn(&str) -> ResourceKey| -> Resources {
+            let quantities = tally.quantities();
+            let amounts = quantities.iter();
+            amounts
+                .map(|(name, amount)| (key(name), Value::Scalar(amount)))
+                .collect()
+        };
+        let unreserved = |name: &str| ResourceKey::new(name);
+        let mut total = resources(&self.unreserved, &unreserved);
+        for (role, tally) in &self.reserved {
+            // Not `ResourceKey::fixed`, which takes the role `*` for no reservation.
+            let reserved = |name: &str| ResourceKey {
+                reservations: vec![Reservation::fixed(role)],
+                ..ResourceKey::new(name)
+            };
+            total += &resources(tally, &reserved);
+        }
+        let id = AgentId::new("all others").expect("a valid id");
+        AgentView {
+            candidate: false,
+            available: resources(&self.headroom, &unreserved),
+            ..AgentView::new(id, total)
+        }
+    }
+}

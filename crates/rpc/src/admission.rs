@@ -1,0 +1,231 @@
+//! Connections that wait for their turn at a port.
+//!
+//! The newest is served first. A client gives up after seconds, so in an overloaded queue the oldest is the one
+//! whose answer nobody would read.
+
+use std::collections::VecDeque;
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use metrics::{counter, gauge};
+use regency_runtime::net::{TcpStream, is_closed_by_peer};
+
+use crate::metrics::{
+    CONNECTIONS, CONNECTIONS_DROPPED, CONNECTIONS_LIMIT, CONNECTIONS_WAITING, REASON,
+};
+
+/// A connection that waited longer may have been given up; agents of 0.1 and 0.2 do so after 2 s.
+const DELAY_MAX: Duration = Duration::from_secs(1);
+/// No client waits this long.
+const WAIT_MAX: Duration = Duration::from_secs(10);
+/// How often the log says that the port is nearly full.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The limits of the port for agents, and how it keeps up.
+#[derive(Debug)]
+pub struct AgentPort {
+    pub(crate) handshakes_max: usize,
+    connections_max: usize,
+    n_open: AtomicUsize,
+    /// Since when the oldest connection in the queue waits.
+    oldest: Mutex<Option<Instant>>,
+    /// A connection was delayed or dropped since this was taken.
+    fell_behind: AtomicBool,
+}
+
+impl AgentPort {
+    /// At most `handshakes_max` connections prove who they are at the same time, and `connections_max` are open.
+    #[must_use]
+    pub fn new(handshakes_max: usize, connections_max: usize) -> Arc<Self> {
+        gauge!(CONNECTIONS_LIMIT).set(connections_max as f64);
+        Arc::new(Self {
+            handshakes_max: handshakes_max.max(1),
+            connections_max,
+            n_open: AtomicUsize::new(0),
+            oldest: Mutex::default(),
+            fell_behind: AtomicBool::new(false),
+        })
+    }
+
+    /// Whether no further connection is taken.
+    #[must_use]
+    pub fn is_full(&self) -> bool {
+        self.n_open.load(Relaxed) >= self.connections_max
+    }
+
+    /// Whether a connection was kept waiting for long, or dropped, since the last call.
+    pub fn take_fell_behind(&self) -> bool {
+        let oldest = *self.oldest.lock().unwrap_or_else(PoisonError::into_inner);
+        self.fell_behind.swap(false, Relaxed) || oldest.is_some_and(|at| at.elapsed() > DELAY_MAX)
+    }
+
+    pub(crate) fn fall_behind(&self) {
+        self.fell_behind.store(true, Relaxed);
+    }
+}
+
+/// Counts a connection until it is dropped.
+#[derive(Debug)]
+pub(crate) struct Slot(Arc<AgentPort>);
+
+impl Drop for Slot {
+    fn drop(&mut self) {
+        self.0.n_open.fetch_sub(1, Relaxed);
+        gauge!(CONNECTIONS).decrement(1);
+    }
+}
+
+/// A connection that was accepted and not read yet.
+#[derive(Debug)]
+pub(crate) struct Waiting {
+    pub(crate) tcp: TcpStream,
+    pub(crate) peer: SocketAddr,
+    pub(crate) slot: Option<Slot>,
+    since: Instant,
+}
+
+#[derive(Debug)]
+pub(crate) struct ConnectionQueue {
+    /// Absent at a port without limits.
+    port: Option<Arc<AgentPort>>,
+    waiting: VecDeque<Waiting>,
+    warned_at: Option<Instant>,
+}
+
+impl ConnectionQueue {
+    pub(crate) fn new(port: Option<Arc<AgentPort>>) -> Self {
+        Self {
+            port,
+            waiting: VecDeque::new(),
+            warned_at: None,
+        }
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.waiting.is_empty()
+    }
+
+    /// Closes the connection if the port is full.
+    pub(crate) fn push(&mut self, tcp: TcpStream, peer: SocketAddr) {
+        while self.waiting.front().is_some_and(is_abandoned) {
+            self.waiting.pop_front();
+            self.dropped("abandoned");
+        }
+        let slot = match self.port.clone() {
+            Some(port) if port.is_full() => return self.dropped("open_files"),
+            Some(port) => Some(self.open(port)),
+            None => None,
+        };
+        let since = Instant::now();
+        self.waiting.push_back(Waiting {
+            tcp,
+            peer,
+            slot,
+            since,
+        });
+        self.publish();
+    }
+
+    /// The newest connection whose client still waits.
+    pub(crate) fn pop(&mut self) -> Option<Waiting> {
+        let next = loop {
+            match self.waiting.pop_back() {
+                Some(one) if is_abandoned(&one) => self.dropped("abandoned"),
+                next => break next,
+            }
+        };
+        self.publish();
+        next
+    }
+
+    fn open(&mut self, port: Arc<AgentPort>) -> Slot {
+        let n_open = port.n_open.fetch_add(1, Relaxed) + 1;
+        gauge!(CONNECTIONS).increment(1);
+        let is_due = |at: Instant| at.elapsed() >= WARNING_INTERVAL;
+        if n_open > port.connections_max / 5 * 4 && self.warned_at.is_none_or(is_due) {
+            self.warned_at = Some(Instant::now());
+            tracing::warn!(
+                connections = n_open,
+                limit = port.connections_max,
+                "agent connections near the limit of open files; raise LimitNOFILE or 'ulimit -Hn'"
+            );
+        }
+        Slot(port)
+    }
+
+    fn dropped(&self, reason: &'static str) {
+        if let Some(port) = &self.port {
+            counter!(CONNECTIONS_DROPPED, REASON => reason).increment(1);
+            port.fall_behind();
+        }
+    }
+
+    fn publish(&self) {
+        if let Some(port) = &self.port {
+            let oldest = self.waiting.front().map(|oldest| oldest.since);
+            *port.oldest.lock().unwrap_or_else(PoisonError::into_inner) = oldest;
+            gauge!(CONNECTIONS_WAITING).set(self.waiting.len() as f64);
+        }
+    }
+}
+
+fn is_abandoned(waiting: &Waiting) -> bool {
+    let waited = waiting.since.elapsed();
+    waited > WAIT_MAX || waited > DELAY_MAX && is_closed_by_peer(&waiting.tcp)
+}
+
+#[cfg(test)]
+mod tests {
+    use regency_runtime::net::from_tokio;
+    use tokio::io::AsyncReadExt as _;
+
+    use super::*;
+
+    /// Queues a connection; gives its client.
+    async fn connect(queue: &mut ConnectionQueue) -> tokio::net::TcpStream {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await;
+        let listener = listener.expect("loopback");
+        let client = tokio::net::TcpStream::connect(listener.local_addr().expect("bound"));
+        let (client, accepted) = tokio::join!(client, listener.accept());
+        let (tcp, peer) = accepted.expect("accepted");
+        queue.push(from_tokio(tcp), peer);
+        client.expect("connected")
+    }
+
+    #[tokio::test]
+    async fn the_newest_comes_first_and_who_gave_up_is_dropped() {
+        let port = AgentPort::new(1, 10);
+        let mut queue = ConnectionQueue::new(Some(Arc::clone(&port)));
+        let patient = connect(&mut queue).await;
+        let gone = connect(&mut queue).await;
+        let newest = connect(&mut queue).await;
+        drop(gone);
+        while !is_closed_by_peer(&queue.waiting[1].tcp) {
+            tokio::task::yield_now().await;
+        }
+        for waiting in &mut queue.waiting {
+            waiting.since -= DELAY_MAX * 2;
+        }
+        let order = [(); 3].map(|()| queue.pop().map(|waiting| waiting.peer));
+        let [newest, patient] = [newest, patient].map(|client| client.local_addr().ok());
+        assert_eq!(order, [newest, patient, None]);
+        assert!(port.take_fell_behind());
+        assert!(!port.take_fell_behind());
+    }
+
+    #[tokio::test]
+    async fn a_full_port_closes_new_connections_until_one_ends() {
+        let port = AgentPort::new(1, 1);
+        let mut queue = ConnectionQueue::new(Some(Arc::clone(&port)));
+        let _first = connect(&mut queue).await;
+        let served = queue.pop();
+        let mut second = connect(&mut queue).await;
+        assert_eq!(second.read(&mut [0]).await.ok(), Some(0));
+        assert!(port.is_full() && port.take_fell_behind() && queue.is_empty());
+        drop(served);
+        let _third = connect(&mut queue).await;
+        assert!(queue.pop().is_some());
+    }
+}

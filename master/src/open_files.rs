@@ -1,0 +1,56 @@
+//! The limit of open files: raised at the start, and shared so that agents never take what the log needs.
+
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
+/// Files that agents leave to the log, snapshots, other masters and clients: a quarter, but no more than this.
+const RESERVE_MAX: u64 = 2048;
+/// Files that clients leave to the log, snapshots and other masters.
+const LOG_RESERVE: u64 = 128;
+
+/// How many connections of each kind may be open.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct FileBudget {
+    pub(crate) agents: usize,
+    pub(crate) clients: u32,
+}
+
+impl FileBudget {
+    /// Raises the soft limit to the hard one.
+    pub(crate) fn raise() -> Self {
+        let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
+        let raised = Rlimit {
+            current: maximum,
+            maximum,
+        };
+        let limit = match setrlimit(Resource::Nofile, raised) {
+            Ok(()) => maximum,
+            Err(error) => {
+                tracing::warn!(%error, limit = current, "cannot raise the limit of open files");
+                current
+            }
+        };
+        Self::of(limit.unwrap_or(u64::MAX))
+    }
+
+    fn of(limit: u64) -> Self {
+        let reserve = (limit / 4).min(RESERVE_MAX);
+        let clients = limit.saturating_sub(LOG_RESERVE).max(limit / 4);
+        Self {
+            agents: usize::try_from(limit - reserve).unwrap_or(usize::MAX),
+            clients: u32::try_from(clients).unwrap_or(u32::MAX),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn some_files_are_kept_from_agents_and_from_clients() {
+        let budget = |agents, clients| FileBudget { agents, clients };
+        assert_eq!(FileBudget::of(64), budget(48, 16));
+        assert_eq!(FileBudget::of(1024), budget(768, 896));
+        assert_eq!(FileBudget::of(20_000), budget(17_952, 19_872));
+    }
+}

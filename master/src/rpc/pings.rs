@@ -1,0 +1,71 @@
+//! When an attached agent is pinged, and with what.
+
+use std::time::Duration;
+
+use regency_leader_core::pacing::PingSchedule;
+use regency_rpc::proto::regency::agent::v1 as wire;
+use regency_rpc::proto::regency::agent::v1::master_message::Message as ToAgent;
+use tokio::time::Instant;
+
+use super::attach::{Outbox, Over};
+use crate::leader::Leader;
+
+/// Agents that attach together are pinged at this many different moments of the interval.
+const PHASES: u32 = 64;
+
+#[derive(Debug)]
+pub(super) struct Pings {
+    /// What the agent was told.
+    schedule: PingSchedule,
+    /// Whether it can be told another one.
+    follows_schedule: bool,
+    next: Instant,
+}
+
+impl Pings {
+    pub(super) fn new(schedule: PingSchedule, follows_schedule: bool) -> Self {
+        Self {
+            schedule,
+            follows_schedule,
+            next: Instant::now(),
+        }
+    }
+
+    /// Sets the time of the first ping, by the number of the attachment.
+    pub(super) fn begin(&mut self, generation: u64) {
+        let phase = (generation % u64::from(PHASES)) as u32;
+        self.next = Instant::now() + self.schedule.interval * phase / PHASES;
+    }
+
+    pub(super) fn next(&self) -> Instant {
+        self.next
+    }
+
+    pub(super) fn schedule(&self) -> wire::PingSchedule {
+        wire::PingSchedule {
+            interval_ms: ms(self.schedule.interval),
+            timeout_ms: ms(self.schedule.timeout),
+            reattach_spread_ms: ms(self.schedule.reattach_spread),
+        }
+    }
+
+    pub(super) async fn send(&mut self, leader: &Leader, outbox: &Outbox) -> Result<(), Over> {
+        let schedule = leader.ping_schedule();
+        if self.follows_schedule && schedule != self.schedule {
+            self.schedule = schedule;
+            outbox.send(ToAgent::PingSchedule(self.schedule())).await?;
+        }
+        // The age is read after a doubt, not before it.
+        outbox.confirmed().await?;
+        let age = leader.consensus.last_quorum_ack();
+        let quorum_ack_age_ms = age.map_or(u64::MAX, ms);
+        let ping = ToAgent::Ping(wire::Ping { quorum_ack_age_ms });
+        outbox.send(ping).await?;
+        self.next = Instant::now() + self.schedule.interval;
+        Ok(())
+    }
+}
+
+pub(super) fn ms(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}

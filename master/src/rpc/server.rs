@@ -1,0 +1,60 @@
+//! The threads that serve agents, and nothing else: no flood of clients can starve a ping.
+
+use std::sync::Arc;
+
+use anyhow::Context as _;
+use regency_rpc::proto::regency::agent::v1::agent_attachment_server::AgentAttachmentServer;
+use regency_rpc::{AgentPort, Listener};
+use tokio::sync::watch;
+
+use super::AttachService;
+use crate::leader;
+
+/// Half of the processors serve agents, within these bounds.
+const THREADS_MIN: usize = 2;
+const THREADS_MAX: usize = 8;
+
+/// Serves agents until `stop` is true. Nobody waits for the threads: one that hangs must not hold up the end of the
+/// process.
+pub(crate) fn serve(
+    listener: Listener,
+    port: Arc<AgentPort>,
+    service: AttachService,
+    mut stop: watch::Receiver<bool>,
+) -> anyhow::Result<()> {
+    let listener = listener.for_agents(Arc::clone(&port));
+    let monitor = leader::monitor_load(service.leader.clone(), port);
+    let server = AgentAttachmentServer::new(service)
+        .max_decoding_message_size(regency_rpc::MESSAGE_BYTES_MAX)
+        .max_encoding_message_size(regency_rpc::MESSAGE_BYTES_MAX);
+    let serve = async move {
+        tokio::spawn(monitor);
+        let over = async move {
+            // An error says that the master is gone, which is a stop as well.
+            let _ = stop.wait_for(|stop| *stop).await;
+        };
+        let routes = tonic::service::Routes::new(server);
+        if let Err(error) = regency_rpc::serve(listener, routes, over).await {
+            tracing::error!(%error, "cannot serve agents");
+        }
+    };
+    if regency_runtime::simulated() {
+        // Which has one thread and one runtime.
+        tokio::spawn(serve);
+        return Ok(());
+    }
+    let n_processors = std::thread::available_parallelism().map_or(1, usize::from);
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads((n_processors / 2).clamp(THREADS_MIN, THREADS_MAX))
+        .thread_name("agents")
+        .enable_all()
+        .build()
+        .context("cannot make the runtime that serves agents")?;
+    // As a task, so that new connections take turns with attached agents.
+    let serving = runtime.spawn(serve);
+    std::thread::Builder::new()
+        .name("agents".to_owned())
+        .spawn(move || runtime.block_on(serving))
+        .context("cannot start the thread that serves agents")?;
+    Ok(())
+}

@@ -1,0 +1,134 @@
+//! How often a timeout is doubled: once more with each sign of overload, once less after each calm period.
+
+use std::time::{Duration, Instant};
+
+/// Without a reason for the present level for this long, it goes down by one.
+const CALM: Duration = Duration::from_secs(20);
+
+/// Why timeouts are longer than configured.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum StretchCause {
+    /// The replication thread woke up late.
+    LateWakeUps,
+    /// Syncs of the log took long.
+    SlowDisk,
+    /// The majority answered this leader late.
+    SlowQuorum,
+    /// A leader was replaced or stepped down, and nothing showed that a process had died.
+    Election,
+    /// The leader has stretched its own.
+    Leader,
+}
+
+impl StretchCause {
+    /// Its name in logs and in the status.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::LateWakeUps => "late_wake_ups",
+            Self::SlowDisk => "slow_disk",
+            Self::SlowQuorum => "slow_quorum",
+            Self::Election => "election",
+            Self::Leader => "leader",
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Stretch {
+    level: u32,
+    level_max: u32,
+    /// The last reason for this level, and its time.
+    needed: Option<(StretchCause, Instant)>,
+}
+
+impl Stretch {
+    pub(super) fn new(level_max: u32) -> Self {
+        Self {
+            level: 0,
+            level_max,
+            needed: None,
+        }
+    }
+
+    pub(super) fn level(&self) -> u32 {
+        self.level
+    }
+
+    pub(super) fn cause(&self) -> Option<StretchCause> {
+        self.needed.map(|(cause, _)| cause)
+    }
+
+    /// Something took `delay`, of which `tolerated` is harmless at level 0. One delay adds one level at most: a
+    /// single pause is no overload.
+    pub(super) fn delayed(
+        &mut self,
+        delay: Duration,
+        tolerated: Duration,
+        cause: StretchCause,
+        now: Instant,
+    ) {
+        let exceeded = (0..=self.level).take_while(|level| delay > tolerated * (1 << level));
+        self.raise_to(exceeded.count() as u32, cause, now);
+    }
+
+    /// Goes up to this level, or stays at it.
+    pub(super) fn raise_to(&mut self, level: u32, cause: StretchCause, now: Instant) {
+        let level = level.min(self.level_max);
+        if level > 0 && level >= self.level {
+            (self.level, self.needed) = (level, Some((cause, now)));
+        }
+    }
+
+    /// Lets time pass.
+    pub(super) fn relax(&mut self, now: Instant) {
+        if let Some((cause, since)) = self.needed
+            && now.saturating_duration_since(since) >= CALM
+        {
+            self.level -= 1;
+            self.needed = (self.level > 0).then_some((cause, now));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TOLERATED: Duration = Duration::from_millis(50);
+
+    #[test]
+    fn it_grows_by_one_with_each_long_delay_and_shrinks_by_one_in_each_calm_period() {
+        let (begin, mut stretch) = (Instant::now(), Stretch::new(3));
+        let mut delayed = |ms| {
+            let delay = Duration::from_millis(ms);
+            stretch.delayed(delay, TOLERATED, StretchCause::SlowDisk, begin);
+            stretch.level()
+        };
+        assert_eq!(
+            [50, 900, 60, 900, 900, 900].map(&mut delayed),
+            [0, 1, 1, 2, 3, 3]
+        );
+        // What a lower level tolerates does not keep this one.
+        stretch.delayed(
+            TOLERATED * 3,
+            TOLERATED,
+            StretchCause::SlowQuorum,
+            begin + CALM / 2,
+        );
+        assert_eq!(stretch.cause(), Some(StretchCause::SlowDisk));
+        let levels = [1, 2, 3, 4, 5, 6, 7].map(|halves| {
+            stretch.relax(begin + CALM * halves / 2);
+            stretch.level()
+        });
+        assert_eq!(levels, [3, 2, 2, 1, 1, 0, 0]);
+        assert_eq!(stretch.cause(), None);
+    }
+
+    #[test]
+    fn without_levels_nothing_changes() {
+        let mut stretch = Stretch::new(0);
+        stretch.raise_to(7, StretchCause::Leader, Instant::now());
+        assert_eq!((stretch.level(), stretch.cause()), (0, None));
+    }
+}

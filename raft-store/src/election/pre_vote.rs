@@ -1,0 +1,62 @@
+//! A pre-vote of our own. The consensus library begins none while its lease for the leader lasts (`pre_elect` in
+//! openraft's `src/engine/engine_impl.rs`), and that lease is the longest timeout that may ever be in force.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use openraft::async_runtime::watch::WatchReceiver as _;
+use openraft::raft::VoteRequest;
+use regency_types::NodeId;
+
+use crate::network::{PeerNetworks, would_vote};
+use crate::state::Raft;
+use crate::types::{MemberInfo, Vote, is_majority};
+
+/// Asks the other voters but `except` whether they would elect this master in the term after that of `vote`.
+pub(super) async fn would_win(
+    raft: &Raft,
+    networks: &PeerNetworks,
+    vote: Vote,
+    except: Option<NodeId>,
+    patience: Duration,
+) -> bool {
+    let state = raft.with_raft_state(|state| (*state.vote_ref(), state.log_ids.last().copied()));
+    let Ok((now, last)) = state.await else {
+        return false;
+    };
+    if now != vote {
+        return false;
+    }
+    let (own, voter_sets, others) = {
+        let server = raft.server_metrics();
+        let server = server.borrow_watched();
+        let membership = server.membership_config.membership();
+        let others: Vec<(u64, MemberInfo)> = membership
+            .voter_ids()
+            .filter(|voter| *voter != server.id && Some(NodeId(*voter)) != except)
+            .filter_map(|voter| Some((voter, membership.get_node(&voter)?.clone())))
+            .collect();
+        (server.id, membership.get_joint_config().clone(), others)
+    };
+    let request = VoteRequest::new(Vote::new(vote.leader_id.term + 1, own), last);
+    let mut answers: FuturesUnordered<_> = others
+        .iter()
+        .map(|(voter, info)| {
+            let request = request.clone();
+            async move {
+                let would = would_vote(networks, *voter, info, request, patience).await;
+                would.then_some(*voter)
+            }
+        })
+        .collect();
+    let mut granted = BTreeSet::from([own]);
+    while !is_majority(&voter_sets, &granted) {
+        let Some(answer) = answers.next().await else {
+            return false;
+        };
+        granted.extend(answer);
+    }
+    true
+}

@@ -1,0 +1,83 @@
+//! A leader's heartbeats, at the interval in force.
+//!
+//! Those of the consensus library are off: their interval cannot change, and they pause as soon as the lease lapses
+//! (`heartbeat_is_allowed` in openraft's `src/engine/handler/leader_handler/mod.rs`), which turns each delay of a
+//! majority into an election.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use openraft::ServerState;
+use openraft::async_runtime::watch::WatchReceiver as _;
+use openraft::type_config::alias::SerdeInstantOf;
+
+use crate::adaptive_timing::{AdaptiveTiming, StretchCause};
+use crate::state::Raft;
+use crate::types::TypeConfig;
+
+pub(crate) struct Heartbeats {
+    raft: Raft,
+    timing: Arc<AdaptiveTiming>,
+    /// When the newest message was sent that a majority answered.
+    acked: Option<SerdeInstantOf<TypeConfig>>,
+    /// How long this thread ran since that changed.
+    unanswered: Duration,
+    since_sent: Duration,
+}
+
+impl Heartbeats {
+    pub(crate) fn new(raft: Raft, timing: Arc<AdaptiveTiming>) -> Self {
+        Self {
+            raft,
+            timing,
+            acked: None,
+            unanswered: Duration::ZERO,
+            since_sent: Duration::ZERO,
+        }
+    }
+
+    /// Counts the time that this thread was `awake` since the last tick, and sends a heartbeat if one is due. Returns
+    /// the time until the next one.
+    pub(crate) async fn tick(&mut self, awake: Duration) -> Option<Duration> {
+        let has_followers = {
+            let server = self.raft.server_metrics();
+            let server = server.borrow_watched();
+            let n_members = server.membership_config.membership().nodes().count();
+            server.state == ServerState::Leader && n_members > 1
+        };
+        if !has_followers {
+            (self.acked, self.unanswered) = (None, Duration::ZERO);
+            return None;
+        }
+        let interval = self.timing.in_force().heartbeat;
+        let acked = self.raft.data_metrics().borrow_watched().last_quorum_acked;
+        if acked == self.acked {
+            self.unanswered += awake;
+        } else {
+            let delay = std::mem::take(&mut self.unanswered).saturating_sub(interval);
+            if std::mem::replace(&mut self.acked, acked).is_some() {
+                self.timing.delayed(delay, StretchCause::SlowQuorum);
+            }
+        }
+        self.since_sent += awake;
+        if self.since_sent >= interval {
+            self.since_sent = Duration::ZERO;
+            if !self.is_paused() {
+                // An error says that the core stopped.
+                let _ = self.raft.trigger().heartbeat().await;
+            }
+        }
+        Some(interval - self.since_sent)
+    }
+
+    /// A leader that stepped down for want of a majority is silent every other period. Otherwise a master that hears
+    /// it and both halves of a partition would never vote for another one.
+    fn is_paused(&self) -> bool {
+        let timing = self.timing.in_force();
+        let given_up = timing.support_max() + timing.doubt_max();
+        self.unanswered.checked_sub(given_up).is_some_and(|since| {
+            let period = self.timing.slowest().quorum_loss_probe();
+            (since.as_millis() / period.as_millis()).is_multiple_of(2)
+        })
+    }
+}
