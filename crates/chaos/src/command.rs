@@ -203,7 +203,9 @@ impl Driver for CommandDriver {
         }
         let unavailable = |why: &str| Some(why.to_owned());
         match nemesis {
-            Nemesis::LeaderFreeze if self.file.master.iter().any(|one| one.freeze.is_none()) => {
+            Nemesis::LeaderFreeze | Nemesis::Overload
+                if self.file.master.iter().any(|one| one.freeze.is_none()) =>
+            {
                 unavailable("a master has no 'freeze'")
             }
             Nemesis::AgentKill if self.file.agent.is_empty() => {

@@ -60,6 +60,20 @@ pub struct History {
     pub removals: Vec<Removal>,
     /// Apps that were upgraded.
     pub apps: Vec<App>,
+    /// Times of overload.
+    #[serde(default)]
+    pub overloads: Vec<Overload>,
+}
+
+/// What an overload did.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Overload {
+    /// How many agents were registered before it; none of them was killed.
+    pub n_agents: u64,
+    /// Those that were marked unreachable.
+    pub marked_unreachable: Vec<String>,
+    /// Absent if the cluster was not whole within a minute.
+    pub whole_after_ms: Option<u64>,
 }
 
 impl History {

@@ -26,6 +26,7 @@ pub mod live;
 pub mod namespaces;
 pub mod outages;
 pub mod page;
+pub mod pressure;
 pub mod process;
 pub mod record;
 pub mod report;

@@ -15,6 +15,7 @@ use crate::history::{Call, Leader, Memory, Outcome};
 use crate::invariants::{Verdict, judge};
 use crate::live::Live;
 use crate::outages;
+use crate::pressure::machine_busy;
 use crate::process::peak_bytes;
 use crate::record::Record;
 use crate::report::{
@@ -29,7 +30,7 @@ use crate::workload::{Clients, TASK_PREFIX};
 /// Invariants that only some scenarios test; all others must be tested by every run with the necessary
 /// clients. On a user's own cluster, state comparisons depend on its flags, and its processes cannot be
 /// observed.
-const ONLY_SOMETIMES: [&str; 4] = ["I8", "I17", "S1", "S4"];
+const ONLY_SOMETIMES: [&str; 5] = ["I8", "I17", "I19", "S1", "S4"];
 const ONLY_LOCAL: [&str; 3] = ["I13", "I18", "crashes"];
 /// Invariants that a harness error can violate.
 const LIVENESS: [&str; 1] = ["I16"];
@@ -88,6 +89,9 @@ pub async fn run<D: Driver>(plan: &Plan, driver: &mut D) -> Report {
     }
     let n_masters = record.masters().len() as u64;
     let ledger = driver.ledger_dir();
+    // Not during the faults, some of which keep it busy on purpose.
+    let busy_machine = || machine_busy().filter(|_| plan.driver == LOCAL);
+    let busy_before = busy_machine();
     let addresses = driver.client_addresses();
     {
         let mut history = record.history();
@@ -136,6 +140,8 @@ pub async fn run<D: Driver>(plan: &Plan, driver: &mut D) -> Report {
             trouble.push(format!("{error:#}"));
         }
     }
+    let has_recovered = record.history().not_healed.is_empty();
+    let busy = busy_before.or_else(|| busy_machine().filter(|_| !has_recovered));
     match driver.crashes() {
         Ok(crashes) => record.crashed(&crashes),
         Err(error) => trouble.push(format!("{error:#}")),
@@ -153,7 +159,11 @@ pub async fn run<D: Driver>(plan: &Plan, driver: &mut D) -> Report {
     let verdicts = judge(&history);
     let kills = n_kills(&strikes);
     let leaders = &history.leaders;
-    let (result, reasons) = verdict(plan, &verdicts, &coverage, leaders, kills, trouble);
+    let (mut result, mut reasons) = verdict(plan, &verdicts, &coverage, leaders, kills, trouble);
+    if let Some(busy) = busy.filter(|_| result == Ended::Failed && is_only_late(&verdicts)) {
+        result = Ended::Inconclusive;
+        reasons.push(format!("nothing was lost, and {busy}"));
+    }
     let (longest_outage_ms, longest_outage_at_ms) = longest_outage(&history, faults_end);
     Report {
         version: VERSION,
@@ -179,6 +189,12 @@ pub async fn run<D: Driver>(plan: &Plan, driver: &mut D) -> Report {
         buckets: buckets(&history, ran_ms),
         history,
     }
+}
+
+/// Whether all violations are of time limits.
+fn is_only_late(verdicts: &[Verdict]) -> bool {
+    let mut broken = verdicts.iter().filter(|verdict| verdict.n_violations > 0);
+    broken.all(|verdict| LIVENESS.contains(&verdict.id.as_str()))
 }
 
 /// Undoes an interrupted fault.

@@ -40,6 +40,7 @@ const EMBEDDED: &[(&str, &str)] = &[
         "cpu-starvation",
         include_str!("../scenarios/cpu-starvation.toml"),
     ),
+    ("overload", include_str!("../scenarios/overload.toml")),
     (
         "snapshot-save",
         include_str!("../scenarios/snapshot-save.toml"),
@@ -144,11 +145,13 @@ pub enum Nemesis {
     PacketLoss,
     /// A member is stopped and started with another release.
     Upgrade,
+    /// All masters get a tenth of the time.
+    Overload,
 }
 
 impl Nemesis {
     /// All of them.
-    pub const ALL: [Self; 36] = [
+    pub const ALL: [Self; 37] = [
         Self::LeaderKill,
         Self::LeaderFreeze,
         Self::AnyKill,
@@ -185,6 +188,7 @@ impl Nemesis {
         Self::CablePull,
         Self::PacketLoss,
         Self::Upgrade,
+        Self::Overload,
     ];
 
     /// As scenarios name it.
@@ -227,6 +231,7 @@ impl Nemesis {
             Self::CablePull => "cable-pull",
             Self::PacketLoss => "packet-loss",
             Self::Upgrade => "upgrade",
+            Self::Overload => "overload",
         }
     }
 

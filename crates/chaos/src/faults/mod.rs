@@ -9,6 +9,7 @@ mod disks;
 mod files;
 mod members;
 mod network;
+mod overload;
 mod packets;
 mod processes;
 mod removal;
@@ -157,6 +158,7 @@ impl<D: Driver> FaultInjector<'_, D> {
             Nemesis::CablePull | Nemesis::PacketLoss => self.lose_packets(step, lasts).await,
             Nemesis::ClockJump => self.jump(step.pick, lasts).await,
             Nemesis::CpuStarvation => self.starve(lasts).await,
+            Nemesis::Overload => self.overload(lasts).await,
             Nemesis::SlowReader => self.slow_readers(lasts).await,
             Nemesis::ReconnectStorm => self.storm(lasts).await,
             Nemesis::SnapshotSave => self.save_snapshots(step).await,

@@ -22,6 +22,7 @@ mod i15_frameworks;
 mod i16_healing;
 mod i17_damage;
 mod i18_memory;
+mod i19_overload;
 mod linearizability;
 mod services;
 
@@ -105,6 +106,7 @@ pub fn judge(history: &History) -> Vec<Verdict> {
         i16_healing::check(history),
         i17_damage::check(history),
         i18_memory::check(history),
+        i19_overload::check(history),
         crashes::check(history),
         findings::check(history),
     ];

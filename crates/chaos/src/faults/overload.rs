@@ -1,0 +1,102 @@
+//! All masters get a tenth of the time, while clients and agents go on as before.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use serde::Deserialize;
+use tokio::time::{Instant, sleep};
+
+use super::{Effect, FaultInjector, LOOK_AGAIN};
+use crate::driver::{Driver, Kind, Process};
+use crate::history::Overload;
+use crate::status::leader;
+
+/// Masters are stopped for longer than a leader's lease, and then run for a ninth of that.
+const STOPPED: Duration = Duration::from_millis(900);
+const RUNNING: Duration = Duration::from_millis(100);
+/// How soon after the load the cluster must be whole.
+const WHOLE_WITHIN: Duration = Duration::from_secs(60);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
+
+#[derive(Deserialize)]
+struct Slaves {
+    slaves: Vec<Slave>,
+}
+
+#[derive(Deserialize)]
+struct Slave {
+    id: String,
+    reregistered_time: Option<f64>,
+}
+
+/// When each agent registered again. An agent that was marked unreachable has to, and one that only attaches does not.
+type Registrations = BTreeMap<String, Option<f64>>;
+
+impl<D: Driver> FaultInjector<'_, D> {
+    pub(super) async fn overload(&mut self, lasts: Duration) -> anyhow::Result<Effect> {
+        let Some(before) = self.registrations_when_whole().await? else {
+            return Ok(Effect::none("the cluster was not whole before"));
+        };
+        let masters = self.of(Kind::Master);
+        let (until, mut n_stops) = (Instant::now() + lasts, 0);
+        while Instant::now() < until {
+            for master in &masters {
+                self.driver.freeze(*master).await?;
+            }
+            sleep(STOPPED).await;
+            for master in &masters {
+                n_stops += u64::from(self.driver.observe(*master).await? == Process::Frozen);
+            }
+            for master in &masters {
+                self.driver.thaw(*master).await?;
+            }
+            sleep(RUNNING).await;
+        }
+        let ended = Instant::now();
+        let after = self.registrations_when_whole().await?;
+        let whole_after_ms = after.as_ref().map(|_| ended.elapsed().as_millis() as u64);
+        let after = after.as_ref().unwrap_or(&before);
+        let marked = before
+            .iter()
+            .filter(|(id, time)| after.get(*id) != Some(time));
+        self.record.history().overloads.push(Overload {
+            n_agents: before.len() as u64,
+            marked_unreachable: marked.map(|(id, _)| id.clone()).collect(),
+            whole_after_ms,
+        });
+        Ok(Effect {
+            targets: masters.iter().map(ToString::to_string).collect(),
+            confirmed: n_stops,
+            evidence: format!(
+                "masters were stopped {n_stops} times for {} ms",
+                STOPPED.as_millis()
+            ),
+        })
+    }
+
+    /// Waits until all masters follow one leader, to which all agents are attached.
+    async fn registrations_when_whole(&self) -> anyhow::Result<Option<Registrations>> {
+        let deadline = Instant::now() + WHOLE_WITHIN;
+        let (masters, n_agents) = (self.record.masters(), self.of(Kind::Agent).len() as u64);
+        while Instant::now() < deadline {
+            let statuses = self.statuses().await;
+            if let Some(leader) = leader(&statuses)
+                && leader.agents_attached >= n_agents
+                && statuses.iter().filter(|s| s.term == leader.term).count() == masters.len()
+                && let Some(master) = masters.get(&leader.node_id)
+                && let Ok(answer) = self.http.get(&master.http, "/slaves", ANSWER_TIMEOUT).await
+                && answer.status.is_success()
+            {
+                let listed: Slaves =
+                    serde_json::from_slice(&answer.body).context("invalid answer to /slaves")?;
+                let agents = listed.slaves.into_iter();
+                return Ok(Some(
+                    agents.map(|one| (one.id, one.reregistered_time)).collect(),
+                ));
+            }
+            sleep(LOOK_AGAIN).await;
+        }
+        Ok(None)
+    }
+}

@@ -1,0 +1,46 @@
+//! I19: overload makes a cluster late, and nothing else.
+
+use super::Verdict;
+use crate::history::History;
+
+pub(super) fn check(history: &History) -> Verdict {
+    let mut verdict = Verdict::new(
+        "I19",
+        "Under overload no living agent is marked unreachable, and the cluster is whole within a \
+         minute after it",
+    );
+    for overload in &history.overloads {
+        verdict.checked += 1 + overload.n_agents;
+        for agent in &overload.marked_unreachable {
+            verdict.violated(format!("agent {agent} was alive and marked unreachable"));
+        }
+        if overload.whole_after_ms.is_none() {
+            verdict.violated("the cluster was not whole a minute after the load".to_owned());
+        }
+    }
+    verdict
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::history::Overload;
+
+    #[test]
+    fn a_marked_agent_and_a_cluster_that_stays_broken_are_found() {
+        let of = |marked: &[&str], whole_after_ms| {
+            let overloads = vec![Overload {
+                n_agents: 2,
+                marked_unreachable: marked.iter().map(ToString::to_string).collect(),
+                whole_after_ms,
+            }];
+            check(&History {
+                overloads,
+                ..History::default()
+            })
+        };
+        assert!(of(&[], Some(900)).holds());
+        assert_eq!(of(&["S1"], Some(900)).n_violations, 1);
+        assert_eq!(of(&[], None).n_violations, 1);
+    }
+}

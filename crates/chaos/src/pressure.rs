@@ -1,0 +1,60 @@
+//! Whether this machine is too busy for a time limit to mean anything.
+
+use std::fmt;
+
+/// The share of time, in percent, in which some process waited for a resource.
+const WAITING_MAX: f64 = 60.0;
+
+/// Processes of this machine wait for a resource most of the time.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub struct MachineBusy {
+    resource: &'static str,
+    waiting_percent: f64,
+}
+
+impl fmt::Display for MachineBusy {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "this machine is too busy to tell late from lost: processes waited for {} {:.0} % of the time",
+            self.resource, self.waiting_percent
+        )
+    }
+}
+
+/// By the last ten seconds. `None` also where the kernel keeps no pressure figures.
+#[must_use]
+pub fn machine_busy() -> Option<MachineBusy> {
+    let resources = [
+        ("cpu", "a processor"),
+        ("io", "a disk"),
+        ("memory", "memory"),
+    ];
+    resources.into_iter().find_map(|(file, resource)| {
+        let text = std::fs::read_to_string(format!("/proc/pressure/{file}")).ok()?;
+        let waiting_percent = waiting(&text).filter(|percent| *percent > WAITING_MAX)?;
+        Some(MachineBusy {
+            resource,
+            waiting_percent,
+        })
+    })
+}
+
+/// The format is that of `Documentation/accounting/psi.rst` in Linux.
+fn waiting(text: &str) -> Option<f64> {
+    let rest = text.strip_prefix("some avg10=")?;
+    rest.split(' ').next()?.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_last_ten_seconds_of_some_processes_count() {
+        let text =
+            "some avg10=71.50 avg60=4.32 avg300=25.51 total=67\nfull avg10=0.00 avg60=0.00\n";
+        assert_eq!(waiting(text), Some(71.5));
+        assert_eq!(waiting(""), None);
+    }
+}
