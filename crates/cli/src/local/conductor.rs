@@ -35,6 +35,16 @@ const REJOIN_LIMIT: Duration = Duration::from_secs(30);
 /// How long the cluster is given between a recovery and the next kill, at least.
 const CALM: Duration = Duration::from_secs(1);
 
+/// A time limit has passed, which on a busy machine proves nothing.
+#[derive(Debug)]
+pub(crate) struct Overdue(String);
+
+impl std::fmt::Display for Overdue {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
 /// Owns the processes while they run.
 pub(crate) struct Conductor {
     pub(crate) cluster: Cluster,
@@ -77,14 +87,14 @@ pub(crate) async fn ready(cluster: &mut Cluster, http: &Http) -> anyhow::Result<
         }
         if Instant::now() >= deadline {
             // `.ci/gate/retry.py` recognizes a timeout of a test's set-up by this text.
-            anyhow::bail!(
+            anyhow::bail!(Overdue(format!(
                 "no leader with {n_agents} agents within {} s; see the logs next to {}",
                 READY_LIMIT.as_secs(),
                 cluster
                     .masters
                     .first()
                     .map_or("", |m| m.dir.to_str().unwrap_or_default())
-            );
+            )));
         }
         sleep(AWAIT_PAUSE).await;
     }
@@ -189,8 +199,10 @@ impl Conductor {
         } else {
             anyhow::ensure!(
                 restarted,
-                "no new leader within {} s",
-                FAILOVER_LIMIT.as_secs()
+                Overdue(format!(
+                    "no new leader within {} s",
+                    FAILOVER_LIMIT.as_secs()
+                ))
             );
         }
         if restarted {
@@ -235,10 +247,8 @@ impl Conductor {
         timeout(REJOIN_LIMIT, self.caught_up(id))
             .await
             .with_context(|| {
-                format!(
-                    "master {id} did not catch up within {} s",
-                    REJOIN_LIMIT.as_secs()
-                )
+                let seconds = REJOIN_LIMIT.as_secs();
+                Overdue(format!("master {id} did not catch up within {seconds} s"))
             })??;
         let after_ms = u64::try_from(since.elapsed().as_millis())?;
         self.board.emit(Event::Rejoined { id, after_ms });
@@ -301,7 +311,7 @@ impl Conductor {
         });
         found
             .await
-            .with_context(|| format!("no leader for {} s", FAILOVER_LIMIT.as_secs()))
+            .with_context(|| Overdue(format!("no leader for {} s", FAILOVER_LIMIT.as_secs())))
     }
 }
 

@@ -51,6 +51,8 @@ pub(crate) enum Event {
 pub(crate) struct Summary {
     /// Whether nothing was lost, ran twice, or crashed.
     pub(crate) ok: bool,
+    /// Nothing is known to be lost, but the cluster was too slow to tell.
+    pub(crate) too_busy: bool,
     pub(crate) seconds: u64,
     pub(crate) failovers: Vec<Failover>,
     /// Number of crashed processes.
@@ -152,6 +154,8 @@ impl fmt::Display for Summary {
         }
         f.write_str(if self.ok {
             "\nnothing was lost"
+        } else if self.too_busy {
+            "\nUNDECIDED: this machine is too busy to tell late from lost"
         } else {
             "\nFAILED"
         })

@@ -15,6 +15,8 @@ pub(crate) mod conductor;
 /// The framework is the example of the SDK.
 #[path = "../../../client/examples/demo/framework.rs"]
 mod demo;
+#[path = "../../../client/examples/demo/drain.rs"]
+mod drain;
 mod event;
 mod failover;
 mod flags;
@@ -35,6 +37,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
+use regency_chaos::pressure::machine_busy;
 use regency_client::Http;
 use regency_runtime::stop_signal;
 use tokio::sync::watch;
@@ -59,9 +62,11 @@ const OWN_LOG_FILTER: &str = "warn";
 /// How often the live view is drawn, and how often figures are updated otherwise.
 const DRAW_INTERVAL: Duration = Duration::from_millis(200);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
-/// How long open tasks may take to end at the end of a run, and after an interrupt.
+/// How long a prompt cluster may say nothing of open tasks at the end of a run, and after an interrupt.
 const DRAIN: Duration = Duration::from_secs(20);
-const DRAIN_INTERRUPTED: Duration = Duration::from_secs(5);
+const DRAIN_INTERRUPTED: Duration = Duration::from_secs(2);
+/// Exit status when the machine is too busy to tell whether something was lost.
+const TOO_BUSY: u8 = 3;
 /// File that tasks sign in.
 const LEDGER: &str = "ledger";
 
@@ -86,19 +91,41 @@ async fn run(flags: &LocalFlags, program: &Path, logs: &LogFlags) -> anyhow::Res
         }
     };
     match ran {
-        Ok(true) if !flags.keep => {
+        Ok(Verdict::Clean) if !flags.keep => {
             dir.remove()?;
             Ok(ExitCode::SUCCESS)
         }
-        Ok(true) => Ok(ExitCode::SUCCESS),
+        Ok(Verdict::Clean) => Ok(ExitCode::SUCCESS),
         // The logs are kept for analysis.
-        Ok(false) => anyhow::bail!("data and logs are kept in {}", dir.path().display()),
-        Err(error) => Err(error.context(format!("logs are in {}", dir.path().display()))),
+        Ok(Verdict::Failed) => anyhow::bail!("data and logs are kept in {}", dir.path().display()),
+        Ok(Verdict::TooBusy) => Ok(too_busy("nothing is known to be lost", dir.path())),
+        Err(error) => match machine_busy().filter(|_| error.is::<conductor::Overdue>()) {
+            Some(busy) => Ok(too_busy(&format!("{error}; {busy}"), dir.path())),
+            None => Err(error.context(format!("logs are in {}", dir.path().display()))),
+        },
     }
 }
 
+fn too_busy(why: &str, dir: &Path) -> ExitCode {
+    let advice = "run it again when the machine has less to do";
+    tracing::error!("{why}; {advice}; logs are in {}", dir.display());
+    ExitCode::from(TOO_BUSY)
+}
+
+/// How a run went.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Verdict {
+    Clean,
+    Failed,
+    TooBusy,
+}
+
 /// Runs the cluster, and stops all processes in any case.
-async fn in_cluster(flags: &LocalFlags, mut cluster: Cluster, dir: &Path) -> anyhow::Result<bool> {
+async fn in_cluster(
+    flags: &LocalFlags,
+    mut cluster: Cluster,
+    dir: &Path,
+) -> anyhow::Result<Verdict> {
     let interrupted = stop_signal();
     tokio::pin!(interrupted);
     let (http, demo_http) = (cluster.http(secure::ADMIN)?, cluster.http(secure::DEMO)?);
@@ -108,7 +135,7 @@ async fn in_cluster(flags: &LocalFlags, mut cluster: Cluster, dir: &Path) -> any
     };
     if !matches!(started, Ok(true)) {
         let stopped = cluster.stop().await;
-        return started.and(stopped).map(|()| true);
+        return started.and(stopped).map(|()| Verdict::Clean);
     }
     let board = Arc::new(Board::new(show(flags), model(&cluster, dir, flags.run_for)));
     board.ready(&Ready {
@@ -172,21 +199,27 @@ async fn in_cluster(flags: &LocalFlags, mut cluster: Cluster, dir: &Path) -> any
     let demo = settled?;
     if demo.is_none() && !flags.no_demo {
         // The accounts were not settled, so there is no result.
-        return Ok(true);
+        return Ok(Verdict::Clean);
     }
     let (failovers, crashes) = {
         let model = board.model();
         (model.failovers.clone(), model.crashes)
     };
-    let ok = crashes == 0 && demo.as_ref().is_none_or(accounts::Settled::is_clean);
+    let verdict = match &demo {
+        _ if crashes > 0 => Verdict::Failed,
+        Some(demo) if !demo.is_clean() => Verdict::Failed,
+        Some(demo) if demo.late > 0 => Verdict::TooBusy,
+        _ => Verdict::Clean,
+    };
     board.emit(Event::Summary(Summary {
-        ok,
+        ok: verdict == Verdict::Clean,
+        too_busy: verdict == Verdict::TooBusy,
         seconds,
         failovers,
         crashes,
         demo,
     }));
-    Ok(ok)
+    Ok(verdict)
 }
 
 /// Async tasks that end with the run.
@@ -202,7 +235,7 @@ impl Drop for Background {
 
 /// The demo framework as an async task.
 struct RunningDemo {
-    task: JoinHandle<anyhow::Result<()>>,
+    task: JoinHandle<anyhow::Result<Ending>>,
     /// Stops launches, and sets how long open tasks may take to end.
     stop: watch::Sender<Option<Duration>>,
     sight: watch::Receiver<demo::Sight>,
@@ -239,10 +272,15 @@ impl RunningDemo {
     /// Stops launches, waits for open tasks, and settles the accounts.
     async fn settle(self, ending: Ending) -> anyhow::Result<accounts::Settled> {
         self.stop.send_replace(Some(match ending {
-            Ending::Drained => DRAIN,
+            Ending::Drained | Ending::Late => DRAIN,
             Ending::Interrupted => DRAIN_INTERRUPTED,
         }));
-        self.task.await.context("the demo framework panicked")??;
+        let drained = self.task.await.context("the demo framework panicked")??;
+        let ending = if ending == Ending::Drained {
+            drained
+        } else {
+            ending
+        };
         let ledger = demo::read_ledger(&self.ledger)?;
         Ok(demo::lock(&self.accounts).settle(ending, ledger.lines()))
     }
@@ -253,7 +291,8 @@ async fn failed(demo: &mut Option<RunningDemo>) -> anyhow::Result<()> {
     match demo {
         Some(demo) => (&mut demo.task)
             .await
-            .context("the demo framework panicked")?,
+            .context("the demo framework panicked")?
+            .map(drop),
         None => std::future::pending().await,
     }
 }

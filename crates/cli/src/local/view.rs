@@ -157,7 +157,7 @@ fn lines(model: &Model, elapsed: Duration) -> Vec<String> {
             "  tasks     {} launched, {} running, {} done, {} lost",
             totals.launched, totals.running, totals.finished, totals.lost
         ));
-        lines.push(format!("  updates   {} lost", totals.overdue));
+        lines.push(format!("  updates   {} late", totals.overdue));
         lines.push(format!(
             "  offers    {} received, {} carried over a failover, {} lost",
             totals.offers.received, totals.offers.carried_over, totals.offers.lost

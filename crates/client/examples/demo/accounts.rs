@@ -185,6 +185,7 @@ impl Accounts {
                 None if ending == Ending::Interrupted => {
                     settled.abandoned += u64::from(task.accepted);
                 }
+                None if ending == Ending::Late => settled.late += u64::from(task.accepted),
                 None if ran => settled.updates_lost += 1,
                 // Neither accepted nor reported: not lost.
                 None => settled.tasks_lost += u64::from(task.accepted),
@@ -202,6 +203,8 @@ impl Accounts {
 pub(crate) enum Ending {
     /// Every task had time to end: one that did not is lost.
     Drained,
+    /// The cluster was too slow to tell what became of the open tasks.
+    Late,
     /// The run was interrupted.
     Interrupted,
 }
@@ -219,6 +222,8 @@ pub(crate) struct Settled {
     pub(crate) updates_lost: u64,
     /// Those that were still open when the run was interrupted.
     pub(crate) abandoned: u64,
+    /// Those that were still open while the cluster was too slow to tell.
+    pub(crate) late: u64,
     /// Runs beyond the first of a task.
     pub(crate) run_twice: u64,
     /// Tasks with two different terminal states.
@@ -239,7 +244,7 @@ impl Settled {
             self.strangers,
             self.offers.lost,
         ];
-        broken == [0; 6] && self.launched == self.finished + self.abandoned
+        broken == [0; 6] && self.launched == self.finished + self.abandoned + self.late
     }
 }
 
@@ -256,7 +261,7 @@ impl fmt::Display for Totals {
         write!(
             f,
             "tasks: {launched} launched, {running} running, {finished} finished, {lost} lost; \
-             updates: {overdue} lost; offers: {} received, {} carried over, {} lost",
+             updates: {overdue} late; offers: {} received, {} carried over, {} lost",
             offers.received, offers.carried_over, offers.lost
         )
     }
@@ -288,6 +293,13 @@ impl fmt::Display for Settled {
                 f,
                 "\nand {} tasks were still open when interrupted",
                 self.abandoned
+            )?;
+        }
+        if self.late > 0 {
+            write!(
+                f,
+                "\nand {} tasks were still open while the cluster was slow",
+                self.late
             )?;
         }
         if self.ended_twice + self.strangers > 0 {

@@ -15,9 +15,10 @@ use regency_client::{CallError, Event as SchedulerEvent, Events, Framework};
 use regency_client::{OfferExt as _, TaskBuilder, v1};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 
-use super::accounts::{Accounts, Lost};
+use super::accounts::{Accounts, Ending, Lost};
+use super::drain::Drain;
 
 const ROLE: &str = "demo";
 /// Resources of a task, and its run time after the ledger entry.
@@ -30,12 +31,14 @@ const TASKS_PER_OFFER_MAX: usize = 4;
 const TASKS_OPEN_MAX: usize = 200;
 /// For how long an offer is held before it is used.
 const HOLD: Duration = Duration::from_millis(400);
-/// How long after a new subscription a held offer may take to be sent again.
+/// How long after the first event of a new subscription a held offer may take to be sent again.
 const RESEND_GRACE: Duration = Duration::from_secs(3);
 /// How many of the offers used last are remembered.
 const OFFERS_USED_MAX: usize = 10_000;
 /// How often held offers are checked.
 const TICK: Duration = Duration::from_millis(50);
+/// Between two probes of how fast the cluster commits, while open tasks are waited for.
+const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 /// Longer than any run: nothing may be removed because the framework was away for a moment.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(7 * 24 * 3600);
 /// Timeout of a call; longer than any failover.
@@ -85,6 +88,8 @@ pub(crate) struct Demo {
     /// Calls on their way.
     calls: JoinSet<()>,
     subscribed_at: Option<Instant>,
+    /// When the first offers or update came on that subscription. Outstanding offers are sent before all else.
+    first_event_at: Option<Instant>,
     n_tasks: u64,
 }
 
@@ -127,6 +132,7 @@ impl Demo {
             used: VecDeque::new(),
             calls: JoinSet::new(),
             subscribed_at: None,
+            first_event_at: None,
             n_tasks: 0,
         })
     }
@@ -141,34 +147,22 @@ impl Demo {
         self.sight.subscribe()
     }
 
-    /// Launches tasks until `stop` has a value; then waits that long for open tasks, and removes the
-    /// framework.
+    /// Launches tasks until `stop` has a value; then waits for open tasks, with that limit (see [`Drain`]), and
+    /// removes the framework.
     pub(crate) async fn run(
         mut self,
         mut stop: watch::Receiver<Option<Duration>>,
-    ) -> anyhow::Result<()> {
+    ) -> anyhow::Result<Ending> {
         let mut tick = interval(TICK);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut drained_by: Option<Instant> = None;
-        loop {
+        let limit = loop {
             tokio::select! {
-                event = self.events.next() => {
-                    let event = event.context("the demo framework was removed")?;
-                    self.on_event(event)?;
-                }
-                Some(ended) = self.calls.join_next() => ended.context("a call panicked")?,
-                _ = tick.tick() => match drained_by {
-                    None => self.use_offers(),
-                    Some(end) if Instant::now() >= end || lock(&self.accounts).n_open() == 0 => {
-                        break;
-                    }
-                    Some(_) => {}
-                },
-                Ok(()) = stop.changed(), if drained_by.is_none() => {
-                    drained_by = stop.borrow().map(|drain| Instant::now() + drain);
-                }
+                followed = self.follow() => followed?,
+                _ = tick.tick() => self.use_offers(),
+                Ok(()) = stop.changed() => if let Some(limit) = *stop.borrow() { break limit },
             }
-        }
+        };
+        let ending = self.drain(Drain::new(limit)).await?;
         // The teardown covers pending calls; it does not wait for a master that does not respond.
         self.calls.shutdown().await;
         match timeout(TEARDOWN_TIMEOUT, self.framework.teardown()).await {
@@ -176,16 +170,58 @@ impl Demo {
             Err(_elapsed) => tracing::warn!("framework teardown timed out"),
             Ok(Ok(())) => {}
         }
-        Ok(())
+        Ok(ending)
+    }
+
+    /// Handles the next event, or the end of a call.
+    async fn follow(&mut self) -> anyhow::Result<()> {
+        tokio::select! {
+            event = self.events.next() => self.on_event(event.context("the demo framework was removed")?),
+            Some(ended) = self.calls.join_next() => ended.context("a call panicked"),
+        }
+    }
+
+    async fn drain(&mut self, mut drain: Drain) -> anyhow::Result<Ending> {
+        let (begun, framework) = (Instant::now(), self.framework.clone());
+        // A DECLINE of nothing is committed like any other call.
+        let probe = || async {
+            sleep(PROBE_INTERVAL).await;
+            let began = begun.elapsed();
+            let was_committed = framework.decline([], None).await.is_ok();
+            (began, begun.elapsed(), was_committed)
+        };
+        let mut probing = Box::pin(probe());
+        let mut n_open = lock(&self.accounts).n_open();
+        while n_open > 0 {
+            if let Some(ending) = drain.ending(begun.elapsed()) {
+                return Ok(ending);
+            }
+            tokio::select! {
+                followed = self.follow() => followed?,
+                (began, ended, was_committed) = &mut probing => {
+                    drain.probed(began, ended, was_committed);
+                    probing.set(probe());
+                }
+                () = sleep(TICK) => {}
+            }
+            let n_before = std::mem::replace(&mut n_open, lock(&self.accounts).n_open());
+            if n_open < n_before {
+                drain.task_ended(begun.elapsed());
+            }
+        }
+        Ok(Ending::Drained)
     }
 
     fn on_event(&mut self, event: SchedulerEvent) -> anyhow::Result<()> {
+        if matches!(event, SchedulerEvent::Offers(_) | SchedulerEvent::Update(_)) {
+            self.first_event_at.get_or_insert_with(Instant::now);
+        }
         match event {
             SchedulerEvent::Subscribed {
                 master, resumed, ..
             } => {
                 let now = Instant::now();
-                self.subscribed_at = Some(now);
+                (self.subscribed_at, self.first_event_at) = (Some(now), None);
                 self.sight.send_replace(Sight {
                     subscribed_at: Some(now),
                     first_offers_at: None,
@@ -256,7 +292,9 @@ impl Demo {
             return;
         };
         let now = Instant::now();
-        let resent = now > subscribed_at + RESEND_GRACE;
+        let resent = self
+            .first_event_at
+            .is_some_and(|at| now > at + RESEND_GRACE);
         let accounts = Arc::clone(&self.accounts);
         self.hand.retain(|_, held| {
             let lost = held.sent_at < subscribed_at && resent;

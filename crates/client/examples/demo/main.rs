@@ -15,6 +15,7 @@
 
 #[allow(dead_code, reason = "`regency local` asks for more of it")]
 mod accounts;
+mod drain;
 mod framework;
 
 use std::path::PathBuf;
@@ -78,7 +79,7 @@ async fn main() -> anyhow::Result<()> {
     let mut progress = tokio::time::interval(PROGRESS_INTERVAL);
     loop {
         tokio::select! {
-            ended = &mut running => return ended?,
+            ended = &mut running => return ended?.map(drop),
             interrupted = tokio::signal::ctrl_c() => {
                 interrupted?;
                 break;
@@ -94,12 +95,15 @@ async fn main() -> anyhow::Result<()> {
         }
     }
     stop.send_replace(Some(DRAIN));
-    running.await??;
+    let ending = running.await??;
     let ledger = read_ledger(&ledger)?;
-    let settled = lock(&accounts).settle(Ending::Drained, ledger.lines());
+    let settled = lock(&accounts).settle(ending, ledger.lines());
     println!("{settled}");
     if !settled.is_clean() {
         bail!("something was lost, or ran twice");
+    }
+    if ending == Ending::Late {
+        bail!("the cluster is too slow to tell whether something was lost");
     }
     Ok(())
 }
