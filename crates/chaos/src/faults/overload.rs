@@ -20,12 +20,12 @@ const WHOLE_WITHIN: Duration = Duration::from_secs(60);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Deserialize)]
-struct Slaves {
-    slaves: Vec<Slave>,
+struct AgentList {
+    slaves: Vec<ListedAgent>,
 }
 
 #[derive(Deserialize)]
-struct Slave {
+struct ListedAgent {
     id: String,
     reregistered_time: Option<f64>,
 }
@@ -88,7 +88,7 @@ impl<D: Driver> FaultInjector<'_, D> {
                 && let Ok(answer) = self.http.get(&master.http, "/slaves", ANSWER_TIMEOUT).await
                 && answer.status.is_success()
             {
-                let listed: Slaves =
+                let listed: AgentList =
                     serde_json::from_slice(&answer.body).context("invalid answer to /slaves")?;
                 let agents = listed.slaves.into_iter();
                 return Ok(Some(
