@@ -1,6 +1,7 @@
 //! A framework that remembers everything it was told.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use regency_client::v1::{
@@ -22,6 +23,8 @@ pub struct Scheduler {
     events: Events,
     /// Offers in hand, by id, as sent last.
     pub offers: BTreeMap<String, Offer>,
+    /// Offers that were used by [`Self::launch`]. A new leader sends one again if the ACCEPT reaches it later.
+    accepted: Mutex<BTreeSet<String>>,
     /// Updates of each task in the order they came, repeated ones left out.
     pub updates: BTreeMap<String, Vec<TaskStatus>>,
     /// Statuses of operations by their id, as they came.
@@ -59,6 +62,7 @@ impl Scheduler {
             framework,
             events,
             offers: BTreeMap::new(),
+            accepted: Mutex::default(),
             updates: BTreeMap::new(),
             operations: BTreeMap::new(),
             executors_ended: Vec::new(),
@@ -102,17 +106,23 @@ impl Scheduler {
         }
     }
 
-    /// Waits for an offer, of any agent, and takes it.
+    /// Waits for an offer, of any agent, that was not used yet, and takes it.
     ///
     /// # Panics
     /// When there is none within [`PATIENCE`].
     pub async fn take_offer(&mut self) -> Offer {
-        self.until("an offer", |scheduler| !scheduler.offers.is_empty())
-            .await;
-        self.offers
-            .pop_first()
-            .map(|(_, offer)| offer)
-            .expect("just seen")
+        loop {
+            self.until("an offer", |scheduler| !scheduler.offers.is_empty())
+                .await;
+            let (id, offer) = self.offers.pop_first().expect("just seen");
+            if !self.accepted().contains(&id) {
+                return offer;
+            }
+        }
+    }
+
+    fn accepted(&self) -> MutexGuard<'_, BTreeSet<String>> {
+        self.accepted.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Launches tasks with one offer; what is left over is offered again at once.
@@ -120,6 +130,7 @@ impl Scheduler {
     /// # Panics
     /// When the master refuses the call.
     pub async fn launch(&self, offer: OfferId, tasks: Vec<TaskInfo>) {
+        self.accepted().insert(offer.value.clone());
         let again = regency_client::v1::Filters {
             refuse_seconds: Some(0.0),
         };

@@ -43,6 +43,29 @@ async fn an_offer_made_by_a_killed_leader_is_accepted_by_the_next_and_its_task_r
 }
 
 #[tokio::test]
+async fn an_offer_in_use_is_sent_again_by_the_next_leader_and_the_launches_after_it_run() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let ledger = Ledger::new(dir.path());
+    let mut cluster = Cluster::start(&["--agents=1"]).await;
+    let mut scheduler = Scheduler::start("interrupted", &cluster.masters()).await;
+    let first = scheduler.take_offer().await;
+    scheduler.kill_leader(&mut cluster).await;
+    scheduler
+        .until("the same offer", |s| s.offers.contains_key(&first.id.value))
+        .await;
+
+    let task = ledger.short_task("a").on(&first);
+    scheduler.launch(first.id, vec![task]).await;
+    let second = scheduler.take_offer().await;
+    let task = ledger.short_task("b").on(&second);
+    scheduler.launch(second.id, vec![task]).await;
+    scheduler
+        .until_all_are(TaskState::TaskFinished, &["a", "b"])
+        .await;
+    ledger.assert_ran_once(["a", "b"]);
+}
+
+#[tokio::test]
 async fn tasks_that_run_while_the_leader_dies_are_reported_to_the_next() {
     let dir = tempfile::tempdir().expect("a directory");
     let ledger = Ledger::new(dir.path());
