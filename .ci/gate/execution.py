@@ -25,6 +25,10 @@ HANG_MARGIN_S = 600
 STOP_GRACE_S = 30
 
 NOT_CHECKED = re.compile(r"\bNOT CHECKED\b.*")
+# A panic with the line after it, which has its message, or another failed check.
+FAILURE = re.compile(r"panicked at .*\n.*|^.*(?:AssertionError|VIOLATED).*", re.MULTILINE)
+FAILURES_MAX = 5
+FAILURE_CHARS_MAX = 400
 # Each step is a session. With autogroups the kernel shares processors between sessions first, by the nice value in
 # /proc/self/autogroup, and a process's own counts only within its session: sched(7).
 IDLE_PRIORITY = "[ ! -w /proc/self/autogroup ] || echo 19 >/proc/self/autogroup || true; renice -n 19 $$ >/dev/null\n"
@@ -86,6 +90,7 @@ class Executor:
             cpu_s=sum(attempt.cpu_s for attempt in attempts),
             not_checked=tuple(dict.fromkeys(not_checked)),
             retried=second.reasons if second else (),
+            failures=() if attempts[-1].passed else _failures(attempts[-1].output),
         )
 
     def _attempt(self, step: Step, command: str) -> Attempt:
@@ -134,6 +139,11 @@ def _signal_group(process: subprocess.Popen[bytes], number: int) -> None:
     # The group may be empty.
     with contextlib.suppress(ProcessLookupError):
         os.killpg(process.pid, number)
+
+
+def _failures(output: str) -> tuple[str, ...]:
+    messages = dict.fromkeys(" ".join(text.split())[:FAILURE_CHARS_MAX] for text in FAILURE.findall(output))
+    return tuple(messages)[:FAILURES_MAX]
 
 
 def _not_checked(step: Step, attempt: Attempt) -> list[str]:

@@ -60,3 +60,5 @@ class Result:
     """Of the processes that the step waited for."""
     not_checked: tuple[str, ...] = ()
     retried: tuple[str, ...] = ()
+    failures: tuple[str, ...] = ()
+    """The first messages of failed checks."""

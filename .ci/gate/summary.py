@@ -26,6 +26,7 @@ def render(results: Sequence[Result], total_s: float, seed: int, strict: bool) -
     for title, entries in (
         ("RETRIED after a failed set-up", [(result, reason) for result in results for reason in result.retried]),
         ("NOT CHECKED", [(result, line) for result in results for line in result.not_checked]),
+        ("FAILED", [(result, message) for result in results for message in result.failures]),
     ):
         if entries:
             lines += ["", f"{title}:"]

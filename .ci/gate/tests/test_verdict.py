@@ -90,6 +90,11 @@ class VerdictTest(unittest.TestCase):
                 result = self.executor.run(step(self.fails_once(output)))
                 self.assertEqual((result.status, len(self.attempts())), (Status.FAILED, 1))
 
+    def test_the_summary_has_the_message_of_a_failure_that_logs_follow(self) -> None:
+        result = self.executor.run(step(self.fails_once(LOST + "\na line of a log" * 1000)))
+        rendered = summary.render([result], 1, 7, strict=True)
+        self.assertIn("a: panicked at src/cluster.rs:1:1: write 7 was lost\n", rendered)
+
     def test_a_download_is_retried_and_named(self) -> None:
         result = self.executor.run(step(self.fails_once("connection reset"), Kind.DOWNLOAD))
         self.assertEqual((result.status, result.retried), (Status.PASSED, ("download failed",)))
