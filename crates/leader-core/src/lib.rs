@@ -12,6 +12,7 @@
 //! * [`allocation`]: the cluster as the allocator is to see it, and rounds cut into entries.
 //! * [`view_tracker`]: the same view, kept up to date by the differences between states.
 //! * [`listening`]: when the leader could not have heard its agents.
+//! * [`overload`]: whether the leader keeps up, and with what it does not.
 //! * [`pacing`]: how often agents are pinged, and how much is offered under overload.
 //! * [`liveness`]: which agents are silent, for how long, and what follows.
 //! * [`awaited`]: frameworks whose stream is missing after a change of leader.
@@ -34,6 +35,7 @@ pub mod last_heard;
 pub mod listening;
 pub mod liveness;
 pub mod maintenance;
+pub mod overload;
 pub mod pacing;
 pub mod registry;
 pub mod reports;

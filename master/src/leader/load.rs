@@ -1,4 +1,4 @@
-//! What waits at a leader, whether that is too much, and when it could not hear its agents.
+//! Observes what waits at a leader. What follows from it is [`regency_leader_core::overload`].
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -7,6 +7,7 @@ use std::time::Duration;
 use ::metrics::{counter, gauge};
 use regency_leader_core::listening::{Listening, REPORT_INTERVAL_MS};
 use regency_leader_core::liveness::{Presence, silence};
+use regency_leader_core::overload::{Backlog, Episode, Observation};
 use regency_leader_core::pacing::PingSchedule;
 use regency_rpc::AgentPort;
 use regency_telemetry::ClusterEvent;
@@ -17,77 +18,9 @@ use super::{Leader, LeaderWatch};
 use crate::flags::AdmissionFlags;
 use crate::metrics;
 
-/// An overload is reported for this long after its last sign.
-const REPORTED_FOR_MS: u64 = 5_000;
-/// A longer one is a problem in the status.
-const BURST_MAX_MS: u64 = 30_000;
-/// Proposals without a verdict, or applied entries whose effects wait, beyond which a leader is overloaded.
-const BACKLOG_MAX: usize = 2_048;
-/// Streams of agents that end between two reports, beyond which agents are taken to give up on a slow leader.
-const DISCONNECTS_MAX: usize = 8;
 /// An ACCEPT waits at most this long for a leader to catch up, and looks this often.
 const ACCEPT_DELAY_MAX_MS: u64 = 2_000;
 const ACCEPT_POLL: Duration = Duration::from_millis(50);
-
-/// What a leader does not keep up with.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Overload {
-    OpenFiles,
-    AgentThreads,
-    Connections,
-    Disconnects,
-    Attachments,
-    Reports,
-    Commits,
-}
-
-/// A time of overload.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Episode {
-    /// The last sign of it.
-    pub(crate) overload: Overload,
-    first_ms: u64,
-    last_ms: u64,
-}
-
-impl Episode {
-    /// Whether it is more than a burst, so that an operator has to act.
-    pub(crate) fn is_lasting(&self) -> bool {
-        self.overload == Overload::OpenFiles || self.last_ms - self.first_ms >= BURST_MAX_MS
-    }
-}
-
-impl std::fmt::Display for Episode {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let what = match self.overload {
-            Overload::OpenFiles => {
-                "agents are refused at the limit of open files; raise LimitNOFILE"
-            }
-            Overload::AgentThreads => "the threads that serve agents run late",
-            Overload::Connections => "connections of agents wait",
-            Overload::Disconnects => "many agents lose their connections",
-            Overload::Attachments => "agents wait to attach",
-            Overload::Reports => "reports of agents wait to be committed",
-            Overload::Commits => "commits queue up",
-        };
-        let seconds = (self.last_ms - self.first_ms) / 1000;
-        write!(f, "the leader is overloaded for {seconds} s: {what}")
-    }
-}
-
-impl Overload {
-    pub(crate) const fn name(self) -> &'static str {
-        match self {
-            Self::OpenFiles => "open_files",
-            Self::AgentThreads => "agent_threads",
-            Self::Connections => "connections",
-            Self::Disconnects => "disconnects",
-            Self::Attachments => "attachments",
-            Self::Reports => "reports",
-            Self::Commits => "commits",
-        }
-    }
-}
 
 #[derive(Debug)]
 pub(crate) struct Load {
@@ -164,12 +97,7 @@ impl Leader {
     /// Whether more offers would only make a queue longer.
     pub(super) fn is_backed_up(&self) -> bool {
         let now_ms = self.clock.monotonic_ms();
-        let is_current = |episode: Episode| {
-            // No offer is to blame for that, and it lasts until an operator acts.
-            episode.overload != Overload::OpenFiles
-                && now_ms <= episode.last_ms + 2 * REPORT_INTERVAL_MS
-        };
-        self.backlog().is_some() || self.load.overload().is_some_and(is_current)
+        self.backlog().is_backed_up(self.overload(), now_ms)
     }
 
     /// Holds an ACCEPT back while the leader is backed up: offers that are already out would add launches faster
@@ -185,15 +113,12 @@ impl Leader {
         }
     }
 
-    fn backlog(&self) -> Option<Overload> {
+    fn backlog(&self) -> Backlog {
         let consensus = self.consensus.backlog();
-        if self.load.attaching.n_waiting() > 0 {
-            Some(Overload::Attachments)
-        } else if self.load.reporting.n_waiting() > 0 {
-            Some(Overload::Reports)
-        } else {
-            let longest = consensus.proposals.max(consensus.effect_batches);
-            (longest > BACKLOG_MAX).then_some(Overload::Commits)
+        Backlog {
+            attachments: self.load.attaching.n_waiting(),
+            reports: self.load.reporting.n_waiting(),
+            commits: consensus.proposals.max(consensus.effect_batches),
         }
     }
 
@@ -202,30 +127,19 @@ impl Leader {
         let (load, now_ms) = (&self.load, self.clock.monotonic_ms());
         let n_agents = self.state().state.n_agents();
         load.n_agents_max.fetch_max(n_agents, Relaxed);
-        let turned_away = load.turned_away.swap(false, Relaxed);
-        let is_sure = self.consensus.gate().is_open();
-        // Agents of 0.1 and 0.2 give an attempt up after 2 s, often before this leader learns who they are.
-        let many_left = load.n_disconnects.swap(0, Relaxed) > DISCONNECTS_MAX;
-        let was_admitting = is_sure && !fell_behind && !turned_away && !many_left;
-        let missed_ms = load.listening().report(now_ms, was_admitting);
-        counter!(metrics::NOT_LISTENING_MS).increment(missed_ms);
-        let sign = match (fell_behind, turned_away) {
-            (true, _) if port.is_full() => Some(Overload::OpenFiles),
-            (true, _) => Some(Overload::Connections),
-            (_, true) => Some(Overload::Attachments),
-            _ if many_left => Some(Overload::Disconnects),
-            _ if missed_ms > 0 && is_sure => Some(Overload::AgentThreads),
-            _ => self.backlog(),
+        let observation = Observation {
+            in_doubt: !self.consensus.gate().is_open(),
+            port_is_full: port.is_full(),
+            port_fell_behind: fell_behind,
+            turned_away: load.turned_away.swap(false, Relaxed),
+            n_disconnects: load.n_disconnects.swap(0, Relaxed),
+            backlog: self.backlog(),
         };
+        let missed_ms = load.listening().report(now_ms, observation.was_admitting());
+        counter!(metrics::NOT_LISTENING_MS).increment(missed_ms);
         let mut last = load.overload();
         let was_overloaded = last.is_some();
-        let recent = last.filter(|episode| now_ms < episode.last_ms + REPORTED_FOR_MS);
-        let current = sign.map(|overload| Episode {
-            overload,
-            first_ms: recent.map_or(now_ms, |episode| episode.first_ms),
-            last_ms: now_ms,
-        });
-        *last = current.or(recent);
+        *last = Episode::next(*last, observation.overload(missed_ms), now_ms);
         let now = *last;
         drop(last);
         let node = self.consensus.node().0;

@@ -1,0 +1,235 @@
+//! Whether a leader is overloaded, by what it observed between two reports.
+
+use std::fmt;
+
+use crate::listening::REPORT_INTERVAL_MS;
+
+/// An overload is reported for this long after its last sign.
+const REPORTED_FOR_MS: u64 = 5_000;
+/// A longer one is a problem in the status.
+const BURST_MAX_MS: u64 = 30_000;
+/// Proposals without a verdict, or applied entries whose effects wait, beyond which a leader is overloaded.
+const BACKLOG_MAX: usize = 2_048;
+/// Streams of agents that end between two reports, beyond which agents are taken to give up on a slow leader.
+const DISCONNECTS_MAX: usize = 8;
+
+/// What a leader does not keep up with.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Overload {
+    /// Agents are refused at the limit of open files.
+    OpenFiles,
+    /// The threads that serve agents run late.
+    AgentThreads,
+    /// Connections of agents wait.
+    Connections,
+    /// Many agents lose their connections.
+    Disconnects,
+    /// Agents wait to attach.
+    Attachments,
+    /// Reports of agents wait to be committed.
+    Reports,
+    /// Commits queue up.
+    Commits,
+}
+
+impl Overload {
+    /// Its name in the status and the log.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::OpenFiles => "open_files",
+            Self::AgentThreads => "agent_threads",
+            Self::Connections => "connections",
+            Self::Disconnects => "disconnects",
+            Self::Attachments => "attachments",
+            Self::Reports => "reports",
+            Self::Commits => "commits",
+        }
+    }
+}
+
+/// What waits at a leader at one moment.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Backlog {
+    /// Agents that wait to attach.
+    pub attachments: usize,
+    /// Agents that wait to report.
+    pub reports: usize,
+    /// The longest queue of replication.
+    pub commits: usize,
+}
+
+impl Backlog {
+    fn overload(self) -> Option<Overload> {
+        if self.attachments > 0 {
+            Some(Overload::Attachments)
+        } else if self.reports > 0 {
+            Some(Overload::Reports)
+        } else {
+            (self.commits > BACKLOG_MAX).then_some(Overload::Commits)
+        }
+    }
+
+    /// Whether more offers and launches would only make a queue longer.
+    #[must_use]
+    pub fn is_backed_up(self, episode: Option<Episode>, now_ms: u64) -> bool {
+        let is_current = |episode: Episode| {
+            // No offer is to blame for that, and it lasts until an operator acts.
+            episode.overload != Overload::OpenFiles
+                && now_ms <= episode.last_ms + 2 * REPORT_INTERVAL_MS
+        };
+        self.overload().is_some() || episode.is_some_and(is_current)
+    }
+}
+
+/// What happened since the last report.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Observation {
+    /// The leader's lease has lapsed.
+    pub in_doubt: bool,
+    /// The port for agents takes no further connection.
+    pub port_is_full: bool,
+    /// It kept connections waiting, or dropped them.
+    pub port_fell_behind: bool,
+    /// An agent was told to come back.
+    pub turned_away: bool,
+    /// Streams of agents that ended.
+    pub n_disconnects: usize,
+    /// What waits now.
+    pub backlog: Backlog,
+}
+
+impl Observation {
+    /// Whether every agent that tried could have been heard.
+    #[must_use]
+    pub fn was_admitting(self) -> bool {
+        !self.in_doubt && !self.port_fell_behind && !self.turned_away && !self.many_left()
+    }
+
+    /// Agents of 0.1 and 0.2 give an attempt up after 2 s, often before the leader learns who they are.
+    fn many_left(self) -> bool {
+        self.n_disconnects > DISCONNECTS_MAX
+    }
+
+    /// `missed_ms`: how much of this time was a gap in the leader's listening.
+    #[must_use]
+    pub fn overload(self, missed_ms: u64) -> Option<Overload> {
+        match (self.port_fell_behind, self.turned_away) {
+            (true, _) if self.port_is_full => Some(Overload::OpenFiles),
+            (true, _) => Some(Overload::Connections),
+            (_, true) => Some(Overload::Attachments),
+            _ if self.many_left() => Some(Overload::Disconnects),
+            _ if missed_ms > 0 && !self.in_doubt => Some(Overload::AgentThreads),
+            _ => self.backlog.overload(),
+        }
+    }
+}
+
+/// A time of overload.
+#[derive(Debug, Clone, Copy)]
+pub struct Episode {
+    /// The last sign of it.
+    pub overload: Overload,
+    first_ms: u64,
+    last_ms: u64,
+}
+
+impl Episode {
+    /// The episode after a report with this sign.
+    #[must_use]
+    pub fn next(last: Option<Self>, sign: Option<Overload>, now_ms: u64) -> Option<Self> {
+        let recent = last.filter(|episode| now_ms < episode.last_ms + REPORTED_FOR_MS);
+        let current = sign.map(|overload| Self {
+            overload,
+            first_ms: recent.map_or(now_ms, |episode| episode.first_ms),
+            last_ms: now_ms,
+        });
+        current.or(recent)
+    }
+
+    /// Whether it is more than a burst, so that an operator has to act.
+    #[must_use]
+    pub fn is_lasting(&self) -> bool {
+        self.overload == Overload::OpenFiles || self.last_ms - self.first_ms >= BURST_MAX_MS
+    }
+}
+
+impl fmt::Display for Episode {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let what = match self.overload {
+            Overload::OpenFiles => {
+                "agents are refused at the limit of open files; raise LimitNOFILE"
+            }
+            Overload::AgentThreads => "the threads that serve agents run late",
+            Overload::Connections => "connections of agents wait",
+            Overload::Disconnects => "many agents lose their connections",
+            Overload::Attachments => "agents wait to attach",
+            Overload::Reports => "reports of agents wait to be committed",
+            Overload::Commits => "commits queue up",
+        };
+        let seconds = (self.last_ms - self.first_ms) / 1000;
+        write!(f, "the leader is overloaded for {seconds} s: {what}")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn many_disconnects_stop_the_count_of_silence_and_a_few_do_not() {
+        let after = |n_disconnects| {
+            let observation = Observation {
+                n_disconnects,
+                ..Observation::default()
+            };
+            (observation.was_admitting(), observation.overload(0))
+        };
+        assert_eq!(after(DISCONNECTS_MAX), (true, None));
+        assert_eq!(
+            after(DISCONNECTS_MAX + 1),
+            (false, Some(Overload::Disconnects))
+        );
+    }
+
+    #[test]
+    fn a_leader_in_doubt_hears_nobody_and_is_not_overloaded() {
+        let observation = Observation {
+            in_doubt: true,
+            ..Observation::default()
+        };
+        assert!(!observation.was_admitting());
+        assert_eq!(observation.overload(250), None);
+        let late = Observation::default().overload(250);
+        assert_eq!(late, Some(Overload::AgentThreads));
+    }
+
+    #[test]
+    fn offers_and_launches_wait_for_queues_and_fresh_signs_but_not_for_open_files() {
+        let idle = Backlog::default();
+        assert!(!idle.is_backed_up(None, 0));
+        assert!(Backlog { reports: 1, ..idle }.is_backed_up(None, 0));
+        let commits = |commits| Backlog { commits, ..idle }.is_backed_up(None, 0);
+        assert!(!commits(BACKLOG_MAX) && commits(BACKLOG_MAX + 1));
+
+        let episode = |overload| Episode::next(None, Some(overload), 1_000);
+        assert!(idle.is_backed_up(episode(Overload::Disconnects), 1_500));
+        assert!(!idle.is_backed_up(episode(Overload::Disconnects), 1_501));
+        assert!(!idle.is_backed_up(episode(Overload::OpenFiles), 1_000));
+    }
+
+    #[test]
+    fn an_episode_bridges_short_pauses_and_ends_after_a_long_one() {
+        let mut episode = None;
+        for now_ms in (0..=BURST_MAX_MS).step_by(1_000) {
+            assert!(!episode.is_some_and(|it: Episode| it.is_lasting()));
+            let sign = (now_ms % 3_000 == 0).then_some(Overload::Reports);
+            episode = Episode::next(episode, sign, now_ms);
+        }
+        assert!(episode.is_some_and(|it| it.is_lasting()));
+        let later_ms = BURST_MAX_MS + REPORTED_FOR_MS;
+        assert!(Episode::next(episode, None, later_ms).is_none());
+        let again = Episode::next(episode, Some(Overload::Reports), later_ms);
+        assert!(again.is_some_and(|it| !it.is_lasting()));
+    }
+}
