@@ -33,6 +33,9 @@ const BACKOFF_FIRST: Duration = Duration::from_millis(50);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// It is doubled up to this for a master that did not answer, which may be busy.
 const ANSWER_TIMEOUT_MAX: Duration = Duration::from_secs(8);
+/// It is longer by this many times the spread over which the agents of a lost leader return. An attempt that is given
+/// up costs the next leader as much as one that succeeds.
+const ANSWER_SPREADS: u32 = 3;
 /// The longest wait that a master can ask for.
 const DELAY_MAX: Duration = Duration::from_secs(30);
 /// Messages to the master that may wait; more of them means that it does not read.
@@ -125,10 +128,11 @@ pub async fn keep_attached(
     mut leaves: mpsc::Receiver<Leave>,
 ) {
     let mut backoff = Backoff::new(BACKOFF_FIRST, backoff_max);
-    let mut order: VecDeque<String> = masters.into();
+    let mut order: VecDeque<String> = masters.iter().cloned().collect();
     let mut last_stream = StreamNo(0);
     let mut search = Search::begin(Instant::now());
     let mut answer_timeouts = BTreeMap::new();
+    let mut first_timeout = ANSWER_TIMEOUT;
     while !events.is_closed() {
         for _ in 0..order.len() {
             let Some(address) = order.pop_front() else {
@@ -141,7 +145,7 @@ pub async fn keep_attached(
             let mut stood = false;
             while let Some(address) = next.take() {
                 last_stream = StreamNo(last_stream.0 + 1);
-                let timeout = answer_timeouts.remove(&address).unwrap_or(ANSWER_TIMEOUT);
+                let timeout = answer_timeouts.remove(&address).unwrap_or(first_timeout);
                 let master = Master {
                     address: &address,
                     channel: dial(&address),
@@ -155,6 +159,8 @@ pub async fn keep_attached(
                     tracing::info!(master = address, why, "detached");
                     search = search.again(Instant::now());
                     answer_timeouts.clear();
+                    first_timeout = answer_timeout(attempt.reattach_spread);
+                    order = order_after(&masters, &address);
                     tokio::time::sleep(jitter(attempt.reattach_spread)).await;
                     break;
                 }
@@ -180,6 +186,18 @@ pub async fn keep_attached(
         search.end_round(Instant::now());
         backoff.wait().await;
     }
+}
+
+fn answer_timeout(reattach_spread: Duration) -> Duration {
+    (ANSWER_TIMEOUT + reattach_spread * ANSWER_SPREADS).min(ANSWER_TIMEOUT_MAX)
+}
+
+/// Whom to ask after the stream to `leader` ended: that one last, since it is most likely gone. Masters are usually
+/// listed by their ids, and the survivor with the lowest id campaigns first.
+fn order_after(masters: &[String], leader: &str) -> VecDeque<String> {
+    let mut order = masters.to_vec();
+    order.sort_by_key(|master| master == leader);
+    order.into()
 }
 
 /// Whom an attempt asks.
@@ -306,4 +324,25 @@ async fn left_behind(stream: StreamNo, leaves: &mut mpsc::Receiver<Leave>) -> Op
         .await
         .ok()
         .flatten()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lost_leader_is_asked_last() {
+        let masters = ["a", "b", "c"].map(String::from);
+        assert_eq!(order_after(&masters, "b"), ["a", "c", "b"]);
+        assert_eq!(order_after(&masters, "by another name"), ["a", "b", "c"]);
+    }
+
+    #[test]
+    fn masters_of_a_large_cluster_get_longer_to_answer() {
+        let timeouts = [0, 400, 2_000, 8_000].map(|ms| answer_timeout(Duration::from_millis(ms)));
+        assert_eq!(
+            timeouts.map(|t| t.as_millis()),
+            [2_000, 3_200, 8_000, 8_000]
+        );
+    }
 }

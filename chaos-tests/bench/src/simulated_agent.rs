@@ -152,7 +152,10 @@ impl SimulatedAgent {
         let mut timeout = self.pings.map(|(timeout, _)| timeout);
         let answer = match said.message.context("an empty message")? {
             ToAgent::Refused(refused)
-                if matches!(refused.reason(), Reason::NotLeader | Reason::Retry) =>
+                if matches!(
+                    refused.reason(),
+                    Reason::NotLeader | Reason::Retry | Reason::Superseded
+                ) =>
             {
                 let is_deferred = refused.retry_after_ms > 0;
                 self.counts.deferred.fetch_add(is_deferred.into(), Relaxed);
