@@ -68,6 +68,14 @@ fn a_leader_is_killed_and_frozen_and_hands_over() {
 }
 
 #[test]
+fn elections_are_counted_beside_other_work() {
+    let report = measured(&["starvation", "--systems=segment", "--for=1s", "--busy=1"]);
+    let figure = &report["figures"][0];
+    assert!(figure["elections"].is_u64(), "{figure}");
+    assert!(figure["longest_gap_ms"].as_f64() > Some(0.0), "{figure}");
+}
+
+#[test]
 fn a_master_serves_again_after_many_commits() {
     let report = measured(&[
         "restart",

@@ -63,6 +63,16 @@ impl Client {
         }
     }
 
+    /// The Raft term that this member is in.
+    pub(crate) async fn term(&self) -> Result<u64, ClientError> {
+        match self {
+            Self::Ours(ours) => Ok(ours.told().await?.term),
+            Self::Following(all) => Ok(all.now().told().await?.term),
+            Self::Etcd(etcd) => Ok(etcd.header().await?.raft_term),
+            Self::ZooKeeper(_) => Err(ClientError::Failed("ZooKeeper has no terms".to_owned())),
+        }
+    }
+
     /// Whether this member leads.
     pub(crate) async fn leads(&self) -> Result<bool, ClientError> {
         match self {

@@ -101,11 +101,14 @@ impl Etcd {
 
     /// The number under which the others know this member.
     pub(crate) async fn id(&self) -> Result<u64, ClientError> {
+        Ok(self.header().await?.member_id)
+    }
+
+    pub(crate) async fn header(&self) -> Result<proto::ResponseHeader, ClientError> {
         let mut client = MaintenanceClient::new(self.0.clone());
         let status = client.status(proto::StatusRequest {}).await;
         let header = status.map_err(failed)?.into_inner().header;
-        let header = header.ok_or_else(|| ClientError::Failed("no header".to_owned()))?;
-        Ok(header.member_id)
+        header.ok_or_else(|| ClientError::Failed("no header".to_owned()))
     }
 
     /// Asks the leader to hand over to another member.

@@ -72,6 +72,7 @@ pub(crate) struct MemberConfig {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Told {
     pub(crate) is_leader: bool,
+    pub(crate) term: u64,
     pub(crate) committed_index: u64,
     pub(crate) applied_index: u64,
 }
@@ -203,8 +204,10 @@ async fn carry_out(consensus: &Consensus, mut request: Bytes) -> anyhow::Result<
         }
         op::STATUS => {
             let status = consensus.status();
+            let leadership = consensus.leadership().borrow().clone();
             let told = Told {
-                is_leader: consensus.leadership().borrow().is_leader(),
+                is_leader: leadership.is_leader(),
+                term: leadership.term.0,
                 committed_index: status.committed_index.unwrap_or(0),
                 applied_index: status.applied_index.unwrap_or(0),
             };

@@ -3,6 +3,7 @@
 //! counts.
 
 mod availability;
+mod busy_machine;
 mod catch_up;
 mod client;
 mod cluster;
@@ -26,6 +27,7 @@ mod requests;
 mod restart;
 mod rows;
 mod snapshot;
+mod starvation;
 mod system;
 pub(crate) mod table;
 mod targets;
@@ -51,7 +53,9 @@ pub(crate) enum Command {
     Snapshot(snapshot::Flags),
     /// Kill the leader again and again; how much of the time are writes acknowledged?
     Availability(availability::Flags),
-    /// All of the above but availability, beside the targets, in one table.
+    /// Keep processors and disk busy with other work; how many elections are there?
+    Starvation(starvation::Flags),
+    /// All of the above but availability and starvation, beside the targets, in one table.
     Race(race::Flags),
     /// One member of a measured cluster.
     #[command(hide = true)]
@@ -59,6 +63,13 @@ pub(crate) enum Command {
         /// As JSON.
         #[arg(long)]
         config: String,
+    },
+    /// Other work on the machine.
+    #[command(hide = true)]
+    Busy {
+        /// Fill and sync this file instead of computing.
+        #[arg(long)]
+        write: Option<std::path::PathBuf>,
     },
 }
 
@@ -70,6 +81,8 @@ pub(crate) async fn run(command: Command) -> anyhow::Result<()> {
         Command::CatchUp(flags) => until_stopped(catch_up::run(flags)).await,
         Command::Snapshot(flags) => until_stopped(snapshot::run(flags)).await,
         Command::Availability(flags) => until_stopped(availability::run(flags)).await,
+        Command::Starvation(flags) => until_stopped(starvation::run(flags)).await,
+        Command::Busy { write } => busy_machine::work(write.as_ref()),
         // It prints what it has when it is stopped.
         Command::Race(flags) => race::run(flags).await,
         Command::Member { config } => until_stopped(member::run(config)).await,

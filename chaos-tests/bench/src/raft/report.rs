@@ -42,14 +42,25 @@ pub(crate) async fn of_each<F: Serialize>(
             }
         }
     }
+    self::print(common, &host, &figures, &failures, print)
+}
+
+/// Prints figures as JSON or with `print_table`. Failures are an error.
+pub(crate) fn print<F: Serialize>(
+    common: &Common,
+    host: &Host,
+    figures: &[F],
+    failures: &[String],
+    print_table: fn(&[F]),
+) -> anyhow::Result<()> {
     if common.json {
         table::json(&Report {
-            host: &host,
-            figures: &figures,
-            failures: &failures,
+            host,
+            figures,
+            failures,
         })?;
     } else {
-        print(&figures);
+        print_table(figures);
     }
     anyhow::ensure!(
         failures.is_empty(),
