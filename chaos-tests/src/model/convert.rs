@@ -105,13 +105,13 @@ fn command(instruction: Instruction) -> agent::Command {
     match instruction {
         Instruction::Launch {
             launch,
-            framework_info,
+            framework,
             task_info,
             executor,
         } => agent::Command::Launch {
             killing_state: killing_state(&launch.task.framework),
             id: launch_id(launch),
-            framework_info,
+            framework_info: framework.info,
             task_info,
             kill_grace: None,
             health: None,
@@ -122,7 +122,7 @@ fn command(instruction: Instruction) -> agent::Command {
         },
         Instruction::LaunchGroup {
             executor,
-            framework_info,
+            framework,
             tasks,
         } => {
             let members = tasks.into_iter().map(|(launch, task_info)| Member {
@@ -137,7 +137,7 @@ fn command(instruction: Instruction) -> agent::Command {
             agent::Command::LaunchGroup {
                 killing_state: killing_state(&executor.executor.framework),
                 executor: instance(executor),
-                framework_info,
+                framework_info: framework.info,
                 members: members.collect(),
             }
         }
@@ -166,12 +166,12 @@ fn command(instruction: Instruction) -> agent::Command {
         Instruction::DestroyVolume(_) => agent::Command::DestroyVolume(Bytes::new()),
         Instruction::LaunchExecutor {
             executor,
-            framework_info,
+            framework,
             executor_info,
         } => agent::Command::LaunchExecutor {
             id: instance(executor),
             built_in: false,
-            framework_info,
+            framework_info: framework.info,
             executor_info,
             shutdown_grace: None,
         },

@@ -126,7 +126,7 @@ pub(crate) fn of_task(
     framework: &FrameworkSpec,
     task: &TaskInfo,
 ) -> Result<(), Denied> {
-    // A further SUBSCRIBE keeps the first user in the record, and its own in the info that agents are sent.
+    // A leader of 0.2 stores the user of a further SUBSCRIBE in the info, and sends that to agents.
     let newest = FrameworkInfo::decode(framework.info.clone())
         .unwrap_or_default()
         .user;

@@ -1,12 +1,14 @@
 //! What agents are told, in their messages.
 
+use bytes::Bytes;
 use prost::Message;
 use regency_leader_core::session::message::{
-    Adoption, Drain, Instance, Instruction, Launch, Numbered, Reason, Refused,
+    Adoption, Drain, FrameworkDescription, Instance, Instruction, Launch, Numbered, Reason, Refused,
 };
 use regency_rpc::proto::regency::agent::v1 as wire;
 use regency_types::DurationMs;
 use regency_wire::resources::{self, ResourceFormat};
+use regency_wire::v1::FrameworkInfo;
 
 pub(super) fn refused(refused: Refused) -> wire::Refused {
     use wire::refused::Reason as Wire;
@@ -48,19 +50,19 @@ pub(super) fn command(numbered: Numbered) -> wire::Command {
     let command = match numbered.instruction {
         Instruction::Launch {
             launch,
-            framework_info,
+            framework,
             task_info,
             executor,
         } => Command::Launch(wire::Launch {
             framework_id: launch.task.framework.to_string(),
             generation: launch.generation.0,
-            framework_info,
+            framework_info: framework_info(framework),
             task_info,
             executor: executor.map(instance),
         }),
         Instruction::LaunchGroup {
             executor,
-            framework_info,
+            framework,
             tasks,
         } => {
             let tasks = tasks.into_iter();
@@ -70,7 +72,7 @@ pub(super) fn command(numbered: Numbered) -> wire::Command {
             });
             Command::LaunchGroup(wire::LaunchGroup {
                 framework_id: executor.executor.framework.to_string(),
-                framework_info,
+                framework_info: framework_info(framework),
                 executor: Some(instance(executor)),
                 tasks: tasks.collect(),
             })
@@ -116,11 +118,11 @@ pub(super) fn command(numbered: Numbered) -> wire::Command {
         }
         Instruction::LaunchExecutor {
             executor,
-            framework_info,
+            framework,
             executor_info,
         } => Command::LaunchExecutor(wire::LaunchExecutor {
             executor: Some(instance(executor)),
-            framework_info,
+            framework_info: framework_info(framework),
             executor_info,
         }),
         Instruction::ShutdownExecutor(executor) => {
@@ -132,6 +134,17 @@ pub(super) fn command(numbered: Numbered) -> wire::Command {
     wire::Command {
         command_seq: numbered.command_seq,
         command: Some(command),
+    }
+}
+
+/// Agents of every release run a task without a user of its own as the user in here.
+fn framework_info(FrameworkDescription { info, user }: FrameworkDescription) -> Bytes {
+    match FrameworkInfo::decode(info.clone()) {
+        Ok(newest) if newest.user != user => {
+            FrameworkInfo { user, ..newest }.encode_to_vec().into()
+        }
+        // An agent cannot decode it either, and starts nothing.
+        Ok(_) | Err(_) => info,
     }
 }
 
@@ -156,7 +169,8 @@ mod tests {
     use regency_leader_core::session::outstanding;
     use regency_state::model::Capabilities;
     use regency_state::{
-        AcceptOffers, Command, ExecutorSpec, LaunchSpec, Operation, TaskSpec, TeardownFramework,
+        AcceptOffers, Command, ExecutorSpec, LaunchSpec, Operation, SubscribeFramework, TaskSpec,
+        TeardownFramework,
     };
     use regency_types::{AgentId, ExecutorId, TaskId};
     use regency_wire::v1;
@@ -197,6 +211,39 @@ mod tests {
     }
 
     #[test]
+    fn launches_keep_their_user_when_the_framework_subscribes_as_another_one() {
+        let mut cluster = Cluster::new();
+        let agent = cluster.agent(1, "cpus:4;mem:64");
+        let framework = cluster.subscribe("eng", Capabilities::default());
+        cluster.launch_in_executor(&framework, &agent, "t", "cpus:1", "e");
+        let known = cluster.state.framework(&framework).expect("known");
+        let (mut spec, stream) = (known.spec.clone(), known.stream().expect("subscribed"));
+        let first_user = std::mem::replace(&mut spec.user, "another".to_owned());
+        let newest = FrameworkInfo {
+            user: spec.user.clone(),
+            name: "renamed".to_owned(),
+            ..FrameworkInfo::default()
+        };
+        spec.info = newest.encode_to_vec().into();
+        cluster.ok(Command::SubscribeFramework(SubscribeFramework {
+            framework: Some(framework),
+            spec,
+            suppressed: Vec::new(),
+            stream,
+            kept: None,
+        }));
+
+        let sent = commands(&cluster, &agent);
+        let [Wire::LaunchExecutor(executor), Wire::Launch(task)] = &sent[..] else {
+            panic!("{sent:?}");
+        };
+        for info in [&executor.framework_info, &task.framework_info] {
+            let info = FrameworkInfo::decode(info.clone()).expect("a description");
+            assert_eq!([info.user, info.name], [&first_user, "renamed"]);
+        }
+    }
+
+    #[test]
     fn a_group_is_one_command_with_all_that_its_agent_needs() {
         let mut cluster = Cluster::new();
         let agent = cluster.agent(1, "cpus:4;mem:64");
@@ -212,7 +259,7 @@ mod tests {
                 executor: Some(ExecutorSpec {
                     executor: ExecutorId::new("pod").expect("a test's id is valid"),
                     resources: resources("cpus:0.5"),
-                    info: bytes::Bytes::from_static(b"pod"),
+                    info: Bytes::from_static(b"pod"),
                 }),
             })
         };

@@ -2,9 +2,11 @@
 
 use regency_state::State;
 use regency_state::model::{Agent, AgentCommand, ExecutorKey};
-use regency_types::{Generation, TaskKey};
+use regency_types::{FrameworkId, Generation, TaskKey};
 
-use super::message::{Drain, Instance, Instruction, Launch, Message, Numbered};
+use super::message::{
+    Drain, FrameworkDescription, Instance, Instruction, Launch, Message, Numbered,
+};
 use super::{Attached, Notice, Step};
 
 impl Attached {
@@ -69,14 +71,13 @@ fn instruction(state: &State, agent: &Agent, command: &AgentCommand) -> Option<I
         task: task.clone(),
         generation,
     };
-    let framework_info = |framework| Some(state.framework(framework)?.spec.info.clone());
     Some(match command {
         AgentCommand::Launch { task, generation } => {
             let record = state.task(task).filter(|t| t.generation == *generation)?;
             let runs = record.executor.as_ref();
             Instruction::Launch {
                 launch: launch(task, *generation),
-                framework_info: framework_info(&task.framework)?,
+                framework: description(state, &task.framework)?,
                 task_info: record.info.clone(),
                 executor: runs.map(|runs| Instance {
                     executor: ExecutorKey {
@@ -134,7 +135,7 @@ fn instruction(state: &State, agent: &Agent, command: &AgentCommand) -> Option<I
             match there.filter(|there| there.instance == *instance) {
                 Some(there) => Instruction::LaunchExecutor {
                     executor: name,
-                    framework_info: framework_info(&executor.framework)?,
+                    framework: description(state, &executor.framework)?,
                     executor_info: there.info.clone(),
                 },
                 // It went with its framework. The agent shuts down what it does not know of without
@@ -148,6 +149,14 @@ fn instruction(state: &State, agent: &Agent, command: &AgentCommand) -> Option<I
                 instance: *instance,
             })
         }
+    })
+}
+
+fn description(state: &State, framework: &FrameworkId) -> Option<FrameworkDescription> {
+    let spec = &state.framework(framework)?.spec;
+    Some(FrameworkDescription {
+        info: spec.info.clone(),
+        user: spec.user.clone(),
     })
 }
 
@@ -176,7 +185,7 @@ fn group(state: &State, tasks: &[(TaskKey, Generation)]) -> Option<Instruction> 
             },
             instance: runs.instance,
         },
-        framework_info: state.framework(framework)?.spec.info.clone(),
+        framework: description(state, framework)?,
         tasks: tasks.collect::<Option<_>>()?,
     })
 }

@@ -152,6 +152,15 @@ pub struct Numbered {
     pub instruction: Instruction,
 }
 
+/// What an agent is told of a framework.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FrameworkDescription {
+    /// An encoded `mesos.v1.FrameworkInfo`, of the newest subscription.
+    pub info: Bytes,
+    /// The user of the first subscription. Launches are authorized for it, so it replaces that of `info`.
+    pub user: String,
+}
+
 /// A command of an agent's stream, with everything that the agent needs for it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Instruction {
@@ -159,8 +168,8 @@ pub enum Instruction {
     Launch {
         /// Which launch.
         launch: Launch,
-        /// An encoded `mesos.v1.FrameworkInfo`.
-        framework_info: Bytes,
+        /// Whose it is.
+        framework: FrameworkDescription,
         /// An encoded `mesos.v1.TaskInfo`.
         task_info: Bytes,
         /// The executor that runs it; `None` for a task with a command.
@@ -170,8 +179,8 @@ pub enum Instruction {
     LaunchGroup {
         /// The executor that runs them.
         executor: Instance,
-        /// An encoded `mesos.v1.FrameworkInfo`.
-        framework_info: Bytes,
+        /// Whose it is.
+        framework: FrameworkDescription,
         /// Which launches, each with an encoded `mesos.v1.TaskInfo`.
         tasks: Vec<(Launch, Bytes)>,
     },
@@ -210,8 +219,8 @@ pub enum Instruction {
     LaunchExecutor {
         /// Which instance.
         executor: Instance,
-        /// An encoded `mesos.v1.FrameworkInfo`.
-        framework_info: Bytes,
+        /// Whose it is.
+        framework: FrameworkDescription,
         /// An encoded `mesos.v1.ExecutorInfo`.
         executor_info: Bytes,
     },

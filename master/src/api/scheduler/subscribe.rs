@@ -104,10 +104,11 @@ pub(super) async fn subscribe(
 
 pub(super) fn command(
     leader: &Leader,
-    parsed: Parsed,
+    mut parsed: Parsed,
     suppressed: Vec<String>,
     stream: StreamId,
 ) -> Command {
+    update::keep_user(&leader.state().state, &mut parsed);
     let kept = update::kept(&leader.state().state, &parsed, &leader.config);
     Command::SubscribeFramework(SubscribeFramework {
         framework: parsed.framework,

@@ -4,11 +4,13 @@ use std::collections::BTreeMap;
 
 use axum::body::Body;
 use axum::http::{Response, StatusCode, Uri};
+use prost::Message as _;
 use regency_access::Caller;
 use regency_allocator::constraints::AgentFacts;
 use regency_state::model::Framework;
 use regency_state::{Command, State, UpdateFramework};
 use regency_types::{AgentId, FrameworkId, OfferId};
+use regency_wire::v1::FrameworkInfo;
 use regency_wire::v1::scheduler::call;
 
 use super::authorize;
@@ -62,6 +64,25 @@ pub(super) fn command(
     })
 }
 
+/// A further SUBSCRIBE cannot change the user, as in Mesos (`Framework::update` in `src/master/framework.cpp`). It
+/// is not stored either, since a leader of 0.2 would send it to agents.
+pub(super) fn keep_user(state: &State, parsed: &mut Parsed) {
+    let known = parsed.framework.as_ref().and_then(|id| state.framework(id));
+    let Some(known) = known.filter(|known| known.spec.user != parsed.spec.user) else {
+        return;
+    };
+    let user = known.spec.user.clone();
+    tracing::warn!(
+        framework_id = %known.id,
+        user,
+        ignored_user = parsed.spec.user,
+        "framework subscribed with another user; it keeps its first one"
+    );
+    let info = FrameworkInfo::decode(parsed.spec.info.clone()).expect("this master encoded it");
+    parsed.spec.user.clone_from(&user);
+    parsed.spec.info = FrameworkInfo { user, ..info }.encode_to_vec().into();
+}
+
 /// For a framework that is known and describes itself anew with a further SUBSCRIBE: its outstanding
 /// offers that fit. `None` where it says what it said before.
 pub(super) fn kept(state: &State, parsed: &Parsed, config: &LeaderConfig) -> Option<Vec<OfferId>> {
@@ -107,7 +128,6 @@ mod tests {
     use crate::query::fixture::Cluster;
     use regency_allocator::constraints::PatternLimits;
     use regency_state::model::Capabilities;
-    use regency_wire::v1::FrameworkInfo;
     use regency_wire::v1::scheduler::OfferConstraints;
 
     fn parsed(framework: &FrameworkId, capabilities: &str, constraints: &str) -> Parsed {
@@ -170,6 +190,19 @@ mod tests {
         assert_eq!(fitting("", "{}"), [one]);
         assert_eq!(fitting(gpus, &hostname("agent2.*")), [two]);
         assert_eq!(fitting("", &hostname("agent2.*")), []);
+    }
+
+    #[test]
+    fn another_user_is_not_stored() {
+        let (cluster, framework, _) = world();
+        let first = parsed(&framework, "", "{}");
+        let mut further = parsed(&framework, "", "{}");
+        let mut info = FrameworkInfo::decode(first.spec.info.clone()).expect("a description");
+        info.user = "another".to_owned();
+        further.spec.info = info.encode_to_vec().into();
+        further.spec.user = info.user;
+        keep_user(&cluster.state, &mut further);
+        assert_eq!(further.spec, first.spec);
     }
 
     #[test]
