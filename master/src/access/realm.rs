@@ -14,7 +14,11 @@ pub(crate) async fn admit(
     next: Next,
 ) -> Result<Response, Denied> {
     let (mut head, body) = request.into_parts();
-    let realm = realm(&access, &head.method, head.uri.path());
+    let realm = realm(
+        |realm| access.authenticates(realm),
+        &head.method,
+        head.uri.path(),
+    );
     let caller = access.admit(&head, realm).await?;
     head.extensions.insert(caller);
     // Strangers reach these, and none needs a body. Forwarding would hold it in memory for as long as they send.
@@ -25,9 +29,9 @@ pub(crate) async fn admit(
     Ok(next.run(Request::from_parts(head, body)).await)
 }
 
-fn realm(access: &Access, method: &Method, path: &str) -> Realm {
+fn realm(is_closed: impl Fn(Realm) -> bool, method: &Method, path: &str) -> Realm {
     // Closed by either flag. So is a new route that writes, until it is listed here.
-    let strictest = if access.authenticates(Realm::ReadWrite) {
+    let strictest = if is_closed(Realm::ReadWrite) {
         Realm::ReadWrite
     } else {
         Realm::ReadOnly
@@ -50,6 +54,8 @@ fn realm(access: &Access, method: &Method, path: &str) -> Realm {
         | ["maintenance", "schedule"] => Realm::ReadWrite,
         ["regency", "snapshot" | "audit"] | ["logging", ..] => strictest,
         _ if method.is_safe() => Realm::ReadOnly,
+        // Apps start tasks, as frameworks do.
+        ["v2", ..] if !is_closed(strictest) && is_closed(Realm::Scheduler) => Realm::Scheduler,
         _ => strictest,
     }
 }
@@ -65,6 +71,17 @@ mod tests {
 
     async fn echo(body: Bytes) -> Bytes {
         body
+    }
+
+    #[test]
+    fn any_flag_that_closes_a_way_to_start_tasks_closes_writes_to_apps() {
+        for closed in [Realm::Scheduler, Realm::ReadOnly, Realm::ReadWrite] {
+            let of = |method, path| realm(|realm| realm == closed, &method, path);
+            assert_eq!(of(Method::POST, "/v2/apps"), closed);
+            assert_eq!(of(Method::PUT, "/master/v2/groups/a/b/c"), closed);
+            assert_eq!(of(Method::DELETE, "/v2/deployments/1"), closed);
+            assert_eq!(of(Method::GET, "/v2/apps"), Realm::ReadOnly);
+        }
     }
 
     #[tokio::test]
