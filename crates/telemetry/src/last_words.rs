@@ -47,9 +47,14 @@ impl<'a> Line<'a> {
 
 /// Writes an error to standard error: as it is, or as a line of a log in JSON.
 pub fn say(format: LogFormat, message: &str) {
+    write(&line(format, message));
+}
+
+/// An error in the form of the log.
+pub(crate) fn line(format: LogFormat, message: &str) -> String {
     match format {
-        LogFormat::Text => write(message),
-        LogFormat::Json => write(&Line::new(message).json()),
+        LogFormat::Text => message.to_owned(),
+        LogFormat::Json => Line::new(message).json(),
     }
 }
 

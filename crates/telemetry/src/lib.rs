@@ -14,6 +14,7 @@ mod filter;
 mod gauges;
 mod last_times;
 mod last_words;
+mod log_writer;
 mod logs;
 mod machine;
 mod metrics;

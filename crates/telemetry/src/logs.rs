@@ -11,6 +11,7 @@ use tracing_subscriber::fmt::time::SystemTime;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::{SubscriberInitExt as _, TryInitError};
 
+use crate::log_writer::LogWriter;
 use crate::summary::Summary;
 use crate::{last_words, verbosity};
 
@@ -110,7 +111,7 @@ pub fn init_tracing(format: LogFormat, filter: &str) -> Result<(), LogsError> {
         })?;
     let lines = tracing_subscriber::fmt()
         .with_env_filter(env_filter)
-        .with_writer(std::io::stderr)
+        .with_writer(|| LogWriter)
         .with_timer(SystemTime);
     let summary = Summary::default();
     summary.filter_is(filter);

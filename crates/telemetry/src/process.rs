@@ -1,4 +1,5 @@
-//! What this process needs of its machine, under the names that all exporters of Prometheus use.
+//! What this process needs of its machine, under the names that all exporters of Prometheus use, and what it
+//! could not log.
 
 use metrics::{counter, gauge};
 use sysinfo::{Pid, ProcessRefreshKind, ProcessesToUpdate, System};
@@ -13,10 +14,13 @@ crate::catalogue! {
     START_TIME_SECONDS = "process_start_time_seconds", Gauge, Process;
     /// CPU time that the process used.
     CPU_SECONDS = "process_cpu_seconds_total", Counter, Process;
+    /// Log lines that were dropped because standard error was not read.
+    LOG_LINES_DROPPED = "regency_log_lines_dropped_total", Counter, Process;
 }
 
 /// Measures it now. Where the system does not tell, the metrics are absent.
 pub(crate) fn measure() {
+    counter!(LOG_LINES_DROPPED).absolute(crate::log_writer::n_dropped());
     let Ok(mut system) = System::new() else {
         return;
     };

@@ -1,0 +1,158 @@
+//! Writes log lines, and drops them while their reader takes none. Otherwise a stuck collector would stop every
+//! thread that logs, and not those that send heartbeats.
+//!
+//! There is no queue, so a line that was logged survives a crash.
+
+use std::io::{self, Write};
+use std::os::fd::AsFd;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::io::Errno;
+
+use crate::last_words;
+use crate::logs::log_format;
+
+/// A pipe that poll(2) calls writable takes this much without blocking (`pipe_poll` in Linux' `fs/pipe.c`).
+const CHUNK_BYTES: usize = 4096;
+/// All lines of a period together wait this long for their reader.
+const WAIT_MAX: Duration = Duration::from_millis(200);
+const WAIT_PERIOD: Duration = Duration::from_secs(2);
+
+static WRITER: Mutex<LineWriter> = Mutex::new(LineWriter::new());
+static N_DROPPED: AtomicU64 = AtomicU64::new(0);
+
+/// Lines that this process has dropped.
+pub(crate) fn n_dropped() -> u64 {
+    N_DROPPED.load(Relaxed)
+}
+
+/// Standard error. Each write is a line.
+pub(crate) struct LogWriter;
+
+impl Write for LogWriter {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        let mut writer = WRITER.lock().unwrap_or_else(PoisonError::into_inner);
+        if !writer.write(&mut io::stderr(), line)? {
+            N_DROPPED.fetch_add(1, Relaxed);
+        }
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+struct LineWriter {
+    /// Since the last line that was written.
+    n_dropped: u64,
+    /// Only the beginning of a line was written.
+    is_torn: bool,
+    /// When the period began, and how long lines waited in it.
+    waited: Option<(Instant, Duration)>,
+}
+
+impl LineWriter {
+    const fn new() -> Self {
+        Self {
+            n_dropped: 0,
+            is_torn: false,
+            waited: None,
+        }
+    }
+
+    /// Returns whether the line was written.
+    fn write(&mut self, out: &mut (impl Write + AsFd), line: &[u8]) -> io::Result<bool> {
+        let is_written = self.report_drops(out)? && self.write_chunks(out, line)?;
+        self.n_dropped += u64::from(!is_written);
+        Ok(is_written)
+    }
+
+    /// Returns whether the reader knows of all dropped lines.
+    fn report_drops(&mut self, out: &mut (impl Write + AsFd)) -> io::Result<bool> {
+        if self.n_dropped == 0 {
+            return Ok(true);
+        }
+        let message = format!(
+            "{} log lines were dropped: standard error was not read",
+            self.n_dropped
+        );
+        let line = last_words::line(log_format(), &message);
+        let start = if self.is_torn { "\n" } else { "" };
+        let is_written = self.write_chunks(out, format!("{start}{line}\n").as_bytes())?;
+        if is_written {
+            self.n_dropped = 0;
+        }
+        Ok(is_written)
+    }
+
+    fn write_chunks(&mut self, out: &mut (impl Write + AsFd), line: &[u8]) -> io::Result<bool> {
+        for chunk in line.chunks(CHUNK_BYTES) {
+            if !is_writable(out, Duration::ZERO)? && !self.wait_for(out)? {
+                return Ok(false);
+            }
+            out.write_all(chunk)?;
+            self.is_torn = !chunk.ends_with(b"\n");
+        }
+        Ok(true)
+    }
+
+    fn wait_for(&mut self, out: &impl AsFd) -> io::Result<bool> {
+        let now = Instant::now();
+        // Once lines are dropped, nobody waits until the reader is back.
+        if self.n_dropped > 0 {
+            return Ok(false);
+        }
+        let current = self.waited.filter(|(begun, _)| now < *begun + WAIT_PERIOD);
+        let (begun, waited) = current.unwrap_or((now, Duration::ZERO));
+        let is_writable = is_writable(out, WAIT_MAX.saturating_sub(waited));
+        self.waited = Some((begun, waited + now.elapsed()));
+        is_writable
+    }
+}
+
+/// Also if a write would fail at once.
+fn is_writable(out: &impl AsFd, patience: Duration) -> io::Result<bool> {
+    let patience = Timespec::try_from(patience).map_err(io::Error::other)?;
+    loop {
+        match poll(&mut [PollFd::new(out, PollFlags::OUT)], Some(&patience)) {
+            Err(Errno::INTR) => {}
+            polled => return Ok(polled? > 0),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Read as _;
+
+    use super::*;
+
+    #[test]
+    fn lines_are_dropped_while_nobody_reads_and_counted_afterwards() {
+        let (mut reader, mut pipe) = io::pipe().expect("a pipe");
+        let mut writer = LineWriter::new();
+        // Longer than a chunk, so that the last one is torn.
+        let line = "x".repeat(3 * CHUNK_BYTES - 1) + "\n";
+        let mut write = |line: &str| writer.write(&mut pipe, line.as_bytes()).expect("no error");
+        let mut n_written = 0;
+        while write(&line) {
+            n_written += 1;
+        }
+        assert!(!write("dropped as well\n"));
+
+        let mut whole = vec![0; n_written * line.len()];
+        reader.read_exact(&mut whole).expect("what was written");
+        assert_eq!(whole, line.repeat(n_written).as_bytes());
+        assert!(write("next\n"));
+        drop(pipe);
+        let rest = io::read_to_string(reader).expect("text");
+        let lines: Vec<&str> = rest.lines().filter(|it| !it.starts_with('x')).collect();
+        assert_eq!(lines.len(), 2, "{lines:?}");
+        assert!(lines[0].contains("2 log lines were dropped"), "{lines:?}");
+        assert_eq!(lines[1], "next");
+    }
+}
