@@ -103,7 +103,8 @@ impl Observation {
     /// Whether every agent that tried could have been heard.
     #[must_use]
     pub fn was_admitting(self) -> bool {
-        !self.in_doubt && !self.port_fell_behind && !self.turned_away && !self.many_left()
+        let port_was_open = !self.port_is_full && !self.port_fell_behind;
+        !self.in_doubt && port_was_open && !self.turned_away && !self.many_left()
     }
 
     /// Agents of 0.1 and 0.2 give an attempt up after 2 s, often before the leader learns who they are.
@@ -115,7 +116,7 @@ impl Observation {
     #[must_use]
     pub fn overload(self, missed_ms: u64) -> Option<Overload> {
         match (self.port_fell_behind, self.turned_away) {
-            (true, _) if self.port_is_full => Some(Overload::OpenFiles),
+            _ if self.port_is_full => Some(Overload::OpenFiles),
             (true, _) => Some(Overload::Connections),
             (_, true) => Some(Overload::Attachments),
             _ if self.many_left() => Some(Overload::Disconnects),
@@ -190,6 +191,16 @@ mod tests {
             after(DISCONNECTS_MAX + 1),
             (false, Some(Overload::Disconnects))
         );
+    }
+
+    #[test]
+    fn a_full_port_counts_also_between_the_attempts_of_an_agent() {
+        let observation = Observation {
+            port_is_full: true,
+            ..Observation::default()
+        };
+        assert!(!observation.was_admitting());
+        assert_eq!(observation.overload(250), Some(Overload::OpenFiles));
     }
 
     #[test]
