@@ -26,6 +26,7 @@ use hyper_util::server::conn::auto::Builder;
 use regency_runtime::net::{TcpStream, find_dead_peer, first_byte};
 use regency_tls::{Accepted, Acceptor, Mode, Stream};
 use tokio::io::AsyncWriteExt as _;
+use tokio::sync::Notify;
 use tokio::time::{Instant, interval_at, timeout};
 use tower::{Service, ServiceExt as _};
 
@@ -37,6 +38,9 @@ pub use request::{BodyError, RequestBody};
 
 /// How long a connection may take to end its answer in progress.
 const CLOSE_GRACE: Duration = Duration::from_secs(1);
+
+/// While its port is full, a connection waits no longer for a request: leaked ones must not lock operators out.
+const IDLE_WHEN_FULL: Duration = Duration::from_secs(5);
 
 /// The body of the 400 with which a port that requires TLS answers plain HTTP.
 pub const TLS_REQUIRED: &str = "This port requires TLS: use https:// and the CA of the cluster";
@@ -65,6 +69,14 @@ pub struct Limits {
 }
 
 impl Limits {
+    fn when_full(self) -> Self {
+        Self {
+            request: self.request.min(IDLE_WHEN_FULL),
+            idle: self.idle.min(IDLE_WHEN_FULL),
+            ..self
+        }
+    }
+
     /// How often a connection is looked at.
     fn look_every(&self) -> Duration {
         let least = self.request.min(self.idle).min(self.unread);
@@ -101,14 +113,14 @@ pub async fn serve<S, B, O>(
             tracing::debug!(%error, "cannot set keep-alives of a connection");
         }
         let (acceptor, capacity) = (listener.acceptor.clone(), listener.capacity);
-        let (service, over) = (service.clone(), over());
+        let (service, over, full) = (service.clone(), over(), Arc::clone(&listener.full));
         tokio::spawn(async move {
             // Only a connection that is gone has no address.
             if let Ok(local) = tcp.local_addr()
                 && let Some(stream) = open(&acceptor, tcp, peer, &limits).await
             {
                 let ends = (Peer(peer), Local(local));
-                connection(stream, ends, service, limits, capacity, over).await;
+                connection(stream, ends, service, limits, capacity, &full, over).await;
             }
             drop(slot);
         });
@@ -167,6 +179,7 @@ async fn connection<S, B>(
     service: S,
     limits: Limits,
     capacity: Capacity,
+    full: &Notify,
     over: impl Future<Output = ()>,
 ) where
     S: Service<Request<RequestBody>, Response = Response<B>> + Clone + Send + 'static,
@@ -201,7 +214,7 @@ async fn connection<S, B>(
     let every = limits.look_every();
     let mut look = interval_at(Instant::now() + every, every);
     loop {
-        tokio::select! {
+        let limits = tokio::select! {
             // However a connection ends, there is nobody left to tell.
             ended = poll_fn(|cx| poll_twice(connection.as_mut(), cx)) => {
                 let error = ended.as_ref().err().and_then(|error| error.downcast_ref());
@@ -211,16 +224,15 @@ async fn connection<S, B>(
                 return;
             }
             () = &mut over => break,
-            _ = look.tick() => match progress.overdue(&limits) {
-                None => continue,
-                Some(overdue) => {
-                    metrics::counter!(limits.closed, "reason" => overdue.name()).increment(1);
-                    if overdue != Overdue::Idle {
-                        return;
-                    }
-                    break;
-                }
-            },
+            _ = look.tick() => limits,
+            () = full.notified() => limits.when_full(),
+        };
+        if let Some(overdue) = progress.overdue(&limits) {
+            metrics::counter!(limits.closed, "reason" => overdue.name()).increment(1);
+            if overdue != Overdue::Idle {
+                return;
+            }
+            break;
         }
     }
     connection.as_mut().graceful_shutdown();

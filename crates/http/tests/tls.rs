@@ -321,3 +321,19 @@ async fn connections_and_heads_are_limited() {
     assert_eq!(answer.expect("an answer").status, 431);
     until(another).await;
 }
+
+#[tokio::test]
+async fn a_leaked_connection_makes_room_for_a_new_one() {
+    let capacity = Capacity {
+        http_connections_max: 1,
+        ..Capacity::default()
+    };
+    let address = server_with(&Tls::default(), capacity).await;
+    let leaked = Http::default();
+    let answer = leaked.get(&address, "/", DEADLINE).await;
+    answer.expect("room for one");
+    let another = async || Http::default().get(&address, "/", DEADLINE).await.is_ok();
+    tokio::time::timeout(LIMITS.idle / 2, until(another))
+        .await
+        .expect("long before it is closed for being idle");
+}

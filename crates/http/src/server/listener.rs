@@ -7,13 +7,16 @@ use std::time::Duration;
 use metrics::{counter, gauge};
 use regency_runtime::net::{TcpListener, TcpStream};
 use regency_tls::Acceptor;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
 use crate::metrics::{CONNECTIONS, CONNECTIONS_MAX, OVER_LIMIT};
 
 /// Pause after a failure to accept, such as too many open files.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// How often the connections of a full port are asked to make room, and how long a new one waits for that.
+const EVICTION_INTERVAL: Duration = Duration::from_secs(1);
+const EVICTION_WAIT: Duration = Duration::from_millis(100);
 /// How often a full port is logged.
 const FULL_LOG_INTERVAL: Duration = Duration::from_mins(1);
 
@@ -21,7 +24,8 @@ const FULL_LOG_INTERVAL: Duration = Duration::from_mins(1);
 #[derive(Debug, Clone, Copy, clap::Args)]
 #[command(next_help_heading = "Connections of clients")]
 pub struct Capacity {
-    /// Open HTTP connections; further ones are closed immediately. Keep it well below the limit of open files.
+    /// Open HTTP connections; further ones replace those that are idle, or are closed. Keep it well below the limit of
+    /// open files.
     #[arg(long, default_value_t = Self::default().http_connections_max, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     pub http_connections_max: u32,
 
@@ -46,6 +50,9 @@ pub struct Listener {
     pub(super) acceptor: Acceptor,
     pub(super) capacity: Capacity,
     free: Arc<Semaphore>,
+    /// Notified when the port is full.
+    pub(super) full: Arc<Notify>,
+    evicted: Option<Instant>,
     logged_full: Option<Instant>,
 }
 
@@ -77,6 +84,8 @@ impl Listener {
             acceptor,
             capacity,
             free,
+            full: Arc::default(),
+            evicted: None,
             logged_full: None,
         }
     }
@@ -92,7 +101,7 @@ impl Listener {
                     continue;
                 }
             };
-            if let Ok(permit) = Arc::clone(&self.free).try_acquire_owned() {
+            if let Some(permit) = self.room().await {
                 gauge!(CONNECTIONS).increment(1);
                 return (stream, peer, Slot { _permit: permit });
             }
@@ -102,8 +111,28 @@ impl Listener {
                 .is_none_or(|at| at.elapsed() > FULL_LOG_INTERVAL)
             {
                 self.logged_full = Some(Instant::now());
-                tracing::warn!(%peer, "refused connection: --http-connections-max reached");
+                tracing::warn!(
+                    %peer,
+                    limit = self.capacity.http_connections_max,
+                    "refused connection: --http-connections-max reached, or the limit of open files"
+                );
             }
         }
+    }
+
+    async fn room(&mut self) -> Option<OwnedSemaphorePermit> {
+        if let Ok(permit) = Arc::clone(&self.free).try_acquire_owned() {
+            return Some(permit);
+        }
+        if self
+            .evicted
+            .is_some_and(|at| at.elapsed() < EVICTION_INTERVAL)
+        {
+            return None;
+        }
+        self.evicted = Some(Instant::now());
+        self.full.notify_waiters();
+        let freed = Arc::clone(&self.free).acquire_owned();
+        tokio::time::timeout(EVICTION_WAIT, freed).await.ok()?.ok()
     }
 }
