@@ -106,9 +106,28 @@ async fn leaderless(
         ["leader".to_owned(), "none".to_owned()],
         ["masters".to_owned(), masters],
     ];
-    rows.extend(silent.map(|text| ["problem".to_owned(), text]));
+    let mut problems: Vec<String> = silent.collect();
+    for voter in voters.iter().filter(|voter| answering.contains(&voter.id)) {
+        let status = cluster.raw_status(voter).await;
+        problems.extend(status.and_then(|status| slowness(voter.id, &status)));
+    }
+    rows.extend(
+        problems
+            .into_iter()
+            .map(|text| ["problem".to_owned(), text]),
+    );
     print(table(["cluster", "NOT HEALTHY"], rows))?;
     Ok(ExitCode::FAILURE)
+}
+
+/// What may keep a master that answers from winning an election.
+fn slowness(id: u64, status: &serde_json::Value) -> Option<String> {
+    let cause = match status["timing"]["stretched_by"].as_str()? {
+        "slow_disk" => "its log is synced slowly; check its disk",
+        "late_wake_ups" => "it runs late; check its processors",
+        _ => return None,
+    };
+    Some(format!("master {id} is slow: {cause}"))
 }
 
 fn text(health: &Health, counts: &Counts, history: &History, security: Vec<[String; 2]>) -> String {
@@ -202,6 +221,14 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn a_slow_disk_is_named_and_a_past_election_is_not() {
+        let of = |cause| slowness(2, &json!({"timing": {"stretched_by": cause}}));
+        assert!(of("slow_disk").is_some_and(|text| text.contains("master 2 is slow")));
+        assert_eq!(of("election"), None);
+        assert_eq!(slowness(2, &json!({})), None);
+    }
 
     #[test]
     fn what_is_wrong_is_on_the_screen() {

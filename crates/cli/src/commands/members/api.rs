@@ -209,6 +209,17 @@ impl Cluster {
         answers.into_iter().flatten().collect()
     }
 
+    /// All of a master's status, unless it does not give it.
+    pub(in crate::commands) async fn raw_status(
+        &self,
+        master: &Member,
+    ) -> Option<serde_json::Value> {
+        let answer = self
+            .http
+            .get(&master.http, "/regency/status", STATUS_TIMEOUT);
+        serde_json::from_slice(&answer.await.ok()?.body).ok()
+    }
+
     /// The members as the leader reports them, or any master if there is no leader.
     pub(in crate::commands) async fn list(&self) -> Result<Members, Failure> {
         let leader = self.leader().await;
