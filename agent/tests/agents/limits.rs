@@ -170,6 +170,8 @@ async fn a_task_has_its_limits_until_it_ends_also_after_a_crash_of_the_agent() {
     let (status, usage) = agent.get(&master, "/monitor/statistics").await;
     assert_eq!(status, 200);
     let usage: serde_json::Value = serde_json::from_str(&usage).expect("JSON");
+    let state = agent.get(&master, "/state").await.1;
+    assert!(usage[0].is_object(), "the task has ended: {state}");
     let usage = &usage[0]["statistics"];
     assert_eq!(usage["cpus_soft_limit"], 0.5, "{usage}");
     assert_eq!(usage["mem_limit_bytes"], 64 << 20, "{usage}");

@@ -9,7 +9,7 @@ use nix::fcntl::{Flock, FlockArg};
 use regency_agent::AgentFlags;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
+use tokio::net::{TcpSocket, TcpStream};
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 
@@ -32,6 +32,8 @@ pub(crate) struct Agent {
     pub(crate) attributes: String,
     flags: Vec<String>,
     running: Option<(JoinHandle<anyhow::Result<()>>, Arc<Notify>)>,
+    /// Earlier addresses. An agent of another test that got one would kill the tasks that were started under it.
+    reserved: Vec<TcpSocket>,
 }
 
 impl Agent {
@@ -44,6 +46,7 @@ impl Agent {
             attributes: "rack:r1".to_owned(),
             flags: Vec::new(),
             running: None,
+            reserved: Vec::new(),
         }
     }
 
@@ -115,6 +118,8 @@ impl Agent {
     pub(crate) async fn restart(&mut self, master: &Master) {
         self.crash().await;
         let attached = master.with(|memory| memory.attaches.len());
+        let address = master.with(|memory| memory.attaches.last()?.address.parse().ok());
+        self.reserved.extend(address.and_then(reserve));
         self.start();
         eventually("it is attached again", || async {
             master.with(|memory| (memory.attaches.len() > attached).then_some(()))
@@ -200,6 +205,13 @@ impl Agent {
         let status = head.split(' ').nth(1).and_then(|code| code.parse().ok());
         (status.expect("a status"), body.to_owned())
     }
+}
+
+/// Keeps the kernel from choosing this port, and refuses connections. `None` if it is still in use.
+fn reserve(address: std::net::SocketAddr) -> Option<TcpSocket> {
+    let socket = TcpSocket::new_v4().expect("a socket");
+    socket.set_reuseaddr(true).expect("an option");
+    socket.bind(address).ok().map(|()| socket)
 }
 
 impl Drop for Agent {
