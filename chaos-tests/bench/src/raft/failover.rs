@@ -103,7 +103,7 @@ pub(crate) async fn run(flags: &Flags) -> anyhow::Result<()> {
     report::of_each(&flags.common, 1, measure, print).await
 }
 
-/// All trials of one system, on one cluster; the figures of each way are there as soon as it is
+/// All trials of one system; the figures of each way are there as soon as it is
 /// done.
 pub(crate) async fn measure(
     flags: &Flags,
@@ -131,6 +131,10 @@ pub(crate) async fn measure(
                 way.name(),
                 ms(one.gap.as_secs_f64() * 1000.0)
             ));
+            if way == Way::Freeze && system.is_ours() {
+                // The election has stretched its timeouts for a while, which would be part of the next trial.
+                cluster = Cluster::start(system, Policy::default(), &flags.common.dir()).await?;
+            }
             gaps.record(one.gap);
             unknown += one.unknown;
             requests += one.requests;
