@@ -7,6 +7,7 @@ use regency_agent_core::Record;
 use regency_runtime::{IdMint, RandomIds};
 
 use super::Driver;
+use super::slow_write::outlast;
 use crate::checkpoint::WriteError;
 use crate::gc::sandboxes;
 use crate::host::Host;
@@ -15,8 +16,6 @@ use crate::volumes::VolumeError;
 
 /// Between two tries to write on a full disk.
 const SPACE_INTERVAL: Duration = Duration::from_millis(200);
-/// How often the log says that a write is not over; less than the masters' shortest ping timeout.
-const STALL_LOG_INTERVAL: Duration = Duration::from_secs(5);
 
 impl<H: Host> Driver<H> {
     /// Makes records durable, however long the disk has no space for them.
@@ -34,7 +33,7 @@ impl<H: Host> Driver<H> {
                 (log, records, written)
             });
             let written;
-            (log, records, written) = log_stalls(write)
+            (log, records, written) = outlast(write, self.attached_stream())
                 .await
                 .context("a checkpoint was interrupted")?;
             match written {
@@ -84,20 +83,5 @@ impl<H: Host> Driver<H> {
             ::metrics::gauge!(metrics::DISK_FULL).set(0.0);
             tracing::info!("the disk has space again");
         }
-    }
-}
-
-/// The masters only see an agent that falls silent, so its own log has to name the cause.
-async fn log_stalls<T>(write: impl Future<Output = T>) -> T {
-    tokio::pin!(write);
-    let begun = Instant::now();
-    loop {
-        if let Ok(written) = tokio::time::timeout(STALL_LOG_INTERVAL, &mut write).await {
-            return written;
-        }
-        tracing::warn!(
-            seconds = begun.elapsed().as_secs(),
-            "disk of --work-dir stalled; this agent answers no master until its checkpoint is written"
-        );
     }
 }

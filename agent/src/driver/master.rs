@@ -2,6 +2,7 @@
 
 use prost::Message as _;
 use regency_agent_core::{AgentMessage, Input, StreamNo};
+use regency_rpc::proto::regency::agent::v1 as rpc;
 use regency_rpc::proto::regency::agent::v1::master_message::Message as Said;
 use tokio::sync::mpsc;
 
@@ -83,6 +84,12 @@ impl<H: Host> Driver<H> {
                 }
             }
         }
+    }
+
+    /// Where to send to the leader, if this agent is attached.
+    pub(super) fn attached_stream(&self) -> Option<mpsc::Sender<rpc::AgentMessage>> {
+        self.core.attached_to()?;
+        self.stream.as_ref().map(|(_, outbound)| outbound.clone())
     }
 
     /// Gives a stream up, to look for another master.

@@ -6,7 +6,8 @@
 //!
 //! * `batch`: what is handled together. `master`: what the master says and is told. `calls`: what executors ask.
 //! * `grants`: what executors are given with their tasks.
-//! * `disk`: checkpoints, and space for them. `actions`: everything else that the machine asks for.
+//! * `disk`: checkpoints, and space for them. `slow_write`: signs of life meanwhile.
+//! * `actions`: everything else that the machine asks for.
 
 mod actions;
 mod batch;
@@ -14,6 +15,7 @@ mod calls;
 mod disk;
 mod grants;
 mod master;
+mod slow_write;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

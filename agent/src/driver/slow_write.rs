@@ -1,0 +1,66 @@
+//! Signs of life while a checkpoint is written. The driver reads no ping then, and a slow disk must not pass for a
+//! dead agent.
+
+use std::time::Duration;
+
+use regency_rpc::proto::regency::agent::v1 as rpc;
+use tokio::sync::mpsc;
+use tokio::time::{Instant, timeout};
+
+/// Masters of every release give a stream up after 6 s of silence, or later.
+const PONG_INTERVAL: Duration = Duration::from_secs(2);
+/// After that the disk counts as hung. The agent falls silent, so that it is offered no more.
+const WRITE_TIME_MAX: Duration = Duration::from_secs(60);
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Waits for `write`, and keeps the stream to the leader alive.
+pub(super) async fn outlast<T>(
+    write: impl Future<Output = T>,
+    leader: Option<mpsc::Sender<rpc::AgentMessage>>,
+) -> T {
+    tokio::pin!(write);
+    let begun = Instant::now();
+    let mut logged: Option<Instant> = None;
+    loop {
+        if let Ok(written) = timeout(PONG_INTERVAL, &mut write).await {
+            return written;
+        }
+        let is_hung = begun.elapsed() > WRITE_TIME_MAX;
+        if let Some(leader) = leader.as_ref().filter(|_| !is_hung) {
+            // It confirms no command: the newest ones are not durable yet.
+            let pong = rpc::agent_message::Message::Pong(rpc::Pong { command_seq: 0 });
+            let message = Some(pong);
+            // The driver finds out that the stream is full or has ended.
+            let _ = leader.try_send(rpc::AgentMessage { message });
+        }
+        if logged.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
+            logged = Some(Instant::now());
+            let seconds = begun.elapsed().as_secs();
+            match is_hung {
+                true => tracing::error!(seconds, "disk of --work-dir hangs; answering no master"),
+                false => tracing::warn!(
+                    seconds,
+                    "disk of --work-dir is slow; launches and updates wait"
+                ),
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    async fn pongs_during(write_time: Duration) -> usize {
+        let (leader, received) = mpsc::channel(256);
+        outlast(tokio::time::sleep(write_time), Some(leader)).await;
+        received.len()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_slow_disk_keeps_the_agent_alive_and_a_hung_one_does_not() {
+        assert_eq!(pongs_during(Duration::from_secs(1)).await, 0);
+        assert_eq!(pongs_during(Duration::from_secs(9)).await, 4);
+        assert!((29..=30).contains(&pongs_during(WRITE_TIME_MAX * 10).await));
+    }
+}
