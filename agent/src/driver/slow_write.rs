@@ -37,10 +37,13 @@ pub(super) async fn outlast<T>(
             logged = Some(Instant::now());
             let seconds = begun.elapsed().as_secs();
             match is_hung {
-                true => tracing::error!(seconds, "disk of --work-dir hangs; answering no master"),
+                true => tracing::error!(
+                    seconds,
+                    "checkpoint write stalled; agent will be marked unreachable; check the disk of --work-dir"
+                ),
                 false => tracing::warn!(
                     seconds,
-                    "disk of --work-dir is slow; launches and updates wait"
+                    "checkpoint write slow; launches and updates wait; check the disk of --work-dir"
                 ),
             }
         }
