@@ -9,6 +9,7 @@ use regency_wire::abilities::Ability;
 use regency_wire::v1;
 
 use crate::faults::Faults;
+use crate::security::Security;
 
 /// Known when it starts.
 #[derive(Debug, Clone)]
@@ -22,6 +23,8 @@ pub(crate) struct Constants {
     pub(crate) abilities: BTreeSet<Ability>,
     /// Where it is noted what keeps new tasks away.
     pub(crate) faults: Arc<Faults>,
+    /// What notices are made of; `None` in simulations.
+    pub(crate) security: Option<Security>,
     /// Grace of Docker containers that are killed, when nobody names one.
     pub(crate) docker_stop_timeout: Option<DurationMs>,
     /// Bytes of status updates that may wait here.

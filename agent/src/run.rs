@@ -226,8 +226,12 @@ pub async fn run_until(
     let (view_requests, view_requests_rx) = mpsc::channel(EVENTS_MAX);
     let (calls, calls_rx) = mpsc::channel(EVENTS_MAX);
     let (leaves, leaves_rx) = mpsc::channel(EVENTS_MAX);
-    let checks = Checks::new(Arc::clone(&context), task_events.clone())
-        .context("cannot make a client for HTTP checks")?;
+    let checks = Checks::new(
+        Arc::clone(&context),
+        description.info.hostname.clone(),
+        task_events.clone(),
+    )
+    .context("cannot make a client for HTTP checks")?;
     let mut tasks = Tasks::new(Arc::clone(&context), fetcher, task_events.clone());
     for (id, shim) in alive {
         tasks.adopt(id, shim);
@@ -237,6 +241,7 @@ pub async fn run_until(
         boot,
         info: description.info.clone(),
         address: description.address,
+        security: Some(security.clone()),
         docker_stop_timeout: flags.docker.docker_stop_timeout.map(duration_ms),
         faults: Arc::clone(&context.faults),
         abilities: abilities::of_agent(&context.isolation, context.docker.is_some()),

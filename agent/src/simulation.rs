@@ -334,6 +334,7 @@ pub async fn run(flags: AgentFlags, machine: Machine) -> anyhow::Result<()> {
         boot,
         info: description.info.clone(),
         address: description.address,
+        security: None,
         docker_stop_timeout: None,
         faults: Arc::default(),
         abilities: abilities::of_agent(&Isolation::measuring(), false),

@@ -20,6 +20,7 @@ pub mod metrics;
 mod offer_constraints;
 mod offer_filters;
 mod open_files;
+mod problems;
 pub mod query;
 mod rpc;
 mod run;

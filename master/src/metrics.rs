@@ -114,6 +114,7 @@ pub const CATALOGUE: &[&[Metric]] = &[
     METRICS,
     crate::figures::METRICS,
     crate::services::metrics::METRICS,
+    crate::problems::metrics::METRICS,
     crate::web::METRICS,
     crate::leader_metrics::METRICS,
     regency_telemetry::build_info::METRICS,

@@ -32,6 +32,11 @@ impl FileBudget {
         Self::of(limit.unwrap_or(u64::MAX))
     }
 
+    /// That of the limit in force.
+    pub(crate) fn current() -> Self {
+        Self::of(getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX))
+    }
+
     fn of(limit: u64) -> Self {
         let reserve = (limit / 4).min(RESERVE_MAX);
         let clients = limit.saturating_sub(LOG_RESERVE).max(limit / 4);

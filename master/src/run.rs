@@ -182,6 +182,7 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
         Arc::clone(&events),
     ));
     tokio::spawn(services::run(cx.clone()));
+    tokio::spawn(crate::problems::report_process(cx.clone()));
     tokio::spawn(starving::watch(cx.clone()));
     let router = api::router(cx, events);
     let limits = flags.http.limits();

@@ -66,6 +66,7 @@ pub use leader::{NoRoom, Takeover};
 pub use leadership::{Leadership, MasterAddress, Role};
 pub use level::{BeyondLevel, Program};
 pub use members::{MemberError, MemberView, Members, Removed};
+pub use network::ProcessReport;
 pub use network::{RolledBack, WrongPeer};
 pub use offline::{RestoreError, RestoreRequest, Restored, restore_snapshot};
 pub use quorum::autopilot::AutopilotConfig;

@@ -5,11 +5,14 @@
 //! back.
 //!
 //! * `plan`: what is looked at, and when.
-//! * `probe`: one try. `network`: that of a Docker container, where it is made.
+//! * `probe`: one try. `route`: its way to the server. `network`: that of a Docker container.
+//! * `combined_health`: one health from several checks.
 
+mod combined_health;
 mod network;
 mod plan;
 mod probe;
+mod route;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,17 +32,19 @@ use crate::launcher::{LaunchContext, ShimFolder};
 use crate::metrics;
 use crate::tasks::{TaskEvent, check_spec};
 
+use combined_health::CombinedHealth;
 use network::Network;
 pub(crate) use plan::Plans;
 use plan::{Plan, Probe};
 use probe::ProbeResult;
+use route::{Clients, Route};
 
 /// All checks of this agent.
 #[derive(Debug)]
 pub(crate) struct Checks {
     context: Arc<LaunchContext>,
     events: mpsc::Sender<TaskEvent>,
-    http: reqwest::Client,
+    clients: Clients,
     /// Dropping a set ends its checks, and kills what they run.
     going_on: BTreeMap<LaunchId, JoinSet<()>>,
 }
@@ -50,12 +55,14 @@ struct Target {
     agent_id: AgentId,
     launch: Launch,
     framework_info: Bytes,
+    health: Arc<CombinedHealth>,
 }
 
 /// What a check is for.
 #[derive(Debug, Clone, Copy)]
 enum Kind {
-    Health,
+    /// With its number.
+    Health(usize),
     /// With the status that tells nothing.
     Check(CheckStatus),
 }
@@ -63,7 +70,7 @@ enum Kind {
 impl Kind {
     fn name(self) -> &'static str {
         match self {
-            Self::Health => "health_check",
+            Self::Health(_) => "health_check",
             Self::Check(_) => "check",
         }
     }
@@ -74,12 +81,13 @@ impl Checks {
     /// When there is no TLS.
     pub(crate) fn new(
         context: Arc<LaunchContext>,
+        hostname: String,
         events: mpsc::Sender<TaskEvent>,
     ) -> reqwest::Result<Self> {
         Ok(Self {
             context,
             events,
-            http: probe::http_client(None)?,
+            clients: Clients::new(hostname)?,
             going_on: BTreeMap::new(),
         })
     }
@@ -105,7 +113,11 @@ impl Checks {
             }
             Err(error) => return tracing::error!(launch = %launch.id, %error, "cannot start check"),
         };
-        let health = plans.health.map(|(plan, _)| (plan, Kind::Health));
+        let health = plans.health.map(|(plan, _)| plan).into_iter();
+        let health: Vec<_> = health
+            .chain(plans.more_health)
+            .zip((0..).map(Kind::Health))
+            .collect();
         let check = plans
             .check
             .map(|(plan, status)| (plan, Kind::Check(status)));
@@ -114,13 +126,14 @@ impl Checks {
             agent_id,
             launch,
             framework_info,
+            health: Arc::new(CombinedHealth::new(health.len())),
         };
         let mut set = JoinSet::new();
         for (plan, kind) in health.into_iter().chain(check) {
             let (context, events) = (Arc::clone(&self.context), self.events.clone());
-            let (http, target) = (self.http.clone(), target.clone());
+            let (clients, target) = (self.clients.clone(), target.clone());
             set.spawn(async move {
-                go_on(context, http, target, plan, kind, age, events).await;
+                go_on(context, clients, target, plan, kind, age, events).await;
             });
         }
         self.going_on.insert(id, set);
@@ -135,7 +148,7 @@ impl Checks {
 /// Looks until it is dropped, or nobody listens.
 async fn go_on(
     context: Arc<LaunchContext>,
-    http: reqwest::Client,
+    clients: Clients,
     target: Target,
     plan: Plan,
     kind: Kind,
@@ -145,7 +158,11 @@ async fn go_on(
     let id = target.launch.id.clone();
     let container: ContainerId = target.launch.container;
     tokio::time::sleep(plan.delay.saturating_sub(age)).await;
-    let mark = format!("{}-{}", kind.name(), container_name(container));
+    let health = Arc::clone(&target.health);
+    let mut mark = format!("{}-{}", kind.name(), container_name(container));
+    if let Kind::Health(number @ 1..) = kind {
+        mark = format!("{number}-{mark}");
+    }
     let spec = match &plan.probe {
         Probe::Command(command) => {
             let (context, command, mark) = (Arc::clone(&context), command.clone(), mark.clone());
@@ -154,6 +171,7 @@ async fn go_on(
                     agent_id,
                     launch,
                     framework_info,
+                    ..
                 } = &target;
                 check_spec(&context, agent_id, launch, framework_info, &command, &mark)
             });
@@ -172,20 +190,15 @@ async fn go_on(
         None => None,
     };
     let network = Network::of(&context, container).await;
-    let relay = match (&plan.probe, &network) {
-        (Probe::Http(url), Some(network)) => match network.http(url) {
-            Ok(relay) => Some(relay),
-            Err(error) => {
-                let error = format!("{error:#}");
-                return tracing::warn!(launch = %id, error, "cannot check a container");
-            }
-        },
-        _ => None,
+    let route = match Route::new(clients, network, &plan) {
+        Ok(route) => route,
+        Err(error) => {
+            let error = format!("{error:#}");
+            return tracing::warn!(launch = %id, error, "cannot check a container");
+        }
     };
-    let http = relay.as_ref().map_or(&http, |relay| &relay.client);
     loop {
-        let (spec, network) = (spec.as_ref(), network.as_ref());
-        let probing = probe::probe(&plan.probe, http, &context, container, spec, network);
+        let probing = probe::probe(&plan.probe, &route, &context, container, spec.as_ref());
         let found = match tokio::time::timeout(plan.timeout, probing).await {
             Ok(Ok(found)) => Some(found),
             Ok(Err(error)) => {
@@ -213,24 +226,27 @@ async fn go_on(
                 continue;
             }
         }
-        let finding = finding(kind, found);
         count(kind, found);
-        let input = Input::Found(id.clone(), finding);
-        if events.send(TaskEvent::Input(input)).await.is_err() {
-            return;
+        if let Some(finding) = finding(kind, found, &health) {
+            let input = Input::Found(id.clone(), finding);
+            if events.send(TaskEvent::Input(input)).await.is_err() {
+                return;
+            }
         }
         tokio::time::sleep(plan.interval).await;
     }
 }
 
-fn finding(kind: Kind, found: Option<ProbeResult>) -> Finding {
-    match (kind, found) {
-        (Kind::Health, found) => Finding::Health(found.is_some_and(ProbeResult::is_healthy)),
+fn finding(kind: Kind, found: Option<ProbeResult>, health: &CombinedHealth) -> Option<Finding> {
+    Some(match (kind, found) {
+        (Kind::Health(number), found) => {
+            Finding::Health(health.note(number, found.is_some_and(ProbeResult::is_healthy))?)
+        }
         (Kind::Check(_), Some(found)) => Finding::Check(found.status()),
         // Not to be connected with is a result.
         (Kind::Check(CheckStatus::Tcp(_)), None) => Finding::Check(CheckStatus::Tcp(Some(false))),
         (Kind::Check(nothing), None) => Finding::Check(nothing),
-    }
+    })
 }
 
 fn count(kind: Kind, found: Option<ProbeResult>) {

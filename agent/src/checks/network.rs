@@ -16,7 +16,7 @@ use tokio::net::{TcpStream, UnixListener, UnixStream};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
-use super::probe::http_client;
+use super::route::http_client;
 use crate::docker::{self, Inspected};
 use crate::launcher::{LaunchContext, ShimFolder};
 
@@ -27,6 +27,8 @@ const CONNECTION_TIMEOUT: Duration = Duration::from_secs(60);
 #[derive(Debug, Clone)]
 pub(super) struct Network {
     place: Place,
+    /// The first address of the container.
+    pub(super) address: Option<IpAddr>,
     /// A directory that only the agent uses.
     folder: PathBuf,
 }
@@ -52,12 +54,17 @@ impl Network {
     pub(super) async fn of(context: &LaunchContext, container: ContainerId) -> Option<Self> {
         let folder = ShimFolder::of_task(context, container);
         let found = Inspected::read(docker::inspected(&folder).await?).ok()?;
+        let address = found.addresses.first().and_then(|it| it.parse().ok());
         let place = match namespace(found.pid?) {
             Ok(namespace) => Place::Namespace(Arc::new(namespace?)),
-            Err(_) => Place::Address(found.addresses.first()?.parse().ok()?),
+            Err(_) => Place::Address(address?),
         };
         let folder = folder.path().to_owned();
-        Some(Self { place, folder })
+        Some(Self {
+            place,
+            address,
+            folder,
+        })
     }
 
     /// Connects to an address as it is in that network.
@@ -87,7 +94,7 @@ impl Network {
     ///
     /// # Errors
     /// What the operating system said, or that there is no TLS.
-    pub(super) fn http(&self, url: &str) -> anyhow::Result<HttpRelay> {
+    pub(super) fn http(&self, url: &str, is_external: bool) -> anyhow::Result<HttpRelay> {
         let addresses = reqwest::Url::parse(url)?.socket_addrs(|| None)?;
         let to = *addresses.first().context("no address")?;
         let path = self.folder.join(format!("check-{}", to.port()));
@@ -100,7 +107,7 @@ impl Network {
         let name = path.file_name().context("no name")?;
         let short = PathBuf::from(format!("/proc/self/fd/{}", folder.as_raw_fd())).join(name);
         let listener = UnixListener::bind(&short)?;
-        let client = http_client(Some(&short))?;
+        let client = http_client(Some(&short), is_external)?;
         let mut connections = JoinSet::new();
         connections.spawn(relay(listener, folder, self.clone(), to));
         Ok(HttpRelay {

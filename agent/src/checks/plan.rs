@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use regency_agent_core::{CheckStatus, HealthRule};
 use regency_types::DurationMs;
+use regency_wire::check_options::CheckOptions;
 use regency_wire::v1::network_info::Protocol;
 use regency_wire::v1::{CheckInfo, CommandInfo, HealthCheck, TaskInfo, check_info, health_check};
 use regency_wire::validate::task as validate;
@@ -15,6 +16,8 @@ const INTERVAL_SECONDS: f64 = 10.0;
 const TIMEOUT_SECONDS: f64 = 20.0;
 const GRACE_SECONDS: f64 = 10.0;
 const CONSECUTIVE_FAILURES: u32 = 3;
+/// Health checks of one task.
+const HEALTH_CHECKS_MAX: usize = 16;
 
 /// What is looked at.
 #[derive(Debug, Clone, PartialEq)]
@@ -31,6 +34,8 @@ pub(crate) enum Probe {
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Plan {
     pub(crate) probe: Probe,
+    /// See [`CheckOptions`].
+    pub(crate) is_external: bool,
     /// Between the start of the task and the first look.
     pub(crate) delay: Duration,
     /// Between two looks.
@@ -43,6 +48,8 @@ pub(crate) struct Plan {
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Plans {
     pub(crate) health: Option<(Plan, HealthRule)>,
+    /// Further health checks, under the same rule.
+    pub(crate) more_health: Vec<Plan>,
     /// With its status before the first result.
     pub(crate) check: Option<(Plan, CheckStatus)>,
 }
@@ -53,14 +60,33 @@ impl Plans {
     /// # Errors
     /// What is wrong with it, for the message of a TASK_ERROR.
     pub(crate) fn of_task(task: &TaskInfo) -> Result<Self, String> {
+        let options = CheckOptions::of(task)?;
+        if options.more_health_checks.len() >= HEALTH_CHECKS_MAX {
+            return Err(format!(
+                "a task has at most {HEALTH_CHECKS_MAX} health checks"
+            ));
+        }
+        let numbered = |n, it| health(it, options.external_health_checks.contains(&n));
+        let more = (1..).zip(&options.more_health_checks);
         Ok(Self {
-            health: task.health_check.as_deref().map(health).transpose()?,
-            check: task.check.as_deref().map(check).transpose()?,
+            health: task
+                .health_check
+                .as_deref()
+                .map(|it| numbered(0, it))
+                .transpose()?,
+            more_health: more
+                .map(|(n, it)| Ok(numbered(n, it)?.0))
+                .collect::<Result<_, String>>()?,
+            check: task
+                .check
+                .as_deref()
+                .map(|it| check(it, &options))
+                .transpose()?,
         })
     }
 }
 
-fn health(health: &HealthCheck) -> Result<(Plan, HealthRule), String> {
+fn health(health: &HealthCheck, is_external: bool) -> Result<(Plan, HealthRule), String> {
     let missing = || "the health check is not complete".to_owned();
     let probe = match validate::health_check(health)? {
         health_check::Type::Unknown => return Err(missing()),
@@ -85,6 +111,7 @@ fn health(health: &HealthCheck) -> Result<(Plan, HealthRule), String> {
     };
     let plan = Plan {
         probe,
+        is_external,
         delay: seconds(health.delay_seconds, DELAY_SECONDS),
         interval: seconds(health.interval_seconds, INTERVAL_SECONDS),
         timeout: limit(health.timeout_seconds),
@@ -92,7 +119,7 @@ fn health(health: &HealthCheck) -> Result<(Plan, HealthRule), String> {
     Ok((plan, rule))
 }
 
-fn check(check: &CheckInfo) -> Result<(Plan, CheckStatus), String> {
+fn check(check: &CheckInfo, options: &CheckOptions) -> Result<(Plan, CheckStatus), String> {
     let missing = || "the check is not complete".to_owned();
     let (probe, status) = match validate::check(check)? {
         check_info::Type::Unknown => return Err(missing()),
@@ -106,7 +133,8 @@ fn check(check: &CheckInfo) -> Result<(Plan, CheckStatus), String> {
         check_info::Type::Http => {
             let http = check.http.as_ref().ok_or_else(missing)?;
             let at = loopback(Protocol::IPv4, http.port);
-            let url = format!("http://{at}{}", path(http.path.as_deref()));
+            let scheme = if options.https_check { "https" } else { "http" };
+            let url = format!("{scheme}://{at}{}", path(http.path.as_deref()));
             (Probe::Http(url), CheckStatus::Http(None))
         }
         check_info::Type::Tcp => {
@@ -117,6 +145,7 @@ fn check(check: &CheckInfo) -> Result<(Plan, CheckStatus), String> {
     };
     let plan = Plan {
         probe,
+        is_external: options.external_check,
         delay: seconds(check.delay_seconds, DELAY_SECONDS),
         interval: seconds(check.interval_seconds, INTERVAL_SECONDS),
         timeout: limit(check.timeout_seconds),

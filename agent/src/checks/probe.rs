@@ -2,7 +2,6 @@
 
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
-use std::path::Path;
 use std::process::Stdio;
 use std::sync::Arc;
 
@@ -10,8 +9,8 @@ use anyhow::Context;
 use regency_agent_core::{CheckStatus, ContainerId, Exit};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::network::Network;
 use super::plan::Probe;
+use super::route::Route;
 use crate::launcher::{LaunchContext, Marks, shim_command};
 use crate::protocol::exit_file;
 use crate::protocol::spec::CommandSpec;
@@ -51,48 +50,21 @@ impl ProbeResult {
     }
 }
 
-/// Makes the client of all HTTP checks. They go to the machine itself and look whether somebody
-/// answers, not who: certificates are not verified, and no proxy is asked. With a socket all of them
-/// go there.
-///
-/// # Errors
-/// When there is no TLS.
-pub(super) fn http_client(socket: Option<&Path>) -> reqwest::Result<reqwest::Client> {
-    let client = reqwest::Client::builder()
-        .no_proxy()
-        .danger_accept_invalid_certs(true)
-        .pool_max_idle_per_host(0);
-    match socket {
-        Some(path) => client.unix_socket(path).build(),
-        None => client.build(),
-    }
-}
-
 /// Tries once; `spec` is what to run for a command. Dropped before it is done, it leaves nothing
 /// behind.
 pub(super) async fn probe(
     probe: &Probe,
-    http: &reqwest::Client,
+    route: &Route,
     context: &Arc<LaunchContext>,
     container: ContainerId,
     spec: Option<&CommandSpec>,
-    network: Option<&Network>,
 ) -> anyhow::Result<ProbeResult> {
     match probe {
-        Probe::Tcp(address) => {
-            let connected = match network {
-                Some(network) => network.connect(*address).await,
-                None => tokio::net::TcpStream::connect(address).await,
-            };
-            connected.with_context(|| format!("cannot connect to {address}"))?;
-            Ok(ProbeResult::Connected)
-        }
-        Probe::Http(url) => {
-            // The body is of no interest; dropping the answer closes the connection.
-            let answer = http.get(url).send().await;
-            let answer = answer.with_context(|| format!("no answer of {url}"))?;
-            Ok(ProbeResult::Answered(answer.status().as_u16()))
-        }
+        Probe::Tcp(address) => route
+            .connect(*address)
+            .await
+            .map(|()| ProbeResult::Connected),
+        Probe::Http(url) => route.get(url).await.map(ProbeResult::Answered),
         Probe::Command(_) => {
             let spec = spec.context("the check's command cannot be run")?;
             run(context, container, spec).await

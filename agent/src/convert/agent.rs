@@ -77,6 +77,11 @@ pub(crate) fn to_master(
         AgentMessage::Pong { command_seq } => Wire::Pong(rpc::Pong {
             command_seq,
             faults: faults(),
+            notices: constants
+                .security
+                .iter()
+                .flat_map(|it| it.notices())
+                .collect(),
         }),
         AgentMessage::Resync {
             report_seq,
@@ -159,6 +164,7 @@ mod tests {
             boot: BootId(2),
             info: v1::AgentInfo::default(),
             address: ([127, 0, 0, 1], 5051).into(),
+            security: None,
             docker_stop_timeout: None,
             faults: std::sync::Arc::default(),
             abilities: BTreeSet::new(),

@@ -12,6 +12,8 @@ use std::path::Path;
 
 use anyhow::{Context as _, ensure};
 use regency_access::{Access, Program};
+use regency_rpc::proto::regency::agent::v1::Notice;
+use regency_runtime::{Clock as _, SystemClock};
 use regency_tls::{Mode, Tls};
 
 use crate::directory::WorkDirectory;
@@ -26,6 +28,16 @@ pub(crate) struct Security {
 }
 
 impl Security {
+    /// What the leader lists among the problems of the cluster.
+    pub(crate) fn notices(&self) -> impl Iterator<Item = Notice> + use<> {
+        let of_tls = self.tls.status().notices(SystemClock::default().wall().0);
+        let all = of_tls.into_iter().chain(self.access.status().notice());
+        all.map(|(kind, text)| Notice {
+            kind: kind.to_owned(),
+            text,
+        })
+    }
+
     /// # Errors
     /// When a check that the flags ask for cannot be made.
     pub(crate) fn start(flags: &AgentFlags) -> anyhow::Result<Self> {

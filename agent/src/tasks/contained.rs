@@ -123,13 +123,17 @@ fn setup(
     let persistent = persistent.filter(|volume| matches!(volume.source, Source::Persistent(_)));
     // The tasks that an executor has been given so far.
     let of_tasks = context.isolation.granted(&grant.place.outer);
+    let mut labels = docker::labels(context, container_name(container));
+    // Marathon's `TaskBuilder` sets it, and log shippers filter by it.
+    let task_id = Some(task.task_id.value.clone()).filter(|it| !it.is_empty());
+    labels.extend(task_id.map(|it| ("MESOS_TASK_ID", it)));
     let given = Given {
         name: docker::name(container),
         sandbox: sandbox.clone(),
         is_in_group: asker == Asker::DockerInGroup,
         variables: occupant.variables,
         secrets: occupant.secrets,
-        labels: docker::labels(context, container_name(container)),
+        labels,
         persistent: persistent.cloned().collect(),
         wanted: of_tasks.map(|tasks| [tasks, grant.wanted].into_iter().sum()),
         limits: docker.limits,

@@ -1,5 +1,6 @@
 //! Bodies of `/v2`: what is accepted can be stored, read back and shown.
 
+use regency_services::app::Defaults;
 use regency_services::request::{AfterKill, Context, Request, Tasks, Update};
 use regency_services::view::app::{self, Embed, Filter};
 use regency_services::{Catalog, PathId, Unrestricted};
@@ -45,7 +46,12 @@ pub(crate) fn run(input: &[u8]) -> bool {
         rights: &Unrestricted,
         force: true,
         idempotency_key: None,
-        default_role: "services",
+        request_id: None,
+        defaults: Defaults {
+            role: "services",
+            network: None,
+        },
+        entry_bytes_max: 4 << 20,
         deployments_max: 10,
         now: ClusterTime(0),
         wall: WallTime(0),

@@ -5,7 +5,7 @@ use regency_chaos_tests::operator::{Operator, text};
 use regency_chaos_tests::wait::until_true;
 use serde_json::json;
 
-use crate::client::app;
+use crate::client::{Client, app};
 
 async fn one_master() -> Cluster {
     Cluster::start(&["--masters=1", "--timing=wan", "--agents=1"]).await
@@ -61,4 +61,53 @@ async fn a_removal_in_progress_can_be_rolled_back() {
     service(&cluster, &["rollback", "web", "--detach"], true).await;
     service(&cluster, &["versions", "web"], true).await;
     std::fs::remove_file(&file).unwrap();
+}
+
+#[tokio::test]
+async fn a_broken_upgrade_fails_with_its_stderr_and_shows_in_the_status_and_on_the_overview() {
+    let cluster = one_master().await;
+    let file = cluster.dir().join("web.yaml").display().to_string();
+    let write = |cmd: &str| {
+        std::fs::write(
+            &file,
+            format!("id: web\ncmd: {cmd}\ncpus: 100m\nmem: 32Mi\n"),
+        )
+        .unwrap()
+    };
+    write("exec sleep 1000");
+    service(&cluster, &["apply", &file], true).await;
+    write("no-such-program");
+    let said = service(&cluster, &["apply", &file], false).await;
+    assert!(
+        said.contains("no-such-program") && said.contains("1 old instance"),
+        "{said}"
+    );
+    let said = service(&cluster, &["logs", "web"], true).await;
+    assert!(said.contains("no-such-program"), "{said}");
+
+    let (operator, client) = (
+        Operator::of([cluster.masters()[0].clone()]),
+        Client::new(&cluster.masters()[0]),
+    );
+    for (command, args, part) in [
+        ("status", &[][..], "app /web keeps failing"),
+        (
+            "service",
+            &["status", "web"],
+            "1 of 1, 0 of the newest version",
+        ),
+        ("service", &["list"], "failing"),
+        ("ps", &["--framework=marathon"], "web.instance-"),
+    ] {
+        let output = operator.regency(command, args).await;
+        assert!(
+            output.status.success() && text(&output.stdout).contains(part),
+            "{output:?}"
+        );
+    }
+    client.until_shown("/ui", "app /web keeps failing").await;
+    let series = r#"regency_master_problem{problem="service-failing",subject="/web"} 1"#;
+    client.until_shown("/metrics", series).await;
+    service(&cluster, &["rollback", "web"], true).await;
+    assert_eq!(client.get("/regency/problems").await["problems"], json!([]));
 }

@@ -5,6 +5,7 @@
 
 mod access;
 mod api;
+mod checks;
 mod cli;
 mod client;
 mod model;

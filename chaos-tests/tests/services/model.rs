@@ -9,15 +9,16 @@ fn histories_of_failures_keep_the_capacity_rule_and_forget_no_app() {
         setting("REGENCY_MODEL_FROM", 0),
         setting("REGENCY_MODEL_SEEDS", 200),
     );
-    let (mut n_takeovers, mut n_at_minimum) = (0, 0);
+    let (mut n_takeovers, mut n_at_minimum, mut n_failures) = (0, 0, 0);
     for seed in from..from + n_seeds {
         let ended = std::panic::catch_unwind(|| run_seed(seed).unwrap());
         let tried = ended.unwrap_or_else(|_| panic!("seed {seed}"));
         n_takeovers += tried.n_takeovers;
+        n_failures += tried.n_failures;
         n_at_minimum += tried.n_at_minimum;
     }
     assert!(
-        n_takeovers >= n_seeds / 2 && n_at_minimum >= n_seeds / 2,
-        "too little was tried: {n_takeovers} and {n_at_minimum}"
+        n_takeovers >= n_seeds / 2 && n_at_minimum >= n_seeds / 2 && n_failures >= n_seeds / 2,
+        "too little was tried: {n_takeovers}, {n_at_minimum} and {n_failures}"
     );
 }

@@ -75,6 +75,15 @@ pub struct Status {
     pub authorization: &'static str,
 }
 
+impl Status {
+    /// What an operator should know, with the name of its runbook.
+    #[must_use]
+    pub fn notice(&self) -> Option<(&'static str, String)> {
+        let missing = self.insecure.as_ref()?;
+        Some(("insecure-listener", format!("insecure: {missing}")))
+    }
+}
+
 impl Access {
     /// Reads the files and follows their changes, on the current runtime. Warns if `ip`, where the process listens, is
     /// open to strangers.

@@ -30,7 +30,7 @@ use crate::workload::{Clients, TASK_PREFIX};
 /// Invariants that only some scenarios test; all others must be tested by every run with the necessary
 /// clients. On a user's own cluster, state comparisons depend on its flags, and its processes cannot be
 /// observed.
-const ONLY_SOMETIMES: [&str; 5] = ["I8", "I17", "I19", "S1", "S4"];
+const ONLY_SOMETIMES: [&str; 7] = ["I8", "I17", "I19", "S1", "S4", "S5", "S6"];
 const ONLY_LOCAL: [&str; 3] = ["I13", "I18", "crashes"];
 /// Invariants that a harness error can violate.
 const LIVENESS: [&str; 1] = ["I16"];

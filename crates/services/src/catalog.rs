@@ -7,17 +7,20 @@ use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
 use regency_state::State;
-use regency_types::{AgentId, TaskId, TaskKey};
+use regency_types::{AgentId, TaskId, TaskKey, WallTime};
 use serde::{Deserialize, Serialize};
 
 use crate::constraint::Host;
 use crate::{Definition, Deployment, Error, Instance, PathId, Rights, Service, Version, framework};
 
 /// A group that was defined. Other groups exist only as long as they contain something.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Group {
     /// Apps and groups that are deployed before its apps.
     pub dependencies: Vec<PathId>,
+    /// Whether its apps have its name as their role. Only for groups at the top.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub enforce_role: bool,
     /// When it was written.
     pub version: Version,
     /// Who wrote it.
@@ -40,6 +43,8 @@ pub struct Catalog {
     pub(crate) hosts: OrdMap<AgentId, Arc<Host>>,
     /// Tasks of the framework that have an update to acknowledge.
     pub(crate) unacknowledged: OrdSet<TaskKey>,
+    /// Instances without checks that do not serve yet, by when they began to run.
+    pub(crate) warming: OrdSet<(WallTime, TaskId)>,
     unreadable: OrdMap<String, String>,
 }
 

@@ -2,15 +2,17 @@
 
 use std::collections::BTreeMap;
 
+use fancy_regex::{Regex, RegexBuilder};
 use prost::Message as _;
 use regency_resources::Milli;
 use regency_state::model::Agent;
 use regency_wire::resources::attributes_from_wire;
 use regency_wire::v1::AgentInfo;
-use regex::{Regex, RegexBuilder};
 
 /// Size of a compiled pattern.
 const PATTERN_BYTES_MAX: usize = 1024 * 1024;
+/// Steps of a pattern with look-around or back references on one value; beyond them the agent is not admitted.
+const BACKTRACKS_MAX: usize = 10_000;
 
 /// What constraints can ask of an agent.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -34,7 +36,7 @@ impl Host {
             zone,
             attributes: attributes
                 .into_iter()
-                .map(|it| (it.name, it.value.to_string()))
+                .map(|it| (it.name, attribute_text(&it.value.to_string())))
                 .collect(),
         }
     }
@@ -53,6 +55,14 @@ impl Host {
     }
 }
 
+/// Sets and ranges have no spaces (`getValueString` in Marathon's `Constraints.scala`).
+fn attribute_text(shown: &str) -> String {
+    match shown.starts_with(['{', '[']) {
+        true => shown.replace(", ", ","),
+        false => shown.to_owned(),
+    }
+}
+
 #[derive(Debug, Clone)]
 enum Operator {
     Is(String),
@@ -60,8 +70,8 @@ enum Operator {
     Unlike(Regex),
     /// All instances have the value of the first.
     Cluster,
-    /// Evenly over at least so many values.
-    GroupBy(usize),
+    /// Evenly over the values, of which there may be said to be so many.
+    GroupBy(Option<usize>),
     MaxPer(usize),
 }
 
@@ -89,8 +99,8 @@ impl Constraint {
             ("UNIQUE", "") => Operator::MaxPer(1),
             ("UNIQUE", _) => return Err(format!("UNIQUE takes no value, and got '{value}'")),
             ("CLUSTER", "") => Operator::Cluster,
-            ("GROUP_BY", "") => Operator::GroupBy(1),
-            ("GROUP_BY", _) => Operator::GroupBy(number()?),
+            ("GROUP_BY", "") => Operator::GroupBy(None),
+            ("GROUP_BY", _) => Operator::GroupBy(Some(number()?)),
             ("MAX_PER", _) => Operator::MaxPer(number()?),
             ("IS" | "LIKE" | "UNLIKE", "") => return Err(format!("{name} needs a value")),
             ("IS" | "CLUSTER", _) => Operator::Is(value.to_owned()),
@@ -109,8 +119,9 @@ impl Constraint {
         })
     }
 
-    /// Whether one more instance may go where the field has `value`, given how many each value has.
-    fn admits(&self, value: Option<&str>, placed: &BTreeMap<&str, usize>) -> bool {
+    /// Whether one more instance may go where the field has `value`, given how many each value has and how
+    /// many are `wanted` in all.
+    fn admits(&self, value: Option<&str>, placed: &BTreeMap<&str, usize>, wanted: usize) -> bool {
         let Some(value) = value else {
             return matches!(self.operator, Operator::Unlike(_));
         };
@@ -120,35 +131,38 @@ impl Constraint {
                 let number = |text: &str| text.parse::<Milli>().ok();
                 wanted == value || number(wanted).is_some_and(|it| Some(it) == number(value))
             }
-            Operator::Like(pattern) => pattern.is_match(value),
-            Operator::Unlike(pattern) => !pattern.is_match(value),
+            Operator::Like(pattern) => pattern.is_match(value).is_ok_and(|it| it),
+            Operator::Unlike(pattern) => pattern.is_match(value).is_ok_and(|it| !it),
             Operator::Cluster => here > 0 || placed.is_empty(),
             Operator::GroupBy(n) => {
-                here == 0 || (placed.len() >= *n && placed.values().all(|there| here <= *there))
+                let is_least = placed.values().all(|there| here <= *there);
+                here == 0
+                    || (is_least && placed.len() >= n.unwrap_or(1))
+                    || n.is_some_and(|n| is_below_share(here, placed, wanted, n))
             }
             Operator::MaxPer(n) => here < *n,
         }
     }
 }
 
+/// A value may get its share before the others have theirs, so that a full rack holds back no other
+/// (`checkGroupBy` in Marathon's `Constraints.scala`).
+fn is_below_share(here: usize, placed: &BTreeMap<&str, usize>, wanted: usize, n: usize) -> bool {
+    let share = wanted / n;
+    let beyond_shares: usize = placed.values().map(|it| it.saturating_sub(share)).sum();
+    here < share || (here == share && beyond_shares < wanted % n)
+}
+
 fn whole(pattern: &str) -> Result<Regex, String> {
     let build = |text: &str| {
         RegexBuilder::new(text)
-            .size_limit(PATTERN_BYTES_MAX)
+            .delegate_size_limit(PATTERN_BYTES_MAX)
+            .backtrack_limit(BACKTRACKS_MAX)
             .build()
+            .map_err(|why| format!("'{pattern}' is not a valid regular expression: {why}"))
     };
     // By itself first: `a)(b` is valid between parentheses.
-    build(pattern)
-        .and_then(|_| build(&format!("^(?:{pattern})$")))
-        .map_err(|error| {
-            let error = error.to_string();
-            let why = error
-                .lines()
-                .last()
-                .unwrap_or_default()
-                .trim_start_matches("error: ");
-            format!("'{pattern}' is not a valid regular expression: {why}")
-        })
+    build(pattern).and_then(|_| build(&format!("^(?:{pattern})$")))
 }
 
 /// The constraints of an app, each with the number of instances at each value of its field.
@@ -174,10 +188,10 @@ impl<'a> Spread<'a> {
     }
 
     /// The index of the first constraint that one more instance on `host` would violate.
-    pub(crate) fn violated(&self, host: &Host) -> Option<usize> {
+    pub(crate) fn violated(&self, host: &Host, wanted: usize) -> Option<usize> {
         self.0
             .iter()
-            .position(|(it, placed)| !it.admits(host.value(&it.field), placed))
+            .position(|(it, placed)| !it.admits(host.value(&it.field), placed, wanted))
     }
 
     /// How many instances share a group of GROUP_BY with `host`.
@@ -196,7 +210,7 @@ impl<'a> Spread<'a> {
 mod tests {
     use super::*;
 
-    /// Which of the racks `a`, `b`, `ab`, `2` and none (`-`) may get the next instance.
+    /// Which of the racks `a`, `b`, `ab`, `2` and none (`-`) may get the next of seven instances.
     fn admitted(rule: &str, placed: &[&str]) -> String {
         let host = |rack: &&str| Host {
             attributes: Vec::from_iter((*rack != "-").then(|| ("rack".into(), (*rack).into()))),
@@ -207,7 +221,7 @@ mod tests {
         let placed: Vec<Host> = placed.iter().map(host).collect();
         let spread = Spread::new(&constraints, placed.iter());
         let mut racks = vec!["a", "b", "ab", "2", "-"];
-        racks.retain(|rack| spread.violated(&host(rack)).is_none());
+        racks.retain(|rack| spread.violated(&host(rack), 7).is_none());
         racks.join(" ")
     }
 
@@ -222,6 +236,9 @@ mod tests {
         assert_eq!(admitted("rack:LIKE:a|b", &[]), "a b");
         assert_eq!(admitted("rack:UNLIKE:a.*", &[]), "b 2 -");
         assert_eq!(admitted("rack:GROUP_BY", &["a", "a", "b"]), "b ab 2");
-        assert_eq!(admitted("rack:GROUP_BY:3", &["a", "b"]), "ab 2");
+        assert_eq!(admitted("rack:GROUP_BY:3", &["a", "a"]), "a b ab 2");
+        let placed = ["a", "a", "a", "b", "b"];
+        assert_eq!(admitted("rack:GROUP_BY:3", &placed), "ab 2");
+        assert_eq!(admitted("rack:LIKE:(?!a).*", &[]), "b 2");
     }
 }

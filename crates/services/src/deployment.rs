@@ -78,6 +78,12 @@ pub struct Deployment {
     pub scope: BTreeSet<PathId>,
     /// Digest of the request.
     pub(crate) request: String,
+    /// The id that the master which received the request gave it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) request_id: Option<String>,
+    /// The term of the leader that accepted it.
+    #[serde(default)]
+    pub(crate) term: u64,
 }
 
 impl Deployment {

@@ -1,6 +1,7 @@
 //! The events of `/v2/events`: a function of the catalogs before and after an entry, so every master sends
 //! the same events in the same order.
 
+use std::cell::LazyCell;
 use std::collections::BTreeSet;
 
 use regency_state::{Difference, differences};
@@ -132,6 +133,17 @@ pub fn being_killed(catalog: &Catalog) -> Vec<Event> {
     events.all
 }
 
+/// Whom these apps run as.
+fn concerned<'a>(
+    catalog: &Catalog,
+    apps: impl IntoIterator<Item = &'a PathId>,
+) -> Vec<Option<RunAs>> {
+    let all = apps
+        .into_iter()
+        .map(|id| catalog.services.get(id)?.run_as());
+    all.collect::<BTreeSet<_>>().into_iter().collect()
+}
+
 struct Events<'a> {
     catalog: &'a Catalog,
     all: Vec<Event>,
@@ -144,12 +156,12 @@ impl Events<'_> {
         apps: impl IntoIterator<Item = &'i PathId>,
         fields: Value,
     ) {
-        let concerns: BTreeSet<_> = apps
-            .into_iter()
-            .map(|id| self.catalog.services.get(id)?.run_as())
-            .collect();
+        self.push(kind, concerned(self.catalog, apps), fields);
+    }
+
+    fn push(&mut self, kind: &'static str, concerns: Vec<Option<RunAs>>, fields: Value) {
         self.all.push(Event {
-            concerns: concerns.into_iter().collect(),
+            concerns,
             ..Event::new(kind, self.catalog.state.wall(), fields)
         });
     }
@@ -256,17 +268,19 @@ impl Events<'_> {
     }
 
     fn deployment(&mut self, before: &Catalog, deployment: &Deployment) {
-        let apps = || deployment.changes.iter().map(|it| &it.app);
-        let n_steps = deployment.n_steps();
+        let (catalog, apps) = (self.catalog, || deployment.changes.iter().map(|it| &it.app));
+        let steps: Vec<_> = deployment
+            .changes
+            .chunk_by(|a, b| a.step == b.step)
+            .collect();
+        let n_steps = steps.len();
+        let concerns = LazyCell::new(|| concerned(catalog, apps()));
         let reached = |catalog| deployment.current_step(catalog).unwrap_or(n_steps);
         let step_event = |events: &mut Self, kind, step: usize| {
-            if step < n_steps {
+            if let Some(changes) = steps.get(step) {
                 let plan = view::deployment::plan(deployment);
-                events.add(
-                    kind,
-                    apps(),
-                    json!({"currentStep": plan["steps"][step], "plan": plan}),
-                );
+                let fields = json!({"currentStep": view::deployment::step(changes), "plan": plan});
+                events.push(kind, concerns.clone(), fields);
             }
         };
         let is_new = !before.deployments.contains_key(&deployment.id);
@@ -281,11 +295,13 @@ impl Events<'_> {
                 .collect();
             for group in &groups {
                 // Without apps the group itself is looked up, which only administrators may see.
-                let mut concerned: Vec<&PathId> = apps().collect();
-                concerned.extend(deployment.changes.is_empty().then_some(group));
-                self.add(
+                let concerns = match deployment.changes.is_empty() {
+                    true => concerned(catalog, [group]),
+                    false => concerns.clone(),
+                };
+                self.push(
                     "group_change_success",
-                    concerned,
+                    concerns,
                     json!({"groupId": group, "version": deployment.version}),
                 );
             }

@@ -17,6 +17,18 @@ use crate::{Catalog, task_info};
 /// The scalar resources of an app, in the order in which they are tried.
 pub(crate) const SCALARS: [&str; 4] = ["cpus", "mem", "disk", "gpus"];
 
+/// The resources that an app without `acceptedResourceRoles` takes.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum AcceptedRoles {
+    /// Unreserved ones, and those that are reserved for its role.
+    #[default]
+    Any,
+    /// Only unreserved ones.
+    Unreserved,
+    /// Only those that are reserved for its role.
+    Reserved,
+}
+
 /// The first thing that an agent lacks. A greater one is a nearer miss.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Miss {
@@ -61,6 +73,7 @@ pub(crate) struct Needs<'a> {
     spread: Spread<'a>,
     abilities: BTreeSet<Ability>,
     region: Option<&'a str>,
+    default_roles: AcceptedRoles,
     idle_volumes: Vec<Arc<VolumeSet>>,
     n_new_volumes: usize,
 }
@@ -87,12 +100,14 @@ impl<'a> Needs<'a> {
                 .map(|it| &*it.host)
                 .collect()
         };
+        let names_place = |it: &Constraint| matches!(it.field.as_str(), "@region" | "@zone");
         Self {
             app,
             constraints,
             spread: Spread::new(constraints, placed.into_iter()),
             abilities: abilities::of_task(&task_info::sample(app)),
-            region: region.filter(|_| constraints.iter().all(|it| it.field != "@region")),
+            region: region.filter(|_| !constraints.iter().any(names_place)),
+            default_roles: demand.default_roles,
             idle_volumes: demand.idle_volumes.clone(),
             n_new_volumes: demand.n_new_volumes,
         }
@@ -180,7 +195,7 @@ impl<'a> Needs<'a> {
             return Err(Miss::Region);
         }
         self.spread
-            .violated(host)
+            .violated(host, self.app.instances as usize)
             .map_or(Ok(()), |index| Err(Miss::Constraint(index)))
     }
 
@@ -188,8 +203,14 @@ impl<'a> Needs<'a> {
     fn accepts(&self, key: &ResourceKey) -> bool {
         let accepted = &self.app.accepted_resource_roles;
         let reserved_for = key.reserved_role().unwrap_or(role::DEFAULT);
+        let is_accepted = match self.default_roles {
+            _ if !accepted.is_empty() => accepted.iter().any(|role| role == reserved_for),
+            AcceptedRoles::Any => true,
+            AcceptedRoles::Unreserved => reserved_for == role::DEFAULT,
+            AcceptedRoles::Reserved => reserved_for == self.app.role,
+        };
         key.is_allocatable_to(&self.app.role)
-            && (accepted.is_empty() || accepted.iter().any(|role| role == reserved_for))
+            && is_accepted
             && key.reservations.iter().all(|it| it.labels.is_empty())
             && key.disk.is_none()
             && !key.revocable

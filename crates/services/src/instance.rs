@@ -11,6 +11,9 @@ use crate::constraint::Host;
 use crate::task_info::Marks;
 use crate::{PathId, Version};
 
+/// How long an instance without checks runs before it serves.
+pub(crate) const WARM_UP_MS: u64 = 5_000;
+
 /// A task of an app.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Instance {
@@ -27,6 +30,8 @@ pub struct Instance {
     pub(crate) addresses: Vec<String>,
     /// The time of its newest status.
     pub(crate) reported: WallTime,
+    /// Whether it has checks, or has run for [`WARM_UP_MS`]; the catalog notes the second.
+    pub(crate) is_warm: bool,
 }
 
 impl Instance {
@@ -38,7 +43,10 @@ impl Instance {
 
     /// The same instance with a newer record.
     pub(crate) fn updated(&self, task: &Arc<Task>) -> Self {
-        Self::with(task, Arc::clone(&self.marks), Arc::clone(&self.host))
+        Self {
+            is_warm: self.is_warm,
+            ..Self::with(task, Arc::clone(&self.marks), Arc::clone(&self.host))
+        }
     }
 
     fn with(task: &Arc<Task>, marks: Arc<Marks>, host: Arc<Host>) -> Self {
@@ -62,6 +70,7 @@ impl Instance {
                 .filter_map(|it| it.ip_address)
                 .collect(),
             reported: WallTime((status.timestamp.unwrap_or(0.0) * 1000.0) as u64),
+            is_warm: marks.has_checks(),
             marks,
             host,
         }
@@ -117,9 +126,47 @@ impl Instance {
             .map(|it| it.wall)
     }
 
-    /// Whether it runs, passes the checks that it has, and is not being killed.
+    pub(crate) fn launched(&self) -> WallTime {
+        let first = self.task.statuses.first();
+        first.map(|it| it.wall).unwrap_or_default()
+    }
+
+    /// When it reached its last state.
+    pub(crate) fn ended(&self) -> WallTime {
+        let last = self.task.statuses.last();
+        last.map(|it| it.wall).unwrap_or_default()
+    }
+
+    /// Since when it runs, if it does and has no checks and is not warm yet.
+    pub(crate) fn warming_since(&self) -> Option<WallTime> {
+        let is_warming = !self.is_warm && self.task.state == TaskState::Running;
+        is_warming.then(|| self.reached(TaskState::Running).unwrap_or_default())
+    }
+
+    /// How it ended, in words.
+    #[must_use]
+    pub fn cause_of_end(&self) -> String {
+        match (self.task.state, self.healthy) {
+            // The words of Marathon's `TaskFailure`, which people search for.
+            (TaskState::Killed, Some(false)) => {
+                format!(
+                    "Task was killed since health check failed. {}",
+                    self.message
+                )
+            }
+            _ => self.message.clone(),
+        }
+    }
+
+    /// Whether it passes its checks; without any, whether it has run for five seconds.
     #[must_use]
     pub fn is_serving(&self) -> bool {
+        self.is_warm && self.passes_checks()
+    }
+
+    /// Whether it runs, passes the checks that it has, and is not being killed.
+    #[must_use]
+    pub fn passes_checks(&self) -> bool {
         self.state() == TaskState::Running
             && self.ready
             && self.healthy.unwrap_or(!self.marks.has_health_check)
@@ -135,6 +182,18 @@ impl Instance {
     /// Whether it has not ended and its agent is not unreachable.
     pub(crate) fn is_present(&self) -> bool {
         !self.task.is_terminal() && self.task.state != TaskState::Unreachable
+    }
+
+    /// Whether it ended by itself or by its health check, and not on request or with its agent.
+    pub(crate) fn has_crashed(&self) -> bool {
+        let has_crashed = match self.task.state {
+            TaskState::Killed => self.healthy == Some(false),
+            other => matches!(
+                other,
+                TaskState::Failed | TaskState::Error | TaskState::Finished
+            ),
+        };
+        has_crashed && self.task.kill.is_none()
     }
 
     /// Whether it ended other than by success or on request.

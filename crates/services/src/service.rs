@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 
 use imbl::OrdMap;
-use regency_types::{TaskId, TaskState};
+use regency_types::{TaskId, TaskState, WallTime};
 use serde::{Deserialize, Serialize};
 
 use crate::app::App;
 use crate::constraint::Constraint;
 use crate::instance::instance_of;
 use crate::volume::VolumeSet;
-use crate::{Instance, PathId, RunAs, Version};
+use crate::{Failures, Instance, PathId, RunAs, Version};
 
 /// One version of an app.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -77,7 +77,7 @@ pub struct Counts {
     pub healthy: usize,
     /// Running, with a health check that fails.
     pub unhealthy: usize,
-    /// Running, and passing the checks that they have.
+    /// See [`Instance::is_serving`].
     pub serving: usize,
     /// Serving, with the newest configuration.
     pub up_to_date: usize,
@@ -108,6 +108,38 @@ impl Counts {
     }
 }
 
+/// How an app is, in one word.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Status {
+    /// Its instances fail again and again.
+    Failing,
+    /// A deployment changes it.
+    Deploying,
+    /// It is scaled to 0.
+    Suspended,
+    /// An instance fails its health check.
+    Unhealthy,
+    /// Fewer instances serve than should.
+    Waiting,
+    /// All instances serve.
+    Running,
+}
+
+impl Status {
+    /// As pages and commands show it.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Failing => "failing",
+            Self::Deploying => "deploying",
+            Self::Suspended => "suspended",
+            Self::Unhealthy => "unhealthy",
+            Self::Waiting => "waiting",
+            Self::Running => "running",
+        }
+    }
+}
+
 /// What is computed at most once between two changes of a service.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Cache {
@@ -125,6 +157,7 @@ pub struct Service {
     pub deployment: Option<String>,
     /// The instance that failed last.
     pub last_failure: Option<Arc<Instance>>,
+    pub(crate) failures: Failures,
     pub(crate) history: OrdMap<Version, Revision>,
     /// With those whose end is not acknowledged.
     pub(crate) instances: OrdMap<TaskId, Arc<Instance>>,
@@ -139,6 +172,7 @@ impl Service {
             id,
             deployment: None,
             last_failure: None,
+            failures: Failures::default(),
             history: OrdMap::new(),
             instances: OrdMap::new(),
             volumes: OrdMap::new(),
@@ -180,6 +214,31 @@ impl Service {
             )
         };
         *self.cache.counts.get_or_init(count)
+    }
+
+    /// The failures of its newest configuration, if it had any.
+    #[must_use]
+    pub fn failures(&self) -> Option<&Failures> {
+        (self.definition()?.config == self.failures.config).then_some(&self.failures)
+    }
+
+    /// How it is at this time.
+    #[must_use]
+    pub fn status(&self, now: WallTime) -> Status {
+        let wanted = self.definition().map_or(0, |it| it.app.instances as usize);
+        if wanted > 0 && self.failures().is_some_and(|it| it.are_a_loop(now)) {
+            Status::Failing
+        } else if self.deployment.is_some() {
+            Status::Deploying
+        } else if wanted == 0 {
+            Status::Suspended
+        } else if self.counts().unhealthy > 0 {
+            Status::Unhealthy
+        } else if self.counts().serving < wanted {
+            Status::Waiting
+        } else {
+            Status::Running
+        }
     }
 
     /// When it was deleted, if it is.

@@ -1,19 +1,17 @@
 //! From an app to the `TaskInfo` of one instance.
 
+mod checks;
 mod command;
 mod marks;
 
 use regency_resources::Resources;
 use regency_wire::resources::{ResourceFormat, to_wire};
 use regency_wire::v1::container_info::{self, DockerInfo, docker_info};
-use regency_wire::v1::{self, TaskInfo, check_info, discovery_info, health_check};
+use regency_wire::v1::{self, TaskInfo, discovery_info};
 
 pub(crate) use self::marks::{LABEL_PREFIX, Marks};
 use crate::Definition;
-use crate::app::{
-    App, Container, Containerizer, Docker, HealthCheck, HealthProtocol, Labels, Limit, Mode,
-    NetworkMode, ReadinessCheck,
-};
+use crate::app::{App, Container, Containerizer, Docker, Labels, Limit, Mode, NetworkMode};
 
 /// Size of one task, so that a log entry has room for it and for others.
 pub(crate) const BYTES_MAX: usize = 256 * 1024;
@@ -57,7 +55,7 @@ impl Launch<'_> {
             (name.clone(), v1::value::Scalar { value })
         });
         let mut all_labels = app.labels.clone();
-        all_labels.extend(Marks::labels(self));
+        all_labels.extend(Marks::labels(self).chain(self.check_options().label()));
         TaskInfo {
             name: app.id.host_name(),
             task_id: v1::TaskId {
@@ -74,14 +72,8 @@ impl Launch<'_> {
             limits: limits.collect(),
             command: Some(self.command()),
             container: app.container.as_ref().and_then(|it| self.container(it)),
-            health_check: app
-                .health_checks
-                .first()
-                .map(|it| Box::new(self.health_check(it))),
-            check: app
-                .readiness_checks
-                .first()
-                .map(|it| Box::new(self.readiness_check(it))),
+            health_check: self.first_health_check().map(Box::new),
+            check: self.general_check().map(Box::new),
             kill_policy: app
                 .task_kill_grace_period_seconds
                 .map(|seconds| v1::KillPolicy {
@@ -92,80 +84,6 @@ impl Launch<'_> {
             labels: labels(&all_labels),
             discovery: Some(Box::new(self.discovery())),
             ..TaskInfo::default()
-        }
-    }
-
-    /// The port that the task listens on, in its own network, which is where checks run.
-    fn inner_port(&self, index: Option<usize>) -> u32 {
-        let mut ports = self.definition.app.ports().into_iter().zip(self.host_ports);
-        match index.and_then(|index| ports.nth(index)) {
-            Some((port, Some(host))) if port.container == 0 => (*host).into(),
-            Some((port, _)) => port.container.into(),
-            None => 0,
-        }
-    }
-
-    fn health_check(&self, check: &HealthCheck) -> v1::HealthCheck {
-        let port = check
-            .port
-            .map_or_else(|| self.inner_port(check.port_index), u32::from);
-        let delay_seconds = match check.protocol {
-            // Who chose these did not expect the default delay of Mesos' checks.
-            HealthProtocol::Http | HealthProtocol::Https | HealthProtocol::Tcp => {
-                check.delay_seconds.min(check.interval_seconds)
-            }
-            _ => check.delay_seconds,
-        };
-        let mut info = v1::HealthCheck {
-            delay_seconds: Some(delay_seconds.into()),
-            interval_seconds: Some(check.interval_seconds.into()),
-            timeout_seconds: Some(check.timeout_seconds.into()),
-            grace_period_seconds: Some(check.grace_period_seconds.into()),
-            consecutive_failures: Some(match check.max_consecutive_failures {
-                0 => u32::MAX,
-                n => n,
-            }),
-            ..v1::HealthCheck::default()
-        };
-        if let Some(command) = &check.command {
-            info.set_type(health_check::Type::Command);
-            info.command = Some(v1::CommandInfo {
-                value: Some(command.value.clone()),
-                ..v1::CommandInfo::default()
-            });
-        } else if let Some(scheme) = check.scheme() {
-            info.set_type(health_check::Type::Http);
-            info.http = Some(health_check::HttpCheckInfo {
-                scheme: Some(scheme.to_owned()),
-                port,
-                path: check.path.clone(),
-                ..health_check::HttpCheckInfo::default()
-            });
-        } else {
-            info.set_type(health_check::Type::Tcp);
-            info.tcp = Some(health_check::TcpCheckInfo {
-                port,
-                protocol: None,
-            });
-        }
-        info
-    }
-
-    fn readiness_check(&self, check: &ReadinessCheck) -> v1::CheckInfo {
-        let ports = self.definition.app.ports();
-        let index = ports
-            .iter()
-            .position(|port| port.name == Some(&check.port_name));
-        v1::CheckInfo {
-            r#type: Some(check_info::Type::Http as i32),
-            http: Some(check_info::Http {
-                port: self.inner_port(index),
-                path: Some(check.path.clone()),
-            }),
-            delay_seconds: Some(0.0),
-            interval_seconds: Some(check.interval_seconds.into()),
-            timeout_seconds: Some(check.timeout_seconds.into()),
-            ..v1::CheckInfo::default()
         }
     }
 
@@ -282,12 +200,20 @@ impl Launch<'_> {
         let app = &self.definition.app;
         let mut ports = Vec::new();
         for (port, host) in app.ports().iter().zip(self.host_ports) {
+            let mut port_labels = port.labels.clone();
+            // As Marathon's `PortDiscovery`.
+            if let Some(network) = app.networks.iter().find(|it| it.mode != NetworkMode::Host) {
+                let scope = if host.is_some() { "host" } else { "container" };
+                port_labels.insert("network-scope".to_owned(), scope.to_owned());
+                let name = network.name.clone().filter(|_| host.is_none());
+                port_labels.extend(name.map(|it| ("network-name".to_owned(), it)));
+            }
             ports.extend(port.protocols.iter().map(|protocol| v1::Port {
                 number: host.unwrap_or(port.container).into(),
                 name: port.name.cloned(),
                 protocol: Some((*protocol).to_owned()),
                 visibility: None,
-                labels: labels(port.labels),
+                labels: labels(&port_labels),
             }));
         }
         v1::DiscoveryInfo {

@@ -8,6 +8,7 @@ use regency_resources::{
 use regency_state::model::Agent;
 use regency_types::AgentId;
 
+use crate::instance::task_id;
 use crate::{Definition, PathId, Version};
 
 const APP: &str = "regency.service.app";
@@ -22,6 +23,7 @@ pub(crate) struct VolumeSet {
     pub(crate) created: Version,
     pub(crate) instance: String,
     pub(crate) agent: AgentId,
+    pub(crate) hostname: String,
     pub(crate) role: String,
     pub(crate) resources: Resources,
 }
@@ -32,7 +34,7 @@ impl VolumeSet {
         let mut sets = BTreeMap::new();
         for (key, value) in agent.checkpointed.iter() {
             if let Some(reservation) = key.reservations.last()
-                && let Some(empty) = Self::labelled(reservation, &agent.id)
+                && let Some(empty) = Self::labelled(reservation, agent)
             {
                 let set = sets.entry(reservation).or_insert(empty);
                 set.resources.insert(key.clone(), value.clone());
@@ -41,7 +43,7 @@ impl VolumeSet {
         sets.into_values()
     }
 
-    fn labelled(reservation: &Reservation, agent: &AgentId) -> Option<Self> {
+    fn labelled(reservation: &Reservation, agent: &Agent) -> Option<Self> {
         let label = |name| {
             reservation
                 .labels
@@ -54,10 +56,16 @@ impl VolumeSet {
             app: PathId::new(label(APP)?).ok()?,
             created: label(CREATED)?.parse().ok()?,
             instance: label(INSTANCE)?.to_owned(),
-            agent: agent.clone(),
+            agent: agent.id.clone(),
+            hostname: agent.spec.hostname.clone(),
             role: reservation.role.clone(),
             resources: Resources::new(),
         })
+    }
+
+    /// The id under which its instance is listed while it has no task.
+    pub(crate) fn task_id(&self) -> String {
+        task_id(&self.instance, 1)
     }
 
     pub(crate) fn key(&self) -> (String, String) {

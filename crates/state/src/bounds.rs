@@ -5,6 +5,8 @@
 
 use regency_types::DurationMs;
 
+use crate::level::FEATURE_LEVEL_LARGE_WRITES;
+
 /// Completed frameworks kept for display (Mesos' `max_completed_frameworks`).
 pub const COMPLETED_FRAMEWORKS_MAX: usize = 50;
 /// Completed tasks kept per framework (Mesos' `max_completed_tasks_per_framework`).
@@ -66,13 +68,40 @@ pub const STATE_HASHES_MAX: usize = 64;
 pub const AUDIT_RECORDS_MAX: usize = 2000;
 /// Principal, action and object of each; more is cut off.
 pub const AUDIT_TEXT_BYTES_MAX: usize = 512;
-/// One document, with key and principal.
-pub const DOCUMENT_BYTES_MAX: usize = 256 << 10;
-/// Writes of documents in one entry.
-pub const DOCUMENT_WRITES_MAX: usize = 100;
-/// The documents that one entry writes.
-pub const DOCUMENT_WRITES_BYTES_MAX: usize = 1 << 20;
 /// Documents in all.
 pub const DOCUMENTS_MAX: usize = 100_000;
 /// All documents together.
 pub const DOCUMENTS_BYTES_MAX: usize = 64 << 20;
+
+/// What one entry may write into documents.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct DocumentLimits {
+    /// How many documents.
+    pub writes: usize,
+    /// One of them, with key and principal.
+    pub document_bytes: usize,
+    /// All of them.
+    pub entry_bytes: usize,
+}
+
+impl DocumentLimits {
+    /// Those of the first feature level with documents.
+    pub const FIRST: Self = Self {
+        writes: 100,
+        document_bytes: 256 << 10,
+        entry_bytes: 1 << 20,
+    };
+
+    /// Those of a feature level.
+    #[must_use]
+    pub const fn at(level: u32) -> Self {
+        if level < FEATURE_LEVEL_LARGE_WRITES {
+            return Self::FIRST;
+        }
+        Self {
+            writes: 5_003,
+            document_bytes: 3 << 20,
+            entry_bytes: 16 << 20,
+        }
+    }
+}

@@ -13,12 +13,15 @@
 //! | 4 | [`Command::RecordLeaderChange`] |
 //! | 5 | agents that name their abilities in [`Command::RegisterAgent`] and [`Command::ReregisterAgent`] |
 //! | 6 | [`Command::Audited`], [`Command::SetOwner`], [`Command::RemoveSecrets`], [`LaunchSpec::Unauthorized`]; [`Command::WriteDocuments`] |
+//! | 7 | larger [`crate::bounds::DocumentLimits`] |
 
 use crate::command::{Command, LaunchSpec, Operation};
 use crate::model::AgentSpec;
 
 /// The highest level that this program supports.
-pub const FEATURE_LEVEL: u32 = 6;
+pub const FEATURE_LEVEL: u32 = 7;
+/// The level from which on one entry writes thousands of documents.
+pub(crate) const FEATURE_LEVEL_LARGE_WRITES: u32 = 7;
 /// The level from which on the state has an audit trail and owners of ids.
 pub const FEATURE_LEVEL_ACCESS: u32 = 6;
 /// The level from which on the state has the abilities of agents.

@@ -41,6 +41,20 @@ pub struct PlainPeer {
 }
 
 impl Status {
+    /// What an operator should know at `now_ms`, each with the name of its runbook.
+    #[must_use]
+    pub fn notices(&self, now_ms: u64) -> Vec<(&'static str, String)> {
+        let mut ends = [self.expires_ms, self.ca_expires_ms].into_iter().flatten();
+        let expiry = match ends.any(|end| end < now_ms) {
+            true => "certificate-expired",
+            false => "certificate-expires",
+        };
+        let expiry = self.expiry_warning(now_ms).map(|text| (expiry, text));
+        let invalid = self.files_invalid.as_ref();
+        let invalid = invalid.map(|why| ("file-invalid", format!("TLS files not reloaded: {why}")));
+        expiry.into_iter().chain(invalid).collect()
+    }
+
     /// What to tell the operator at `now_ms` of a certificate or CA that expires soon or has expired, or of an
     /// outdated revocation list.
     #[must_use]

@@ -12,6 +12,7 @@
 //! alike in endpoints that are older than the messages, and [`abilities`] tells what a task needs of its agent.
 
 pub mod abilities;
+pub mod check_options;
 pub mod content;
 pub mod events;
 pub mod flags;

@@ -4,6 +4,7 @@
 //! here instead of by the client, since many clients cannot, or drop their credentials on the way. The
 //! scheduler API keeps its redirects, because a framework has to talk to the leader itself.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::{Body, Bytes};
@@ -15,6 +16,7 @@ use axum::middleware::Next;
 use axum::response::IntoResponse as _;
 use regency_access::Caller;
 use regency_http::{Http, RequestError};
+use regency_runtime::IdMint;
 use tokio::time::Instant;
 
 use super::answer::{AtLeader, text};
@@ -23,6 +25,9 @@ use crate::metrics;
 
 /// On a request that a master sent on: the node id of that master. It is not sent on again.
 const FORWARDED_BY: HeaderName = HeaderName::from_static("regency-forwarded-by");
+/// On a write to `/v2`: given by the first master that receives it, so that the leader tells its attempts from a
+/// second request.
+pub(super) const REQUEST_ID: HeaderName = HeaderName::from_static("regency-request-id");
 /// How long the leader may take to begin its answer. Changes of the members take longest.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a leader is looked for that can be reached.
@@ -39,6 +44,7 @@ pub(crate) struct Forwarder {
     pub(crate) http: Http,
     /// This master, for the leader's log and against circles.
     pub(crate) node: u64,
+    pub(crate) ids: Arc<dyn IdMint>,
 }
 
 /// Answers a request here, or with what the leader says.
@@ -50,7 +56,12 @@ pub(crate) async fn to_leader(
     if request.headers().contains_key(FORWARDED_BY) {
         return next.run(request).await;
     }
-    let (head, body) = request.into_parts();
+    let (mut head, body) = request.into_parts();
+    if !head.method.is_safe() && head.uri.path().starts_with("/v2/") {
+        let id = HeaderValue::from_str(&format!("{:032x}", forwarder.ids.uuid()));
+        head.headers
+            .insert(REQUEST_ID, id.expect("digits are ASCII"));
+    }
     // With the bound, and the refusals, of a handler that reads the body.
     let body = match Bytes::from_request(Request::from_parts(head.clone(), body), &()).await {
         Ok(body) => body,

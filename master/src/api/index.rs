@@ -12,12 +12,13 @@ use crate::flags::Ui;
 use crate::web;
 
 /// Paths that a person may want first.
-const PATHS: [(&str, &str); 9] = [
+const PATHS: [(&str, &str); 10] = [
     ("/regency/status", "this master's view of the cluster"),
     (
         "/regency/members/health",
         "who is healthy, and what may still fail",
     ),
+    ("/regency/problems", "what is wrong, with runbooks"),
     (
         "/regency/explain",
         "why a framework gets no offers (?framework=NAME)",

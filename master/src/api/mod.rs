@@ -8,6 +8,7 @@
 //! | `/ui` and below | pages | `crate::web` |
 //! | `/regency/status` | this master's view of the cluster, for tools | `status` |
 //! | `/regency/members` and below | the members, for those who run the cluster | `admin` |
+//! | `/regency/problems` | what is wrong with masters, agents and workloads | `problems` |
 //! | `/regency/explain` | why somebody gets no offers, and where a task is | `explain` |
 //! | `/regency/agents/…/files` | files of an agent, through any master | `agent_files` |
 //! | `/master/mesos.…` | messages of the native driver, which are refused | `native_driver` |
@@ -30,6 +31,7 @@ mod malformed;
 mod marathon;
 mod native_driver;
 pub mod operator;
+mod problems;
 mod resource_operation;
 mod scheduler;
 mod status;
@@ -72,12 +74,14 @@ pub(crate) fn router(cx: ApiCx, events: Arc<EventHub>) -> Router {
         .with_state(cx.clone());
     let admin = admin::routes()
         .route("/regency/explain", get(explain::explain))
+        .route("/regency/problems", get(problems::list))
         .merge(marathon::routes())
         .method_not_allowed_fallback(answer::no_such_method)
         .with_state(cx.clone());
     let forwarder = Forwarder {
         http: cx.http.clone(),
         node: cx.consensus.node().0,
+        ids: Arc::clone(&cx.ids),
     };
     let here = operator::Here::new(cx.clone(), events);
     tokio::spawn(here.clone().catch_up());

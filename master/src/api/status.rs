@@ -86,6 +86,7 @@ pub(super) struct Counts {
     serving_ms: Option<u64>,
     agents_attached: usize,
     agents_registered: u64,
+    agents_unreachable: u64,
     /// How many agents take no new tasks, by fault.
     agent_faults: std::collections::BTreeMap<String, u64>,
     frameworks_connected: usize,
@@ -106,6 +107,7 @@ impl Counts {
             serving_ms: cx.serving().map(|leader| leader.serving_ms()),
             agents_attached: leader.map_or(0, |leader| leader.attachments.n_attached()),
             agents_registered: figures.agents_registered(),
+            agents_unreachable: figures.agents(regency_figures::AgentState::Unreachable),
             agent_faults: figures.agent_faults().clone(),
             frameworks_connected: leader.map_or(0, |leader| leader.streams.all().len()),
             frameworks: frameworks.subscribed + frameworks.disconnected,

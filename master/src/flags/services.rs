@@ -1,6 +1,8 @@
 //! Flags of services and their API, `/v2`.
 
+use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use regency_resources::role;
+use regency_services::AcceptedRoles;
 
 /// Flags of services.
 #[derive(Debug, Clone, clap::Args)]
@@ -8,6 +10,14 @@ pub struct ServiceFlags {
     /// Role of new apps that name none.
     #[arg(long, default_value = role::DEFAULT, value_name = "ROLE", value_parser = valid_role)]
     pub service_role: String,
+
+    /// Resources that apps without acceptedResourceRoles take: unreserved ones, those reserved for their role, or any.
+    #[arg(long, default_value = "any", value_name = "WHICH", value_parser = accepted_roles())]
+    pub accepted_resource_roles_default_behavior: AcceptedRoles,
+
+    /// Docker network of apps that ask for one of the mode 'container' and name none.
+    #[arg(long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub default_network_name: Option<String>,
 
     /// Versions kept of each app, for rollbacks; fewer if they exceed 1 MiB together.
     #[arg(long, default_value_t = 25, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
@@ -28,4 +38,12 @@ pub struct ServiceFlags {
 
 fn valid_role(text: &str) -> Result<String, role::Error> {
     role::validate(text).map(|()| text.to_owned())
+}
+
+fn accepted_roles() -> impl clap::builder::TypedValueParser<Value = AcceptedRoles> {
+    PossibleValuesParser::new(["any", "unreserved", "reserved"]).map(|word| match word.as_str() {
+        "unreserved" => AcceptedRoles::Unreserved,
+        "reserved" => AcceptedRoles::Reserved,
+        _ => AcceptedRoles::Any,
+    })
 }

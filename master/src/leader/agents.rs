@@ -13,6 +13,8 @@ use tokio::sync::mpsc;
 use crate::counters::{Count, count_either};
 use crate::metrics;
 
+use crate::problems::Notices;
+
 /// What an attachment's task is told.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Signal {
@@ -56,6 +58,8 @@ struct Inner {
     /// Agents that attached (`true`) or detached since the allocator looked.
     changes: BTreeMap<AgentId, bool>,
     last_heard: LastHeard,
+    /// Of the attached agents that have any.
+    notices: BTreeMap<AgentId, Notices>,
     next_generation: u64,
     closed: bool,
 }
@@ -109,10 +113,24 @@ impl Attachments {
         let is_last = attached.is_some_and(|a| a.generation == generation);
         if is_last {
             inner.attached.remove(agent);
+            inner.notices.remove(agent);
             inner.changes.insert(agent.clone(), false);
             count(&inner);
         }
         is_last
+    }
+
+    /// Notes what an agent reports of its process.
+    pub(crate) fn set_notices(&self, agent: &AgentId, notices: Notices) {
+        match notices.is_empty() {
+            true => self.lock().notices.remove(agent),
+            false => self.lock().notices.insert(agent.clone(), notices),
+        };
+    }
+
+    /// What agents report of their processes.
+    pub(crate) fn notices(&self) -> BTreeMap<AgentId, Notices> {
+        self.lock().notices.clone()
     }
 
     /// Notes that an agent was heard.

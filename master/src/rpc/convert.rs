@@ -47,6 +47,22 @@ pub(super) fn decode<M: WireMessage + HasLayout>(bytes: &[u8]) -> Result<M, Stri
     regency_wire::decode(ContentType::Protobuf, bytes).map_err(|error| error.to_string())
 }
 
+/// Reads the notices of an agent. Kinds of later releases are left out, and long texts cut.
+pub(super) fn notices(message: &[wire::Notice]) -> crate::problems::Notices {
+    const CHARACTERS_MAX: usize = 300;
+    let known = message
+        .iter()
+        .filter(|it| crate::problems::NOTICE_KINDS.contains(&it.kind.as_str()));
+    known
+        .map(|it| {
+            (
+                it.kind.clone(),
+                it.text.chars().take(CHARACTERS_MAX).collect(),
+            )
+        })
+        .collect()
+}
+
 /// Reads the faults of an agent, which are shown to people as they are.
 ///
 /// # Errors

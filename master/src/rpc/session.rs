@@ -150,11 +150,15 @@ impl<'a> Driver<'a> {
         }
     }
 
-    /// Takes over the faults that a message reports.
+    /// Takes over the faults and notices that a message reports.
     async fn note_faults(&mut self, message: &wire::AgentMessage) -> Result<(), Over> {
         if let Some(FromAgent::Pong(pong)) = &message.message
             && let Some(faults) = &pong.faults
         {
+            if let Some(agent) = self.session.agent() {
+                let notices = convert::notices(&pong.notices);
+                self.leader.attachments.set_notices(agent, notices);
+            }
             match convert::faults(faults) {
                 Ok(faults) => self.session.set_faults(faults),
                 Err(error) => return self.input(Input::Invalid(error.to_string())).await,

@@ -14,7 +14,7 @@ use futures::future::join_all;
 use regency_runtime::{Backoff, spawn_blocking};
 use regency_services::engine::{Engine, Inputs, Round};
 use regency_services::framework;
-use regency_state::{Command, Refusal, WriteDocuments};
+use regency_state::{Command, ExpireFilters, Refusal, WriteDocuments};
 use regency_types::ClusterTime;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -33,7 +33,7 @@ const RESTART_MAX: Duration = Duration::from_secs(10);
 enum Failure {
     #[error(transparent)]
     Session(#[from] SessionError),
-    #[error("documents were refused: {0}")]
+    #[error("an entry was refused: {0}")]
     Refused(Refusal),
     #[error("it panicked")]
     Panicked,
@@ -128,7 +128,11 @@ async fn round(cx: &ApiCx, leader: &Arc<Leader>, session: &Session) -> Result<bo
         spawn_blocking(move || (decide(&owned_cx, &owned_leader, &mut engine, now), engine));
     let (round, _locked) = decided.await.map_err(|_| Failure::Panicked)?;
     let has_work = !round.is_empty();
-    let Round { calls, writes } = round;
+    let Round {
+        calls,
+        writes,
+        needs_entry,
+    } = round;
     let calls = calls
         .into_iter()
         .map(|call| session.call(call.into_wire(leader.cluster, &session.framework)));
@@ -147,6 +151,16 @@ async fn round(cx: &ApiCx, leader: &Arc<Leader>, session: &Session) -> Result<bo
             Err(refusal) => return Err(Failure::Refused(refusal)),
         }
     }
+    if needs_entry {
+        // As the leader's probe: it changes nothing that is not due anyway.
+        let verdict = cx
+            .consensus
+            .propose(Command::ExpireFilters(ExpireFilters))
+            .await;
+        verdict
+            .map_err(SessionError::from)?
+            .map_err(Failure::Refused)?;
+    }
     Ok(has_work)
 }
 
@@ -157,6 +171,7 @@ fn decide(cx: &ApiCx, leader: &Leader, engine: &mut Engine, now: ClusterTime) ->
         is_attached: &|agent| leader.attachments.is_attached(agent),
         authorize: &|it| AppRights(cx.access.caller(it.author.as_deref())).check(&it.app.run_as()),
         region: super::region(leader),
+        default_roles: cx.services.flags.accepted_resource_roles_default_behavior,
         versions_max: cx.services.flags.service_versions_kept.into(),
         now,
         wall: cx.clock.wall(),

@@ -1,9 +1,12 @@
-//! The metrics of services. No label names an app: their number has no bound.
+//! The metrics of services. No label names an app, since their number has no bound; the list of problems does.
 
-use regency_services::Unrestricted;
+use std::collections::BTreeMap;
+
 use regency_services::engine::Hold;
+use regency_services::{Catalog, Rights, Unrestricted};
 use regency_state::bounds;
 use regency_telemetry::Gauges;
+use regency_types::WallTime;
 
 use crate::api::ApiCx;
 use crate::metrics::REASON;
@@ -20,7 +23,7 @@ regency_telemetry::catalogue! {
     /// Apps of which all wanted instances serve (`ok`), some (`degraded`) or none (`down`), and apps that are
     /// scaled to 0 (`suspended`).
     APPS = "regency_cluster_services", Gauge, Cluster, [STATE => HEALTH];
-    /// Instances of all apps. `serving` ones run and pass their checks; they and `unhealthy` are part of `running`.
+    /// Instances of all apps. `serving` ones pass their checks, or have none and have run for 5 s; they and `unhealthy` are part of `running`.
     INSTANCES = "regency_cluster_service_instances", Gauge, Cluster, [STATE => CONDITIONS];
     /// Running deployments; see `--max-running-deployments`.
     DEPLOYMENTS = "regency_cluster_deployments", Gauge, Cluster;
@@ -112,6 +115,19 @@ pub(crate) fn text(cx: &ApiCx) -> String {
         text.write(name, [([], value)]);
     }
     text.into_text()
+}
+
+/// How many apps have each status that any has.
+pub(crate) fn status_counts(
+    catalog: &Catalog,
+    rights: &dyn Rights,
+    now: WallTime,
+) -> BTreeMap<&'static str, usize> {
+    let mut counts = BTreeMap::new();
+    for (service, _) in catalog.apps(rights) {
+        *counts.entry(service.status(now).name()).or_default() += 1;
+    }
+    counts
 }
 
 fn labelled<const N: usize>(

@@ -35,7 +35,7 @@ pub(super) struct Look {
     pub(super) health: Option<Health>,
     /// Whether pages have actions.
     pub(super) actions: bool,
-    /// Why the framework, task or service of the page waits, if the leader was asked.
+    /// Why the framework, task or service of the page waits, or what is wrong, if the leader was asked.
     pub(super) why: Option<Markup>,
 }
 

@@ -9,6 +9,11 @@ use super::page::Page;
 use super::parts::{at, count, has_failed};
 use super::tasks::{TaskRow, newest};
 use super::{agents, failovers};
+use crate::problems::{Area, Problem, Severity};
+use crate::services::metrics::status_counts;
+
+/// Further ones are folded.
+const PROBLEMS_SHOWN: usize = 8;
 
 /// States in the order of Mesos, with its names.
 const STATES: [(TaskState, &str); 9] = [
@@ -44,11 +49,15 @@ pub(super) fn page(look: &Look) -> Markup {
     html! {
         h1 { "Overview" }
         div aria-live="polite" {
-            @for (text, page) in warnings(look) { p.note.warn { a href=(page.path()) { (text) } } }
+            @if let Some(why) = &look.standing.outage {
+                p.note.bad { a href=(Page::Masters.path()) { "Nothing can be written: " (why) } }
+            }
+            @if let Some(problems) = &look.why { div #problems { (problems) } }
         }
         div.cards {
             section.card { h2 { "Leader" } (leader(look)) }
             section.card { h2 { "Agents" } (agent_counts(look)) }
+            (service_counts(look))
             section.card {
                 h2 { "Tasks" }
                 ul.counts {
@@ -95,19 +104,49 @@ fn leader(look: &Look) -> Markup {
     }
 }
 
-/// What somebody should look at, and where.
-fn warnings(look: &Look) -> Vec<(String, Page)> {
-    let mut warnings = Vec::new();
-    if let Some(why) = &look.standing.outage {
-        warnings.push((format!("Nothing can be written: {why}"), Page::Masters));
+/// The problems that the leader lists, each with a link to its subject.
+pub(super) fn problems(all: &[Problem]) -> Markup {
+    let page = |problem: &Problem| match problem.area {
+        Area::Masters => Page::Masters,
+        Area::Agents => Page::Agents,
+        Area::Services if problem.subject.starts_with('/') => {
+            Page::Service(problem.subject.clone())
+        }
+        Area::Services => Page::Services,
+        Area::Frameworks => Page::Frameworks,
+    };
+    let note = |problem: &Problem| {
+        let is_critical = problem.severity == Severity::Critical;
+        html! {
+            p.note.bad[is_critical].warn[!is_critical] {
+                a href=(page(problem).path()) { (problem.message) } " (runbook " code { (problem.runbook) } ")"
+            }
+        }
+    };
+    let (shown, more) = all.split_at(all.len().min(PROBLEMS_SHOWN));
+    html! {
+        @for problem in shown { (note(problem)) }
+        @if !more.is_empty() {
+            details { summary { (more.len()) " more" } @for problem in more { (note(problem)) } }
+        }
     }
-    let problems = look.health.iter().flat_map(|health| &health.problems);
-    warnings.extend(problems.map(|problem| (problem.clone(), Page::Masters)));
-    match unreachable_agents(look) {
-        0 => {}
-        n => warnings.push((format!("{} unreachable", count(n, "agent")), Page::Agents)),
+}
+
+fn service_counts(look: &Look) -> Markup {
+    let counts = status_counts(&look.catalog, &look.rights, look.state().wall());
+    html! {
+        @if !counts.is_empty() {
+            section.card #services {
+                h2 { "Services" }
+                ul.counts {
+                    @for (status, n) in counts {
+                        @let link = format!("{}?search={status}", Page::Services.path());
+                        (counted(status, n, &link, matches!(status, "failing" | "unhealthy")))
+                    }
+                }
+            }
+        }
     }
-    warnings
 }
 
 fn unreachable_agents(look: &Look) -> usize {

@@ -144,7 +144,7 @@ pub(super) fn badge(word: &str) -> Markup {
     let class = match word {
         "" => return html! {},
         "active" | "healthy" | "leader" | "running" => "good",
-        "unreachable" | "unhealthy" => "bad",
+        "failing" | "unreachable" | "unhealthy" => "bad",
         "completed" | "follower" | "learner" | "suspended" => "dim",
         _ => "warn",
     };

@@ -1,7 +1,7 @@
 //! Services: all apps with their deployments, and one with its instances, its versions and why it waits.
 
 use maud::{Markup, html};
-use regency_services::{Catalog, Definition, Deployment, Instance, PathId, Service};
+use regency_services::{Catalog, Definition, Deployment, Instance, PathId, Service, Status};
 use regency_types::TaskState;
 
 use super::bars::bar;
@@ -10,7 +10,7 @@ use super::listing::Listing;
 use super::look::Look;
 use super::page::Page;
 use super::parts::{
-    agent_link, at, badge, bytes, clipped, facts, heading, paragraph, task_link, task_state,
+    agent_link, at, badge, bytes, clipped, count, facts, heading, paragraph, task_link, task_state,
 };
 use super::table::{listed, short};
 
@@ -19,35 +19,24 @@ const DEPLOYMENTS_MAX: usize = 10;
 const APPS_MAX: usize = 5;
 const MIB: f64 = 1024.0 * 1024.0;
 
-type Row<'a> = (&'a Service, &'a Definition);
+type Row<'a> = (&'a Service, &'a Definition, Status);
 
 fn find<'a>(look: &'a Look, id: &str) -> Option<Row<'a>> {
-    look.catalog.app(&PathId::new(id).ok()?, &look.rights).ok()
+    let (service, definition) = look
+        .catalog
+        .app(&PathId::new(id).ok()?, &look.rights)
+        .ok()?;
+    Some((service, definition, service.status(look.state().wall())))
 }
 
 /// Whether instances of an app may be waiting for their launch.
 pub(super) fn may_wait(look: &Look, id: &str) -> bool {
     find(look, id)
-        .is_some_and(|(service, it)| service.counts().up_to_date < it.app.instances as usize)
-}
-
-fn status((service, definition): &Row<'_>) -> &'static str {
-    let (counts, wanted) = (service.counts(), definition.app.instances as usize);
-    if service.deployment.is_some() {
-        "deploying"
-    } else if wanted == 0 {
-        "suspended"
-    } else if counts.unhealthy > 0 {
-        "unhealthy"
-    } else if counts.serving < wanted {
-        "waiting"
-    } else {
-        "running"
-    }
+        .is_some_and(|(service, it, _)| service.counts().up_to_date < it.app.instances as usize)
 }
 
 /// How many instances serve of those that should.
-fn serving((service, definition): &Row<'_>) -> Markup {
+fn serving((service, definition, _): &Row<'_>) -> Markup {
     let (counts, wanted) = (service.counts(), definition.app.instances);
     let [new, all] = [counts.up_to_date, counts.serving].map(|n| n as f64);
     html! {
@@ -82,8 +71,8 @@ fn labels(definition: &Definition) -> String {
 pub(super) fn all(look: &Look, listing: &Listing) -> Markup {
     let columns = [
         Column::text("ID", |row: &Row<'_>| row.0.id.to_string()).shown(|row| link(&row.0.id)),
-        Column::text("Status", |row: &Row<'_>| status(row).to_owned())
-            .shown(|row| badge(status(row))),
+        Column::text("Status", |row: &Row<'_>| row.2.name().to_owned())
+            .shown(|row| badge(row.2.name())),
         Column::number("Serving", |row: &Row<'_>| row.0.counts().serving as f64).shown(serving),
         Column::text("Role", |row: &Row<'_>| row.1.app.role.clone()),
         Column::number("CPUs each", |row: &Row<'_>| row.1.app.cpus),
@@ -97,7 +86,10 @@ pub(super) fn all(look: &Look, listing: &Listing) -> Markup {
                 .and_then(|it| it.reached(it.state()))
         }),
     ];
-    let rows: Vec<_> = look.catalog.apps(&look.rights).collect();
+    let apps = look.catalog.apps(&look.rights);
+    let rows: Vec<_> = apps
+        .map(|(service, it)| (service, it, service.status(look.state().wall())))
+        .collect();
     let is_empty = rows.is_empty();
     html! {
         h1 { "Services" }
@@ -141,7 +133,7 @@ fn deployments(look: &Look, wanted: impl Fn(&Deployment) -> bool) -> Markup {
 }
 
 pub(super) fn one(look: &Look, id: &str, listing: &Listing) -> Option<Markup> {
-    let row @ (service, definition) = find(look, id)?;
+    let row @ (service, definition, status) = find(look, id)?;
     let app = &definition.app;
     let constraints: Vec<_> = app
         .constraints
@@ -150,12 +142,12 @@ pub(super) fn one(look: &Look, id: &str, listing: &Listing) -> Option<Markup> {
         .collect();
     let buttons = html! { a.button href={ "/v2/apps" (service.id) } { "JSON" } };
     Some(html! {
-        (heading("Service", service.id.as_str(), &badge(status(&row)), &buttons))
+        (heading("Service", service.id.as_str(), &badge(status.name()), &buttons))
         @if let Some(why) = &look.why { div #why { (why) } }
         @if let Some(failed) = &service.last_failure {
-            p #failure .note.bad[status(&row) != "running"] {
+            p #failure .note.bad[status != Status::Running] {
                 "Last failure" @if let Some(when) = failed.reached(failed.state()) { ", " (at(when)) } ": "
-                (paragraph(&failed.message)) " (" (task_link(&failed.task.key)) ")"
+                (paragraph(&failed.cause_of_end())) " (" (task_link(&failed.task.key)) ")"
             }
         }
         div.card {
@@ -173,6 +165,7 @@ pub(super) fn one(look: &Look, id: &str, listing: &Listing) -> Option<Markup> {
         (deployments(look, |it| service.deployment.as_ref() == Some(&it.id)))
         h2 { "Instances" }
         (instances(service, listing))
+        (failures(service))
         section #versions { (versions(service)) }
     })
 }
@@ -181,7 +174,9 @@ fn instances(service: &Service, listing: &Listing) -> Markup {
     fn health(it: &Instance) -> &'static str {
         match it.healthy {
             Some(false) => "unhealthy",
-            _ if it.state() == TaskState::Running && !it.is_serving() => "not ready",
+            _ if it.state() != TaskState::Running => "",
+            _ if !it.passes_checks() => "not ready",
+            _ if !it.is_serving() => "starting",
             Some(true) => "healthy",
             None => "",
         }
@@ -213,6 +208,26 @@ fn instances(service: &Service, listing: &Listing) -> Markup {
         service.instances().map(|it| &**it).collect(),
         listing,
     )
+}
+
+fn failures(service: &Service) -> Markup {
+    let Some(failures) = service.failures() else {
+        return html! {};
+    };
+    let columns = [
+        Column::text("ID", |it: &&Instance| it.id().to_string())
+            .shown(|it| task_link(&it.task.key)),
+        Column::time("Ended", |it: &&Instance| it.reached(it.state())),
+        Column::text("Host", |it: &&Instance| it.hostname().to_owned()),
+        Column::text("Cause", |it: &&Instance| it.cause_of_end()),
+    ];
+    let rows: Vec<_> = failures.attempts.iter().map(|it| &**it).collect();
+    html! {
+        section #failures {
+            (short("failed instances", &columns, &rows))
+            p.dim { (count(failures.count, "failure")) " of this configuration." }
+        }
+    }
 }
 
 fn versions(service: &Service) -> Markup {

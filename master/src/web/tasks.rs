@@ -1,6 +1,7 @@
 //! Tables of tasks.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use maud::{Markup, html};
@@ -110,7 +111,7 @@ impl<'a> TaskRow<'a> {
     /// Empty without a health check.
     pub(super) fn health(&self) -> &'static str {
         match sent(self.task).and_then(|status| status.healthy) {
-            Some(true) if !self.task.is_terminal() => "healthy",
+            Some(true) if self.task.state == TaskState::Running => "healthy",
             Some(false) => "unhealthy",
             _ => "",
         }
@@ -163,15 +164,21 @@ pub(super) fn all(look: &Look, listing: &Listing) -> Markup {
     }
 }
 
-/// Those that started or stopped last come first, unless somebody wants another order.
+/// Those that have not ended come first, and then the newest, unless somebody wants another order.
 pub(super) fn table(mut rows: Vec<TaskRow<'_>>, listing: &Listing) -> Markup {
     newest_first(&mut rows);
+    rows.sort_by_key(|row| row.task.is_terminal());
     listed("tasks", &columns(), rows, listing)
 }
 
 /// The newest of these tasks, and a link to where all of them are.
 pub(super) fn newest(caption: &str, mut rows: Vec<TaskRow<'_>>, all: &str) -> Markup {
     newest_first(&mut rows);
+    // One crash loop must not hide all other failures.
+    let mut failed_names = BTreeSet::new();
+    rows.sort_by_cached_key(|row| {
+        has_failed(row.task.state) && !failed_names.insert((&row.framework.id, &row.task.name))
+    });
     let (shown, more) = rows.split_at(rows.len().min(NEWEST_MAX));
     html! {
         section id=(caption.replace(' ', "-")) {

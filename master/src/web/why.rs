@@ -1,4 +1,4 @@
-//! Why a framework gets no offers, or a task or service does not start. Only the leader knows.
+//! Why a framework gets no offers, why a task or service does not start, and what is wrong. Only the leader knows.
 
 use std::time::Duration;
 
@@ -13,7 +13,8 @@ use super::page::{Page, encoded};
 use super::parts::{facts, paragraph};
 use super::tasks::TaskRow;
 use super::visitor::{Failure, Visitor};
-use super::{Pages, services};
+use super::{Pages, overview, services};
+use crate::problems::Problem;
 
 /// The rest of the page does not wait longer for a leader that is frozen.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -30,12 +31,19 @@ struct Detail {
     text: String,
 }
 
+#[derive(Debug, Deserialize)]
+struct Problems {
+    problems: Vec<Problem>,
+}
+
 /// What the leader is asked.
 pub(super) enum Question {
     /// The query of `/regency/explain`.
     Explain(String),
     /// The id of an app in `/v2/queue`.
     Queue(String),
+    /// `/regency/problems`.
+    Problems,
 }
 
 /// That of a page; `None` when nothing on it waits.
@@ -52,6 +60,7 @@ pub(super) fn question(look: &Look, page: &Page) -> Option<Question> {
             let query = format!("framework={}&task={}", encoded(framework), encoded(task));
             waits.then_some(Question::Explain(query))
         }
+        Page::Overview => look.standing.leader.as_ref().map(|_| Question::Problems),
         Page::Service(id) => services::may_wait(look, id).then(|| Question::Queue(id.clone())),
         _ => None,
     }
@@ -64,7 +73,7 @@ pub(super) async fn ask(pages: &Pages, visitor: &Visitor, question: &Question) -
         Ok(Err(failure)) if failure.code == StatusCode::FORBIDDEN => return None,
         Ok(Err(failure)) => failure.why,
         Err(_elapsed) => {
-            "Only the leader knows what it waits for, and it does not answer.".to_owned()
+            "Only the leader knows what waits or is wrong, and it does not answer.".to_owned()
         }
     };
     Some(html! { p.note.warn { (why) } })
@@ -84,6 +93,10 @@ async fn answer(pages: &Pages, visitor: &Visitor, question: &Question) -> Result
                     }
                 }
             }
+        }
+        Question::Problems => {
+            let answer: Problems = visitor.get(&pages.operator, "/regency/problems").await?;
+            overview::problems(&answer.problems)
         }
         Question::Queue(id) => {
             let target = format!("/v2/queue?id={}", encoded(id));

@@ -9,6 +9,7 @@ mod outage;
 mod propose;
 mod propose_error;
 mod read;
+mod reports;
 mod saved;
 #[cfg(feature = "simulation")]
 mod simulated;

@@ -88,18 +88,19 @@ impl Consensus {
     /// What an operator must do about the disks of the members that are known, in words. Empty when all
     /// have room.
     #[must_use]
-    pub fn disk_alarms(&self) -> Vec<String> {
+    pub fn disk_alarms(&self) -> Vec<(NodeId, String)> {
         let members = self.status().members.into_iter();
         let alarm = |member: MemberStatus| {
             let room = member.disk_room?;
             let (node, level) = (member.node, room.level.name());
             (room.level != RoomLevel::Enough).then(|| {
-                format!(
+                let text = format!(
                     "the disk of node {node} is {level}: {} bytes are free, {} more are needed; free \
                      some, or replace the member",
                     room.free_bytes,
                     room.missing_bytes()
-                )
+                );
+                (node, text)
             })
         };
         members.filter_map(alarm).collect()

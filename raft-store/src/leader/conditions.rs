@@ -12,7 +12,7 @@ use super::no_room::NoRoom;
 use crate::convert;
 use crate::disk::{Room, RoomLevel, Space};
 use crate::level::Program;
-use crate::network::WrongPeer;
+use crate::network::{ProcessReport, WrongPeer};
 
 /// What was said longer ago is not known any more.
 const BELIEVED: Duration = Duration::from_secs(5);
@@ -27,6 +27,7 @@ pub(crate) struct Condition {
     pub(crate) program: Program,
     /// Members that it does not find where its `--peers` says.
     pub(crate) wrong_peers: Vec<WrongPeer>,
+    report: Option<ProcessReport>,
     pub(crate) heard: Instant,
 }
 
@@ -41,6 +42,7 @@ impl Condition {
                 .iter()
                 .map(WrongPeer::from_proto)
                 .collect(),
+            report: ProcessReport::of(answer),
             heard: Instant::now(),
         }
     }
@@ -120,11 +122,16 @@ impl Conditions {
             .is_some_and(|room| room.level == RoomLevel::Full)
     }
 
-    /// Whether a member answers nothing.
-    fn is_missed(&self, node: NodeId) -> bool {
+    /// What another member reported of its process, with its clock as it is now.
+    pub(crate) fn process_report(&self, node: NodeId) -> Option<ProcessReport> {
+        let condition = self.heard(node)?;
+        Some(condition.report?.after(condition.heard.elapsed()))
+    }
+
+    /// For how long a member has answered nothing.
+    pub(crate) fn missed_for(&self, node: NodeId) -> Duration {
         let missed = self.missed.read().unwrap_or_else(PoisonError::into_inner);
-        let since = missed.get(&node);
-        since.is_some_and(|since| since.elapsed() >= MISSED_MAX)
+        missed.get(&node).map_or(Duration::ZERO, Instant::elapsed)
     }
 
     /// What members say of the `--peers` that each was started with.
@@ -175,7 +182,7 @@ impl Conditions {
         let silent: BTreeSet<NodeId> = all
             .iter()
             .map(|node| NodeId(*node))
-            .filter(|node| *node != self.own && self.is_missed(*node))
+            .filter(|node| *node != self.own && self.missed_for(*node) >= MISSED_MAX)
             .collect();
         let takes_none = |node| self.is_full(node) || silent.contains(&node);
         let no_room = own_refuses
@@ -247,6 +254,7 @@ mod tests {
             reserve_bytes: RESERVE,
         };
         let condition = Condition {
+            report: None,
             room: Some(room),
             program: program(u32::try_from(node).expect("small")),
             wrong_peers: Vec::new(),

@@ -12,6 +12,7 @@ mod gate;
 mod high_water;
 mod pace;
 mod peers;
+mod reports;
 mod send_snapshot;
 
 pub use self::addresses::WrongPeer;
@@ -23,3 +24,4 @@ pub(crate) use self::high_water::OwnDisk;
 pub use self::high_water::RolledBack;
 pub(crate) use self::pace::Pace;
 pub(crate) use self::peers::Peers;
+pub use reports::ProcessReport;

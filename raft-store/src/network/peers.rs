@@ -48,6 +48,8 @@ pub(crate) struct Peers {
     pub(crate) addresses: Addresses,
     /// How far their logs are known to reach.
     pub(crate) high_water: HighWaterMarks,
+    /// What masters tell each other for operators.
+    pub(crate) reports: super::reports::Reports,
     /// Why this master last handed leadership over.
     because_of_disk: AtomicBool,
 }
@@ -71,6 +73,7 @@ impl Peers {
             channels: Mutex::default(),
             addresses: Addresses::default(),
             high_water: HighWaterMarks::default(),
+            reports: super::reports::Reports::default(),
             because_of_disk: AtomicBool::new(false),
         }
     }

@@ -320,6 +320,8 @@ pub struct MemberHealth {
     pub node: NodeId,
     /// Why it is not healthy; `None` when it is.
     pub reason: Option<MemberProblem>,
+    /// The sentence about it among the problems of the cluster, if there is one.
+    pub problem: Option<String>,
     /// For how long it has been as it is, as far as this leader saw it; filled in by whoever keeps
     /// a record.
     pub lasting: Option<Duration>,
@@ -333,6 +335,23 @@ fn why_unhealthy(seat: &Seat, lag_entries_max: u64) -> Option<MemberProblem> {
         None => Some(MemberProblem::Empty),
         Some(lag) if lag > lag_entries_max => Some(MemberProblem::Behind(lag)),
         Some(_) => None,
+    }
+}
+
+fn problem(seat: &Seat, lag_entries_max: u64) -> Option<String> {
+    let node = seat.node;
+    match seat.lag_entries {
+        _ if seat.fault == Some(Fault::RolledBack) => Some(format!(
+            "the data directory of node {node} was rolled back to an older copy, and it counts as lost; \
+             replace it"
+        )),
+        _ if !seat.alive => Some(format!(
+            "node {node} does not answer; start it again, or replace it if its machine is gone"
+        )),
+        Some(lag) if seat.voter && lag > lag_entries_max => {
+            Some(format!("node {node} is {lag} entries behind"))
+        }
+        Some(_) | None => None,
     }
 }
 
@@ -356,22 +375,11 @@ pub fn health(seats: &[Seat], joint: bool, lag_entries_max: u64) -> Health {
             "{voters_writing} of {voters} voters take entries, {quorum} are needed"
         ));
     }
-    for seat in seats {
-        let node = seat.node;
-        match seat.lag_entries {
-            _ if seat.fault == Some(Fault::RolledBack) => problems.push(format!(
-                "the data directory of node {node} was rolled back to an older copy, and it counts as lost; \
-                 replace it"
-            )),
-            _ if !seat.alive => problems.push(format!(
-                "node {node} does not answer; start it again, or replace it if its machine is gone"
-            )),
-            Some(lag) if seat.voter && lag > lag_entries_max => {
-                problems.push(format!("node {node} is {lag} entries behind"));
-            }
-            Some(_) | None => {}
-        }
-    }
+    problems.extend(
+        seats
+            .iter()
+            .filter_map(|seat| problem(seat, lag_entries_max)),
+    );
     if joint {
         problems.push("a change of the membership is not finished; repeat it".to_owned());
     }
@@ -388,6 +396,7 @@ pub fn health(seats: &[Seat], joint: bool, lag_entries_max: u64) -> Health {
             .map(|seat| MemberHealth {
                 node: seat.node,
                 reason: why_unhealthy(seat, lag_entries_max),
+                problem: problem(seat, lag_entries_max),
                 lasting: None,
             })
             .collect(),

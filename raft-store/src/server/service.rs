@@ -23,7 +23,7 @@ use crate::health::Vitals;
 use crate::leader::{ReadIndex, timing_to_proto};
 use crate::leadership::{LeaderContact, Leadership};
 use crate::log::Durable;
-use crate::network::{Gate, Peers};
+use crate::network::{Gate, Peers, ProcessReport};
 use crate::snapshot::SnapshotStore;
 use crate::state::{Audit, Raft};
 use crate::types::{Member, MemberInfo, Membership, StoredMembership};
@@ -148,6 +148,7 @@ impl RaftRpc for RaftService {
         self.peers.high_water.hear(request);
         let sender = request.sender.as_ref().map(convert::member_from_proto);
         if let Some(Ok(sender)) = sender {
+            self.peers.reports.note_call(sender.node);
             self.peers.addresses.claims(sender, &request.raft_address);
         }
         let identity = self.gate.identity();
@@ -189,6 +190,7 @@ impl RaftRpc for RaftService {
             listens_there: self.listens_there,
             wrong_peers: self.peers.wrong().map(|wrong| wrong.to_proto()).collect(),
             probes_commits: true,
+            process_report: self.peers.reports.own().map(ProcessReport::into_proto),
             addresses: self.peers.addresses.to_proto(),
         }))
     }

@@ -61,6 +61,7 @@ impl Tasks {
     pub(super) fn pong(&self) -> ToMaster {
         let command_seq = self.command_seq;
         ToMaster::Pong(rpc::Pong {
+            notices: Vec::new(),
             command_seq,
             faults: None,
         })

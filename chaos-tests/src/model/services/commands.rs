@@ -10,9 +10,9 @@ use regency_services::engine::{Accept, Call, Round};
 use regency_services::framework;
 use regency_state::model::{Capabilities, FrameworkSpec};
 use regency_state::{
-    AcceptOffers, AcknowledgeUpdate, Command, ConversionSpec, DeclineOffers, KillTask, LaunchSpec,
-    Operation, ResourceOperation, ReviveOffers, State, SubscribeFramework, SuppressOffers,
-    TaskSpec, UpdateFramework, WriteDocuments, bounds,
+    AcceptOffers, AcknowledgeUpdate, Command, ConversionSpec, DeclineOffers, ExpireFilters,
+    KillTask, LaunchSpec, Operation, ResourceOperation, ReviveOffers, State, SubscribeFramework,
+    SuppressOffers, TaskSpec, UpdateFramework, WriteDocuments, bounds,
 };
 use regency_types::{DurationMs, StreamId, TaskKey};
 
@@ -48,12 +48,18 @@ pub fn subscribe(state: &State, stream: StreamId) -> Command {
 
 /// All that a round proposes.
 #[must_use]
-pub fn of_round(state: &State, Round { calls, writes }: Round) -> Vec<Command> {
+pub fn of_round(state: &State, round: Round) -> Vec<Command> {
+    let Round {
+        calls,
+        writes,
+        needs_entry,
+    } = round;
     let write = (!writes.is_empty()).then_some(Command::WriteDocuments(WriteDocuments { writes }));
     calls
         .into_iter()
         .map(|call| of_call(state, call))
         .chain(write)
+        .chain(needs_entry.then_some(Command::ExpireFilters(ExpireFilters)))
         .collect()
 }
 

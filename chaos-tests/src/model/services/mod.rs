@@ -6,9 +6,11 @@ pub mod rules;
 
 use std::collections::BTreeSet;
 
+use regency_agent_core::Exit;
+use regency_services::app::Defaults;
 use regency_services::engine::{Engine, Inputs};
 use regency_services::request::{Context, Request, Update};
-use regency_services::{Catalog, PathId, Unrestricted, framework};
+use regency_services::{AcceptedRoles, Catalog, Change, PathId, Unrestricted, framework};
 use regency_state::{Command, FEATURE_LEVEL, RaiseFeatureLevel, TeardownFramework, WriteDocuments};
 use regency_testkit::Rng;
 use regency_testkit::agent::Process;
@@ -32,6 +34,8 @@ const HEAL_SECONDS_MAX: usize = 200;
 pub struct Tried {
     /// Leaders that took over a running deployment.
     pub n_takeovers: u64,
+    /// Instances of broken releases that failed.
+    pub n_failures: u64,
     /// See [`Rules::n_at_minimum`].
     pub n_at_minimum: u64,
 }
@@ -49,6 +53,7 @@ struct Run {
     asked: Option<(String, &'static str, Option<Wanted>)>,
     rules: Rules,
     n_takeovers: u64,
+    n_failures: u64,
 }
 
 /// Runs the history of a seed with apps.
@@ -66,12 +71,14 @@ pub fn run_seed(seed: u64) -> Checked<Tried> {
         asked: None,
         rules: Rules::default(),
         n_takeovers: 0,
+        n_failures: 0,
     };
     for (n, op) in history(seed, N_STEPS_MAX).into_iter().enumerate() {
         run.world.step(n, op)?;
         // A deployment takes many more commits than a history has calm moments.
         while run.rng.chance(40) {
             run.act()?;
+            run.fail_broken_releases();
             run.world.step(
                 n,
                 Op {
@@ -93,6 +100,7 @@ pub fn run_seed(seed: u64) -> Checked<Tried> {
     run.heal()?;
     Ok(Tried {
         n_takeovers: run.n_takeovers,
+        n_failures: run.n_failures,
         n_at_minimum: run.rules.n_at_minimum,
     })
 }
@@ -104,7 +112,12 @@ pub fn context(now: ClusterTime, wall: WallTime) -> Context<'static> {
         rights: &Unrestricted,
         force: true,
         idempotency_key: None,
-        default_role: "*",
+        request_id: None,
+        defaults: Defaults {
+            role: "*",
+            network: None,
+        },
+        entry_bytes_max: 4 << 20,
         deployments_max: 100,
         now,
         wall,
@@ -155,7 +168,7 @@ impl Run {
                 offers: BTreeSet::new(),
             },
         );
-        // The clocks of masters differ.
+        // Versions are taken from clocks that differ.
         let wall = WallTime(self.world.now_ms + self.term.0 % 3 * 100_000);
         match self.rng.below(200) {
             0 if !self.world.healing => {
@@ -172,12 +185,36 @@ impl Run {
                     is_attached,
                     authorize: &|_| Ok(()),
                     region: None,
+                    default_roles: AcceptedRoles::Any,
                     versions_max: 3,
                     now,
-                    wall,
+                    wall: WallTime(self.world.now_ms),
                 });
                 self.rules.round(&state, is_attached, &round)?;
                 self.propose(commands::of_round(&state, round))
+            }
+        }
+    }
+
+    /// Ends the processes of broken releases once the masters know that they run.
+    fn fail_broken_releases(&mut self) {
+        let state = self.world.state().clone();
+        let is_due = |key: &TaskKey| {
+            state
+                .task(key)
+                .is_some_and(|it| it.state == TaskState::Running && rules::is_broken(it))
+        };
+        for agent in self
+            .world
+            .agents
+            .iter_mut()
+            .filter(|it| it.stopped.is_none())
+        {
+            for id in agent.machine.processes_that(Process::Running) {
+                if framework::is_reserved(id.key.framework.as_str()) && is_due(&id.key) {
+                    agent.machine.end(id, Exit::Exited(127));
+                    self.n_failures += 1;
+                }
             }
         }
     }
@@ -239,7 +276,12 @@ impl Run {
     fn converged(&self) -> Checked {
         let state = self.world.state();
         self.rules.converged(state)?;
-        if let Some(deployment) = self.catalog.deployments(&Unrestricted).first() {
+        let waits = |it: &Change| {
+            self.rules
+                .waits_for_agent(state, it.app.as_str().trim_start_matches('/'))
+        };
+        let running = self.catalog.deployments(&Unrestricted);
+        if let Some(deployment) = running.iter().find(|it| !it.changes.iter().any(waits)) {
             return Err(Broken::new(
                 "no app forgotten",
                 format!("never ends: {deployment:?}"),

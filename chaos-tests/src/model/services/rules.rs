@@ -14,6 +14,9 @@ use serde_json::{Value, json};
 
 use crate::invariants::{Broken, Checked};
 
+/// How long an instance without checks must have run before it stands in for another.
+const WARM_UP_MS: u64 = 5_000;
+
 /// An app as a client wants it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Wanted {
@@ -22,6 +25,7 @@ pub struct Wanted {
     /// Both capacities, in halves.
     minimum: usize,
     over: usize,
+    is_single: bool,
 }
 
 impl Wanted {
@@ -30,14 +34,26 @@ impl Wanted {
         let instances = rng.index(5);
         match before {
             Some(before) if rng.chance(30) => Self {
-                instances,
+                instances: if before.is_single {
+                    instances.min(1)
+                } else {
+                    instances
+                },
                 ..*before
+            },
+            _ if rng.chance(15) => Self {
+                instances: 1,
+                release: rng.number(),
+                minimum: 0,
+                over: 0,
+                is_single: true,
             },
             _ => Self {
                 instances,
                 release: rng.number(),
                 minimum: rng.index(3),
                 over: rng.index(3),
+                is_single: false,
             },
         }
     }
@@ -49,7 +65,7 @@ impl Wanted {
         json!({
             "cmd": self.release.to_string(), "instances": self.instances, "cpus": 0.05, "mem": 2, "ports": [],
             "upgradeStrategy": {"minimumHealthCapacity": minimum, "maximumOverCapacity": over},
-            "maxLaunchDelaySeconds": 5,
+            "maxLaunchDelaySeconds": 5, "labels": {"MARATHON_SINGLE_INSTANCE_APP": self.is_single.to_string()},
         })
     }
 }
@@ -70,6 +86,24 @@ fn info(task: &Task) -> TaskInfo {
 fn is_healthy(task: &Task) -> bool {
     let passes = || TaskStatus::decode(task.status.clone()).is_ok_and(|it| it.healthy());
     task.state == TaskState::Running && (info(task).health_check.is_none() || passes())
+}
+
+fn is_warm(state: &State, task: &Task) -> bool {
+    let started = task
+        .statuses
+        .iter()
+        .find(|it| it.state == TaskState::Running);
+    info(task).health_check.is_some()
+        || started.is_some_and(|it| it.wall.0 + WARM_UP_MS <= state.wall().0)
+}
+
+/// Whether a task is of one of the releases, a quarter of all, whose command fails at once.
+#[must_use]
+pub fn is_broken(task: &Task) -> bool {
+    let release = info(task)
+        .command
+        .and_then(|it| it.value().parse::<u64>().ok());
+    release.is_some_and(|it| it.is_multiple_of(4))
 }
 
 impl Rules {
@@ -101,7 +135,8 @@ impl Rules {
             let healthy = alive.iter().copied().filter(|it| is_healthy(it));
             let (killed, left): (Vec<_>, Vec<_>) =
                 healthy.partition(|it| round.calls.contains(&Call::Kill(it.key.task.clone())));
-            let n_left = left.iter().filter(|it| is_attached(&it.agent)).count();
+            let stands_in = |task: &Task| is_attached(&task.agent) && is_warm(state, task);
+            let n_left = left.iter().filter(|it| stands_in(it)).count();
             let minimum = (wanted.instances * wanted.minimum).div_ceil(2);
             if !killed.is_empty() && n_left < minimum {
                 return Err(Broken::new(
@@ -118,16 +153,34 @@ impl Rules {
             let n_new = launched.filter(|it| it.name == name).count();
             let n_current = alive.iter().filter(|it| is_of(it, wanted)).count();
             let maximum = (wanted.instances + wanted.instances * wanted.over / 2).max(minimum + 1);
-            if n_new > 0 && (alive.len() + n_new > maximum || n_current + n_new > wanted.instances)
-            {
-                let what = format!(
-                    "{n_new} launches beside {} instances of {name}: {wanted:?}",
-                    alive.len()
-                );
+            // Those being killed take room, and for a single instance also those that may run behind a partition.
+            let exists = |task: &Task| {
+                !task.is_terminal() && (wanted.is_single || task.state != TaskState::Unreachable)
+            };
+            let n_existing = state
+                .tasks()
+                .filter(|it| it.name == name && exists(it))
+                .count();
+            if n_new > 0 && (n_existing + n_new > maximum || n_current + n_new > wanted.instances) {
+                let what =
+                    format!("{n_new} launches beside {n_existing} instances of {name}: {wanted:?}");
                 return Err(Broken::new("no instance twice", what));
             }
         }
         Ok(())
+    }
+
+    /// Whether an app may have one instance only, and that is on an unreachable agent.
+    #[must_use]
+    pub fn waits_for_agent(&self, state: &State, name: &str) -> bool {
+        self.apps
+            .get(name)
+            .copied()
+            .flatten()
+            .is_some_and(|it| it.is_single)
+            && state
+                .tasks()
+                .any(|it| it.name == name && it.state == TaskState::Unreachable)
     }
 
     /// Checks that each app has exactly the tasks that it should have.
@@ -135,7 +188,11 @@ impl Rules {
     /// # Errors
     /// The first app that has not.
     pub fn converged(&self, state: &State) -> Checked {
-        for (name, wanted) in &self.apps {
+        for (name, wanted) in self
+            .apps
+            .iter()
+            .filter(|it| !self.waits_for_agent(state, it.0))
+        {
             let tasks: Vec<_> = state
                 .tasks()
                 .filter(|it| it.name == *name && it.state != TaskState::Unreachable)

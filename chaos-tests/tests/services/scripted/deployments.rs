@@ -107,13 +107,7 @@ fn an_unreachable_instance_is_replaced_first_and_given_up_later() {
     );
     scene.settle();
     let agent = scene.tasks("web")[0].agent.clone();
-    scene.attached.remove(&agent);
-    scene.commit(Command::SuspectAgents(SuspectAgents {
-        agents: vec![(agent.clone(), scene.now)],
-    }));
-    scene.commit(Command::MarkAgentUnreachable(MarkAgentUnreachable {
-        agent,
-    }));
+    scene.lose(&agent);
     let (lost, new) = (TaskState::Unreachable, TaskState::Staging);
     for (ms, states) in [(9_999, &[lost][..]), (1, &[lost, new]), (10_000, &[new])] {
         scene.pass(ms);
@@ -171,6 +165,7 @@ fn an_app_that_the_engine_panics_on_is_skipped_until_it_changes() {
         is_attached: &|_| true,
         authorize: &|_| panic!("a defect"),
         region: None,
+        default_roles: AcceptedRoles::Any,
         versions_max: 5,
         now: scene.now,
         wall: WallTime(0),

@@ -1,5 +1,6 @@
 //! The real state and engine, with agents and an allocator that do as the test says.
 
+mod bad_versions;
 mod deployments;
 mod placement;
 mod random;
@@ -15,7 +16,9 @@ use regency_resources::parse;
 use regency_services::engine::{Engine, Inputs};
 use regency_services::request::{Context, Request, Update};
 use regency_services::view::queue::Survey;
-use regency_services::{Catalog, Deployment, Error, PathId, Unrestricted, framework};
+use regency_services::{
+    AcceptedRoles, Catalog, Deployment, Error, PathId, Unrestricted, framework,
+};
 use regency_state::model::{AgentSpec, Task};
 use regency_state::*;
 use regency_types::*;
@@ -51,20 +54,7 @@ impl Scene {
     /// An agent for each host name, whose first letter is its rack.
     fn new(hosts: &[&str]) -> Self {
         let mut scene = Self::default();
-        let master = MasterInfo {
-            node: NodeId(1),
-            incarnation: Incarnation(1),
-            process: 1,
-            hostname: String::new(),
-            http: String::new(),
-            agent: String::new(),
-            version: String::new(),
-        };
-        scene.commit(Command::BeginTerm(BeginTerm {
-            cluster: ClusterId(1),
-            term: Term(1),
-            master,
-        }));
+        scene.begin_term();
         scene.commit(Command::RaiseFeatureLevel(RaiseFeatureLevel {
             level: FEATURE_LEVEL,
         }));
@@ -95,6 +85,35 @@ impl Scene {
         scene
     }
 
+    fn begin_term(&mut self) {
+        let master = MasterInfo {
+            node: NodeId(1),
+            incarnation: Incarnation(1),
+            process: 1,
+            hostname: String::new(),
+            http: String::new(),
+            agent: String::new(),
+            version: String::new(),
+        };
+        self.commit(Command::BeginTerm(BeginTerm {
+            cluster: ClusterId(1),
+            term: Term(self.state.term().map_or(1, |it| it.term.0 + 1)),
+            master,
+        }));
+    }
+
+    /// Marks an agent unreachable.
+    fn lose(&mut self, agent: &AgentId) {
+        self.attached.remove(agent);
+        self.commit(Command::SuspectAgents(SuspectAgents {
+            agents: vec![(agent.clone(), self.now)],
+        }));
+        let agent = agent.clone();
+        self.commit(Command::MarkAgentUnreachable(MarkAgentUnreachable {
+            agent,
+        }));
+    }
+
     fn commit(&mut self, command: Command) {
         let proposal = Proposal {
             proposed_at: self.now,
@@ -110,13 +129,17 @@ impl Scene {
     }
 
     fn ask(&mut self, request: &Request, force: bool) -> Result<Deployment, Error> {
-        let plan = request.plan(
-            &self.catalog,
+        self.ask_with(
+            request,
             Context {
                 force,
                 ..context(self.now, WallTime(self.now.0))
             },
-        )?;
+        )
+    }
+
+    fn ask_with(&mut self, request: &Request, cx: Context<'_>) -> Result<Deployment, Error> {
+        let plan = request.plan(&self.catalog, cx)?;
         if !plan.writes.is_empty() {
             self.commit(Command::WriteDocuments(WriteDocuments {
                 writes: plan.writes,
@@ -162,6 +185,7 @@ impl Scene {
             is_attached,
             authorize: &|_| Ok(()),
             region: None,
+            default_roles: AcceptedRoles::Any,
             versions_max: 5,
             now: self.now,
             wall: WallTime(self.now.0),

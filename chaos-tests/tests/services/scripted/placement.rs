@@ -96,6 +96,28 @@ fn the_queue_names_the_nearest_miss() {
 }
 
 #[test]
+fn the_volume_of_an_instance_that_was_scaled_away_is_listed_and_can_be_wiped() {
+    let mut scene = Scene::new(&["a"]);
+    let container = json!({"type": "MESOS", "volumes": [{"containerPath": "data", "persistent": {"size": 30}}]});
+    scene.put(
+        "db",
+        app(json!({"role": "db", "container": container, "instances": 2})),
+    );
+    scene.settle();
+    scene.put("db", json!({"instances": 1}));
+    let listed = |scene: &mut Scene| -> Vec<Value> {
+        scene.settle();
+        let (db, _) = scene.catalog.app(&id("db"), &Unrestricted).unwrap();
+        regency_services::view::task::of_app(db).collect()
+    };
+    let [running, idle] = <[Value; 2]>::try_from(listed(&mut scene)).unwrap();
+    assert_eq!(idle["state"], "TASK_FINISHED");
+    let wipe = Request::Kill(Tasks::Listed(json!({"ids": [idle["id"]]})), AfterKill::Wipe);
+    scene.ask(&wipe, false).unwrap();
+    assert_eq!(listed(&mut scene), [running]);
+}
+
+#[test]
 fn volumes_outlive_tasks_until_they_are_wiped_or_their_app_is_deleted() {
     let mut scene = Scene::new(&["a", "b"]);
     let volumes = |scene: &mut Scene| {

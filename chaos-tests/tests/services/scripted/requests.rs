@@ -1,18 +1,59 @@
 use super::*;
 
 #[test]
-fn a_request_is_a_repetition_until_its_app_changes_or_a_minute_has_passed() {
+fn a_request_is_a_repetition_only_by_its_key_or_id_or_at_the_next_leader() {
     let mut scene = Scene::new(&["a"]);
+    scene.put("web", app(json!({})));
+    let restart = |scene: &mut Scene, idempotency_key, request_id| {
+        let cx = Context {
+            idempotency_key,
+            request_id,
+            ..context(scene.now, WallTime(scene.now.0))
+        };
+        scene
+            .ask_with(&Request::RestartApp(id("web")), cx)
+            .unwrap()
+            .id
+    };
+    for (first, second, is_repetition) in [
+        ((None, None), (None, None), false),
+        ((None, Some("a")), (None, Some("b")), false),
+        ((None, Some("c")), (None, Some("c")), true),
+        ((Some("k"), Some("d")), (Some("k"), Some("e")), true),
+        ((Some("l"), None), (Some("m"), None), false),
+    ] {
+        let ids = [first, second].map(|(key, id)| restart(&mut scene, key, id));
+        assert_eq!(ids[0] == ids[1], is_repetition, "{first:?} {second:?}");
+    }
+    let unanswered = restart(&mut scene, None, Some("f"));
+    scene.begin_term();
+    scene.now += DurationMs(60_000);
+    assert_eq!(restart(&mut scene, None, Some("g")), unanswered);
+    scene.now += DurationMs(1);
+    assert_ne!(restart(&mut scene, None, Some("h")), unanswered);
+}
+
+#[test]
+fn a_key_stands_for_its_request_until_the_app_changes_or_a_minute_has_passed() {
+    let mut scene = Scene::new(&["a"]);
+    let ask = |scene: &mut Scene, request: &Request| {
+        let cx = Context {
+            idempotency_key: Some("k"),
+            ..context(scene.now, WallTime(scene.now.0))
+        };
+        scene.ask_with(request, cx)
+    };
     let create = Request::CreateApp(app(json!({"id": "web"})));
-    let first = scene.ask(&create, false).unwrap();
+    let first = ask(&mut scene, &create).unwrap();
     scene.put("other", app(json!({})));
     scene.settle();
     scene.pass(60_000);
-    assert_eq!(scene.ask(&create, false).unwrap().id, first.id);
+    assert_eq!(ask(&mut scene, &create).unwrap().id, first.id);
     scene.pass(1);
-    assert_eq!(scene.ask(&create, false).unwrap_err().status(), 409);
+    assert_eq!(ask(&mut scene, &create).unwrap_err().status(), 409);
     for instances in [1, 3, 1, 3] {
-        scene.put("web", json!({"instances": instances}));
+        let scale = Request::UpdateApp(id("web"), json!({"instances": instances}), Update::Patch);
+        ask(&mut scene, &scale).unwrap();
         scene.settle();
         assert_eq!(scene.tasks("web").len(), instances);
     }
@@ -39,12 +80,60 @@ fn an_app_that_was_deleted_and_forgotten_is_created_again() {
 fn the_largest_deployment_can_be_rolled_back() {
     let mut scene = Scene::new(&[]);
     let apps = |n: u32| {
-        let apps = (0..n).map(|n| app(json!({"id": n.to_string()})));
+        let apps = (0..n).map(|n| json!({"id": n.to_string(), "cmd": "a", "ports": []}));
         Request::UpdateApps(apps.collect(), Update::Replace)
     };
-    assert_eq!(scene.ask(&apps(98), false).unwrap_err().status(), 422);
-    let largest = scene.ask(&apps(97), false).unwrap();
+    assert_eq!(scene.ask(&apps(5_001), false).unwrap_err().status(), 422);
+    let largest = scene.ask(&apps(5_000), false).unwrap();
     scene.ask(&Request::RollBack(largest.id), false).unwrap();
+}
+
+#[test]
+fn a_large_group_is_one_write_and_returns_whole_after_its_apps_were_deleted() {
+    let mut scene = Scene::new(&[]);
+    let apps: Value = (0..300)
+        .map(|n| app(json!({"id": n.to_string(), "instances": 0})))
+        .collect();
+    let put = |body| Request::UpdateGroup(id("fleet"), body);
+    let small = Context {
+        entry_bytes_max: 100_000,
+        ..context(scene.now, WallTime(0))
+    };
+    let refusal = scene
+        .ask_with(&put(json!({"apps": apps})), small)
+        .unwrap_err();
+    assert!(refusal.body().to_string().contains("--max-proposal-bytes"));
+    let first = scene.ask(&put(json!({"apps": apps})), false).unwrap();
+    for (body, n_apps) in [
+        (json!({"apps": []}), 0),
+        (json!({"version": first.version}), 300),
+    ] {
+        scene.run();
+        scene.pass(61_000);
+        scene.ask(&put(body), false).unwrap();
+        assert_eq!(scene.catalog.apps(&Unrestricted).count(), n_apps);
+    }
+}
+
+#[test]
+fn a_group_that_enforces_its_role_gives_it_to_later_apps_too() {
+    let mut scene = Scene::new(&[]);
+    let body = json!({"enforceRole": true, "apps": [app(json!({"id": "first"}))]});
+    scene
+        .ask(&Request::UpdateGroup(id("dev"), body), false)
+        .unwrap();
+    scene.put("dev/team/later", app(json!({})));
+    let roles: Vec<_> = scene
+        .catalog
+        .apps(&Unrestricted)
+        .map(|(_, it)| &it.app.role)
+        .collect();
+    assert_eq!(roles, ["dev", "dev"]);
+    let other = Request::CreateApp(app(json!({"id": "dev/other", "role": "prod"})));
+    assert_eq!(
+        scene.ask(&other, false).unwrap_err().body()["details"][0]["path"],
+        "/role"
+    );
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! S1 to S4: the rules of deployments, by what masters showed and by what the instances themselves wrote.
+//! S1 to S6: the rules of deployments, by what masters showed and by what the instances themselves wrote.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,6 +16,8 @@ pub(super) fn check(history: &History) -> Vec<Verdict> {
         once(history),
         kept(history),
         continued(history),
+        single(history),
+        broken_revisions(history),
     ]
 }
 
@@ -133,6 +135,52 @@ fn continued(history: &History) -> Verdict {
     verdict
 }
 
+fn single(history: &History) -> Verdict {
+    let mut verdict = Verdict::new(
+        "S5",
+        "Two processes of a single-instance app never run together",
+    );
+    // The process on a lost agent may never note its end.
+    for app in history
+        .apps
+        .iter()
+        .filter(|it| it.is_single && history.removals.is_empty())
+    {
+        let mut running = None;
+        for (what, task) in &app.ledger {
+            if what == "start" {
+                let other = running.replace(task);
+                verdict.require(other.is_none(), || {
+                    format!("{task} started beside {other:?}")
+                });
+            } else if what == "stop" {
+                running.take_if(|it| *it == task);
+            }
+        }
+    }
+    verdict
+}
+
+fn broken_revisions(history: &History) -> Verdict {
+    let mut verdict = Verdict::new(
+        "S6",
+        "A version whose instances fail is never reported as deployed",
+    );
+    for app in &history.apps {
+        for (revision, it) in app
+            .deployments
+            .iter()
+            .enumerate()
+            .filter(|it| it.1.is_broken)
+        {
+            verdict.require(!it.has_ended, || {
+                format!("{}: the deployment of revision {revision} ended", app.id)
+            });
+        }
+    }
+    verdict
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -145,6 +193,8 @@ mod tests {
             from_us: 0,
             running_us: 9,
             finished: true,
+            is_broken: false,
+            has_ended: true,
             reads: vec![AppRead {
                 revision: Some(revision),
                 instances: 2,
@@ -162,6 +212,7 @@ mod tests {
             id: "app".to_owned(),
             healthy_min: 1,
             instances_max: 2,
+            is_single: false,
             deployments: vec![deployment(0, 0), deployment(1, 1)],
             ledger: ledger
                 .map(|(what, task)| (what.to_owned(), task.to_owned()))
@@ -213,5 +264,7 @@ mod tests {
             ["S3"]
         );
         assert_eq!(broken_by(|app| app.deployments[1].finished = false), ["S4"]);
+        assert_eq!(broken_by(|app| app.is_single = true), ["S5"]);
+        assert_eq!(broken_by(|app| app.deployments[1].is_broken = true), ["S6"]);
     }
 }

@@ -15,15 +15,44 @@ use crate::apps::{App, AppRead, Deployment};
 use crate::finding::expect;
 use crate::record::Record;
 
-const INSTANCES: usize = 4;
-/// Least healthy and most instances: apps take turns with these.
-const STRATEGIES: [(usize, usize); 3] = [(4, 5), (2, 4), (3, 6)];
+/// An app, and what its upgrades must keep to.
+#[derive(Debug, Clone, Copy)]
+struct Profile {
+    instances: usize,
+    healthy_min: usize,
+    instances_max: usize,
+    /// It has no health check, and every second revision fails.
+    breaks: bool,
+}
+
+const fn profile(
+    instances: usize,
+    healthy_min: usize,
+    instances_max: usize,
+    breaks: bool,
+) -> Profile {
+    Profile {
+        instances,
+        healthy_min,
+        instances_max,
+        breaks,
+    }
+}
+
+/// Apps take turns with these.
+const PROFILES: [Profile; 5] = [
+    profile(4, 4, 5, false),
+    profile(4, 2, 4, false),
+    profile(4, 3, 6, false),
+    profile(1, 0, 1, false),
+    profile(2, 2, 4, true),
+];
 /// Masters hold a request for 5 s during an election.
 const TIMEOUT: Duration = Duration::from_secs(6);
 const PAUSE: Duration = Duration::from_millis(100);
-/// It is not healthy at first, so that a deployment that does not wait is noticed.
+/// It is not healthy at first and does not end immediately, so that a deployment that does not wait is noticed.
 const COMMAND: &str = r#"sign() { echo "$1 $MESOS_TASK_ID" >> "$LEDGER"; }
-trap 'sign stop; exit' TERM
+trap 'sleep 0.2; sign stop; exit' TERM
 sign start; sleep 0.5; sign healthy; : > "$MESOS_SANDBOX/healthy"
 sleep 86400 & wait; sign stop"#;
 
@@ -33,6 +62,7 @@ pub(super) struct Deployer {
     /// Its place in the history.
     number: usize,
     id: String,
+    profile: Profile,
     ledger: Option<PathBuf>,
     /// Masters are asked in turn.
     turn: usize,
@@ -43,11 +73,12 @@ impl Deployer {
         let mut history = record.history();
         let number = history.apps.len();
         let id = format!("{run}-app-{number}");
-        let (healthy_min, instances_max) = STRATEGIES[number % STRATEGIES.len()];
+        let profile = PROFILES[number % PROFILES.len()];
         history.apps.push(App {
             id: id.clone(),
-            healthy_min,
-            instances_max,
+            healthy_min: profile.healthy_min,
+            instances_max: profile.instances_max,
+            is_single: profile.instances_max == 1,
             ..App::default()
         });
         Self {
@@ -56,6 +87,7 @@ impl Deployer {
             number,
             ledger: ledger_dir.map(|dir| dir.join(format!("{id}.ledger"))),
             id,
+            profile,
             turn: number,
         }
     }
@@ -67,6 +99,7 @@ impl Deployer {
             self.change(Method::PUT, self.definition(revision)).await?;
             let deployment = Deployment {
                 from_us: self.record.now_us(),
+                is_broken: self.is_broken(revision),
                 ..Deployment::default()
             };
             self.record.history().apps[self.number]
@@ -81,31 +114,50 @@ impl Deployer {
         self.change(Method::DELETE, String::new()).await
     }
 
+    fn is_broken(&self, revision: usize) -> bool {
+        self.profile.breaks && revision % 2 == 1
+    }
+
     fn definition(&self, revision: usize) -> String {
-        let (healthy_min, instances_max) = STRATEGIES[self.number % STRATEGIES.len()];
-        let share = |n: usize| n as f64 / INSTANCES as f64;
+        let Profile {
+            instances,
+            healthy_min,
+            instances_max,
+            breaks,
+        } = self.profile;
+        let share = |n: usize| n as f64 / instances as f64;
         let ledger = self
             .ledger
             .as_ref()
             .map_or("/dev/null".into(), |path| path.to_string_lossy());
+        let check = json!({
+            "protocol": "COMMAND", "command": {"value": r#"test -e "$MESOS_SANDBOX/healthy""#},
+            "delaySeconds": 0, "intervalSeconds": 1,
+        });
         let definition = json!({
-            "cmd": COMMAND, "instances": INSTANCES, "cpus": 0.1, "mem": 32, "portDefinitions": [],
+            "cmd": if self.is_broken(revision) { "exit 1" } else { COMMAND },
+            "instances": instances, "cpus": 0.1, "mem": 32, "portDefinitions": [], "taskKillGracePeriodSeconds": 60,
             "env": {"LEDGER": ledger, "REVISION": revision.to_string()},
-            "upgradeStrategy": {"minimumHealthCapacity": share(healthy_min), "maximumOverCapacity": share(instances_max - INSTANCES)},
-            "healthChecks": [{
-                "protocol": "COMMAND", "command": {"value": r#"test -e "$MESOS_SANDBOX/healthy""#},
-                "delaySeconds": 0, "intervalSeconds": 1,
-            }],
+            "labels": {"MARATHON_SINGLE_INSTANCE_APP": (instances_max == 1).to_string()},
+            "upgradeStrategy": {"minimumHealthCapacity": share(healthy_min), "maximumOverCapacity": share(instances_max - instances)},
+            "healthChecks": (!breaks).then_some(check).as_slice(),
         });
         definition.to_string()
     }
 
     /// Repeats a request until a master decides it.
     async fn request(&mut self, method: Method, body: String) -> Answer {
-        let (path, headers) = (
-            format!("/v2/apps/{}", self.id),
-            [("content-type", "application/json")],
+        // The deployment of a broken revision is superseded.
+        let path = format!(
+            "/v2/apps/{}?embed=app.condition&force={}",
+            self.id,
+            self.profile.breaks || method == Method::DELETE
         );
+        let key = format!("{}-{}", self.id, self.turn);
+        let headers = [
+            ("content-type", "application/json"),
+            ("idempotency-key", &key),
+        ];
         loop {
             let masters = self.record.addresses();
             self.turn += 1;
@@ -151,18 +203,20 @@ impl Deployer {
         let answer = self.request(Method::GET, String::new()).await;
         let app = serde_json::from_slice::<Value>(&answer.body)?["app"].take();
         let tasks = app["tasks"].as_array().map_or(&[][..], Vec::as_slice);
-        let kept = tasks.iter().filter(|task| task["state"] != "TASK_KILLING");
+        let is_broken = self.is_broken(revision);
+        let is_healthy = |task: &&Value| {
+            let passes = match self.profile.breaks {
+                true => !is_broken || task["version"] != app["version"],
+                false => task["healthCheckResults"][0]["alive"] == true,
+            };
+            task["state"] == "TASK_RUNNING" && passes
+        };
         let read = AppRead {
             revision: app["env"]["REVISION"]
                 .as_str()
                 .and_then(|it| it.parse().ok()),
-            instances: kept.clone().count(),
-            healthy: kept
-                .filter(|task| {
-                    task["state"] == "TASK_RUNNING"
-                        && task["healthCheckResults"][0]["alive"] == true
-                })
-                .count(),
+            instances: tasks.len(),
+            healthy: tasks.iter().filter(is_healthy).count(),
         };
         let running = app["deployments"][0].is_object();
         let mut history = self.record.history();
@@ -175,11 +229,18 @@ impl Deployer {
         }
         let whole = AppRead {
             revision: Some(revision),
-            instances: INSTANCES,
-            healthy: INSTANCES,
+            instances: self.profile.instances,
+            healthy: self.profile.instances,
         };
-        deployment.finished =
-            !running && read == whole && tasks.iter().all(|task| task["version"] == app["version"]);
+        deployment.has_ended = !running;
+        deployment.finished = match is_broken {
+            true => !running || app["condition"]["status"] == "failing",
+            false => {
+                !running
+                    && read == whole
+                    && tasks.iter().all(|task| task["version"] == app["version"])
+            }
+        };
         Ok(deployment.finished)
     }
 

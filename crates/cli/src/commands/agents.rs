@@ -37,8 +37,8 @@ pub(crate) struct Flags {
 /// One agent.
 #[derive(Debug, Clone, clap::Args)]
 struct One {
-    /// Its id.
-    #[arg(value_name = "AGENT_ID")]
+    /// Its id or host name.
+    #[arg(value_name = "AGENT")]
     agent: String,
     #[command(flatten)]
     common: Common,
@@ -102,9 +102,9 @@ async fn act(action: Action) -> anyhow::Result<()> {
             max_grace,
             mark_gone,
             wait,
-            one,
+            mut one,
         } => {
-            let operator = one.operator()?;
+            let operator = one.resolve().await?;
             let mut call = one.call("DRAIN_AGENT");
             call["drain_agent"]["mark_gone"] = json!(mark_gone);
             if let Some(grace) = max_grace {
@@ -167,8 +167,33 @@ fn unreachable_of(targets: &Value) -> Vec<[String; 3]> {
 }
 
 impl One {
-    fn operator(&self) -> anyhow::Result<Operator> {
-        self.common.masters.connection().map(Operator::new)
+    /// Replaces a host name by the id of its agent. Anything else is left to the masters.
+    async fn resolve(&mut self) -> anyhow::Result<Operator> {
+        let operator = Operator::new(self.common.masters.connection()?);
+        // A caller who may change agents need not be allowed to list them.
+        let targets = match targets(&operator).await {
+            Err(Failure::Denied(_) | Failure::Refused { .. }) => Value::Null,
+            other => other?,
+        };
+        let labels = targets
+            .as_array()
+            .into_iter()
+            .flatten()
+            .map(|it| &it["labels"]);
+        let named = labels.filter(|it| it["__meta_regency_hostname"] == *self.agent);
+        let ids: Vec<_> = named
+            .filter_map(|it| it["__meta_regency_agent_id"].as_str())
+            .collect();
+        match ids[..] {
+            [] => {}
+            [id] => id.clone_into(&mut self.agent),
+            _ => anyhow::bail!(
+                "several agents have the host name {}; give one id: {}",
+                self.agent,
+                ids.join(", ")
+            ),
+        }
+        Ok(operator)
     }
 
     /// A call about this agent.
@@ -177,8 +202,8 @@ impl One {
         json!({"type": name, name.to_lowercase(): {"agent_id": id}})
     }
 
-    async fn change(&self, name: &str, done: &str) -> anyhow::Result<()> {
-        let operator = self.operator()?;
+    async fn change(mut self, name: &str, done: &str) -> anyhow::Result<()> {
+        let operator = self.resolve().await?;
         match operator.write(&self.call(name)).await {
             // All but this one may be repeated. It was done by an attempt whose answer was lost.
             Err(Failure::Refused {

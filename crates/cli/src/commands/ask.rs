@@ -40,7 +40,9 @@ pub(super) struct Operator {
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Failure {
     /// No master responded, or there was no leader.
-    #[error("no response from {asked}: {why}; check --masters")]
+    #[error(
+        "no response from {asked}: {why}; check --masters, or start a cluster with 'regency local'"
+    )]
     NoAnswer {
         /// The masters that were tried.
         asked: String,
@@ -217,6 +219,23 @@ impl Operator {
 }
 
 impl Connection {
+    /// Fails when nothing answers at these addresses for as long as a restart of all masters may take.
+    pub(super) async fn await_any_master(&self) -> Result<(), Failure> {
+        let deadline = tokio::time::Instant::now() + PATIENCE;
+        loop {
+            match self.any_status().await {
+                Err(failure @ Failure::NoAnswer { .. })
+                    if tokio::time::Instant::now() >= deadline =>
+                {
+                    return Err(failure);
+                }
+                Err(Failure::NoAnswer { .. }) => tokio::time::sleep(LOOK_AGAIN).await,
+                // Whoever answers, the command finds out whether it may go on.
+                _ => return Ok(()),
+            }
+        }
+    }
+
     /// With the other members, too: more masters live through more failures.
     pub(super) async fn with_members(mut self) -> Result<Self, Denied> {
         self.masters.extend(self.members().await?);

@@ -1,5 +1,6 @@
 //! `regency status`: how a cluster is, on one screen.
 
+use std::collections::BTreeMap;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -7,7 +8,7 @@ use regency_runtime::{Clock as _, SystemClock};
 use serde::Deserialize;
 
 use super::Common;
-use super::ask::{block_on, block_on_status, print};
+use super::ask::{self, Operator, block_on, block_on_status, print};
 use super::leader_changes::{self, History};
 use super::members::api::{Cluster, Failure, Health, Member};
 use super::security;
@@ -36,14 +37,44 @@ struct Counts {
     writable: Option<bool>,
     agents_attached: Option<u64>,
     agents_registered: u64,
-    agent_faults: std::collections::BTreeMap<String, u64>,
+    agents_unreachable: u64,
+    agent_faults: BTreeMap<String, u64>,
     frameworks_connected: u64,
     frameworks: u64,
     tasks_active: u64,
     tasks_unreachable: u64,
 }
 
-/// Shows the cluster. Ends with 0 when all is well, and with 1 when something is wrong or nobody leads.
+/// `GET /regency/problems`.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct Problems {
+    problems: Vec<Problem>,
+    /// How many apps have each status.
+    services: BTreeMap<String, u64>,
+}
+
+#[derive(Debug, Deserialize)]
+struct Problem {
+    area: String,
+    runbook: String,
+    message: String,
+}
+
+impl Problem {
+    /// Whether the rows of [`security`] have it, which group the masters that it concerns.
+    fn is_among_security_rows(&self) -> bool {
+        let kinds = [
+            "certificate-",
+            "file-invalid",
+            "insecure-listener",
+            "acls-differ",
+        ];
+        self.area == "masters" && kinds.iter().any(|it| self.runbook.starts_with(it))
+    }
+}
+
+/// Shows the cluster. Ends with 0 when the masters are healthy, and with 1 when they are not or nobody leads.
 pub(crate) fn run(flags: Flags) -> anyhow::Result<ExitCode> {
     if flags.leader_changes {
         return block_on(async { leader_changes::list(&flags.common).await });
@@ -52,26 +83,80 @@ pub(crate) fn run(flags: Flags) -> anyhow::Result<ExitCode> {
 }
 
 async fn show(common: Common) -> anyhow::Result<ExitCode> {
-    let connection = common.masters.connection()?;
+    let mut connection = common.masters.connection()?;
     let cluster = Cluster::new(connection.clone()).patient_for(PATIENCE);
     let mut health = match cluster.health().await {
         Ok(health) => health,
-        Err(failure) => return leaderless(&common, &cluster, failure).await,
+        Err(failure) => {
+            // The master that was asked may be cut off from a leader that the others have.
+            let Some(leader) = serving_leader(&cluster, &failure).await else {
+                return leaderless(&common, &cluster, failure).await;
+            };
+            connection.masters = vec![leader];
+            Cluster::new(connection.clone())
+                .patient_for(PATIENCE)
+                .health()
+                .await?
+        }
     };
     let security = security::collect(&connection.http, &health.members.members).await;
+    let leader = health.members.members.iter().find(|it| it.leader);
+    // Last: it may not be reachable from here, and any master forwards.
+    connection.masters.extend(leader.map(|it| it.http.clone()));
+    let problems = match Operator::new(connection)
+        .read_value("/regency/problems", None)
+        .await
+    {
+        // A leader of an earlier release.
+        Err(ask::Failure::UnexpectedResponse(_)) => serde_json::json!({}),
+        Err(failure) => {
+            health.notes.push(format!(
+                "problems of agents and services are not known: {failure}"
+            ));
+            serde_json::json!({})
+        }
+        Ok(problems) => problems,
+    };
     if common.json {
         health.members.raw["security"] = serde_json::to_value(security)?;
+        health.members.raw["cluster_problems"] = problems["problems"].clone();
+        health.members.raw["services"] = problems["services"].clone();
         print(&health.members.raw)?;
     } else {
         let counts = Counts::deserialize(&health.members.raw)?;
         let history = History::deserialize(&health.members.raw)?;
         let security = security::rows(&security, SystemClock::default().wall().0);
-        print(text(&health, &counts, &history, security))?;
+        print(text(
+            &health,
+            &counts,
+            &history,
+            security,
+            &Problems::deserialize(problems)?,
+        ))?;
     }
     Ok(match health.healthy {
         true => ExitCode::SUCCESS,
         false => ExitCode::FAILURE,
     })
+}
+
+/// The address of a member that says that it leads.
+async fn serving_leader(cluster: &Cluster, failure: &Failure) -> Option<String> {
+    let Failure::NoLeader { .. } = failure else {
+        return None;
+    };
+    let members = cluster.list().await.ok()?.members;
+    let statuses = futures::future::join_all(members.iter().map(|it| cluster.raw_status(it))).await;
+    let serves = |status: &Option<serde_json::Value>| {
+        status
+            .as_ref()
+            .is_some_and(|it| it["serving"] == true && it["writable"] == true)
+    };
+    members
+        .into_iter()
+        .zip(statuses)
+        .find(|it| serves(&it.1))
+        .map(|it| it.0.http)
 }
 
 /// What can be said while nobody leads.
@@ -131,7 +216,13 @@ fn slowness(id: u64, status: &serde_json::Value) -> Option<String> {
     Some(format!("master {id} is slow: {cause}"))
 }
 
-fn text(health: &Health, counts: &Counts, history: &History, security: Vec<[String; 2]>) -> String {
+fn text(
+    health: &Health,
+    counts: &Counts,
+    history: &History,
+    security: Vec<[String; 2]>,
+    listed: &Problems,
+) -> String {
     let writes = match counts.writable {
         Some(false) => NOT_COMMITTED,
         _ => "committed",
@@ -143,10 +234,11 @@ fn text(health: &Health, counts: &Counts, history: &History, security: Vec<[Stri
     ];
     if let Some(attached) = counts.agents_attached {
         let away = counts.agents_registered.saturating_sub(attached);
-        rows.push([
-            "agents".to_owned(),
-            with(attached, "attached", away, "away"),
-        ]);
+        let mut agents = with(attached, "attached", away, "away");
+        if counts.agents_unreachable > 0 {
+            agents += &format!(", {} unreachable", counts.agents_unreachable);
+        }
+        rows.push(["agents".to_owned(), agents]);
         let away = counts
             .frameworks
             .saturating_sub(counts.frameworks_connected);
@@ -164,25 +256,54 @@ fn text(health: &Health, counts: &Counts, history: &History, security: Vec<[Stri
             with(reachable, "active", unreachable, "unreachable"),
         ]);
     }
-    let problems = health
+    if !listed.services.is_empty() {
+        let counts: Vec<_> = listed
+            .services
+            .iter()
+            .map(|(status, n)| format!("{n} {status}"))
+            .collect();
+        rows.push(["services".to_owned(), counts.join(", ")]);
+    }
+    rows.extend(security);
+    let is_listed = |text: &&String| listed.problems.iter().any(|it| it.message == **text);
+    let mut problems: Vec<String> = health
         .problems
         .iter()
-        .map(|text| ["problem".to_owned(), text.clone()]);
-    let notes = health
-        .notes
+        .filter(|it| !is_listed(it))
+        .cloned()
+        .collect();
+    let others = listed
+        .problems
         .iter()
-        .map(|text| ["note".to_owned(), text.clone()]);
-    rows.extend(security);
-    let faults = counts.agent_faults.iter().map(|(fault, n_agents)| {
-        let text = format!("agents that take no new tasks because of {fault}: {n_agents}; see 'regency agents list'");
-        ["problem".to_owned(), text]
-    });
-    rows.extend(problems.chain(faults).chain(notes));
-    let state = match (health.healthy, counts.agent_faults.is_empty()) {
+        .filter(|it| !it.is_among_security_rows());
+    problems.extend(others.map(|it| format!("{} [runbook {}]", it.message, it.runbook)));
+    // A leader of an earlier release lists nothing.
+    let faults = counts
+        .agent_faults
+        .iter()
+        .filter(|_| listed.problems.is_empty());
+    problems.extend(faults.map(|(fault, n_agents)| {
+        format!("agents that take no new tasks because of {fault}: {n_agents}; see 'regency agents list'")
+    }));
+    let state = match (
+        health.healthy,
+        problems.is_empty() && listed.problems.is_empty(),
+    ) {
         (true, true) => "healthy",
-        (true, false) => "masters are healthy, agents have faults",
+        (true, false) => "masters are healthy, but there are problems",
         (false, _) => "NOT HEALTHY",
     };
+    rows.extend(
+        problems
+            .into_iter()
+            .map(|text| ["problem".to_owned(), text]),
+    );
+    rows.extend(
+        health
+            .notes
+            .iter()
+            .map(|text| ["note".to_owned(), text.clone()]),
+    );
     table(["cluster", state], rows)
 }
 
@@ -249,7 +370,7 @@ mod tests {
         let health = Health::deserialize(&answer).expect("a health");
         let counts = Counts::deserialize(&answer).expect("counts");
         let history = History::deserialize(&answer).expect("a history");
-        let text = text(&health, &counts, &history, Vec::new());
+        let text = text(&health, &counts, &history, Vec::new(), &Problems::default());
         for part in [
             "NOT HEALTHY",
             "master 2 at m2:5050, for 1m 1s",

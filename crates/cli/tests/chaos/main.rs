@@ -100,7 +100,7 @@ fn deployments_keep_their_rules_while_leaders_die() {
     let said = format!("{}{}", text(&output.stdout), text(&output.stderr));
     assert_eq!(output.status.code(), Some(0), "{said}");
     let verdicts = read(&json).verdicts;
-    for id in ["S1", "S2", "S3", "S4"] {
+    for id in ["S1", "S2", "S3", "S4", "S5", "S6"] {
         assert!(
             verdicts.iter().any(|it| it.id == id && it.holds()),
             "{id}: {said}"

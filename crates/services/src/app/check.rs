@@ -1,9 +1,25 @@
-//! Health checks and readiness checks. Agents run both kinds, whatever the protocol is called.
+//! Health checks, readiness checks and plain checks. Agents run all kinds, whatever the protocol is called.
 
 use serde::{Deserialize, Serialize};
 
 use super::App;
 use crate::error::Violations;
+
+/// Each is a loop of its own on the agent.
+const HEALTH_CHECKS_MAX: usize = 16;
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum IpProtocol {
+    #[default]
+    IPv4,
+    IPv6,
+}
+
+impl IpProtocol {
+    fn is_default(&self) -> bool {
+        *self == Self::IPv4
+    }
+}
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
@@ -34,6 +50,8 @@ pub(crate) struct HealthCheck {
     pub(crate) port: Option<u16>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) port_index: Option<usize>,
+    #[serde(skip_serializing_if = "IpProtocol::is_default")]
+    pub(crate) ip_protocol: IpProtocol,
     pub(crate) delay_seconds: u32,
     pub(crate) grace_period_seconds: u32,
     pub(crate) interval_seconds: u32,
@@ -50,6 +68,7 @@ impl Default for HealthCheck {
             path: None,
             port: None,
             port_index: None,
+            ip_protocol: IpProtocol::IPv4,
             delay_seconds: 15,
             grace_period_seconds: 300,
             interval_seconds: 60,
@@ -60,6 +79,12 @@ impl Default for HealthCheck {
 }
 
 impl HealthCheck {
+    /// Whether Marathon would make it from its own host.
+    pub(crate) fn is_external(&self) -> bool {
+        use HealthProtocol::{Http, Https, Tcp};
+        matches!(self.protocol, Http | Https | Tcp)
+    }
+
     /// The scheme of its requests, if it makes any.
     pub(crate) fn scheme(&self) -> Option<&'static str> {
         match self.protocol {
@@ -88,7 +113,7 @@ impl HealthCheck {
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct ReadinessCheck {
     pub(crate) name: String,
-    protocol: String,
+    pub(crate) protocol: String,
     pub(crate) path: String,
     pub(crate) port_name: String,
     pub(crate) interval_seconds: u32,
@@ -112,67 +137,181 @@ impl Default for ReadinessCheck {
     }
 }
 
-pub(super) fn validate(app: &App, wrong: &mut Violations) {
-    let ports = app.ports();
-    for (path, n) in [
-        ("/healthChecks", app.health_checks.len()),
-        ("/readinessChecks", app.readiness_checks.len()),
-    ] {
-        if n > 1 {
-            wrong.add(
-                path,
-                format!("has {n} checks; an agent runs one of this kind for each task"),
-            );
+impl ReadinessCheck {
+    pub(super) fn complete(&mut self) {
+        if self.http_status_codes_for_ready.is_empty() {
+            self.http_status_codes_for_ready = Self::default().http_status_codes_for_ready;
         }
     }
-    if let Some(check) = app.health_checks.first() {
+}
+
+/// A check whose result is only shown.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(crate) struct Check {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) http: Option<CheckTarget>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    tcp: Option<CheckTarget>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) exec: Option<CheckExec>,
+    pub(crate) delay_seconds: u32,
+    pub(crate) interval_seconds: u32,
+    pub(crate) timeout_seconds: u32,
+}
+
+impl Default for Check {
+    fn default() -> Self {
+        Self {
+            http: None,
+            tcp: None,
+            exec: None,
+            delay_seconds: 15,
+            interval_seconds: 60,
+            timeout_seconds: 20,
+        }
+    }
+}
+
+impl Check {
+    pub(crate) fn target(&self) -> Option<&CheckTarget> {
+        self.http.as_ref().or(self.tcp.as_ref())
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct CheckTarget {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) port: Option<u16>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) port_index: Option<usize>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) path: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) scheme: Option<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct CheckExec {
+    pub(crate) command: CheckCommand,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct CheckCommand {
+    pub(crate) shell: String,
+}
+
+pub(super) fn validate(app: &App, wrong: &mut Violations) {
+    for (path, n, max) in [
+        ("/healthChecks", app.health_checks.len(), HEALTH_CHECKS_MAX),
+        ("/readinessChecks", app.readiness_checks.len(), 1),
+    ] {
+        if n > max {
+            wrong.add(path, format!("has {n} checks; the limit is {max}"));
+        }
+    }
+    for (n, check) in app.health_checks.iter().enumerate() {
         let mut add =
-            |field, message: &str| wrong.add(format!("/healthChecks(0)/{field}"), message);
-        let is_command = check.protocol == HealthProtocol::Command;
-        if is_command != check.command.is_some() {
-            add(
-                "command",
-                "is required for the protocol COMMAND, and allowed for no other",
-            );
-        }
-        match (check.port, check.port_index) {
-            _ if is_command => {}
-            (Some(0), _) => add("port", "must be 1 or more"),
-            (None, Some(index)) if index >= ports.len() => {
-                add(
-                    "portIndex",
-                    &format!("is {index}, but the app has {} port(s)", ports.len()),
-                );
-            }
-            _ => {}
-        }
-        if check.interval_seconds == 0 {
-            add("intervalSeconds", "must be 1 or more");
-        }
+            |field: &str, message: &str| wrong.add(format!("/healthChecks({n})/{field}"), message);
+        validate_health(app, check, &mut add);
     }
     if let Some(check) = app.readiness_checks.first() {
         let mut add =
-            |field, message: &str| wrong.add(format!("/readinessChecks(0)/{field}"), message);
-        if check.protocol != "HTTP" {
-            add(
-                "protocol",
-                &format!("is '{}'; only HTTP is supported", check.protocol),
-            );
+            |field: &str, message: &str| wrong.add(format!("/readinessChecks(0)/{field}"), message);
+        validate_request(
+            Some(&check.protocol),
+            Some(&check.path),
+            "protocol",
+            &mut add,
+        );
+        if !app
+            .ports()
+            .iter()
+            .any(|it| it.name == Some(&check.port_name))
+        {
+            let message = format!("the app has no port named '{}'", check.port_name);
+            add("portName", &message);
         }
-        if !ports.iter().any(|port| port.name == Some(&check.port_name)) {
-            add(
-                "portName",
-                &format!("the app has no port named '{}'", check.port_name),
-            );
+        validate_interval(check.interval_seconds, &mut add);
+    }
+    if let Some(check) = &app.check {
+        validate_plain(app, check, wrong);
+    }
+}
+
+type Report<'a> = &'a mut dyn FnMut(&str, &str);
+
+fn validate_health(app: &App, check: &HealthCheck, add: Report<'_>) {
+    let is_command = check.protocol == HealthProtocol::Command;
+    if is_command != check.command.is_some() {
+        let message = "is required for the protocol COMMAND, and allowed for no other";
+        add("command", message);
+    }
+    if !is_command {
+        validate_port(app, check.port, check.port_index, add);
+    }
+    if check.ip_protocol == IpProtocol::IPv6 && (is_command || check.is_external()) {
+        let message = "IPv6 needs the protocol MESOS_HTTP, MESOS_HTTPS or MESOS_TCP";
+        add("ipProtocol", message);
+    }
+    validate_interval(check.interval_seconds, add);
+}
+
+fn validate_plain(app: &App, check: &Check, wrong: &mut Violations) {
+    let kinds = [
+        check.http.is_some(),
+        check.tcp.is_some(),
+        check.exec.is_some(),
+    ];
+    if kinds.iter().filter(|it| **it).count() != 1 {
+        return wrong.add("/check", "needs exactly one of 'http', 'tcp' and 'exec'");
+    }
+    if !app.readiness_checks.is_empty() {
+        wrong.add(
+            "/check",
+            "an agent runs either this or readinessChecks; remove one",
+        );
+    }
+    if let Some(target) = check.target() {
+        let kind = if check.http.is_some() { "http" } else { "tcp" };
+        let mut add =
+            |field: &str, message: &str| wrong.add(format!("/check/{kind}/{field}"), message);
+        validate_port(app, target.port, target.port_index.or(Some(0)), &mut add);
+        validate_request(
+            target.scheme.as_ref(),
+            target.path.as_ref(),
+            "scheme",
+            &mut add,
+        );
+    }
+    let mut add = |field: &str, message: &str| wrong.add(format!("/check/{field}"), message);
+    validate_interval(check.interval_seconds, &mut add);
+}
+
+fn validate_port(app: &App, port: Option<u16>, index: Option<usize>, add: Report<'_>) {
+    let n_ports = app.ports().len();
+    match (port, index) {
+        (Some(0), _) => add("port", "must be 1 or more"),
+        (None, Some(index)) if index >= n_ports => {
+            let message = format!("is {index}, but the app has {n_ports} port(s)");
+            add("portIndex", &message);
         }
-        if !check.path.starts_with('/') {
-            add("path", &format!("'{}' must begin with a slash", check.path));
-        }
-        if check.http_status_codes_for_ready.is_empty() {
-            add("httpStatusCodesForReady", "must not be empty");
-        }
-        if check.interval_seconds == 0 {
-            add("intervalSeconds", "must be 1 or more");
-        }
+        _ => {}
+    }
+}
+
+fn validate_request(scheme: Option<&String>, path: Option<&String>, field: &str, add: Report<'_>) {
+    if let Some(scheme) = scheme.filter(|it| !matches!(it.as_str(), "HTTP" | "HTTPS")) {
+        add(field, &format!("is '{scheme}'; expected HTTP or HTTPS"));
+    }
+    if let Some(path) = path.filter(|it| !it.starts_with('/')) {
+        add("path", &format!("'{path}' must begin with a slash"));
+    }
+}
+
+fn validate_interval(seconds: u32, add: Report<'_>) {
+    if seconds == 0 {
+        add("intervalSeconds", "must be 1 or more");
     }
 }

@@ -125,12 +125,6 @@ pub(super) fn validate(app: &App, wrong: &mut Violations) {
     if app.networks.len() > 1 {
         wrong.add("/networks", "a container can join one network only");
     }
-    if app.network_mode() != NetworkMode::Host && app.image().is_none() {
-        wrong.add(
-            "/networks(0)/mode",
-            "must be 'host' without a Docker container",
-        );
-    }
     if app
         .networks
         .first()
@@ -138,7 +132,7 @@ pub(super) fn validate(app: &App, wrong: &mut Violations) {
     {
         wrong.add(
             "/networks(0)/name",
-            "is required for the mode 'container', and allowed for no other",
+            "is required for the mode 'container', unless the masters have --default-network-name, and allowed for no other",
         );
     }
     let Some(container) = &app.container else {

@@ -7,7 +7,7 @@ use crate::Error;
 use crate::error::{Violations, typed};
 
 /// Fields that are refused unless they are empty. `*` stands for each member or element.
-const UNSUPPORTED: [(&str, &str); 14] = [
+const UNSUPPORTED: [(&str, &str); 11] = [
     (
         "secrets",
         "secrets need a plugin, and plugins are not supported",
@@ -43,18 +43,9 @@ const UNSUPPORTED: [(&str, &str); 14] = [
     ("container/appc", "appc images are not supported"),
     ("container/linuxInfo", "is not supported"),
     (
-        "ipAddress/discovery/ports",
-        "is not supported; use container.portMappings",
-    ),
-    (
-        "check",
-        "is not supported; use healthChecks or readinessChecks",
-    ),
-    (
         "storeUrls",
         "the artifact store is not supported; use fetch",
     ),
-    ("tty", "terminals are not supported"),
 ];
 
 pub(super) fn refuse_unsupported(app: &Value) -> Result<(), Error> {
@@ -120,21 +111,45 @@ pub(super) fn translate(app: &mut Map<String, Value>) -> Result<(), Error> {
             ports.iter().map(|port| json!({"port": port})).collect(),
         );
     }
-    let name = app
-        .remove("ipAddress")
-        .and_then(|it| it.get("networkName").cloned());
-    let mut network = None;
+    let address = app.remove("ipAddress");
+    let mut mode = None;
     if let Some(Value::Object(container)) = app.get_mut("container")
         && let Some(Value::Object(docker)) = container.get_mut("docker")
     {
-        network = docker.remove("network");
+        mode = docker.remove("network");
         if let Some(mappings) = docker.remove("portMappings").filter(|it| !is_empty(it)) {
             fill(container, "portMappings", mappings);
         }
     }
-    let network = match network {
-        None if name.is_none() => return Ok(()),
-        Some(mode) if mode == "HOST" => json!({"mode": "host"}),
+    if let Some(Value::Array(ports)) = address
+        .as_ref()
+        .and_then(|it| it.pointer("/discovery/ports"))
+        && !ports.is_empty()
+        && let Value::Object(container) = app.entry("container").or_insert(json!({"type": "MESOS"}))
+    {
+        let mappings = ports.iter().map(|port| {
+            let mut mapping = port.as_object().cloned().unwrap_or_default();
+            let number = mapping.remove("number");
+            mapping.extend(number.map(|it| ("containerPort".to_owned(), it)));
+            Value::Object(mapping)
+        });
+        fill(container, "portMappings", mappings.collect());
+    }
+    if let Some(network) = network(mode, address)? {
+        fill(app, "networks", json!([network]));
+    }
+    Ok(())
+}
+
+/// What `docker.network` and `ipAddress` ask for (`NetworkTranslation` in Marathon's `AppNormalization.scala`).
+fn network(mode: Option<Value>, address: Option<Value>) -> Result<Option<Value>, Error> {
+    if mode.is_none() && address.is_none() {
+        return Ok(None);
+    }
+    let address = address.unwrap_or_default();
+    let name = &address["networkName"];
+    let mut network = match mode {
+        Some(mode) if mode == "HOST" => return Ok(Some(json!({"mode": "host"}))),
         Some(mode) if mode == "BRIDGE" => json!({"mode": "container/bridge"}),
         Some(mode) if mode != "USER" => {
             return Err(Error::invalid(
@@ -142,14 +157,13 @@ pub(super) fn translate(app: &mut Map<String, Value>) -> Result<(), Error> {
                 format!("is {mode}; expected HOST, BRIDGE or USER"),
             ));
         }
+        None if name == "mesos-bridge" => json!({"mode": "container/bridge"}),
         _ => json!({"mode": "container", "name": name}),
     };
-    if network["mode"] != "host" {
-        // Definitions of that time repeat the service ports of their mappings here.
-        app.remove("portDefinitions");
+    if let Some(labels) = address.get("labels") {
+        network["labels"] = labels.clone();
     }
-    fill(app, "networks", json!([network]));
-    Ok(())
+    Ok(Some(network))
 }
 
 fn fill(object: &mut Map<String, Value>, key: &str, value: Value) {

@@ -8,6 +8,7 @@ mod container;
 mod legacy;
 mod port;
 mod read;
+pub mod schema;
 #[cfg(test)]
 mod tests;
 mod validate;
@@ -16,14 +17,18 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-pub(crate) use self::check::{HealthCheck, HealthProtocol, ReadinessCheck};
+pub(crate) use self::check::{Check, HealthCheck, IpProtocol, ReadinessCheck};
 pub(crate) use self::container::{Container, Containerizer, Docker, Mode, Network, NetworkMode};
 use self::port::PortDefinition;
 pub use self::port::SERVICE_PORTS;
+pub use self::read::Defaults;
 pub(crate) use self::read::{object, read};
 use crate::{PathId, RunAs, framework};
 
 pub(crate) type Labels = BTreeMap<String, String>;
+
+/// Marks an app of which only one instance may run (`Apps.LabelSingleInstanceApp` of Marathon).
+const SINGLE_INSTANCE_LABEL: &str = "MARATHON_SINGLE_INSTANCE_APP";
 
 /// What to run, how often and where.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -73,6 +78,10 @@ pub struct App {
     pub(crate) require_ports: bool,
     pub(crate) health_checks: Vec<HealthCheck>,
     pub(crate) readiness_checks: Vec<ReadinessCheck>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) check: Option<Check>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) tty: bool,
     pub(crate) backoff_seconds: f64,
     pub(crate) backoff_factor: f64,
     pub(crate) max_launch_delay_seconds: f64,
@@ -110,6 +119,8 @@ impl Default for App {
             require_ports: false,
             health_checks: Vec::new(),
             readiness_checks: Vec::new(),
+            check: None,
+            tty: false,
             backoff_seconds: 1.0,
             backoff_factor: 1.15,
             max_launch_delay_seconds: 300.0,
@@ -142,8 +153,50 @@ impl App {
             }
     }
 
+    /// Whether two of its instances must never run together.
+    pub(crate) fn is_single_instance(&self) -> bool {
+        let label = self.labels.get(SINGLE_INSTANCE_LABEL);
+        self.instances <= 1 && label.is_some_and(|it| it == "true")
+    }
+
+    /// When unreachable instances are replaced; `None` for never. The only instance of an app may still be
+    /// running, so it is waited for unless the app names a time.
+    pub(crate) fn unreachable_timeouts(&self) -> Option<Timeouts> {
+        match self.unreachable_strategy {
+            UnreachableStrategy::After(after) => {
+                (after != Timeouts::default() || !self.is_single_instance()).then_some(after)
+            }
+            UnreachableStrategy::Disabled => None,
+        }
+    }
+
+    /// Why no instance can be launched, although Marathon takes the definition. Such an app is stored, so that
+    /// one of them does not hold up the move of a whole cluster.
+    #[must_use]
+    pub fn unsupported(&self) -> Option<&'static str> {
+        let container = self.container.as_ref();
+        let docker = container.and_then(|it| it.docker.as_ref());
+        let mut parameters = docker.iter().flat_map(|it| &it.parameters);
+        if parameters.any(|it| it.key == "name") {
+            Some("the agent names containers, as in Mesos; remove the Docker parameter 'name'")
+        } else if self.tty && container.is_none_or(|it| it.r#type != Containerizer::Docker) {
+            // Mesos' Docker containerizer does not read `tty_info`.
+            Some("tasks get no terminal; remove 'tty'")
+        } else if self.network_mode() != NetworkMode::Host && docker.is_none() {
+            Some("only containers with an image get a network of their own; use the mode 'host'")
+        } else {
+            None
+        }
+    }
+
     /// The bounds of an upgrade. They always leave room to replace one instance.
     pub(crate) fn capacity(&self) -> Capacity {
+        if self.is_single_instance() {
+            return Capacity {
+                healthy_min: 0,
+                active_max: 1,
+            };
+        }
         let strategy = &self.upgrade_strategy;
         let healthy_min = times(self.instances, strategy.minimum_health_capacity).ceil() as usize;
         let extra = times(self.instances, strategy.maximum_over_capacity).floor() as usize;

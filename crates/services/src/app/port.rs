@@ -101,30 +101,41 @@ impl App {
         self.ports().iter().map(|port| port.service).collect()
     }
 
-    /// Gives an app that says nothing of ports one, where the network has ports on the agent.
+    /// Leaves the kind of ports that the network has, as `forDeprecated` in Marathon's `AppNormalization.scala`
+    /// does. An app that says nothing of ports gets one, where the network has ports on the agent.
     pub(super) fn complete_ports(&mut self) {
-        let name = Some("default".to_owned());
-        match (self.network_mode(), &mut self.container) {
-            (NetworkMode::Host, _) => {
-                self.port_definitions.get_or_insert_with(|| {
-                    vec![PortDefinition {
-                        name,
-                        ..PortDefinition::default()
-                    }]
-                });
+        let (mode, name) = (self.network_mode(), Some("default".to_owned()));
+        if mode == NetworkMode::Host {
+            if let Some(container) = &mut self.container {
+                container.port_mappings.take_if(|it| !it.is_empty());
             }
-            (NetworkMode::Bridge, Some(container)) => {
-                let default = || {
-                    vec![PortMapping {
-                        name,
-                        ..PortMapping::default()
-                    }]
-                };
-                for mapping in container.port_mappings.get_or_insert_with(default) {
-                    mapping.host_port.get_or_insert(0);
-                }
+            let default = PortDefinition {
+                name,
+                ..PortDefinition::default()
+            };
+            self.port_definitions.get_or_insert(vec![default]);
+            return;
+        }
+        let n_defined = self.port_definitions.take().map_or(0, |it| it.len());
+        let Some(container) = &mut self.container else {
+            return;
+        };
+        let any = PortMapping {
+            host_port: Some(0),
+            ..PortMapping::default()
+        };
+        if mode == NetworkMode::Bridge {
+            let default = vec![PortMapping {
+                name,
+                ..any.clone()
+            }];
+            for mapping in container.port_mappings.get_or_insert(default) {
+                mapping.host_port.get_or_insert(0);
             }
-            _ => {}
+        }
+        if container.port_mappings.iter().flatten().count() < n_defined {
+            let mappings = container.port_mappings.get_or_insert_default();
+            mappings.resize(n_defined, any);
         }
     }
 
@@ -164,18 +175,6 @@ impl App {
 
 pub(super) fn validate(app: &App, wrong: &mut Violations) {
     let on_host = app.network_mode() == NetworkMode::Host;
-    if on_host && app.port_mappings().next().is_some() {
-        return wrong.add(
-            "/container/portMappings",
-            "need a network of the mode 'container/bridge' or 'container'",
-        );
-    }
-    if !on_host && app.port_definitions.iter().flatten().next().is_some() {
-        return wrong.add(
-            "/portDefinitions",
-            "are for the network of the host; use container.portMappings",
-        );
-    }
     let list = if on_host {
         "/portDefinitions"
     } else {
@@ -200,12 +199,6 @@ pub(super) fn validate(app: &App, wrong: &mut Violations) {
         };
         if number != 0 && !port.protocols.iter().all(|it| numbers.insert((number, it))) {
             add("", &format!("port {number} is used twice"));
-        }
-        if on_host && app.require_ports && number == 0 {
-            add("/port", "must not be 0 with requirePorts");
-        }
-        if port.host.is_none() && port.container == 0 {
-            add("/containerPort", "must not be 0 without a hostPort");
         }
     }
 }

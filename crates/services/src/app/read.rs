@@ -3,7 +3,8 @@
 use serde_json::{Map, Value, json};
 
 use super::{
-    App, Network, NetworkMode, Timeouts, UnreachableStrategy, UpgradeStrategy, legacy, validate,
+    App, Network, NetworkMode, Timeouts, UnreachableStrategy, UpgradeStrategy, legacy, schema,
+    validate,
 };
 use crate::error::{Violations, typed};
 use crate::{Error, PathId};
@@ -20,6 +21,15 @@ const OPTIONAL: [&str; 9] = [
     "taskKillGracePeriodSeconds",
     "user",
 ];
+
+/// What the masters' flags give to apps that do not say.
+#[derive(Debug, Clone, Copy)]
+pub struct Defaults<'a> {
+    /// Their role.
+    pub role: &'a str,
+    /// The name of a network of the mode `container`.
+    pub network: Option<&'a str>,
+}
 
 /// The members of an object. A null is the same as an absent member, and 2.0 the same as 2.
 pub(crate) fn object(value: &Value) -> Result<Map<String, Value>, Error> {
@@ -52,9 +62,11 @@ pub(crate) fn read(
     group: &PathId,
     body: &Value,
     base: Option<&App>,
-    default_role: &str,
+    defaults: Defaults<'_>,
 ) -> Result<App, Error> {
-    let mut given = object(body)?;
+    let mut spelled = body.clone();
+    schema::APP.spell_words(&mut spelled);
+    let mut given = object(&spelled)?;
     legacy::refuse_unsupported(body)?;
     legacy::translate(&mut given)?;
     given.insert("id".to_owned(), json!(id));
@@ -77,13 +89,18 @@ pub(crate) fn read(
             .filter(|it| it.is_number())
             .for_each(|it| *it = it.to_string().into());
     }
-    let mut merged = base.map_or_else(|| json!({"role": default_role}), |base| json!(base));
+    let mut merged = base.map_or_else(|| json!({"role": defaults.role}), |base| json!(base));
     for (key, value) in &given {
         merged[key] = value.clone();
     }
     let mut app: App = typed(&merged)?;
     if app.network_mode() != NetworkMode::Host && !given.contains_key("portDefinitions") {
         app.port_definitions = None;
+    }
+    for network in &mut app.networks {
+        if network.mode == NetworkMode::Container && network.name.is_none() {
+            network.name = defaults.network.map(str::to_owned);
+        }
     }
     complete(&mut app, &merged);
     let mut wrong = Violations::default();
@@ -108,9 +125,15 @@ fn complete(app: &mut App, given: &Value) {
     app.health_checks
         .iter_mut()
         .for_each(super::HealthCheck::complete);
-    if app.is_resident() && given.get("upgradeStrategy").is_none() {
+    app.readiness_checks
+        .iter_mut()
+        .for_each(super::ReadinessCheck::complete);
+    for operator in app.constraints.iter_mut().filter_map(|it| it.get_mut(1)) {
+        operator.make_ascii_uppercase();
+    }
+    if (app.is_resident() || app.is_single_instance()) && given.get("upgradeStrategy").is_none() {
         app.upgrade_strategy = UpgradeStrategy {
-            minimum_health_capacity: 0.5,
+            minimum_health_capacity: if app.is_single_instance() { 0.0 } else { 0.5 },
             maximum_over_capacity: 0.0,
         };
     }

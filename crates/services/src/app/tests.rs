@@ -8,7 +8,16 @@ fn app(mut body: Value) -> Result<App, Error> {
         body["cmd"] = "sleep 1".into();
     }
     let id = PathId::new("/shop/web").unwrap();
-    read(&id, &id.parent(), &body, None, "*")
+    read(
+        &id,
+        &id.parent(),
+        &body,
+        None,
+        Defaults {
+            role: "*",
+            network: None,
+        },
+    )
 }
 
 #[test]
@@ -96,10 +105,16 @@ fn each_mistake_is_refused_with_its_path() {
             "reserved",
         ),
         (
-            json!({"networks": [{"mode": "container/bridge"}]}),
+            json!({"ipAddress": {}}),
             422,
-            "/networks(0)/mode",
-            "Docker",
+            "/networks(0)/name",
+            "--default-network-name",
+        ),
+        (
+            json!({"instances": 2, "labels": {"MARATHON_SINGLE_INSTANCE_APP": "true"}}),
+            422,
+            "/instances",
+            "expected 0 or 1",
         ),
         (
             json!({"env": {"KEY": {"secret": "s"}}}),
@@ -152,6 +167,51 @@ fn older_fields_mean_the_same_as_newer_ones() {
         "container": {"docker": {"image": "web"}, "portMappings": mappings},
     });
     assert_eq!(app(older).unwrap(), app(newer).unwrap());
+}
+
+#[test]
+fn definitions_are_normalized_as_in_marathon() {
+    let docker = |network: &str, mappings: Value| json!({"docker": {"image": "web", "network": network, "portMappings": mappings}});
+    let one = json!([{"containerPort": 80, "protocol": "TCP"}]);
+    for (body, pointer, expected) in [
+        (
+            json!({"container": docker("bridge", one.clone())}),
+            "/container/portMappings/0/protocol",
+            json!("tcp"),
+        ),
+        (
+            json!({"container": docker("host", one.clone())}),
+            "/container/portMappings",
+            Value::Null,
+        ),
+        (
+            json!({"container": docker("BRIDGE", one), "ports": [0, 0]}),
+            "/container/portMappings/1/hostPort",
+            json!(0),
+        ),
+        (
+            json!({"constraints": [["hostname", "unique"]]}),
+            "/constraints/0/1",
+            json!("UNIQUE"),
+        ),
+        (
+            json!({"healthChecks": [{}, {"protocol": "mesos_tcp", "ipProtocol": "ipv6"}]}),
+            "/healthChecks/1/ipProtocol",
+            json!("IPv6"),
+        ),
+        (
+            json!({"ipAddress": {"networkName": "blue", "labels": {"a": "b"}}}),
+            "/networks",
+            json!([{"mode": "container", "name": "blue", "labels": {"a": "b"}}]),
+        ),
+    ] {
+        let json = json!(app(body).unwrap());
+        assert_eq!(
+            json.pointer(pointer).unwrap_or_default(),
+            &expected,
+            "{pointer}"
+        );
+    }
 }
 
 #[test]

@@ -4,7 +4,7 @@ use prost::Message as _;
 use regency_resources::{Milli, role};
 use regency_wire::validate;
 
-use super::{App, Limit, UnreachableStrategy, check, container, port};
+use super::{App, Limit, SINGLE_INSTANCE_LABEL, UnreachableStrategy, check, container, port};
 use crate::constraint::Constraint;
 use crate::error::Violations;
 use crate::{Error, task_info};
@@ -15,6 +15,7 @@ const CONSTRAINTS_MAX: usize = 32;
 pub(super) fn app(app: &App, wrong: &mut Violations) {
     command(app, wrong);
     numbers(app, wrong);
+    single_instance(app, wrong);
     placement(app, wrong);
     container::validate(app, wrong);
     port::validate(app, wrong);
@@ -123,6 +124,15 @@ fn numbers(app: &App, wrong: &mut Violations) {
     }
 }
 
+fn single_instance(app: &App, wrong: &mut Violations) {
+    let label = app.labels.get(SINGLE_INSTANCE_LABEL);
+    if label.is_some_and(|it| it == "true") && app.instances > 1 {
+        let n = app.instances;
+        let message = format!("got {n}, expected 0 or 1 with the label {SINGLE_INSTANCE_LABEL}");
+        wrong.add("/instances", message);
+    }
+}
+
 fn placement(app: &App, wrong: &mut Violations) {
     if let Err(error) = role::validate(&app.role) {
         wrong.add("/role", error);
@@ -130,7 +140,7 @@ fn placement(app: &App, wrong: &mut Violations) {
     if app.is_resident() && app.role == role::DEFAULT {
         wrong.add(
             "/role",
-            "persistent volumes are reserved for a role; name one other than '*'",
+            "persistent volumes are reserved for a role; name one other than '*' here, or for all apps with --service-role on the masters",
         );
     }
     for accepted in &app.accepted_resource_roles {
@@ -138,7 +148,7 @@ fn placement(app: &App, wrong: &mut Violations) {
             wrong.add(
                 "/acceptedResourceRoles",
                 format!(
-                    "resources of '{accepted}' are not offered to the role '{}'; set 'role' too",
+                    "resources of '{accepted}' are not offered to the role '{}'; set 'role' too, or start the masters with --service-role {accepted}",
                     app.role
                 ),
             );
@@ -163,7 +173,11 @@ fn placement(app: &App, wrong: &mut Violations) {
 /// Refuses now what the masters would refuse at each launch.
 pub(super) fn task(app: &App) -> Result<(), Error> {
     let task = task_info::sample(app);
-    if let Some(container) = &task.container {
+    if let Some(container) = task
+        .container
+        .as_ref()
+        .filter(|_| app.unsupported().is_none())
+    {
         validate::container::container(container)
             .map_err(|why| Error::invalid("/container", why))?;
     }

@@ -2,13 +2,16 @@
 
 use std::sync::Arc;
 
+use imbl::OrdSet;
 use regency_state::model::{Agent, Document, Task};
 use regency_state::{Difference, State};
+use regency_types::{TaskId, WallTime};
 use serde::de::DeserializeOwned;
 
 use super::{Catalog, Group};
 use crate::constraint::Host;
 use crate::document::{self, Key};
+use crate::instance::WARM_UP_MS;
 use crate::service::{Cache, Revision};
 use crate::volume::VolumeSet;
 use crate::{Definition, Deployment, Instance, PathId, Service, framework};
@@ -32,6 +35,38 @@ impl Catalog {
         state
             .tasks_since(&before)
             .for_each(|it| self.task_changed(it));
+        self.end_warm_ups();
+    }
+
+    /// By the clock in the newest entry, so that all masters agree. That of a new leader may be behind.
+    fn end_warm_ups(&mut self) {
+        let now = self.state.wall();
+        let is_due = |it: &&(WallTime, TaskId)| now.0.abs_diff(it.0.0) >= WARM_UP_MS;
+        let next = |all: &OrdSet<_>| {
+            all.get_min()
+                .filter(is_due)
+                .or(all.get_max().filter(is_due))
+                .cloned()
+        };
+        while let Some((since, id)) = next(&self.warming) {
+            self.warming.remove(&(since, id.clone()));
+            if let Some(instance) = self.instances.get(&id) {
+                self.put_instance(Arc::new(Instance {
+                    is_warm: true,
+                    ..Instance::clone(instance)
+                }));
+            }
+        }
+    }
+
+    fn put_instance(&mut self, instance: Arc<Instance>) {
+        let id = instance.id().clone();
+        self.warming
+            .extend(instance.warming_since().map(|since| (since, id.clone())));
+        self.edit(instance.app(), |service| {
+            drop(service.instances.insert(id.clone(), Arc::clone(&instance)))
+        });
+        self.instances.insert(id, instance);
     }
 
     /// Changes a service, which exists as long as anything is known of it.
@@ -152,11 +187,11 @@ impl Catalog {
             false => self.unacknowledged.remove(key),
         };
         let id = &key.task;
+        if let Some(since) = self.instances.get(id).and_then(|it| it.warming_since()) {
+            self.warming.remove(&(since, id.clone()));
+        }
         if let Some(instance) = after.and_then(|task| self.instance_of(task)) {
-            self.edit(instance.app(), |service| {
-                drop(service.instances.insert(id.clone(), Arc::clone(&instance)))
-            });
-            self.instances.insert(id.clone(), instance);
+            self.put_instance(instance);
         } else if let Some(instance) = self.instances.remove(id) {
             self.edit(instance.app(), |service| drop(service.instances.remove(id)));
         }
@@ -178,11 +213,19 @@ impl Catalog {
             .take_while(is_new)
             .collect();
         for task in completed.into_iter().rev() {
-            if let Some(failed) = self.instance_of(task).filter(|it| it.has_failed()) {
-                self.edit(failed.app(), |service| {
-                    service.last_failure = Some(Arc::clone(&failed))
-                });
-            }
+            let ended = self.instance_of(task);
+            let Some(ended) = ended.filter(|it| it.has_failed() || it.has_crashed()) else {
+                continue;
+            };
+            self.edit(ended.app(), |service| {
+                if ended.has_failed() {
+                    service.last_failure = Some(Arc::clone(&ended));
+                }
+                let config = service.definition().map(|it| it.config);
+                if ended.has_crashed() && config == Some(ended.marks.config) {
+                    service.failures.add(&ended);
+                }
+            });
         }
     }
 }

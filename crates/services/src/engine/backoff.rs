@@ -57,7 +57,9 @@ impl Backoffs {
             let ended = service
                 .instances
                 .values()
-                .filter(|it| it.has_failed() || it.state() == TaskState::Finished);
+                .filter(|it| it.has_failed() || it.state() == TaskState::Finished)
+                // Its health check has waited already (`limitWorthy` in Marathon's `NotifyRateLimiterStepImpl`).
+                .filter(|it| it.state() != TaskState::Killed);
             for instance in ended {
                 let Some(definition) = service
                     .versions()

@@ -12,7 +12,7 @@ use crate::{Catalog, Deployment, End, PathId, Service, Version};
 
 /// Size of the versions of one app: of a large app fewer are kept.
 const HISTORY_BYTES_MAX: usize = 1024 * 1024;
-/// Deleted apps whose versions are kept, for the rollback of their groups.
+/// Deletions whose apps keep their versions, for the rollback of their groups.
 const DELETED_MAX: usize = 100;
 
 /// As much as one entry holds; the next round does the rest.
@@ -42,7 +42,7 @@ pub(super) fn writes(inputs: Inputs<'_>) -> Vec<DocumentWrite> {
     let versions = versions.map(|(version, id)| Key::App(id.clone(), version).remove(state));
     let all: Vec<_> = deployments
         .chain(versions)
-        .take(bounds::DOCUMENT_WRITES_MAX)
+        .take(bounds::DocumentLimits::FIRST.writes)
         .collect();
     let first = portions(all, PortionMax::of_items(usize::MAX), document::size)
         .into_iter()
@@ -76,7 +76,8 @@ fn expired_versions(catalog: &Catalog, versions_max: usize) -> BTreeSet<(Version
         }
     }
     deleted.sort_by_key(|(version, _)| *version);
-    for (_, service) in deleted.into_iter().rev().skip(deleted_max) {
+    let deletions = deleted.chunk_by(|a, b| a.0 == b.0).rev();
+    for (_, service) in deletions.skip(deleted_max).flatten() {
         expired.extend(
             service
                 .history

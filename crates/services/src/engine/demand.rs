@@ -7,10 +7,9 @@ use regency_state::model::AgentPhase;
 use regency_types::{ClusterTime, DurationMs, TaskId, WallTime};
 
 use super::{Inputs, rollout};
-use crate::app::UnreachableStrategy;
 use crate::instance::instance_of;
 use crate::volume::VolumeSet;
-use crate::{Action, Catalog, Change, Definition, Instance, PathId, Service};
+use crate::{AcceptedRoles, Action, Catalog, Change, Definition, Instance, PathId, Service};
 
 /// Instances that an app lacks.
 #[derive(Debug, Clone)]
@@ -23,6 +22,7 @@ pub struct Demand {
     pub since: WallTime,
     /// Why no offer is looked at.
     pub hold: Option<Hold>,
+    pub(crate) default_roles: AcceptedRoles,
     pub(crate) idle_volumes: Vec<Arc<VolumeSet>>,
     /// How many instances may get new volumes.
     pub(crate) n_new_volumes: usize,
@@ -88,11 +88,13 @@ impl<'a> Orders<'a> {
     }
 }
 
-/// The instances of an app that are to be killed, and those that it lacks.
+/// The instances of an app that are to be killed, and those that it lacks. Only instances of which `is_confirmed`
+/// holds can stand in for one that is killed.
 pub(super) fn of<'a>(
     inputs: Inputs<'_>,
     orders: &Orders<'_>,
     service: &'a Service,
+    is_confirmed: &dyn Fn(&Instance) -> bool,
 ) -> (Vec<&'a Instance>, Option<Demand>) {
     let named = orders.kills.get(&service.id);
     let active = service
@@ -109,7 +111,7 @@ pub(super) fn of<'a>(
         }
         return (kills, None);
     };
-    if let UnreachableStrategy::After(after) = newest.app.unreachable_strategy {
+    if let Some(after) = newest.app.unreachable_timeouts() {
         kills.extend(active.extract_if(.., |it| {
             is_unreachable_for(inputs, it, after.expunge_after_seconds)
         }));
@@ -123,6 +125,7 @@ pub(super) fn of<'a>(
             count,
             since: inputs.wall,
             hold,
+            default_roles: inputs.default_roles,
             idle_volumes: service.idle_volumes().filter(usable).cloned().collect(),
             n_new_volumes: (definition.app.instances as usize).saturating_sub(n_volumes),
         })
@@ -141,7 +144,11 @@ pub(super) fn of<'a>(
             let wanted = before.app.instances.min(newest.app.instances) as usize;
             demand(
                 before,
-                wanted.saturating_sub(active.len()),
+                wanted.saturating_sub(active.len()).min(rollout::room(
+                    &before.app,
+                    service,
+                    &active,
+                )),
                 refusal(inputs, before),
             )
         });
@@ -157,7 +164,8 @@ pub(super) fn of<'a>(
         // Nothing is killed that could not be replaced.
         return (kills, demand(newest, n_lacking, Some(hold)));
     }
-    let step = rollout::step(newest, active, inputs.is_attached);
+    let room = rollout::room(&newest.app, service, &active);
+    let step = rollout::step(newest, active, room, is_confirmed);
     kills.extend(step.kills);
     (kills, demand(newest, step.n_launches, None))
 }
@@ -165,6 +173,7 @@ pub(super) fn of<'a>(
 fn refusal(inputs: Inputs<'_>, definition: &Definition) -> Option<Hold> {
     let invalid = definition.constraints().err().cloned();
     invalid
+        .or_else(|| definition.app.unsupported().map(str::to_owned))
         .or_else(|| (inputs.authorize)(definition).err())
         .map(Hold::Refused)
 }

@@ -24,7 +24,8 @@ pub use self::call::{Accept, Call};
 use self::demand::Orders;
 pub use self::demand::{Demand, Hold};
 use self::placement::Placement;
-use crate::{Catalog, Definition, PathId, Service, framework};
+use crate::instance::WARM_UP_MS;
+use crate::{AcceptedRoles, Catalog, Definition, Instance, PathId, Service, framework};
 
 /// Launches, kills and acknowledgements in one round, each. It bounds the proposals in flight, and so how
 /// long the writes of others wait behind them.
@@ -41,11 +42,13 @@ pub struct Inputs<'a> {
     pub authorize: &'a dyn Fn(&Definition) -> Result<(), String>,
     /// The region of the masters.
     pub region: Option<&'a str>,
+    /// What apps take that name no `acceptedResourceRoles`.
+    pub default_roles: AcceptedRoles,
     /// How many versions of an app are kept.
     pub versions_max: usize,
     /// Cluster time.
     pub now: ClusterTime,
-    /// The wall clock, for display.
+    /// The wall clock, as the next entry will have it.
     pub wall: WallTime,
 }
 
@@ -56,13 +59,15 @@ pub struct Round {
     pub calls: Vec<Call>,
     /// One write of documents, unless it is empty.
     pub writes: Vec<DocumentWrite>,
+    /// Whether any entry is needed, because the time in it ends the warm-up of an instance.
+    pub needs_entry: bool,
 }
 
 impl Round {
     /// Whether there is nothing to do.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.calls.is_empty() && self.writes.is_empty()
+        self.calls.is_empty() && self.writes.is_empty() && !self.needs_entry
     }
 }
 
@@ -71,6 +76,7 @@ impl Round {
 pub struct Engine {
     seed: u128,
     n_launches: u64,
+    first_round: Option<ClusterTime>,
     backoffs: Backoffs,
     queue: BTreeMap<PathId, Demand>,
     /// The app that is being decided on, to know the culprit after a panic.
@@ -96,6 +102,7 @@ impl Engine {
         else {
             return Round::default();
         };
+        self.first_round.get_or_insert(inputs.now);
         self.backoffs.observe(catalog, framework, inputs.now);
         self.set_aside
             .retain(|id, version| catalog.definition(id).map(|it| it.version) == *version);
@@ -123,9 +130,11 @@ impl Engine {
         }
         calls.extend(kills.into_iter().take(ROUND_MAX));
         calls.extend(acknowledgements(catalog));
+        let oldest = catalog.warming.get_min();
         Round {
             calls,
             writes: cleanup::writes(inputs),
+            needs_entry: oldest.is_some_and(|(since, _)| since.0 + WARM_UP_MS <= inputs.wall.0),
         }
     }
 
@@ -138,7 +147,13 @@ impl Engine {
         before: Option<&Demand>,
     ) -> Vec<Call> {
         self.at_work = Some(service.id.clone());
-        let (kills, demand) = demand::of(inputs, orders, service);
+        // The tasks of a dead agent look healthy until it is marked unreachable. And a leader whose clock is
+        // ahead of its predecessor's takes young instances for warm.
+        let led_ms = self.first_round.map_or(0, |it| inputs.now.since(it).0);
+        let is_confirmed = |it: &Instance| {
+            (inputs.is_attached)(&it.task.agent) && (it.marks.has_checks() || led_ms >= WARM_UP_MS)
+        };
+        let (kills, demand) = demand::of(inputs, orders, service, &is_confirmed);
         if let Some(mut demand) = demand {
             demand.since = before.map_or(inputs.wall, |it| it.since);
             demand.hold = demand

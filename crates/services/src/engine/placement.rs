@@ -84,7 +84,7 @@ impl<'a> Placement<'a> {
     }
 
     /// Places as many instances as fit, each on the agent with the fewest of this app and then the fewest
-    /// tasks. Returns the ids of their tasks, which are derived from `seed` and `n_launches`.
+    /// tasks; without GPUs on an agent that has some only if no other fits. Returns the ids of their tasks, which are derived from `seed` and `n_launches`.
     pub(super) fn launch(
         &mut self,
         demand: &Demand,
@@ -105,7 +105,7 @@ impl<'a> Placement<'a> {
             && !self.is_full()
             && let Some(Reverse(rank)) = candidates.pop()
         {
-            let (n_own, n_all, index) = rank;
+            let (wastes_gpus, n_own, n_all, index) = rank;
             let offered = &mut self.offered[index];
             match needs.fit(
                 offered.agent,
@@ -126,7 +126,7 @@ impl<'a> Placement<'a> {
                     offered.accept.tasks.push(task);
                     *n_launches += 1;
                     uuid = derived_uuid(seed, *n_launches);
-                    candidates.push(Reverse((n_own + 1, n_all + 1, index)));
+                    candidates.push(Reverse((wastes_gpus, n_own + 1, n_all + 1, index)));
                     candidates.extend(deferred.drain(..));
                 }
             }
@@ -134,8 +134,12 @@ impl<'a> Placement<'a> {
         tasks
     }
 
-    /// Of each offer to the role of an app: the instances of the app there, all tasks there, and its index.
-    fn candidates(&self, definition: &Definition) -> BinaryHeap<Reverse<(usize, usize, usize)>> {
+    /// Of each offer to the role of an app: whether its agent has GPUs that the app does not need, the instances of
+    /// the app there, all tasks there, and its index.
+    fn candidates(
+        &self,
+        definition: &Definition,
+    ) -> BinaryHeap<Reverse<(bool, usize, usize, usize)>> {
         let mut own: BTreeMap<&AgentId, usize> = BTreeMap::new();
         let service = self.inputs.catalog.services.get(&definition.app.id);
         for instance in service.iter().flat_map(|it| it.instances.values()) {
@@ -150,7 +154,13 @@ impl<'a> Placement<'a> {
             .filter(|(_, it)| it.accept.role == definition.app.role);
         let ranks = in_role.map(|(index, it)| {
             let n_own = own.get(&it.agent.id).copied().unwrap_or(0);
-            Reverse((n_own, it.agent.tasks.len() + it.accept.tasks.len(), index))
+            let wastes_gpus = definition.app.gpus == 0 && !it.agent.total.scalar("gpus").is_zero();
+            Reverse((
+                wastes_gpus,
+                n_own,
+                it.agent.tasks.len() + it.accept.tasks.len(),
+                index,
+            ))
         });
         ranks.collect()
     }

@@ -2,11 +2,9 @@
 //!
 //! Starting, scaling, upgrading, rolling back and replacing what failed are all this one function.
 
-use regency_types::AgentId;
-
-use crate::app::KillSelection;
+use crate::app::{App, KillSelection};
 use crate::constraint::Spread;
-use crate::{Definition, Instance};
+use crate::{Definition, Instance, Service};
 
 #[derive(Debug)]
 pub(super) struct Step<'a> {
@@ -14,19 +12,31 @@ pub(super) struct Step<'a> {
     pub(super) n_launches: usize,
 }
 
+/// How many more instances may exist. One that is being killed takes room until it has ended. On an unreachable
+/// agent it does not, unless it is the only one that may run.
+pub(super) fn room(app: &App, service: &Service, active: &[&Instance]) -> usize {
+    let n_existing = match app.is_single_instance() && app.unreachable_timeouts().is_none() {
+        true => service
+            .instances
+            .values()
+            .filter(|it| !it.task.is_terminal())
+            .count(),
+        false => service.counts().present + active.iter().filter(|it| !it.is_present()).count(),
+    };
+    app.capacity().active_max.saturating_sub(n_existing)
+}
+
 /// `active` are the instances that have not ended, are not being killed, and were not given up.
 pub(super) fn step<'a>(
     definition: &'a Definition,
     mut active: Vec<&'a Instance>,
-    is_attached: &dyn Fn(&AgentId) -> bool,
+    room: usize,
+    is_confirmed: &dyn Fn(&Instance) -> bool,
 ) -> Step<'a> {
     let app = &definition.app;
     let (wanted, capacity) = (app.instances as usize, app.capacity());
-    // The tasks of a dead agent look healthy until it is marked unreachable.
-    let counts = |it: &Instance| it.is_serving() && is_attached(&it.task.agent);
+    let counts = |it: &Instance| it.is_serving() && is_confirmed(it);
     let mut n_healthy = active.iter().filter(|it| counts(it)).count();
-    // The kills of this step make no room yet: they may be lost, or commit after the launches.
-    let room = capacity.active_max.saturating_sub(active.len());
 
     // From the instance to keep longest to the one to kill first.
     active.sort_by_key(|it| it.task.generation);
@@ -46,7 +56,8 @@ pub(super) fn step<'a>(
     let mut kills = Vec::new();
     for instance in surplus.chain(outdated).rev() {
         let n_others = n_healthy - usize::from(counts(instance));
-        if !instance.is_serving() || n_others >= capacity.healthy_min {
+        // One that is warming up stands in for no other, but may be the good one.
+        if !instance.passes_checks() || n_others >= capacity.healthy_min {
             kills.push(instance);
             n_healthy = n_others;
         }

@@ -2,12 +2,15 @@
 
 use std::collections::BTreeSet;
 
+use regency_types::TaskId;
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::{AfterKill, Draft, Tasks, Update};
+use crate::app::Defaults;
 use crate::error::typed;
-use crate::{Error, Instance, PathId, app};
+use crate::instance::instance_of;
+use crate::{Error, PathId, Service, app};
 
 /// Below an app, these are routes of the API.
 const RESERVED_NAMES: [&str; 3] = ["restart", "tasks", "versions"];
@@ -41,7 +44,7 @@ pub(super) fn member_id(
     }
 }
 
-impl<'a> Draft<'a> {
+impl Draft<'_> {
     pub(super) fn create_app(&mut self, body: &Value) -> Result<(), Error> {
         let id = member_id(body, &PathId::root(), &mut BTreeSet::new())?;
         self.claim(&id)?;
@@ -59,15 +62,7 @@ impl<'a> Draft<'a> {
         body: &Value,
         update: Update,
     ) -> Result<(), Error> {
-        if let Some(named) = id_in(body, &id.parent())?
-            && named != *id
-            && id_in(body, &PathId::root())?.as_ref() != Some(id)
-        {
-            return Err(Error::invalid(
-                "/id",
-                format!("is '{named}', but the URL names '{id}'"),
-            ));
-        }
+        // An id in the body is ignored, as in Marathon's `AppsResource.replace`.
         self.put_app(id, &PathId::root(), body, update)
     }
 
@@ -114,10 +109,12 @@ impl<'a> Draft<'a> {
             (Update::Replace, _) | (Update::Merge, None) => None,
             (Update::Merge | Update::Patch, Some(before)) => Some(&before.app),
         };
-        self.define(
-            app::read(id, group, body, base, self.cx.default_role)?,
-            None,
-        )
+        let enforced = self.enforced_role(id);
+        let defaults = Defaults {
+            role: enforced.as_deref().unwrap_or(self.cx.defaults.role),
+            ..self.cx.defaults
+        };
+        self.define(app::read(id, group, body, base, defaults)?, None)
     }
 
     pub(super) fn restart_app(&mut self, id: &PathId) -> Result<(), Error> {
@@ -126,12 +123,8 @@ impl<'a> Draft<'a> {
     }
 
     pub(super) fn kill(&mut self, tasks: &Tasks, after: AfterKill) -> Result<(), Error> {
-        for instance in self.select(tasks)? {
-            self.record
-                .kills
-                .entry(instance.app().clone())
-                .or_default()
-                .insert(instance.id().clone());
+        for (app, task) in self.select(tasks, after == AfterKill::Wipe)? {
+            self.record.kills.entry(app).or_default().insert(task);
         }
         self.record.listed = after == AfterKill::Scale;
         self.record.wipe = after == AfterKill::Wipe;
@@ -154,36 +147,61 @@ impl<'a> Draft<'a> {
         Ok(())
     }
 
-    fn select(&self, tasks: &Tasks) -> Result<Vec<&'a Instance>, Error> {
+    /// With `wipe` also instances that have volumes and no task.
+    fn select(&self, tasks: &Tasks, wipe: bool) -> Result<Vec<(PathId, TaskId)>, Error> {
         #[derive(Deserialize)]
         struct Listed {
-            ids: Vec<String>,
+            ids: Vec<TaskId>,
         }
         let (catalog, rights) = (self.catalog, self.cx.rights);
-        let of_app = |id| {
-            catalog
-                .app(id, rights)
-                .map(|(service, _)| service.instances().map(|it| &**it))
+        let named = |service: &Service, task: &TaskId| {
+            let exists = service
+                .instances
+                .get(task)
+                .is_some_and(|it| it.is_present() || it.is_active())
+                || service
+                    .idle_volumes()
+                    .any(|it| it.instance == instance_of(task));
+            exists.then(|| (service.id.clone(), task.clone()))
         };
         Ok(match tasks {
             Tasks::OfApp(id, host) => {
-                let host = host.as_deref().filter(|host| *host != "*");
-                of_app(id)?
-                    .filter(|it| host.is_none_or(|host| it.hostname() == host))
-                    .collect()
+                let (service, _) = catalog.app(id, rights)?;
+                let is_there = |name: &str| host.as_ref().is_none_or(|it| it == "*" || it == name);
+                let running = service.instances().filter(|it| is_there(it.hostname()));
+                let idle = service
+                    .idle_volumes()
+                    .filter(|it| wipe && is_there(&it.hostname));
+                let idle = idle.filter_map(|it| TaskId::new(it.task_id()).ok());
+                let tasks = running.map(|it| it.id().clone()).chain(idle);
+                tasks.map(|task| (id.clone(), task)).collect()
             }
             Tasks::One(id, task) => {
-                let found = of_app(id)?.find(|it| it.id().as_str() == task);
+                let (service, _) = catalog.app(id, rights)?;
+                let found = TaskId::new(task.as_str())
+                    .ok()
+                    .and_then(|it| named(service, &it));
                 vec![found.ok_or_else(|| Error::unknown("Task", task))?]
             }
             Tasks::Listed(body) => {
-                let ids = typed::<Listed>(body)?.ids;
-                let found = ids
-                    .iter()
-                    .filter_map(|id| catalog.instances.get(id.as_str()));
+                let resident: Vec<_> = catalog
+                    .services
+                    .values()
+                    .filter(|it| !it.volumes.is_empty())
+                    .collect();
+                let found = typed::<Listed>(body)?
+                    .ids
+                    .into_iter()
+                    .filter_map(|task| match catalog.instances.get(&task) {
+                        Some(instance) => Some((instance.app().clone(), task)),
+                        None => {
+                            let owner =
+                                resident.iter().find(|it| it.volumes_of(&task).is_some())?;
+                            named(owner, &task)
+                        }
+                    });
                 found
-                    .map(|it| &**it)
-                    .filter(|it| catalog.app(it.app(), rights).is_ok())
+                    .filter(|(app, _)| catalog.app(app, rights).is_ok())
                     .collect()
             }
         })

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::Context;
 use crate::app::App;
 use crate::id::derived_uuid;
-use crate::{Catalog, Definition, Deployment, Error, PathId, RunAs, Version};
+use crate::{Catalog, Definition, Deployment, Error, Group, PathId, RunAs, Version};
 
 pub(super) struct Draft<'a> {
     pub(super) catalog: &'a Catalog,
@@ -15,8 +15,10 @@ pub(super) struct Draft<'a> {
     pub(super) record: Deployment,
     /// `None` deletes.
     pub(super) apps: BTreeMap<PathId, Option<Definition>>,
-    /// Their dependencies; `None` deletes.
-    pub(super) groups: BTreeMap<PathId, Option<Vec<PathId>>>,
+    /// `None` deletes.
+    pub(super) groups: BTreeMap<PathId, Option<Group>>,
+    /// What the request says of `enforceRole`, before its groups are complete.
+    pub(super) enforced: BTreeMap<PathId, bool>,
     /// Deployments that are given up, and why.
     pub(super) ended: BTreeMap<&'a str, (&'a Deployment, String)>,
     /// Whether the caller was allowed anything.
@@ -35,6 +37,8 @@ impl<'a> Draft<'a> {
             author: cx.rights.principal().map(str::to_owned),
             listed: true,
             request: format!("{digest:032x}"),
+            request_id: cx.request_id.map(str::to_owned),
+            term: catalog.state.term().map_or(0, |it| it.term.0),
             ..Deployment::default()
         };
         Self {
@@ -43,6 +47,7 @@ impl<'a> Draft<'a> {
             record,
             apps: BTreeMap::new(),
             groups: BTreeMap::new(),
+            enforced: BTreeMap::new(),
             ended: BTreeMap::new(),
             is_authorized: Cell::new(false),
             service_ports: None,
@@ -66,6 +71,21 @@ impl<'a> Draft<'a> {
         }
     }
 
+    /// The role that the group at the top gives to an app, if it has `enforceRole`.
+    pub(super) fn enforced_role(&self, app: &PathId) -> Option<String> {
+        let top = app
+            .ancestors()
+            .find(|it| !it.is_root() && it.parent().is_root())?;
+        let stored = || {
+            self.catalog
+                .groups
+                .get(&top)
+                .is_some_and(|it| it.enforce_role)
+        };
+        let is_enforced = self.enforced.get(&top).copied().unwrap_or_else(stored);
+        is_enforced.then(|| top.flat())
+    }
+
     /// Makes this the newest definition. Instances are replaced unless they were launched with `config`;
     /// without that, if more than their number changes.
     pub(super) fn define(&mut self, mut app: App, config: Option<Version>) -> Result<(), Error> {
@@ -73,17 +93,18 @@ impl<'a> Draft<'a> {
         self.authorize(Some(&app.run_as()))?;
         let (catalog, version) = (self.catalog, self.record.version);
         let before = catalog.definition(&app.id);
-        if app.service_ports().contains(&0) {
+        if let Some(role) = self.enforced_role(&app.id)
+            && role != app.role
+            && before.is_none_or(|it| it.app.role != app.role)
+        {
+            let message = format!("is '{}', but the group /{role} has enforceRole", app.role);
+            return Err(Error::invalid("/role", message));
+        }
+        if !app.service_ports().is_empty() {
             let taken = self.service_ports.get_or_insert_with(|| {
                 let all = catalog.services.values().filter_map(|it| it.definition());
                 all.flat_map(|it| it.app.service_ports()).collect()
             });
-            taken.extend(
-                self.apps
-                    .values()
-                    .flatten()
-                    .flat_map(|it| it.app.service_ports()),
-            );
             app.assign_service_ports(
                 &before.map(|it| it.app.service_ports()).unwrap_or_default(),
                 taken,
@@ -144,16 +165,13 @@ impl<'a> Draft<'a> {
         self.check_count()
     }
 
-    /// Sets the dependencies of a group, or removes its document. That is for who may change all apps in
+    /// Sets the settings of a group, or removes its document. That is for who may change all apps in
     /// it; without apps, for its author and administrators.
-    pub(super) fn set_group(
-        &mut self,
-        id: &PathId,
-        dependencies: Option<Vec<PathId>>,
-    ) -> Result<(), Error> {
+    pub(super) fn set_group(&mut self, id: &PathId, group: Option<Group>) -> Result<(), Error> {
         self.record.scope.insert(id.clone());
         let before = self.catalog.groups.get(id);
-        if before.map(|it| &it.dependencies) == dependencies.as_ref() {
+        let settings = |it: &Group| (it.dependencies.clone(), it.enforce_role);
+        if before.map(settings) == group.as_ref().map(settings) {
             return Ok(());
         }
         let apps: BTreeSet<RunAs> = self
@@ -171,7 +189,7 @@ impl<'a> Draft<'a> {
         }
         self.is_authorized.set(true);
         self.record.groups.insert(id.clone(), before.cloned());
-        self.groups.insert(id.clone(), dependencies);
+        self.groups.insert(id.clone(), group);
         self.check_count()
     }
 
@@ -216,7 +234,7 @@ impl<'a> Draft<'a> {
             self.restore(before.ok_or_else(|| Error::unknown("Version", version))?)?;
         }
         for (id, before) in &deployment.groups {
-            self.set_group(id, before.as_ref().map(|it| it.dependencies.clone()))?;
+            self.set_group(id, before.clone())?;
         }
         Ok(())
     }

@@ -9,7 +9,7 @@ use super::apps::{id_in, member_id};
 use super::{Draft, Update};
 use crate::app::times;
 use crate::error::typed;
-use crate::{Error, PathId, Unrestricted, Version, view};
+use crate::{Error, Group, PathId, Unrestricted, Version, view};
 
 /// A list that is given replaces what the group has; one that is absent leaves it.
 #[derive(Deserialize)]
@@ -52,10 +52,11 @@ impl Draft<'_> {
         let id = match id_in(body, &at.parent())? {
             Some(named) if at.is_root() => named,
             Some(named) if named != *at && id_in(body, &PathId::root())?.as_ref() != Some(at) => {
-                return Err(Error::invalid(
-                    "/id",
-                    format!("is '{named}', but the URL names '{at}'"),
-                ));
+                // Marathon's `GroupsResource.update` resolves the id against the URL.
+                let below = id_in(body, at)?.filter(|it| it.is_within(at));
+                below.ok_or_else(|| {
+                    Error::invalid("/id", format!("is '{named}', but the URL names '{at}'"))
+                })?
             }
             _ => at.clone(),
         };
@@ -94,9 +95,9 @@ impl Draft<'_> {
                 "pods are not supported",
             ),
             (
-                body.enforce_role == Some(true),
+                body.enforce_role == Some(true) && (id.is_root() || !id.parent().is_root()),
                 "/enforceRole",
-                "is not supported; set 'role' in each app, and limit roles by ACLs",
+                "is only for groups at the top",
             ),
             (
                 body.scale_by.is_some(),
@@ -108,6 +109,11 @@ impl Draft<'_> {
                 return Err(Error::invalid(path, message));
             }
         }
+        let before = self.catalog.groups.get(id);
+        let enforce_role = body
+            .enforce_role
+            .unwrap_or(before.is_some_and(|it| it.enforce_role));
+        self.enforced.insert(id.clone(), enforce_role);
         for (n, app) in body.apps.iter().flatten().enumerate() {
             member_id(app, id, seen)
                 .and_then(|member| self.put_app(&member, id, app, Update::Replace))
@@ -147,17 +153,17 @@ impl Draft<'_> {
                 .enumerate()
                 .map(resolve)
                 .collect::<Result<_, _>>()?,
-            None => self
-                .catalog
-                .groups
-                .get(id)
-                .map(|it| it.dependencies.clone())
-                .unwrap_or_default(),
+            None => before.map(|it| it.dependencies.clone()).unwrap_or_default(),
+        };
+        let group = Group {
+            dependencies,
+            enforce_role,
+            ..Group::default()
         };
         // The root exists without a document.
         self.set_group(
             id,
-            Some(dependencies).filter(|it| !id.is_root() || !it.is_empty()),
+            Some(group).filter(|it| !id.is_root() || !it.dependencies.is_empty()),
         )
     }
 

@@ -12,6 +12,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use self::draft::Draft;
+use crate::app::Defaults;
 use crate::deployment::KEPT_FOR;
 use crate::{Catalog, Deployment, Error, PathId, Rights};
 
@@ -84,8 +85,12 @@ pub struct Context<'a> {
     pub force: bool,
     /// Tells requests apart that are otherwise equal.
     pub idempotency_key: Option<&'a str>,
-    /// The role of apps that name none.
-    pub default_role: &'a str,
+    /// Given by the master that received the request, and the same in all of its attempts.
+    pub request_id: Option<&'a str>,
+    /// For apps that do not say.
+    pub defaults: Defaults<'a>,
+    /// Size of the largest log entry.
+    pub entry_bytes_max: usize,
     /// How many deployments may run at a time.
     pub deployments_max: usize,
     /// Cluster time.
@@ -116,7 +121,7 @@ impl Request {
             .deployments
             .values()
             .filter(|it| it.request == draft.record.request);
-        if let Some(first) = earlier.find(|it| still_stands(it, catalog, cx)) {
+        if let Some(first) = earlier.find(|it| is_repeated(it, &draft)) {
             return Ok(Plan {
                 deployment: Deployment::clone(first),
                 writes: Vec::new(),
@@ -139,8 +144,17 @@ impl Request {
     }
 }
 
-/// Whether an equal request is a repetition of this one. It is not after another change of the same apps:
-/// who scales to 3, to 5 and to 3 again means it.
+/// Whether a request is a repetition of an equal one. People also mean a second restart, so it takes the same key
+/// or id, or a leader that may have died before it answered.
+fn is_repeated(first: &Deployment, draft: &Draft<'_>) -> bool {
+    let cx = draft.cx;
+    let may_be_unanswered = first.term < draft.record.term && cx.now.since(first.began) <= KEPT_FOR;
+    (cx.request_id.is_some() && first.request_id.as_deref() == cx.request_id)
+        || ((cx.idempotency_key.is_some() || may_be_unanswered)
+            && still_stands(first, draft.catalog, cx))
+}
+
+/// Whether nothing changed the same apps since: who scales to 3, to 5 and to 3 again means it.
 fn still_stands(first: &Deployment, catalog: &Catalog, cx: Context<'_>) -> bool {
     let is_recent = first
         .end

@@ -86,10 +86,9 @@ pub(super) fn changes(draft: &Draft<'_>) -> Result<Vec<Change>, Error> {
             None => graph.apps.remove(id),
         };
     }
-    for (id, dependencies) in &draft.groups {
-        graph
-            .groups
-            .insert(id, dependencies.as_deref().unwrap_or_default());
+    for (id, group) in &draft.groups {
+        let dependencies = group.as_ref().map(|it| &it.dependencies[..]);
+        graph.groups.insert(id, dependencies.unwrap_or_default());
     }
     // A new cycle passes through something that changed.
     let changed = draft.apps.keys().chain(draft.groups.keys());

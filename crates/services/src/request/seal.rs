@@ -2,15 +2,17 @@
 
 use std::collections::BTreeSet;
 
-use regency_state::{DocumentWrite, bounds};
-use regency_types::PORTION_BYTES_MAX;
+use regency_state::DocumentWrite;
+use regency_state::bounds::{self, DocumentLimits};
 
 use super::{Draft, Plan, order};
 use crate::document::{self, Key};
 use crate::{Deployment, End, Error, Group, PathId};
 
-/// Apps, groups and superseded deployments of one request; the head and its record are written too.
-const CHANGES_MAX: usize = bounds::DOCUMENT_WRITES_MAX - 2;
+/// Room in an entry for what is not a document.
+const ENTRY_OVERHEAD_BYTES: usize = 4096;
+/// What an entry needs for each document beside its key and value.
+const WRITE_OVERHEAD_BYTES: usize = 24;
 /// Room in a document for the end of a deployment.
 const END_BYTES: usize = 1024;
 
@@ -43,20 +45,30 @@ impl Draft<'_> {
         })
     }
 
-    pub(super) fn check_count(&self) -> Result<(), Error> {
-        // Room for one at least: the request that rolls this one back has to end it, too.
-        let n_ended = self.ended.len().max(1);
-        match self.apps.len() + self.groups.len() + n_ended {
-            ..=CHANGES_MAX => Ok(()),
-            _ => Err(Error::invalid(
-                "/",
-                format!(
-                    "changes more than {} apps and groups, less one for each further deployment that it supersedes; \
-                     split the request",
-                    CHANGES_MAX - 1
-                ),
-            )),
+    fn limits(&self) -> DocumentLimits {
+        DocumentLimits::at(self.catalog.state.feature_level())
+    }
+
+    /// What to do about a limit that a later feature level raises.
+    fn advice(&self, otherwise: &'static str) -> &'static str {
+        match self.limits() == DocumentLimits::FIRST {
+            true => "split the request, or upgrade all masters",
+            false => otherwise,
         }
+    }
+
+    pub(super) fn check_count(&self) -> Result<(), Error> {
+        // The head and the record are written too. And there is room for one ended deployment at least: the request
+        // that rolls this one back has to end it.
+        let max = self.limits().writes - 3;
+        if self.apps.len() + self.groups.len() + self.ended.len().saturating_sub(1) <= max {
+            return Ok(());
+        }
+        let message = format!(
+            "changes more than {max} apps and groups, less one for each further deployment that it supersedes; {}",
+            self.advice("split the request")
+        );
+        Err(Error::invalid("/", message))
     }
 
     /// No path is an app and a group at once.
@@ -87,9 +99,9 @@ impl Draft<'_> {
                 return conflict(&app);
             }
             let has_apps = catalog.within(id).any(|it| it.id != *id && is_app(&it.id));
-            let has_groups = catalog
-                .groups
-                .keys()
+            let from = catalog.groups.range(id.clone()..).map(|(it, _)| it);
+            let has_groups = from
+                .take_while(|it| it.as_str().starts_with(id.as_str()))
                 .any(|it| it.is_within(id) && is_group(it));
             if is_app(id) && (is_group(id) || has_apps || has_groups) {
                 return conflict(id);
@@ -135,18 +147,10 @@ impl Draft<'_> {
         for (id, definition) in &self.apps {
             writes.push(Key::App(id.clone(), version).put(state, definition, author));
         }
-        for (id, dependencies) in &self.groups {
+        for (id, group) in &self.groups {
             let key = Key::Group(id.clone());
-            writes.push(match dependencies.clone() {
-                Some(dependencies) => key.put(
-                    state,
-                    &Group {
-                        dependencies,
-                        version,
-                        author: None,
-                    },
-                    author,
-                ),
+            writes.push(match group.clone() {
+                Some(group) => key.put(state, &Group { version, ..group }, author),
                 None => key.remove(state),
             });
         }
@@ -169,22 +173,31 @@ impl Draft<'_> {
     }
 
     fn check_size(&self, writes: &[DocumentWrite]) -> Result<(), Error> {
-        let too_large = |what: &str, bytes: usize, max: usize| {
-            Err(Error::invalid(
-                "/",
-                format!("{what} takes {bytes} bytes; the limit is {max}"),
-            ))
+        let too_large = |what: &str, bytes: usize, max: usize, advice: &str| {
+            let message = format!("{what} takes {bytes} bytes; the limit is {max}; {advice}");
+            Err(Error::invalid("/", message))
         };
-        let document_max = bounds::DOCUMENT_BYTES_MAX - END_BYTES;
-        if let Some(write) = writes
-            .iter()
-            .find(|it| it.expected.is_none() && document::size(it) > document_max)
-        {
-            return too_large(&write.key, document::size(write), document_max);
+        let limits = self.limits();
+        for write in writes.iter().filter(|it| it.expected.is_none()) {
+            let (max, advice) = match Key::parse(&write.key) {
+                Some(Key::Deployment(_)) => {
+                    (limits.document_bytes, self.advice("split the request"))
+                }
+                _ => (DocumentLimits::FIRST.document_bytes, "make it smaller"),
+            };
+            if document::size(write) > max - END_BYTES {
+                return too_large(&write.key, document::size(write), max - END_BYTES, advice);
+            }
         }
         let bytes: usize = writes.iter().map(document::size).sum();
-        if bytes > PORTION_BYTES_MAX {
-            return too_large("the change", bytes, PORTION_BYTES_MAX);
+        let overhead = ENTRY_OVERHEAD_BYTES + writes.len() * WRITE_OVERHEAD_BYTES;
+        let entry_max = limits
+            .entry_bytes
+            .min(self.cx.entry_bytes_max.saturating_sub(overhead));
+        if bytes > entry_max {
+            let advice =
+                self.advice("split the request, or raise --max-proposal-bytes on all masters");
+            return too_large("the change", bytes, entry_max, advice);
         }
         // The last part of the store is for deletions and ends, which are writes too, so a full one can be emptied.
         let only_deletes = !self.apps.is_empty() && self.apps.values().all(Option::is_none);

@@ -7,6 +7,7 @@ use regency_wire::v1::environment::Variable;
 use regency_wire::v1::{CommandInfo, Environment};
 
 use super::{Launch, comma_separated};
+use crate::app::NetworkMode;
 
 /// Longer labels, such as templates for a load balancer, do not become variables.
 const LABEL_BYTES_MAX: usize = 512;
@@ -63,7 +64,12 @@ impl Launch<'_> {
         let mut names = Vec::new();
         for (name, value) in &app.labels {
             if name.len().max(value.len()) <= LABEL_BYTES_MAX && !value.contains('\0') {
-                let name = variable_name(name);
+                // Both spellings: earlier releases had an underscore for each other character.
+                set(
+                    &format!("MARATHON_APP_LABEL_{}", variable_name(name)),
+                    value,
+                );
+                let name = label_variable_name(name);
                 set(&format!("MARATHON_APP_LABEL_{name}"), value);
                 names.push(name);
             }
@@ -79,10 +85,17 @@ impl Launch<'_> {
             };
             set(&format!("PORT{n}"), &number);
             set(&format!("PORT_{declared}"), &number);
+            if port.container == 0 && app.network_mode() != NetworkMode::Host {
+                set(&format!("PORT_{number}"), &number);
+            }
             if let Some(name) = port.name {
+                set(&format!("PORT_{}", name.to_ascii_uppercase()), &number);
                 set(&format!("PORT_{}", variable_name(name)), &number);
             }
             numbers.push(number);
+        }
+        if self.host_ports.iter().any(Option::is_some) {
+            numbers = self.host_ports.iter().flatten().copied().collect();
         }
         if let Some(first) = numbers.first() {
             set("PORT", first);
@@ -96,4 +109,12 @@ impl Launch<'_> {
 fn variable_name(text: &str) -> String {
     text.replace(|it: char| !it.is_ascii_alphanumeric(), "_")
         .to_ascii_uppercase()
+}
+
+/// One underscore for each run of other characters (`labelsToEnvVars` in Marathon's `TaskBuilder.scala`).
+fn label_variable_name(text: &str) -> String {
+    let is_other = |it: &char| !it.is_ascii_alphanumeric() && *it != '_';
+    let mut characters: Vec<char> = text.chars().collect();
+    characters.dedup_by(|a, b| is_other(a) && is_other(b));
+    variable_name(&String::from_iter(characters))
 }

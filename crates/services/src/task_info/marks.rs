@@ -38,6 +38,10 @@ impl Marks {
         set.map(|(name, value)| (format!("{LABEL_PREFIX}{name}"), value))
     }
 
+    pub(crate) fn has_checks(&self) -> bool {
+        self.has_health_check || !self.ready_codes.is_empty()
+    }
+
     pub(crate) fn of(task: &TaskInfo) -> Option<Self> {
         let labels = &task.labels.as_ref()?.labels;
         let label = |name| {

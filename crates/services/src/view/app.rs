@@ -5,6 +5,7 @@ use std::sync::Arc;
 use regency_types::{TaskState, WallTime};
 use serde_json::{Value, json};
 
+use super::condition::condition;
 use super::{LabelSelector, task};
 use crate::{Catalog, Counts, Definition, Instance, PathId, Rights, Service};
 
@@ -19,6 +20,8 @@ pub struct Embed {
     pub last_failure: bool,
     /// `taskStats`, with the ages at this time.
     pub stats: Option<WallTime>,
+    /// `condition` at this time, which Marathon lacks.
+    pub condition: Option<WallTime>,
 }
 
 impl Embed {
@@ -31,6 +34,7 @@ impl Embed {
             readiness: has("readiness"),
             last_failure: has("lastTaskFailure") || has("failures"),
             stats: has("taskStats").then_some(now),
+            condition: has("condition").then_some(now),
         }
     }
 }
@@ -72,7 +76,7 @@ pub fn list(catalog: &Catalog, rights: &dyn Rights, filter: &Filter, embed: Embe
     let apps = catalog.apps(rights).filter(|(_, it)| filter.admits(it));
     let pieces = apps.map(|(service, definition)| {
         let encode = || Arc::from(status(service, definition, embed).to_string());
-        match embed.stats {
+        match embed.stats.or(embed.condition) {
             Some(_) => encode(),
             None => Arc::clone(service.cache.json[slot].get_or_init(encode)),
         }
@@ -115,6 +119,9 @@ pub fn status(service: &Service, newest: &Definition, embed: Embed) -> Value {
     }
     if let Some(now) = embed.stats {
         json["taskStats"] = stats(service, newest, now);
+    }
+    if let Some(now) = embed.condition {
+        json["condition"] = condition(service, newest, now);
     }
     json
 }

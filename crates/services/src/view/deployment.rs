@@ -5,6 +5,9 @@ use serde_json::{Value, json};
 use super::app;
 use crate::{Catalog, Change, Deployment};
 
+/// Each step has two events, and each of them has the plan.
+const PLAN_CHANGES_MAX: usize = 100;
+
 /// The answer to the request that began it.
 #[must_use]
 pub fn result(deployment: &Deployment) -> Value {
@@ -49,9 +52,11 @@ pub fn status(catalog: &Catalog, deployment: &Deployment) -> Value {
 #[must_use]
 pub fn steps(deployment: &Deployment) -> Value {
     let steps = deployment.changes.chunk_by(|a, b| a.step == b.step);
-    steps
-        .map(|changes| json!({"actions": changes.iter().map(action).collect::<Value>()}))
-        .collect()
+    steps.map(step).collect()
+}
+
+pub(crate) fn step(changes: &[Change]) -> Value {
+    json!({"actions": changes.iter().map(action).collect::<Value>()})
 }
 
 fn action(change: &Change) -> Value {
@@ -59,8 +64,12 @@ fn action(change: &Change) -> Value {
 }
 
 /// As events have it. The Python client requires `original` and `target`; they are empty, so that an event
-/// does not grow with the cluster.
+/// does not grow with the cluster. So are the steps of a large deployment.
 pub(crate) fn plan(deployment: &Deployment) -> Value {
     let root = json!({"id": "/", "apps": [], "groups": [], "dependencies": []});
-    json!({"id": deployment.id, "version": deployment.version, "steps": steps(deployment), "original": root, "target": root})
+    let steps = match deployment.changes.len() <= PLAN_CHANGES_MAX {
+        true => steps(deployment),
+        false => json!([]),
+    };
+    json!({"id": deployment.id, "version": deployment.version, "steps": steps, "original": root, "target": root})
 }

@@ -119,6 +119,9 @@ fn tree<'a>(
             .map_or(&[][..], |it| &it.dependencies);
         let mut json =
             json!({"id": id, "version": members.version, "dependencies": dependencies, "pods": []});
+        if catalog.groups.get(id).is_some_and(|it| it.enforce_role) {
+            json["enforceRole"] = true.into();
+        }
         json["apps"] = members.apps.into();
         json["groups"] = members.groups.into_iter().rev().collect();
         json

@@ -4,6 +4,7 @@
 //! others (`marathon/models/base.py`, 0.13.0).
 
 pub mod app;
+mod condition;
 pub mod deployment;
 pub mod group;
 pub mod queue;

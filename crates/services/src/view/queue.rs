@@ -109,12 +109,9 @@ impl<'a> Survey<'a> {
             }
             Some(Hold::Refused(why)) => format!("may not be launched: {why}"),
             None if n_fitting > 0 => {
-                let why = why_no_offers(&demand.definition.app.role).map(|why| format!(": {why}"));
-                format!(
-                    "{} room; waiting for an offer{}",
-                    agents(n_fitting, "has", "have"),
-                    why.unwrap_or_default()
-                )
+                let why = why_no_offers(&demand.definition.app.role);
+                let next = why.map_or_else(|| "launching".to_owned(), |why| format!("but {why}"));
+                format!("{} room; {next}", agents(n_fitting, "has", "have"))
             }
             None => self.nearest_miss(demand, &needs, &misses),
         };

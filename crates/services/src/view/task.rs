@@ -1,27 +1,79 @@
 //! Tasks.
 
+use prost::Message as _;
+use regency_resources::Resources;
 use regency_types::TaskState;
+use regency_wire::v1::TaskStatus;
 use serde_json::{Value, json};
 
 use crate::instance::instance_of;
 use crate::version::timestamp;
-use crate::{Catalog, Definition, Deployment, Instance, Service};
+use crate::volume::VolumeSet;
+use crate::{Catalog, Definition, Deployment, Instance, PathId, Service};
 
-/// The tasks of an app.
+/// The tasks of an app. An instance that has volumes and no task is listed as finished, as in Marathon.
 pub fn of_app(service: &Service) -> impl Iterator<Item = Value> {
-    service
-        .instances()
-        .map(|it| task(it, service.definition().map(|it| &**it)))
+    let definition = service.definition().map(|it| &**it);
+    let tasks = service.instances().map(move |it| task(it, definition));
+    tasks.chain(
+        service
+            .idle_volumes()
+            .filter_map(move |it| suspended(it, definition?)),
+    )
 }
 
 /// The tasks that a request named to be killed.
 pub fn killed(catalog: &Catalog, request: &Deployment) -> impl Iterator<Item = Value> {
-    let instances = request
-        .kills
-        .values()
-        .flatten()
-        .filter_map(|id| catalog.instance(id));
-    instances.map(|it| task(&it, catalog.definition(it.app()).map(|it| &**it)))
+    let named = request.kills.iter();
+    let named = named.flat_map(|(app, tasks)| tasks.iter().map(move |id| (app, id)));
+    named.filter_map(|(app, id)| {
+        let definition = catalog.definition(app).map(|it| &**it);
+        match catalog.instance(id) {
+            Some(instance) => Some(task(&instance, definition)),
+            None => suspended(catalog.services.get(app)?.volumes_of(id)?, definition?),
+        }
+    })
+}
+
+fn suspended(set: &VolumeSet, definition: &Definition) -> Option<Value> {
+    set.serves(definition).then(|| {
+        json!({
+            "id": set.task_id(),
+            "appId": set.app,
+            "version": definition.version,
+            "state": TaskState::Finished.name(),
+            "role": set.role,
+            "slaveId": set.agent,
+            "host": set.hostname,
+            "ports": [],
+            "servicePorts": [],
+            "ipAddresses": [],
+            "healthCheckResults": [],
+            "localVolumes": volumes(&set.app, &set.resources),
+        })
+    })
+}
+
+fn volumes(app: &PathId, resources: &Resources) -> Value {
+    let volumes = resources.iter().filter_map(|(key, _)| {
+        let disk = key.disk.as_ref()?;
+        Some(json!({
+            "runSpecId": app,
+            "containerPath": disk.volume.as_ref()?.container_path,
+            "persistenceId": disk.persistence.as_ref()?.id,
+        }))
+    });
+    volumes.collect()
+}
+
+fn check_result(instance: &Instance) -> Option<Value> {
+    let status = TaskStatus::decode(instance.task.status.clone())
+        .ok()?
+        .check_status?;
+    let http = || Some(json!({"http": {"statusCode": status.http.as_ref()?.status_code?}}));
+    let tcp = || Some(json!({"tcp": {"succeeded": status.tcp.as_ref()?.succeeded?}}));
+    let command = || Some(json!({"command": {"exitCode": status.command.as_ref()?.exit_code?}}));
+    http().or_else(tcp).or_else(command)
 }
 
 fn task(instance: &Instance, definition: Option<&Definition>) -> Value {
@@ -36,14 +88,7 @@ fn task(instance: &Instance, definition: Option<&Definition>) -> Value {
             "instanceId": instance_of(instance.id()),
         })
     });
-    let volumes = instance.task.resources.iter().filter_map(|(key, _)| {
-        let disk = key.disk.as_ref()?;
-        Some(json!({
-            "runSpecId": instance.app(),
-            "containerPath": disk.volume.as_ref()?.container_path,
-            "persistenceId": disk.persistence.as_ref()?.id,
-        }))
-    });
+    let n_checks = definition.map_or(0, |it| it.app.health_checks.len()).max(1);
     let mut json = json!({
         "id": instance.id(),
         "appId": instance.app(),
@@ -55,8 +100,8 @@ fn task(instance: &Instance, definition: Option<&Definition>) -> Value {
         "ports": instance.ports(),
         "servicePorts": definition.map(|it| it.app.service_ports()).unwrap_or_default(),
         "ipAddresses": addresses(instance),
-        "healthCheckResults": health.as_slice(),
-        "localVolumes": volumes.collect::<Value>(),
+        "healthCheckResults": health.map(|it| vec![it; n_checks]).unwrap_or_default(),
+        "localVolumes": volumes(instance.app(), &instance.task.resources),
     });
     for (key, value) in [
         (
@@ -73,6 +118,11 @@ fn task(instance: &Instance, definition: Option<&Definition>) -> Value {
         if let Some(value) = value {
             json[key] = value.into();
         }
+    }
+    if definition.is_some_and(|it| it.app.check.is_some())
+        && let Some(result) = check_result(instance)
+    {
+        json["checkResult"] = result;
     }
     json
 }
@@ -98,7 +148,7 @@ pub(super) fn failure(instance: &Instance) -> Value {
         "taskId": instance.id(),
         "version": instance.version(),
         "state": instance.state().name(),
-        "message": instance.message,
+        "message": instance.cause_of_end(),
         "host": instance.hostname(),
         "slaveId": instance.task.agent,
         "timestamp": instance.reached(instance.state()).map(timestamp),
@@ -106,7 +156,7 @@ pub(super) fn failure(instance: &Instance) -> Value {
 }
 
 /// For scripts that configure a proxy: a line for each service port, with the app, the port, and `host:port`
-/// of each serving instance, separated by tabs.
+/// of each instance that passes its checks, separated by tabs.
 #[must_use]
 pub fn endpoints(service: &Service, definition: &Definition) -> String {
     let ports = definition.app.ports();
@@ -115,7 +165,7 @@ pub fn endpoints(service: &Service, definition: &Definition) -> String {
         .filter(|it| it.host.is_some())
         .enumerate()
         .map(|(n, port)| {
-            let serving = service.instances().filter(|it| it.is_serving());
+            let serving = service.instances().filter(|it| it.passes_checks());
             let backends = serving
                 .filter_map(|it| Some(format!("\t{}:{}", it.hostname(), it.ports().get(n)?)));
             format!(

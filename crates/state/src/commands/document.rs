@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::applied::Applied;
-use crate::bounds;
+use crate::bounds::{self, DocumentLimits};
 use crate::command::WriteDocuments;
 use crate::model::Document;
 use crate::outcome::Refusal;
@@ -15,11 +15,8 @@ pub(crate) fn write(state: &mut State, command: &WriteDocuments) -> Applied {
 }
 
 fn write_all(state: &mut State, command: &WriteDocuments) -> Result<(), Refusal> {
-    within(
-        "writes in one entry",
-        command.writes.len(),
-        bounds::DOCUMENT_WRITES_MAX,
-    )?;
+    let limits = DocumentLimits::at(state.feature_level());
+    within("writes in one entry", command.writes.len(), limits.writes)?;
     let (mut documents, version) = (
         state.documents.clone(),
         state.documents_version.saturating_add(1),
@@ -41,17 +38,13 @@ fn write_all(state: &mut State, command: &WriteDocuments) -> Result<(), Refusal>
         within(
             &format!("bytes in document '{}'", write.key),
             document.bytes(),
-            bounds::DOCUMENT_BYTES_MAX,
+            limits.document_bytes,
         )?;
         added += document.bytes();
         documents.insert(write.key.clone(), Arc::new(document));
     }
     let bytes = state.documents_bytes + added - removed;
-    within(
-        "bytes of documents in one entry",
-        added,
-        bounds::DOCUMENT_WRITES_BYTES_MAX,
-    )?;
+    within("bytes of documents in one entry", added, limits.entry_bytes)?;
     within("bytes in all documents", bytes, bounds::DOCUMENTS_BYTES_MAX)?;
     within("documents", documents.len(), bounds::DOCUMENTS_MAX)?;
     (
@@ -74,7 +67,7 @@ fn within(what: &str, n: usize, max: usize) -> Result<(), Refusal> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command::{Command, DocumentWrite};
+    use crate::command::{Command, DocumentWrite, RaiseFeatureLevel};
     use crate::commands::fixture::Given;
 
     /// Of key, expected version and size of the value.
@@ -117,14 +110,17 @@ mod tests {
             let refusal = given.refused(command).to_string();
             assert!(refusal.ends_with(&format!(" {bound}")), "{refusal}");
         };
-        let (mut given, large) = (Given::new(), bounds::DOCUMENT_BYTES_MAX - 3);
-        refused(&mut given, new(0..101, 0), bounds::DOCUMENT_WRITES_MAX);
-        refused(&mut given, new(0..1, large + 3), bounds::DOCUMENT_BYTES_MAX);
-        refused(
-            &mut given,
-            new(0..5, large),
-            bounds::DOCUMENT_WRITES_BYTES_MAX,
-        );
+        for (level, n_max, document_max, entry_max) in
+            [(6, 100, 256 << 10, 1 << 20), (7, 5_003, 3 << 20, 16 << 20)]
+        {
+            let mut given = Given::new();
+            given.ok(Command::RaiseFeatureLevel(RaiseFeatureLevel { level }));
+            refused(&mut given, new(0..n_max + 1, 0), n_max);
+            refused(&mut given, new(0..1, document_max), document_max);
+            refused(&mut given, new(0..6, document_max - 3), entry_max);
+            given.ok(new(0..n_max, 0));
+        }
+        let (mut given, large) = (Given::new(), (256 << 10) - 3);
         for key in 0..256 {
             given.ok(new(key..key + 1, large));
         }

@@ -182,35 +182,16 @@ async fn health(State(cx): State<ApiCx>, uri: Uri) -> Response<Body> {
     if let Some(elsewhere) = elsewhere(&cx, &uri).await {
         return elsewhere;
     }
-    let (now, mut health) = cx.consensus.health();
-    let ours = cx.consensus.timing();
-    for (node, theirs) in cx.consensus.timing_disagreements() {
-        health.problems.push(format!(
-            "node {node} runs with {theirs}, the leader with {ours}; all must be the same"
-        ));
-    }
-    for (node, theirs) in cx.consensus.state_hash_disagreements() {
-        health.problems.push(format!(
-            "node {node} runs with --state-hash-every-entries {theirs}, which is another one than that \
-             of the leader; their states are compared seldom or never"
-        ));
-    }
-    health.problems.extend(cx.consensus.disk_alarms());
-    if let Some(dispute) = cx.consensus.state_dispute() {
-        let writes = if dispute.settled {
-            "; no writes are taken"
-        } else {
-            ""
-        };
-        health.problems.push(format!(
-            "{dispute}{writes}; find out which one is right, and replace the masters that differ from it"
-        ));
-    }
+    let (now, health) = cx.consensus.health();
+    let of_replication = crate::problems::of_replication(&cx).into_iter();
+    let mut problems: Vec<String> = of_replication.map(|it| it.message).collect();
     let mut notes = cx.consensus.address_notes();
-    match cx.leading().and_then(|leader| leader.overload()) {
-        Some(episode) if episode.is_lasting() => health.problems.push(episode.to_string()),
-        episode => notes.extend(episode.map(|episode| episode.to_string())),
-    }
+    let overload = cx.leading().and_then(|leader| leader.overload());
+    notes.extend(
+        overload
+            .filter(|it| !it.is_lasting())
+            .map(|it| it.to_string()),
+    );
     if let Some(cause) = cx.consensus.stretch_cause() {
         let (timing, cause) = (cx.consensus.timing_in_force(), cause.name());
         notes.push(format!("timing is stretched ({cause}): {timing}"));
@@ -225,19 +206,15 @@ async fn health(State(cx): State<ApiCx>, uri: Uri) -> Response<Body> {
     for found in readiness::ask(&cx.http, &others).await {
         match found {
             Found::Ready => {}
-            Found::NotReady(why) => health.problems.push(why),
+            Found::NotReady(why) => problems.push(why),
             Found::Unknown(why) => notes.push(why),
         }
     }
-    let outage = cx.consensus.write_outage();
-    let writable = outage.is_none();
-    let outage = outage.map(|why| format!("nothing can be written: {why}"));
-    health.problems.extend(outage);
     json(&HealthBody {
-        healthy: health.problems.is_empty(),
-        problems: health.problems,
+        healthy: problems.is_empty(),
+        problems,
         notes,
-        writable,
+        writable: cx.consensus.write_outage().is_none(),
         voters: health.voters,
         voters_alive: health.voters_alive,
         voters_writing: health.voters_writing,

@@ -69,7 +69,7 @@ fn items(asked: &Asked, leader: &Leader, report: &RoundReport) -> Value {
     let outlook = LazyCell::new(|| leader.outlook(live, now));
     let mut by_role = BTreeMap::new();
     let mut why_no_offers = |role: &str| {
-        let ask = || sees_all.then(|| outlook.why(framework::id(&applied.state).as_str(), role))?;
+        let ask = || sees_all.then(|| outlook.shortage(&framework::id(&applied.state), role))?;
         by_role.entry(role.to_owned()).or_insert_with(ask).clone()
     };
     let with_offers = sees_all && parameters.all("embed").any(|it| it == "lastUnusedOffers");

@@ -7,6 +7,7 @@ use axum::response::Response;
 use regency_services::app::SERVICE_PORTS;
 use regency_services::view::app::{Embed, Filter};
 use regency_services::{Catalog, Error, PathId, Rights as _, Version, framework, view};
+use regency_tls::Mode;
 use serde_json::{Value, json};
 
 use super::{Asked, Refused, reply};
@@ -80,7 +81,25 @@ fn encode(asked: &Asked, catalog: &Catalog, what: Read) -> Result<Response, Erro
                 .app(&id, rights)
                 .and_then(|_| tasks(asked, catalog, &id));
         }
-        Read::Group(id) => view::group::status(catalog, &id, rights, embed)?,
+        Read::Group(id) => match (
+            view::group::status(catalog, &id, rights, embed),
+            id.as_str().strip_suffix("/apps"),
+        ) {
+            // `ListApps` of Marathon's `GroupsResource`, unless a group has that name.
+            (Err(_), Some(group)) => {
+                let group = PathId::new(&format!("{group}/")).map_err(Error::Parameter)?;
+                view::group::versions(catalog, &group, rights)?;
+                let filter = Filter {
+                    group: Some(group),
+                    ..Filter::default()
+                };
+                return Ok(reply::json(
+                    StatusCode::OK,
+                    view::app::list(catalog, rights, &filter, embed),
+                ));
+            }
+            (group, _) => group?,
+        },
         Read::GroupVersions(id) => json!(view::group::versions(catalog, &id, rights)?),
         Read::GroupAt(id, version) => view::group::at(catalog, &id, version, rights)?,
         Read::Deployments => catalog
@@ -111,6 +130,7 @@ fn tasks(asked: &Asked, catalog: &Catalog, path: &PathId) -> Result<Response, Er
     let mut states = Vec::new();
     for status in asked.parameters.all("status") {
         match status.to_lowercase().as_str() {
+            "" => {}
             "running" => states.push("TASK_RUNNING"),
             "staging" => states.extend(["TASK_STAGING", "TASK_STARTING"]),
             _ => {
@@ -137,6 +157,12 @@ fn leader(asked: &Asked) -> Option<String> {
 
 fn info(asked: &Asked, catalog: &Catalog) -> Value {
     let cx = &asked.cx;
+    let scheme = if cx.tls.mode() == Mode::Off {
+        "http"
+    } else {
+        "https"
+    };
+    let pages = leader(asked).map(|address| format!("{scheme}://{address}/"));
     let mut info = json!({
         "name": framework::NAME,
         "version": MARATHON_VERSION,
@@ -153,6 +179,9 @@ fn info(asked: &Asked, catalog: &Catalog) -> Value {
             "hostname": cx.identity.hostname,
             "local_port_min": SERVICE_PORTS.start(),
             "local_port_max": SERVICE_PORTS.end(),
+            "master": leader(asked),
+            "mesos_leader_ui_url": pages,
+            "webui_url": pages,
             "mesos_role": cx.services.flags.service_role,
             "mesos_user": framework::USER,
         },

@@ -8,6 +8,7 @@ use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use regency_raft_store::ProposeError;
 use regency_runtime::spawn_blocking;
+use regency_services::app::Defaults;
 use regency_services::request::{AfterKill, Context, Plan, Request, Tasks};
 use regency_services::{Action, Catalog, Deployment, Error, Rights as _, view};
 use regency_state::{Audited, Command, Refusal, WriteDocuments};
@@ -17,6 +18,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{Asked, Refused, reply};
 use crate::access::audit;
+use crate::api::forward::REQUEST_ID;
 
 /// For how long a request is tried again while the leader changes.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -32,7 +34,7 @@ pub(super) async fn answer(asked: Asked, request: Request) -> Result<Response, R
         sleep(RETRY_AFTER).await;
     }
     Err(Refused::unavailable(
-        "the change may or may not be committed; it is safe to send the same request again",
+        "the change may or may not be committed; with an Idempotency-Key it is safe to send it again",
     ))
 }
 
@@ -89,7 +91,12 @@ impl Write {
             rights,
             force: parameters.flag("force", matches!(self.request, Request::DeleteApp(_)))?,
             idempotency_key: self.asked.header("idempotency-key"),
-            default_role: &cx.services.flags.service_role,
+            request_id: self.asked.header(REQUEST_ID.as_str()),
+            defaults: Defaults {
+                role: &cx.services.flags.service_role,
+                network: cx.services.flags.default_network_name.as_deref(),
+            },
+            entry_bytes_max: cx.consensus.proposal_bytes_max(),
             deployments_max: cx.services.flags.max_running_deployments.into(),
             now,
             wall: cx.clock.wall(),

@@ -174,6 +174,7 @@ impl OperatorCx for Here {
         let text = self.api.recorder.render()
             + &leader_metrics::text(&consensus.state().get().state)
             + &crate::services::metrics::text(&self.api)
+            + &crate::problems::metrics::text(&self.api)
             + &self.api.figures.text(consensus.newest_entry_age());
         histogram!(SCRAPE_SECONDS).record(begun.elapsed());
         text

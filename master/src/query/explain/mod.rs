@@ -125,6 +125,21 @@ impl Outlook {
         Some(answers.summary)
     }
 
+    /// What keeps resources from a role although an agent has room, in words that need no framework.
+    pub(crate) fn shortage(&self, framework: &FrameworkId, role: &str) -> Option<String> {
+        let framework = self.state.framework(framework)?;
+        let answers = offers::answer(self, vec![(framework, role)], Some(role));
+        let cause = match answers.offers.first()?.rule {
+            "quota_limit" => "is at the limit of its quota",
+            "guarantees_of_others" => "must leave it to the quotas of other roles",
+            "offered_to_others" | "others_first" => "waits while a framework chooses first",
+            _ => return None,
+        };
+        Some(format!(
+            "the role '{role}' {cause}; see 'regency explain role'"
+        ))
+    }
+
     fn agent_named(&self, id: &AgentId) -> AgentNamed {
         let agent = self.state.agent(id);
         AgentNamed {

@@ -30,7 +30,7 @@ pub(super) struct OfferAnswer {
     /// Whether the next allocation makes it an offer.
     offered: bool,
     /// Name of the rule that stops it; `offered` when none does.
-    rule: &'static str,
+    pub(super) rule: &'static str,
     pub(super) summary: String,
     /// What can be done.
     advice: String,

@@ -53,6 +53,7 @@ pub(super) struct Order {
 
 /// Runs it, and gives the exit status.
 pub(super) async fn run(connection: Connection, order: Order) -> anyhow::Result<ExitCode> {
+    connection.await_any_master().await?;
     let Connection { masters, http } = connection.with_members().await?;
     let lives_on = if order.detach { FOR_EVER } else { ORPHANED };
     let mut builder = Framework::builder(format!("run {}", order.spec.name))

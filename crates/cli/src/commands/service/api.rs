@@ -1,6 +1,6 @@
 //! The parts of `/v2` that the commands use. Masters answer a repeated write as they did the first, so each may be retried.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, anyhow};
 use http::Method;
@@ -79,9 +79,61 @@ pub(super) struct App {
     #[serde(default)]
     pub(super) task_stats: Value,
     #[serde(default)]
-    tasks: Vec<Value>,
+    pub(super) tasks: Vec<Task>,
+    pub(super) last_task_failure: Option<TaskFailure>,
+    /// Empty from masters of earlier releases.
     #[serde(default)]
-    last_task_failure: Value,
+    pub(super) condition: Condition,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(super) struct Condition {
+    pub(super) status: String,
+    pub(super) serving: u32,
+    pub(super) up_to_date: u32,
+    pub(super) serving_tasks: BTreeSet<String>,
+    pub(super) failure_count: usize,
+    /// Of the newest configuration, the newest first.
+    pub(super) failures: Vec<TaskFailure>,
+    pub(super) unsupported: Option<String>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Task {
+    pub(super) id: String,
+    pub(super) state: String,
+    pub(super) host: String,
+    pub(super) ports: Vec<u16>,
+    pub(super) version: String,
+    pub(super) health_check_results: Vec<Value>,
+    started_at: Option<String>,
+}
+
+impl Task {
+    /// The beginning of the UUID of its instance.
+    pub(super) fn short_id(&self) -> &str {
+        let uuid = self.id.rsplit_once(".instance-").map(|it| it.1);
+        uuid.and_then(|it| it.get(..8)).unwrap_or(&self.id)
+    }
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct TaskFailure {
+    pub(super) task_id: String,
+    pub(super) host: String,
+    pub(super) timestamp: Option<String>,
+    state: String,
+    message: String,
+}
+
+impl TaskFailure {
+    /// In one line.
+    pub(super) fn cause(&self) -> &str {
+        self.message.lines().next().unwrap_or(&self.state)
+    }
 }
 
 #[derive(Debug, Deserialize)]
@@ -90,16 +142,40 @@ pub(super) struct DeploymentId {
 }
 
 impl App {
-    /// The id of the task that started last, or else of the last that failed.
-    pub(super) fn task_to_read(&self) -> Option<String> {
-        let newest = self
+    pub(super) fn is_failing(&self) -> bool {
+        self.condition.status == "failing"
+    }
+
+    /// The id of the task that failed last if the newest version does not get up, or else of the one that started last.
+    pub(super) fn task_to_read(&self) -> Option<&str> {
+        let failed = self
+            .condition
+            .failures
+            .first()
+            .or(self.last_task_failure.as_ref());
+        let is_broken = !self.condition.failures.is_empty()
+            && (self.is_failing() || self.condition.up_to_date == 0);
+        let started = self
             .tasks
             .iter()
-            .max_by_key(|task| task["startedAt"].as_str());
-        newest
-            .map_or(&self.last_task_failure["taskId"], |task| &task["id"])
-            .as_str()
-            .map(str::to_owned)
+            .filter(|it| it.state != "TASK_FINISHED" && !is_broken);
+        let newest = started.max_by_key(|it| &it.started_at).map(|it| &it.id);
+        newest.or(failed.map(|it| &it.task_id)).map(String::as_str)
+    }
+
+    /// The task whose id, or the beginning of whose UUID, this is.
+    pub(super) fn task(&self, name: &str) -> anyhow::Result<&Task> {
+        let mut found = self
+            .tasks
+            .iter()
+            .filter(|it| it.id == name || it.short_id() == name);
+        match (found.next(), found.next()) {
+            (Some(task), None) => Ok(task),
+            _ => Err(anyhow!(
+                "'{name}' is not one instance of {0}; see 'regency service status {0}'",
+                self.id
+            )),
+        }
     }
 }
 
@@ -125,18 +201,34 @@ impl Api {
     }
 
     pub(super) async fn change(&self, change: &Change, force: bool) -> anyhow::Result<Begun> {
-        let path = format!(
-            "{}?partialUpdate={}&force={force}",
-            change.path,
-            change.method == Method::PATCH
-        );
-        let body = Some(&change.body).filter(|body| !body.is_null());
-        let answer = self
-            .0
-            .request(&change.method, &path, body)
-            .await
-            .map_err(explained)?;
+        let answer = self.send(change, &format!("force={force}")).await?;
         Begun::deserialize(answer).context("the response names no deployment")
+    }
+
+    /// Fails as the change would, and changes nothing.
+    pub(super) async fn check(&self, change: &Change, force: bool) -> anyhow::Result<()> {
+        self.send(change, &format!("force={force}&dryRun=true"))
+            .await
+            .map(drop)
+    }
+
+    /// Kills a task if it runs, and destroys its volumes.
+    pub(super) async fn wipe(&self, app: &str, task: &str) -> anyhow::Result<()> {
+        let task = utf8_percent_encode(task, NOT_OF_IDS);
+        let change = Change::new(
+            Method::DELETE,
+            format!("{}/tasks/{task}", app_path(app)),
+            Value::Null,
+        );
+        self.send(&change, "wipe=true").await.map(drop)
+    }
+
+    async fn send(&self, change: &Change, parameters: &str) -> anyhow::Result<Value> {
+        let is_partial = change.method == Method::PATCH;
+        let path = format!("{}?partialUpdate={is_partial}&{parameters}", change.path);
+        let body = Some(&change.body).filter(|body| !body.is_null());
+        let answer = self.0.request(&change.method, &path, body).await;
+        answer.map_err(|failure| explained(failure, &change.body))
     }
 
     /// The part of a response that a JSON pointer names.
@@ -145,14 +237,21 @@ impl Api {
         path: &str,
         pointer: &str,
     ) -> anyhow::Result<T> {
-        let answer = self.0.read_value(path, None).await.map_err(explained)?;
+        let answer = self
+            .0
+            .read_value(path, None)
+            .await
+            .map_err(|it| explained(it, &Value::Null))?;
         T::deserialize(answer.pointer(pointer).unwrap_or_default())
             .with_context(|| format!("unexpected response to {path}"))
     }
 
     pub(super) async fn app(&self, id: &str) -> anyhow::Result<App> {
-        self.get(&(app_path(id) + "?embed=app.failures"), "/app")
-            .await
+        self.get(
+            &(app_path(id) + "?embed=app.failures&embed=app.condition"),
+            "/app",
+        )
+        .await
     }
 
     /// Whether a deployment that was just begun exists. That of a request which concerns no app or group is not stored.
@@ -160,7 +259,7 @@ impl Api {
         match self.0.read_value(&path("deployments", id), None).await {
             Ok(_) => Ok(true),
             Err(Failure::Refused { why, .. }) if why.contains("does not exist") => Ok(false),
-            Err(failure) => Err(explained(failure)),
+            Err(failure) => Err(explained(failure, &Value::Null)),
         }
     }
 
@@ -183,8 +282,8 @@ impl Api {
     }
 }
 
-/// A refusal in words, with a line for each field.
-fn explained(failure: Failure) -> anyhow::Error {
+/// A refusal in words, with a line for each field of the `request`.
+fn explained(failure: Failure, request: &Value) -> anyhow::Error {
     #[derive(Deserialize)]
     struct Body {
         message: String,
@@ -206,9 +305,23 @@ fn explained(failure: Failure) -> anyhow::Error {
             "deployment {id} is in progress; wait for it, undo it with 'regency service rollback APP', or add --force"
         );
     }
-    let details = body
-        .details
-        .iter()
-        .map(|detail| format!("\n  {}: {}", detail.path, detail.errors.join("; ")));
+    let details = body.details.iter().map(|it| {
+        format!(
+            "\n  {}{}: {}",
+            it.path,
+            member_at(request, &it.path),
+            it.errors.join("; ")
+        )
+    });
     anyhow!("{}{}", body.message, details.collect::<String>())
+}
+
+/// The id of the innermost listed app or group on a path such as `/groups(1)/apps(0)/mem`, between parentheses.
+fn member_at(request: &Value, path: &str) -> String {
+    let (mut at, mut id) = (request, None);
+    for step in path.split(['/', '(', ')']).filter(|it| !it.is_empty()) {
+        at = step.parse::<usize>().map_or(&at[step], |n| &at[n]);
+        id = at["id"].as_str().or(id);
+    }
+    id.map(|id| format!(" (in {id})")).unwrap_or_default()
 }

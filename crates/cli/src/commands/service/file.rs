@@ -1,35 +1,126 @@
-//! A file of definitions, as the request that makes it true.
+//! A file of definitions, as the requests that make it true.
 
+use std::io::Write as _;
 use std::path::Path;
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 use http::Method;
+use regency_services::app::schema::{APP, APPS, GROUP};
+use regency_telemetry::printable;
 use serde_json::Value;
 
 use super::api::{Change, path};
+use super::fields::{Remark, convert};
+use super::syntax::{self, Node};
 
-pub(super) fn read(file: &Path) -> anyhow::Result<Change> {
-    let text = regency_runtime::text::read_file(file).map_err(anyhow::Error::from);
-    text.and_then(|text| parse(&text))
-        .with_context(|| file.display().to_string())
+/// Remarks that are shown; the others are counted.
+const REMARKS_MAX: usize = 50;
+
+#[derive(Debug, Default)]
+struct Contents {
+    /// One for all apps, and one for each group.
+    changes: Vec<Change>,
+    remarks: Vec<Remark>,
+    is_json: bool,
 }
 
-fn parse(text: &str) -> anyhow::Result<Change> {
-    let body: Value = if text.trim_start().starts_with(['{', '[']) {
-        serde_json::from_str(text).context("invalid JSON")?
-    } else {
-        // Or `no` and `on` in labels and variables would be booleans.
-        let options = serde_saphyr::options! { strict_booleans: true };
-        serde_saphyr::from_str_with_options(text, options).context("invalid YAML")?
-    };
-    let is_group = body.get("apps").or(body.get("groups")).is_some();
+/// Unknown fields are errors in YAML, unless they are to be ignored. In JSON they are warnings: that is written for
+/// Marathon, which ignores them, and has no other place for comments.
+pub(super) fn read(file: &Path, ignore_unknown_fields: bool) -> anyhow::Result<Vec<Change>> {
+    let text = regency_runtime::text::read_file(file).map_err(anyhow::Error::from);
+    let name = file.display();
+    let contents = text
+        .and_then(|text| parse(&text))
+        .with_context(|| name.to_string())?;
+    let is_error = |it: &Remark| it.is_unknown_field && !contents.is_json && !ignore_unknown_fields;
+    let mut stderr = std::io::stderr();
+    for remark in contents.remarks.iter().take(REMARKS_MAX) {
+        let line = if remark.line == 0 {
+            String::new()
+        } else {
+            format!(":{}", remark.line)
+        };
+        let level = if is_error(remark) { "error" } else { "warning" };
+        writeln!(
+            stderr,
+            "{}",
+            printable(&format!("{name}{line}: {level}: {}", remark.text))
+        )?;
+    }
+    if let Some(n) = contents
+        .remarks
+        .len()
+        .checked_sub(REMARKS_MAX)
+        .filter(|n| *n > 0)
+    {
+        writeln!(stderr, "and {n} more")?;
+    }
+    ensure!(
+        !contents.remarks.iter().any(is_error),
+        "{name} has unknown fields, and nothing was changed; correct them, or add --ignore-unknown-fields"
+    );
+    ensure!(
+        !contents.changes.is_empty(),
+        "{name}: \"id\" is missing; expected an app, a list of apps, or a group"
+    );
+    Ok(contents.changes)
+}
+
+fn parse(text: &str) -> anyhow::Result<Contents> {
+    let documents = syntax::parse(text)?;
+    let (mut contents, mut apps, mut is_list) = (Contents::default(), Vec::new(), false);
+    for document in &documents.all {
+        let remarks = &mut contents.remarks;
+        let has_id = document.get("id").is_some();
+        // What `GET /v2/apps` and `GET /v2/apps/ID` return.
+        let exported = match document {
+            Node::Object(members) if members.len() == 1 => {
+                document.get("apps").or(document.get("app"))
+            }
+            _ => None,
+        };
+        let document = exported.unwrap_or(document);
+        if let Node::List(_) = document {
+            if let Value::Array(listed) = convert(document, &APPS, "", remarks) {
+                apps.extend(listed);
+            }
+            is_list = true;
+        } else if document.get("apps").or(document.get("groups")).is_some() {
+            // Without an id it is not the root group, which would delete all other apps.
+            ensure!(
+                has_id,
+                "\"id\" is missing; expected an app, a list of apps, or a group"
+            );
+            let group = convert(document, &GROUP, "", remarks);
+            contents.changes.push(put("groups", group)?);
+        } else if !matches!(document, Node::Scalar(Value::Null, _)) {
+            apps.push(convert(document, &APP, "", remarks));
+        }
+    }
+    if is_list || apps.len() > 1 {
+        contents
+            .changes
+            .push(Change::new(Method::PUT, "/v2/apps".to_owned(), apps.into()));
+    } else if let Some(app) = apps.pop() {
+        // An unknown `name` says more than a missing `id`.
+        match put("apps", app) {
+            Ok(change) => contents.changes.push(change),
+            Err(error) if contents.remarks.is_empty() || !contents.changes.is_empty() => {
+                return Err(error);
+            }
+            Err(_) => {}
+        }
+    }
+    contents.is_json = documents.is_json;
+    Ok(contents)
+}
+
+fn put(kind: &str, body: Value) -> anyhow::Result<Change> {
     let path = match &body["id"] {
-        _ if body.is_array() => "/v2/apps".to_owned(),
-        // Neither is the root group, which would delete all other apps.
         Value::Null => bail!("\"id\" is missing; expected an app, a list of apps, or a group"),
         Value::String(id) if id.is_empty() => bail!("\"id\" is empty"),
-        Value::String(id) => path(if is_group { "groups" } else { "apps" }, id),
-        other => bail!("\"id\" is {other}; expected text, in quotes"),
+        Value::String(id) => path(kind, id),
+        other => bail!("\"id\" is {other}; expected text"),
     };
     Ok(Change::new(Method::PUT, path, body))
 }
@@ -40,31 +131,85 @@ mod tests {
 
     use super::*;
 
+    fn changes(text: &str) -> Vec<Change> {
+        let contents = parse(text).unwrap();
+        assert_eq!(contents.remarks, []);
+        contents.changes
+    }
+
+    fn request(path: &str, body: Value) -> Change {
+        Change::new(Method::PUT, path.into(), body)
+    }
+
     #[test]
     fn yaml_and_json_are_the_same_request() {
         let body = json!({"id": "/a b", "cpus": 0.5, "env": {"DEBUG": "no"}});
-        let expected = Change::new(Method::PUT, "/v2/apps/a%20b".into(), body.clone());
-        assert_eq!(parse(&body.to_string()).unwrap(), expected);
+        let expected = [request("/v2/apps/a%20b", body.clone())];
+        assert_eq!(changes(&body.to_string()), expected);
+        assert_eq!(changes(&json!({"app": body}).to_string()), expected);
         assert_eq!(
-            parse("# web\r\nid: /a b\r\ncpus: 0.5\r\nenv:\r\n  DEBUG: no\r\n").unwrap(),
+            changes("# web\r\nid: /a b\r\ncpus: 0.5\r\nenv:\r\n  DEBUG: no\r\n"),
             expected
         );
     }
 
     #[test]
-    fn a_group_without_an_id_is_refused() {
-        assert!(
-            parse("apps: []")
-                .unwrap_err()
-                .to_string()
-                .contains("\"id\" is missing")
+    fn values_are_read_as_they_were_typed() {
+        let text = "# größer\nx-shared: &shared {ZIP: 01234, RATE: 1.50}\nid: 7\nmem: 1.5Gi\ndisk: 512m\ncpus: 250m\n\
+                    instances: '2'\nargs: [sleep, 1e3]\nenv: {<<: *shared, DEBUG: true, 8: 0x1F}\n";
+        let env = json!({"ZIP": "01234", "RATE": "1.50", "DEBUG": "true", "8": "0x1F"});
+        let body = json!({"id": "7", "mem": 1536.0, "disk": 512.0, "cpus": 0.25, "instances": 2.0, "args": ["sleep", "1e3"], "env": env});
+        assert_eq!(changes(text), [request("/v2/apps/7", body)]);
+        let bytes = json!({"id": "a", "mem": "512B"});
+        assert_eq!(changes(&bytes.to_string()), [request("/v2/apps/a", bytes)]);
+    }
+
+    #[test]
+    fn the_apps_of_all_documents_are_one_request() {
+        let expected = [
+            request("/v2/groups/g", json!({"id": "g", "apps": []})),
+            request("/v2/apps", json!([{"id": "a"}, {"id": "b"}])),
+        ];
+        assert_eq!(
+            changes("---\nid: a\n---\nid: g\napps: []\n---\napps: [{id: b}]\n---\n"),
+            expected
         );
     }
 
     #[test]
-    fn an_empty_id_is_not_the_root_group() {
-        let error = parse(r#"{"id": "", "apps": []}"#).unwrap_err();
-        assert!(error.to_string().contains("is empty"), "{error}");
+    fn each_field_without_effect_is_named_with_its_line() {
+        let remarks = |text: &str| -> Vec<String> {
+            let remarks = parse(text).unwrap().remarks;
+            remarks
+                .iter()
+                .map(|it| format!("{} {}", it.line, it.text))
+                .collect()
+        };
+        let yaml =
+            "id: a\n---\nid: b\nmemory: 1\ncontainer:\n  portMappings: [{container_port: 80}]\n";
+        let found = remarks(yaml);
+        assert_eq!(found[0], "4 unknown field 'memory'; did you mean mem?");
+        assert_eq!(
+            found[1],
+            "6 unknown field 'container.portMappings.container_port'; did you mean containerPort?"
+        );
+        assert!(
+            found[2].starts_with("5 portMappings have no effect"),
+            "{found:?}"
+        );
+        let json = "{\"id\": \"g\",\n\t\"apps\": [\n\t{\"id\": \"a\", \"owner\": \"b\"}]}";
+        assert_eq!(remarks(json), ["3 unknown field 'apps.owner'"]);
+    }
+
+    #[test]
+    fn no_file_is_the_root_group_by_accident() {
+        for (text, words) in [
+            ("groups: []", "is missing"),
+            (r#"{"id": "", "apps": []}"#, "is empty"),
+        ] {
+            let error = parse(text).unwrap_err();
+            assert!(error.to_string().contains(words), "{error}");
+        }
         assert!(parse(r#"{"id": "/", "apps": []}"#).is_ok());
     }
 }

@@ -10,16 +10,29 @@ use crate::commands::table::table;
 
 pub(super) async fn show(common: &Common) -> anyhow::Result<()> {
     let api = Api::of(&common.masters).await?;
-    let (apps, mut reasons) =
-        tokio::try_join!(api.get::<Value>("/v2/apps", "/apps"), api.reasons())?;
+    let (apps, mut reasons) = tokio::try_join!(
+        api.get::<Value>("/v2/apps?embed=apps.condition", "/apps"),
+        api.reasons()
+    )?;
     if common.json {
         return print(json!({"apps": apps, "waiting": reasons}));
     }
     let rows = Vec::<App>::deserialize(apps)?.into_iter().map(|app| {
         let status = match reasons.remove(&app.id) {
+            _ if app.is_failing() => {
+                let last = app.condition.failures.first().map(|it| it.cause());
+                format!(
+                    "failing: {} failures; last: {}",
+                    app.condition.failure_count,
+                    last.unwrap_or_default()
+                )
+            }
             Some(reason) => format!("waiting: {reason}"),
             None if !app.deployments.is_empty() => "deploying".to_owned(),
             None if app.instances == 0 => "suspended".to_owned(),
+            None if !matches!(app.condition.status.as_str(), "" | "running") => {
+                app.condition.status.clone()
+            }
             None => "deployed".to_owned(),
         };
         let healthy = if app.health_checks.is_empty() {

@@ -1,9 +1,12 @@
 //! `regency service`: apps that the masters keep running, through Marathon's API.
 
 mod api;
+mod fields;
 mod file;
 mod list;
 mod progress;
+mod status;
+mod syntax;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -14,6 +17,7 @@ use http::Method;
 use serde_json::{Value, json};
 
 use self::api::{Api, Change, app_path};
+use self::progress::FailedTask;
 use super::ask::{block_on, print};
 use super::tasks::logs;
 use super::{Common, Masters};
@@ -24,13 +28,32 @@ pub(crate) enum Service {
     /// Create or replace what a file defines: an app, a list of apps, or a group.
     #[command(visible_alias = "deploy")]
     Apply {
-        /// Marathon's JSON, or the same as YAML.
+        /// Marathon's JSON, or the same as YAML; also what Marathon's /v2/apps and /v2/groups return.
         file: PathBuf,
+        /// Only warn of unknown fields in YAML, as in JSON.
+        #[arg(long)]
+        ignore_unknown_fields: bool,
         #[command(flatten)]
         flags: DeployFlags,
     },
     /// List apps, and why they wait.
     List(Common),
+    /// Show the instances of an app with their ports, its last failures and its versions.
+    Status {
+        /// The id of the app.
+        app: String,
+        #[command(flatten)]
+        common: Common,
+    },
+    /// Destroy the persistent volumes of an instance, and kill it if it runs.
+    Wipe {
+        /// The id of the app.
+        app: String,
+        /// As 'regency service status' shows it, or the id of its task.
+        instance: String,
+        #[command(flatten)]
+        common: Common,
+    },
     /// Change the number of instances.
     Scale {
         /// The id of the app.
@@ -71,10 +94,12 @@ pub(crate) enum Service {
         #[command(flatten)]
         flags: DeployFlags,
     },
-    /// Show what the newest instance wrote, or else the last one that failed.
+    /// Show what the newest instance wrote; of an app that fails, the last one that did.
     Logs {
         /// The id of the app.
         app: String,
+        /// Another instance, as 'regency service status' shows it.
+        instance: Option<String>,
         /// Go on as more is written, until the instance ends.
         #[arg(short, long)]
         follow: bool,
@@ -106,14 +131,38 @@ pub(crate) fn run(command: Service) -> anyhow::Result<ExitCode> {
     block_on(async {
         let (change, flags) = match command {
             Service::List(common) => return list::show(&common).await,
+            Service::Status { app, common } => return status::show(&common, &app).await,
+            Service::Wipe {
+                app,
+                instance,
+                common,
+            } => {
+                let api = Api::of(&common.masters).await?;
+                let task = api.app(&app).await?.task(&instance)?.id.clone();
+                api.wipe(&app, &task).await?;
+                return print(match common.json {
+                    true => json!({"taskId": task}).to_string(),
+                    false => format!(
+                        "the volumes of {task} will be destroyed as soon as their agent is available"
+                    ),
+                });
+            }
             Service::Logs {
                 app,
+                instance,
                 follow,
                 masters,
             } => {
-                let task = Api::of(&masters).await?.app(&app).await?.task_to_read();
-                let task = task.with_context(|| {
-                    format!("{app} has no instance; 'regency service list' says why")
+                let app = Api::of(&masters).await?.app(&app).await?;
+                let task = match instance {
+                    Some(instance) => Some(app.task(&instance)?.id.as_str()),
+                    None => app.task_to_read(),
+                };
+                let task = task.map(str::to_owned).with_context(|| {
+                    format!(
+                        "{} has no instance; 'regency service list' says why",
+                        app.id
+                    )
                 })?;
                 return logs::show(logs::Flags {
                     task,
@@ -131,7 +180,18 @@ pub(crate) fn run(command: Service) -> anyhow::Result<ExitCode> {
                     versions.join("\n")
                 });
             }
-            Service::Apply { file, flags } => (file::read(&file)?, flags),
+            Service::Apply {
+                file,
+                ignore_unknown_fields,
+                flags,
+            } => {
+                return deploy(
+                    &file::read(&file, ignore_unknown_fields)?,
+                    &flags,
+                    "deployed",
+                )
+                .await;
+            }
             Service::Scale {
                 app,
                 instances,
@@ -148,10 +208,12 @@ pub(crate) fn run(command: Service) -> anyhow::Result<ExitCode> {
                 Change::new(Method::POST, app_path(&app) + "/restart", Value::Null),
                 flags,
             ),
-            Service::Remove { app, flags } => (
-                Change::new(Method::DELETE, app_path(&app), Value::Null),
-                flags,
-            ),
+            Service::Remove { app, mut flags } => {
+                // As in the API: who removes an app does not wait for its start.
+                flags.force = true;
+                let change = Change::new(Method::DELETE, app_path(&app), Value::Null);
+                return deploy(&[change], &flags, "removed").await;
+            }
             Service::Rollback { app, to, mut flags } => {
                 // On a deployment, `force` would cancel it and leave the app as it is.
                 flags.force &= to.is_some();
@@ -161,7 +223,7 @@ pub(crate) fn run(command: Service) -> anyhow::Result<ExitCode> {
                 )
             }
         };
-        deploy(&change, &flags).await
+        deploy(&[change], &flags, "deployed").await
     })
 }
 
@@ -196,21 +258,40 @@ async fn rollback(api: &Api, app: &str, to: Option<String>) -> anyhow::Result<Ch
     ))
 }
 
-async fn deploy(change: &Change, flags: &DeployFlags) -> anyhow::Result<()> {
+/// Starts the changes, unless one would be refused, and waits for them. `outcome` is the word for their success.
+async fn deploy(changes: &[Change], flags: &DeployFlags, outcome: &str) -> anyhow::Result<()> {
     let api = Api::of(&flags.common.masters).await?;
-    let begun = api.change(change, flags.force).await?;
-    let (id, version) = (&begun.deployment_id, &begun.version);
-    if !flags.detach {
-        let followed =
-            tokio::time::timeout(flags.timeout, progress::complete(&api, change, &begun)).await;
-        followed.ok().with_context(|| {
-            let waited = humantime::format_duration(flags.timeout);
-            format!("the deployment is still in progress after {waited}; 'regency service rollback APP' undoes it")
-        })??;
+    for change in changes.iter().skip(1) {
+        api.check(change, flags.force).await?;
     }
-    match (flags.common.json, flags.detach) {
-        (true, _) => print(serde_json::to_string(&begun)?),
-        (false, true) => print(format!("deployment {id} started, version {version}")),
-        (false, false) => print(format!("deployed, version {version}")),
+    let mut started = Vec::new();
+    for change in changes {
+        started.push((change, api.change(change, flags.force).await?));
     }
+    let deadline = tokio::time::Instant::now().checked_add(flags.timeout);
+    for (change, begun) in started {
+        if !flags.detach {
+            let left = deadline.map_or(flags.timeout, |it| {
+                it.duration_since(tokio::time::Instant::now())
+            });
+            let followed =
+                tokio::time::timeout(left, progress::complete(&api, change, &begun)).await;
+            let followed = followed.ok().with_context(|| {
+                let waited = humantime::format_duration(flags.timeout);
+                format!("the deployment is still in progress after {waited}; 'regency service status APP' says why, and 'regency service rollback APP' undoes it")
+            })?;
+            if let Some(FailedTask(task)) = followed.as_ref().err().and_then(|it| it.downcast_ref())
+            {
+                logs::show_end_of_stderr(&flags.common.masters, task).await?;
+            }
+            followed?;
+        }
+        let (id, version) = (&begun.deployment_id, &begun.version);
+        match (flags.common.json, flags.detach) {
+            (true, _) => print(serde_json::to_string(&begun)?),
+            (false, true) => print(format!("deployment {id} started, version {version}")),
+            (false, false) => print(format!("{outcome}, version {version}")),
+        }?;
+    }
+    Ok(())
 }

@@ -4,12 +4,19 @@ use std::collections::BTreeMap;
 use std::io::Write as _;
 use std::time::Duration;
 
-use anyhow::bail;
+use anyhow::{anyhow, bail};
 use serde::Deserialize;
 
 use super::api::{Api, App, Begun, Change, path};
 
 const LOOK_EVERY: Duration = Duration::from_millis(500);
+/// In a step with more apps than this, one line counts them.
+const APPS_SHOWN: usize = 20;
+
+/// The cause of an error: a task whose output tells why a version fails.
+#[derive(Debug, thiserror::Error)]
+#[error("the last task was {0}")]
+pub(super) struct FailedTask(pub(super) String);
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -30,21 +37,21 @@ struct Action {
 /// deployment, and may still be in an earlier one.
 pub(super) async fn complete(api: &Api, change: &Change, begun: &Begun) -> anyhow::Result<()> {
     if api.has_deployment(&begun.deployment_id).await? {
-        follow(api, &begun.deployment_id).await?;
+        follow(api, &begun.deployment_id, begun).await?;
     }
     loop {
         let earlier = api.deployments().await?.into_iter().find(|it| {
             it.version < begun.version && it.affected_apps.iter().any(|app| change.names(app))
         });
         match earlier {
-            Some(earlier) => follow(api, &earlier.id).await?,
+            Some(earlier) => follow(api, &earlier.id, begun).await?,
             None => return Ok(()),
         }
     }
 }
 
-async fn follow(api: &Api, id: &str) -> anyhow::Result<()> {
-    let mut shown = BTreeMap::new();
+async fn follow(api: &Api, id: &str, begun: &Begun) -> anyhow::Result<()> {
+    let (mut shown, mut total) = (BTreeMap::new(), String::new());
     loop {
         let deployment: Deployment = api.get(&path("deployments", id), "").await?;
         match deployment.result.as_deref() {
@@ -57,16 +64,28 @@ async fn follow(api: &Api, id: &str) -> anyhow::Result<()> {
             _ => "/",
         };
         let apps: Vec<App> = api
-            .get(&format!("/v2/apps?embed=apps.taskStats&id={only}"), "/apps")
+            .get(
+                &format!("/v2/apps?embed=apps.taskStats&embed=apps.condition&id={only}"),
+                "/apps",
+            )
             .await?;
         let apps: BTreeMap<&str, &App> = apps.iter().map(|app| (&*app.id, app)).collect();
         let reasons = api.reasons().await?;
+        let n_apps = deployment.current_actions.len();
+        let mut n_done = 0;
         for Action { app } in deployment.current_actions {
+            if let Some(app) = apps.get(&*app) {
+                check(app, begun)?;
+                n_done += usize::from(app.condition.up_to_date == app.instances);
+            }
             let mut line = apps
                 .get(&*app)
                 .map_or_else(|| "stopping".to_owned(), |app| counts(app));
             line.extend(reasons.get(&app).map(|reason| format!("; {reason}")));
-            if shown.get(&app) != Some(&line) {
+            // Of many apps only some that cannot go on.
+            let is_wanted =
+                n_apps <= APPS_SHOWN || (reasons.contains_key(&app) && shown.len() < APPS_SHOWN);
+            if is_wanted && shown.get(&app) != Some(&line) {
                 writeln!(
                     std::io::stderr(),
                     "step {}/{}  {app}: {}",
@@ -77,7 +96,39 @@ async fn follow(api: &Api, id: &str) -> anyhow::Result<()> {
                 shown.insert(app, line);
             }
         }
+        let step = format!(
+            "step {}/{}",
+            deployment.current_step, deployment.total_steps
+        );
+        let line = format!("{step}  {n_done} of {n_apps} apps serve");
+        if n_apps > APPS_SHOWN && total != line {
+            writeln!(std::io::stderr(), "{line}")?;
+            total = line;
+        }
         tokio::time::sleep(LOOK_EVERY).await;
+    }
+}
+
+/// Fails when it is plain that the new version of an app does not get up.
+fn check(app: &App, begun: &Begun) -> anyhow::Result<()> {
+    let condition = &app.condition;
+    if let Some(why) = condition.unsupported.as_ref().filter(|_| app.instances > 0) {
+        bail!("{} is stored, but cannot run: {why}", app.id);
+    }
+    let last = condition.failures.first();
+    match last.filter(|it| it.timestamp.as_ref() >= Some(&begun.version)) {
+        Some(last) if app.is_failing() && condition.up_to_date == 0 => {
+            let next = match condition.serving {
+                0 => "correct it and apply it with --force, or remove it".to_owned(),
+                n => format!(
+                    "{n} old instance(s) still serve; correct it and apply it with --force, or undo it with 'regency service rollback {}'",
+                    app.id
+                ),
+            };
+            let text = format!("{} keeps failing: {}; {next}", app.id, last.cause());
+            Err(anyhow!(FailedTask(last.task_id.clone())).context(text))
+        }
+        _ => Ok(()),
     }
 }
 

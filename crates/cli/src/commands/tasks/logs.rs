@@ -1,5 +1,6 @@
 //! `regency logs TASK`.
 
+use std::io::Write as _;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -12,6 +13,9 @@ use crate::commands::ask::{self, Operator};
 
 /// How often it is looked whether the task still lives.
 const LOOK_EVERY: Duration = Duration::from_secs(2);
+/// How much of a failed task's stderr is shown.
+const END_BYTES: u64 = 4096;
+const END_LINES: usize = 20;
 
 /// Flags of the command.
 #[derive(Debug, Clone, clap::Args)]
@@ -24,8 +28,8 @@ pub(crate) struct Flags {
     #[arg(short, long)]
     pub(crate) follow: bool,
 
-    /// The framework it is of, where several have a task of that id.
-    #[arg(long, value_name = "FRAMEWORK_ID")]
+    /// The framework it is of, where several have a task of that id: its id or name.
+    #[arg(long, value_name = "FRAMEWORK")]
     pub(crate) framework: Option<String>,
 
     #[command(flatten)]
@@ -59,6 +63,35 @@ pub(crate) async fn show(flags: Flags) -> anyhow::Result<()> {
         },
         error = watch_for_end(&operator, &task, &ended) => Err(error),
     }
+}
+
+/// Writes the last lines of what an ended task wrote to standard error, or why they cannot be read.
+pub(crate) async fn show_end_of_stderr(masters: &Masters, task: &str) -> std::io::Result<()> {
+    let read = async {
+        let connection = masters.connection()?.with_members().await?;
+        let sandbox = find(&Operator::new(connection.clone()), task, None)
+            .await?
+            .sandbox();
+        let reader = Reader::new(&connection.http, &connection.masters, &sandbox, "stderr");
+        anyhow::Ok(reader.end(END_BYTES).await?)
+    };
+    let text = match read.await {
+        Ok(end) if end.trim_ascii().is_empty() => "the task wrote nothing to stderr".to_owned(),
+        Ok(end) => {
+            let text = String::from_utf8_lossy(&end);
+            let lines: Vec<_> = text.lines().map(|line| format!("\n  {line}")).collect();
+            format!(
+                "end of its stderr:{}",
+                lines[lines.len().saturating_sub(END_LINES)..].concat()
+            )
+        }
+        Err(error) => format!("cannot show its stderr: {error:#}"),
+    };
+    writeln!(
+        std::io::stderr(),
+        "{}",
+        regency_telemetry::printable_lines(&text)
+    )
 }
 
 /// Says when the task has ended. Returns only when that cannot be found out.

@@ -92,10 +92,30 @@ pub(super) async fn alive_on(operator: &Operator, agent: &str) -> anyhow::Result
     Ok(tasks.into_iter().map(|task| task.task_id.value).collect())
 }
 
+/// The ids of the frameworks that have this id or name, also of those that ended.
+async fn framework_ids(operator: &Operator, name: &str) -> anyhow::Result<Vec<String>> {
+    let answer = operator.ask(&json!({"type": "GET_FRAMEWORKS"})).await?;
+    let lists = ["frameworks", "completed_frameworks"]
+        .map(|list| answer["get_frameworks"][list].as_array());
+    let all = lists
+        .into_iter()
+        .flatten()
+        .flatten()
+        .map(|it| &it["framework_info"]);
+    let named = all
+        .filter(|it| it["name"] == name)
+        .filter_map(|it| it["id"]["value"].as_str());
+    // The caller may see tasks without seeing their framework.
+    Ok(named.chain([name]).map(str::to_owned).collect())
+}
+
 /// The task with this id, or the only one whose id begins so. One that lives counts before those that ended.
 async fn find(operator: &Operator, id: &str, framework: Option<&str>) -> anyhow::Result<Task> {
     let mut all = all(operator).await?;
-    all.retain(|task| framework.is_none_or(|framework| task.framework_id.value == framework));
+    if let Some(framework) = framework {
+        let ids = framework_ids(operator, framework).await?;
+        all.retain(|task| ids.contains(&task.framework_id.value));
+    }
     choose(all, id)
 }
 
@@ -126,7 +146,7 @@ fn choose(all: Vec<Task>, id: &str) -> anyhow::Result<Task> {
         });
         let names = names.collect::<Vec<_>>().join("; ");
         bail!(
-            "'{id}' may be any of {} tasks ({names}); give the whole id, or --framework",
+            "'{id}' may be any of {} tasks ({names}); give the whole id, or --framework; for an app, use 'regency service status' and 'regency service logs'",
             found.len()
         );
     }

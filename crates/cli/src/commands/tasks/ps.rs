@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 
 use serde_json::json;
 
-use super::{Task, all};
+use super::{Task, all, framework_ids};
 use crate::commands::Common;
 use crate::commands::ask::{self, Operator, print};
 use crate::commands::table::{lines, table};
@@ -19,8 +19,8 @@ pub(crate) struct Flags {
     #[arg(short, long)]
     all: bool,
 
-    /// Only those of this framework.
-    #[arg(long, value_name = "FRAMEWORK_ID")]
+    /// Only those of the framework with this id or name.
+    #[arg(long, value_name = "FRAMEWORK")]
     framework: Option<String>,
 
     #[command(flatten)]
@@ -34,10 +34,15 @@ pub(crate) fn run(flags: Flags) -> anyhow::Result<ExitCode> {
 
 async fn show(flags: Flags) -> anyhow::Result<()> {
     let operator = Operator::new(flags.common.masters.connection()?);
+    let frameworks = match &flags.framework {
+        Some(name) => Some(framework_ids(&operator, name).await?),
+        None => None,
+    };
     let wanted = |task: &Task| {
-        let framework = flags.framework.as_ref();
         (flags.all || !task.has_ended())
-            && framework.is_none_or(|id| task.framework_id.value == *id)
+            && frameworks
+                .as_ref()
+                .is_none_or(|ids| ids.contains(&task.framework_id.value))
     };
     if flags.common.json {
         let answer = operator.ask(&json!({"type": "GET_TASKS"})).await?;

@@ -157,6 +157,24 @@ impl Reader {
         }
     }
 
+    /// The last bytes of a file that no longer grows.
+    pub(super) async fn end(mut self, n_bytes: u64) -> Result<Vec<u8>, CopyError> {
+        for master in &self.masters {
+            // Without an offset, `/files/read` of Mesos returns the size.
+            let url = format!("{}/read?{}", self.files, self.path);
+            let answer = self.http.get(master, &url, ANSWER_TIMEOUT).await.ok();
+            let read =
+                answer.and_then(|it| serde_json::from_slice::<serde_json::Value>(&it.body).ok());
+            if let Some(size) = read.and_then(|it| it["offset"].as_u64()) {
+                self.offset = size.saturating_sub(n_bytes);
+                break;
+            }
+        }
+        let mut end = Vec::new();
+        self.copy(watch::channel(true).1, &mut end).await?;
+        Ok(end)
+    }
+
     async fn look(&mut self) -> Look {
         let master = &self.masters[self.turn % self.masters.len()];
         let range = format!("bytes={}-{}", self.offset, self.offset + PIECE_BYTES - 1);

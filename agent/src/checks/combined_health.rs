@@ -1,0 +1,49 @@
+//! One health for a task with several health checks.
+
+use std::sync::{Mutex, PoisonError};
+
+/// The failures in a row of each check; `None` before its first result.
+#[derive(Debug)]
+pub(super) struct CombinedHealth(Mutex<Vec<Option<u32>>>);
+
+impl CombinedHealth {
+    pub(super) fn new(n_checks: usize) -> Self {
+        Self(Mutex::new(vec![None; n_checks]))
+    }
+
+    /// Takes a result of one check, and returns what to report, if anything: health when all pass, and a failure when
+    /// the longest run of failures grows. So checks that fail together count once.
+    pub(super) fn note(&self, check: usize, has_passed: bool) -> Option<bool> {
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if has_passed {
+            all[check] = Some(0);
+            return all.iter().all(|it| *it == Some(0)).then_some(true);
+        }
+        let is_longest = all
+            .iter()
+            .all(|it| it.unwrap_or(0) <= all[check].unwrap_or(0));
+        all[check] = Some(all[check].unwrap_or(0).saturating_add(1));
+        is_longest.then_some(false)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_task_is_healthy_when_all_pass_and_failures_count_once() {
+        let health = CombinedHealth::new(2);
+        for (check, has_passed, reported) in [
+            (0, true, None),
+            (1, true, Some(true)),
+            (0, false, Some(false)),
+            (1, false, None),
+            (0, true, None),
+            (1, false, Some(false)),
+            (1, true, Some(true)),
+        ] {
+            assert_eq!(health.note(check, has_passed), reported);
+        }
+    }
+}

@@ -1,0 +1,133 @@
+//! Versions that fail, and apps of which only one instance may run.
+
+use regency_services::Status;
+use regency_services::request::{AfterKill, Tasks};
+
+use super::*;
+
+fn unchecked(instances: u32) -> Value {
+    app(json!({"instances": instances, "healthChecks": []}))
+}
+
+fn status(scene: &Scene) -> Status {
+    let (web, _) = scene.catalog.app(&id("web"), &Unrestricted).unwrap();
+    web.status(WallTime(scene.now.0))
+}
+
+#[test]
+fn an_instance_without_checks_serves_after_five_seconds() {
+    let mut scene = Scene::new(&["a"]);
+    scene.put("web", unchecked(1));
+    scene.settle();
+    scene.pass(4_999);
+    assert!(scene.is_deploying());
+    scene.pass(1);
+    assert_eq!(
+        (scene.is_deploying(), status(&scene)),
+        (false, Status::Running)
+    );
+}
+
+#[test]
+fn a_version_that_fails_replaces_nothing_and_is_shown_until_it_is_corrected() {
+    let mut scene = Scene::new(&["a"]);
+    scene.put("web", unchecked(3));
+    scene.settle();
+    // The old instances are still warming up.
+    let good = scene.tasks("web");
+    scene.put("web", json!({"cmd": "broken"}));
+    for expected in [Status::Deploying, Status::Deploying, Status::Failing] {
+        scene.pass(2_000);
+        scene.settle();
+        scene.pass(4_999);
+        let tasks = scene.tasks("web");
+        assert_eq!((&tasks[..3], tasks.len()), (&good[..], 6));
+        tasks[3..]
+            .iter()
+            .for_each(|it| scene.report(it, TaskState::Failed, None));
+        scene.run();
+        assert_eq!((scene.is_deploying(), status(&scene)), (true, expected));
+    }
+    scene.put("web", json!({"cmd": "corrected"}));
+    assert_eq!(status(&scene), Status::Deploying);
+}
+
+#[test]
+fn a_slow_crash_loop_is_counted_and_forgotten_five_minutes_after_its_end() {
+    let mut scene = Scene::new(&["a"]);
+    scene.put("web", unchecked(1));
+    for _ in 0..4 {
+        scene.settle();
+        scene.pass(20_000);
+        scene.report(&scene.tasks("web")[0], TaskState::Finished, None);
+        scene.run();
+        scene.pass(2_000);
+    }
+    scene.settle();
+    let restarted = Catalog::of(&scene.state);
+    let (web, _) = restarted.app(&id("web"), &Unrestricted).unwrap();
+    assert_eq!(web.failures().unwrap().count, 4);
+    scene.pass(297_999);
+    assert_eq!(status(&scene), Status::Failing);
+    scene.pass(1);
+    assert_eq!(status(&scene), Status::Running);
+}
+
+#[test]
+fn a_new_leader_whose_clock_is_ahead_takes_no_young_instance_for_warm() {
+    let mut scene = Scene::new(&["a"]);
+    scene.put("web", unchecked(1));
+    scene.settle();
+    scene.pass(5_000);
+    scene.put("web", json!({"cmd": "newer"}));
+    scene.settle();
+    scene.engine = Engine::new(1);
+    scene.pass(900_000);
+    assert_eq!(scene.tasks("web").len(), 2);
+    scene.pass(5_000);
+    assert_eq!(scene.tasks("web").len(), 1);
+}
+
+#[test]
+fn a_single_instance_is_replaced_only_when_it_is_known_to_have_ended() {
+    let mut scene = Scene::new(&["a", "b"]);
+    let labels = json!({"MARATHON_SINGLE_INSTANCE_APP": "true"});
+    scene.put("web", app(json!({"labels": labels})));
+    for request in [
+        Request::RestartApp(id("web")),
+        Request::Kill(Tasks::OfApp(id("web"), None), AfterKill::Replace),
+    ] {
+        scene.settle();
+        scene.ask(&request, false).unwrap();
+        scene.pass(60_000);
+        assert_eq!(
+            (scene.state.tasks().count(), scene.tasks("web").len()),
+            (1, 0)
+        );
+    }
+    scene.settle();
+    let agent = scene.tasks("web")[0].agent.clone();
+    scene.lose(&agent);
+    scene.pass(3_600_000);
+    assert_eq!(scene.tasks("web")[0].state, TaskState::Unreachable);
+    assert_eq!(scene.state.tasks().count(), 1);
+    scene.commit(Command::MarkAgentGone(MarkAgentGone { agent }));
+    scene.settle();
+    assert_eq!(scene.tasks("web")[0].state, TaskState::Running);
+}
+
+#[test]
+fn a_version_that_cannot_run_is_stored_and_replaces_nothing() {
+    let mut scene = Scene::new(&["a"]);
+    let strategy = json!({"minimumHealthCapacity": 0});
+    scene.put("web", app(json!({"upgradeStrategy": strategy})));
+    scene.settle();
+    let good = scene.tasks("web");
+    scene.put("web", json!({"tty": true}));
+    scene.settle();
+    assert_eq!(scene.tasks("web"), good);
+    assert_eq!(
+        scene.reason(),
+        "may not be launched: tasks get no terminal; remove 'tty'"
+    );
+}

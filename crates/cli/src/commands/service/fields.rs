@@ -1,0 +1,191 @@
+//! From fields as people type them to the JSON of the API, with a remark on each that would have no effect.
+
+use regency_services::app::schema::{APP, Kind};
+use serde_json::{Map, Value};
+
+use super::syntax::{Member, Node};
+
+/// Words of Kubernetes, Compose and Nomad, and fields at the wrong level, with what is meant.
+const MEANT: [(&str, &str); 19] = [
+    ("command", "cmd"),
+    ("count", "instances"),
+    ("cpu", "cpus"),
+    ("depends_on", "dependencies"),
+    ("docker", "container.docker"),
+    ("entrypoint", "cmd"),
+    ("environment", "env"),
+    ("forcePullImage", "container.docker.forcePullImage"),
+    ("healthCheck", "healthChecks"),
+    ("healthcheck", "healthChecks"),
+    ("image", "container.docker.image"),
+    ("memory", "mem"),
+    ("name", "id"),
+    ("network", "networks"),
+    ("portMappings", "container.portMappings"),
+    ("privileged", "container.docker.privileged"),
+    ("replicas", "instances"),
+    ("resources", "cpus and mem"),
+    ("volumes", "container.volumes"),
+];
+
+/// Something in a file that has no effect.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Remark {
+    /// 0 if it is not known.
+    pub(super) line: u64,
+    pub(super) text: String,
+    /// Whether Marathon does not know the field either.
+    pub(super) is_unknown_field: bool,
+}
+
+/// The JSON of a node that lies at `path` and holds `kind`.
+pub(super) fn convert(node: &Node, kind: &Kind, path: &str, remarks: &mut Vec<Remark>) -> Value {
+    match node {
+        Node::Scalar(value, typed) => scalar(value, typed.as_deref(), kind),
+        Node::List(items) => items
+            .iter()
+            .map(|it| convert(it, kind.element(), path, remarks))
+            .collect(),
+        Node::Object(members) => {
+            let mut json = Map::new();
+            for Member { key, line, value } in members {
+                match kind.field(key) {
+                    Some(field) => {
+                        json.insert(
+                            key.clone(),
+                            convert(value, field, &format!("{path}{key}."), remarks),
+                        );
+                    }
+                    // As in Compose, a place for anchors.
+                    None if key.starts_with("x-") => {}
+                    None => remarks.push(Remark {
+                        line: *line,
+                        text: format!("unknown field '{path}{key}'{}", hint(key, kind)),
+                        is_unknown_field: true,
+                    }),
+                }
+            }
+            let json = Value::Object(json);
+            if std::ptr::eq(kind, &raw const APP) {
+                remarks.extend(ineffective(members, &json));
+            }
+            json
+        }
+    }
+}
+
+fn hint(key: &str, kind: &Kind) -> String {
+    let Kind::Object(fields) = kind else {
+        return String::new();
+    };
+    let plain = |text: &str| text.to_lowercase().replace(['_', '-'], "");
+    let mut names = fields.iter().map(|it| it.0);
+    let near =
+        names.find(|name| key.len() > 3 && strsim::osa_distance(&plain(key), &plain(name)) <= 1);
+    let is_of_app = fields.iter().any(|it| matches!(it.0, "cmd" | "docker"));
+    let other = MEANT
+        .iter()
+        .find(|it| is_of_app && it.0 == key)
+        .map(|it| it.1);
+    other
+        .or(near)
+        .map(|meant| format!("; did you mean {meant}?"))
+        .unwrap_or_default()
+}
+
+/// Fields of an app that Marathon takes and drops.
+fn ineffective(members: &[Member], app: &Value) -> Vec<Remark> {
+    let is_set = |pointer| {
+        app.pointer(pointer)
+            .and_then(Value::as_array)
+            .is_some_and(|it| !it.is_empty())
+    };
+    let modes = [
+        app.pointer("/networks/0/mode"),
+        app.pointer("/container/docker/network"),
+    ];
+    let is_on_host = match modes.into_iter().flatten().find_map(Value::as_str) {
+        Some(mode) => mode.eq_ignore_ascii_case("host"),
+        None => !is_set("/networks") && app["ipAddress"].is_null(),
+    };
+    let has_mappings =
+        is_set("/container/portMappings") || is_set("/container/docker/portMappings");
+    let uris = app["uris"].as_array().into_iter().flatten();
+    let is_fetched = |uri: &Value| {
+        app["fetch"]
+            .as_array()
+            .is_some_and(|all| all.iter().any(|it| it["uri"] == *uri))
+    };
+    let found = [
+        (
+            is_on_host && has_mappings,
+            "container",
+            "portMappings have no effect on the network of the host; set networks: [{mode: container/bridge}]",
+        ),
+        (
+            is_set("/fetch") && !uris.into_iter().all(is_fetched),
+            "uris",
+            "uris have no effect beside fetch",
+        ),
+        (
+            is_set("/ipAddress/groups"),
+            "ipAddress",
+            "ipAddress.groups have no effect",
+        ),
+    ];
+    let remarks = found
+        .into_iter()
+        .filter(|it| it.0)
+        .map(|(_, key, text)| Remark {
+            line: members
+                .iter()
+                .find(|it| it.key == key)
+                .map_or(0, |it| it.line),
+            text: text.to_owned(),
+            is_unknown_field: false,
+        });
+    remarks.collect()
+}
+
+/// What cannot be read is left to the API, which names the field.
+fn scalar(value: &Value, typed: Option<&str>, kind: &Kind) -> Value {
+    let number = match (kind, value) {
+        (Kind::Text, Value::Number(_) | Value::Bool(_)) => {
+            return typed
+                .map_or_else(|| value.to_string(), str::to_owned)
+                .into();
+        }
+        (Kind::Number, Value::String(text)) => amount(text, &[]),
+        (Kind::Cpus, Value::String(text)) => amount(text, &[("m", 0.001)]),
+        (Kind::Mebibytes, Value::String(text)) => {
+            // Mesos and Docker count in powers of two, whatever the spelling.
+            let unit = text.to_lowercase();
+            let unit = unit.trim_end().trim_end_matches('b').trim_end_matches('i');
+            let units = [
+                ("k", 1.0 / 1024.0),
+                ("m", 1.0),
+                ("g", 1024.0),
+                ("t", 1024.0 * 1024.0),
+            ];
+            amount(text, &[]).or_else(|| {
+                unit.ends_with(char::is_alphabetic)
+                    .then(|| amount(unit, &units))?
+            })
+        }
+        _ => None,
+    };
+    number.map_or_else(|| value.clone(), Value::from)
+}
+
+fn amount(text: &str, units: &[(&str, f64)]) -> Option<f64> {
+    let mut with_unit = units
+        .iter()
+        .filter_map(|(unit, factor)| Some((text.strip_suffix(unit)?, *factor)));
+    let (digits, factor) = with_unit.next().unwrap_or((text, 1.0));
+    let number = digits
+        .trim()
+        .parse::<f64>()
+        .ok()
+        .filter(|it| it.is_finite())?;
+    Some((number * factor * 1e6).round() / 1e6)
+}

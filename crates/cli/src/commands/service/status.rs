@@ -1,0 +1,133 @@
+//! `regency service status`.
+
+use serde::Deserialize as _;
+use serde_json::{Value, json};
+
+use super::api::{Api, App, Task, app_path};
+use crate::commands::Common;
+use crate::commands::ask::print;
+use crate::commands::table::{lines, table};
+
+/// Versions that are shown; `regency service versions` has all.
+const VERSIONS_MAX: usize = 5;
+
+pub(super) async fn show(common: &Common, id: &str) -> anyhow::Result<()> {
+    let api = Api::of(&common.masters).await?;
+    let path = app_path(id) + "?embed=app.condition";
+    let (json, mut reasons) = tokio::try_join!(api.get::<Value>(&path, "/app"), api.reasons())?;
+    let app = App::deserialize(&json)?;
+    let (waiting, mut versions) = (reasons.remove(&app.id), Vec::new());
+    for version in api.versions(id).await?.iter().take(VERSIONS_MAX) {
+        let path = format!("{}/versions/{version}", app_path(id));
+        versions.push(api.get::<Value>(&path, "").await?);
+    }
+    if common.json {
+        return print(json!({"app": json, "waiting": waiting, "versions": versions}));
+    }
+    let sections = [
+        Some(summary(&app, waiting)),
+        (!app.tasks.is_empty()).then(|| instances(&app)),
+        failures(&app),
+        Some(history(&versions)),
+    ];
+    print(
+        sections
+            .into_iter()
+            .flatten()
+            .collect::<Vec<_>>()
+            .join("\n\n"),
+    )
+}
+
+fn summary(app: &App, waiting: Option<String>) -> String {
+    let condition = &app.condition;
+    let mut serving = format!("{} of {}", condition.serving, app.instances);
+    if condition.up_to_date < condition.serving {
+        serving += &format!(", {} of the newest version", condition.up_to_date);
+    }
+    let failures = (condition.failure_count > 0).then(|| {
+        format!(
+            "{}; 'regency service logs {}' shows the output",
+            condition.failure_count, app.id
+        )
+    });
+    let rows = [
+        ("status", Some(condition.status.clone())),
+        ("serving", Some(serving)),
+        (
+            "deployment",
+            app.deployments.first().map(|it| it.id.clone()),
+        ),
+        ("waiting", waiting),
+        ("failures", failures),
+    ];
+    let rows = rows
+        .into_iter()
+        .filter_map(|(name, text)| Some([name.to_owned(), text?]));
+    table(["app", &app.id], rows)
+}
+
+fn instances(app: &App) -> String {
+    let state = |task: &Task| match task.state.as_str() {
+        "TASK_FINISHED" => "idle volume".to_owned(),
+        _ if app.condition.serving_tasks.contains(&task.id) => "serving".to_owned(),
+        _ if task
+            .health_check_results
+            .iter()
+            .any(|it| it["alive"] == false) =>
+        {
+            "unhealthy".to_owned()
+        }
+        "TASK_RUNNING" => "starting".to_owned(),
+        other => other.trim_start_matches("TASK_").to_lowercase(),
+    };
+    let rows = app.tasks.iter().map(|task| {
+        let ports: Vec<_> = task.ports.iter().map(u16::to_string).collect();
+        [
+            task.short_id().to_owned(),
+            state(task),
+            task.host.clone(),
+            ports.join(","),
+            task.version.clone(),
+        ]
+    });
+    lines(["instance", "state", "host", "ports", "version"], rows)
+}
+
+fn failures(app: &App) -> Option<String> {
+    let all = match &app.condition.failures[..] {
+        [] => std::slice::from_ref(app.last_task_failure.as_ref()?),
+        some => some,
+    };
+    let rows = all.iter().map(|it| {
+        [
+            it.timestamp.clone().unwrap_or_default(),
+            it.host.clone(),
+            it.cause().to_owned(),
+        ]
+    });
+    Some(table(["failed at", "host", "cause"], rows))
+}
+
+/// Of definitions, the newest first.
+fn history(versions: &[Value]) -> String {
+    let rows = versions.iter().enumerate().map(|(n, it)| {
+        let version = it["version"].as_str().unwrap_or_default();
+        let runs = [
+            &it["cmd"],
+            &it["container"]["docker"]["image"],
+            &it["args"][0],
+        ];
+        [
+            format!("{version}{}", if n == 0 { " (current)" } else { "" }),
+            it["instances"].to_string(),
+            runs.into_iter()
+                .find_map(Value::as_str)
+                .unwrap_or_default()
+                .chars()
+                .take(50)
+                .collect(),
+        ]
+    });
+    table(["version", "instances", "runs"], rows)
+}

@@ -1,0 +1,187 @@
+//! JSON and YAML as a tree that keeps lines and the spelling of scalars.
+
+use std::fmt;
+
+use anyhow::Context as _;
+use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
+use serde_json::Value;
+use serde_saphyr::Spanned;
+
+/// A part of a file.
+#[derive(Debug, Clone)]
+pub(super) enum Node {
+    /// With its text as typed, if it is a number or a boolean: `1.50`, `01234`.
+    Scalar(Value, Option<String>),
+    List(Vec<Node>),
+    Object(Vec<Member>),
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct Member {
+    pub(super) key: String,
+    /// From 1; 0 if it is not known.
+    pub(super) line: u64,
+    pub(super) value: Node,
+}
+
+/// The documents of a file.
+pub(super) struct Documents {
+    pub(super) all: Vec<Node>,
+    pub(super) is_json: bool,
+}
+
+pub(super) fn parse(text: &str) -> anyhow::Result<Documents> {
+    let is_json = text.trim_start().starts_with(['{', '[']);
+    let all = if is_json {
+        let value: Value = serde_json::from_str(text).context("invalid JSON")?;
+        // Only the parser of YAML knows lines. It reads nearly all JSON alike.
+        let with_lines = yaml(text)
+            .ok()
+            .filter(|it| matches!(&it[..], [one] if one.is(&value)));
+        with_lines.unwrap_or_else(|| vec![Node::of(value)])
+    } else {
+        yaml(text).context("invalid YAML")?
+    };
+    Ok(Documents { all, is_json })
+}
+
+fn yaml(text: &str) -> Result<Vec<Node>, serde_saphyr::Error> {
+    // Or `no` and `on` in labels and variables would be booleans.
+    let options = serde_saphyr::options! { strict_booleans: true };
+    let documents: Vec<Located> = serde_saphyr::from_str_multiple_with_options(text, options)?;
+    Ok(documents
+        .into_iter()
+        .map(|it| it.into_node(text, None))
+        .collect())
+}
+
+impl Node {
+    fn of(value: Value) -> Self {
+        let member = |(key, value)| Member {
+            key,
+            line: 0,
+            value: Self::of(value),
+        };
+        match value {
+            Value::Array(items) => Self::List(items.into_iter().map(Self::of).collect()),
+            Value::Object(members) => Self::Object(members.into_iter().map(member).collect()),
+            scalar => Self::Scalar(scalar, None),
+        }
+    }
+
+    fn is(&self, value: &Value) -> bool {
+        match (self, value) {
+            (Self::Scalar(own, _), _) => own == value,
+            (Self::List(own), Value::Array(items)) => {
+                own.len() == items.len() && own.iter().zip(items).all(|(own, it)| own.is(it))
+            }
+            (Self::Object(own), Value::Object(members)) => {
+                own.len() == members.len()
+                    && own
+                        .iter()
+                        .all(|it| members.get(&it.key).is_some_and(|v| it.value.is(v)))
+            }
+            _ => false,
+        }
+    }
+
+    pub(super) fn get(&self, key: &str) -> Option<&Self> {
+        match self {
+            Self::Object(members) => members.iter().find(|it| it.key == key).map(|it| &it.value),
+            _ => None,
+        }
+    }
+}
+
+/// A node while it is parsed.
+enum Located {
+    Scalar(Value),
+    List(Vec<Spanned<Located>>),
+    Object(Vec<(Spanned<String>, Spanned<Located>)>),
+}
+
+impl Located {
+    fn into_node(self, text: &str, typed: Option<&str>) -> Node {
+        let child = |it: Spanned<Self>| {
+            let span = it.defined.span();
+            let range = span.byte_offset().zip(span.byte_len());
+            let typed = range.and_then(|(at, len)| text.get(at as usize..(at + len) as usize));
+            it.value.into_node(text, typed)
+        };
+        match self {
+            Self::Scalar(value) => {
+                let typed = typed.filter(|_| value.is_number() || value.is_boolean());
+                Node::Scalar(value, typed.map(str::to_owned))
+            }
+            Self::List(items) => Node::List(items.into_iter().map(child).collect()),
+            Self::Object(members) => {
+                let members = members.into_iter().map(|(key, value)| Member {
+                    line: key.defined.line(),
+                    key: key.value,
+                    value: child(value),
+                });
+                Node::Object(members.collect())
+            }
+        }
+    }
+}
+
+impl<'de> Deserialize<'de> for Located {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_any(LocatedVisitor)
+    }
+}
+
+struct LocatedVisitor;
+
+impl<'de> Visitor<'de> for LocatedVisitor {
+    type Value = Located;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a value")
+    }
+
+    fn visit_unit<E>(self) -> Result<Located, E> {
+        Ok(Located::Scalar(Value::Null))
+    }
+
+    fn visit_none<E>(self) -> Result<Located, E> {
+        Ok(Located::Scalar(Value::Null))
+    }
+
+    fn visit_bool<E>(self, value: bool) -> Result<Located, E> {
+        Ok(Located::Scalar(value.into()))
+    }
+
+    fn visit_i64<E>(self, value: i64) -> Result<Located, E> {
+        Ok(Located::Scalar(value.into()))
+    }
+
+    fn visit_u64<E>(self, value: u64) -> Result<Located, E> {
+        Ok(Located::Scalar(value.into()))
+    }
+
+    fn visit_f64<E>(self, value: f64) -> Result<Located, E> {
+        // JSON has no infinity, and null would mean the default.
+        let json = if value.is_finite() {
+            value.into()
+        } else {
+            value.to_string().into()
+        };
+        Ok(Located::Scalar(json))
+    }
+
+    fn visit_str<E>(self, value: &str) -> Result<Located, E> {
+        Ok(Located::Scalar(value.into()))
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Located, A::Error> {
+        let all = std::iter::from_fn(|| items.next_element().transpose());
+        Ok(Located::List(all.collect::<Result<_, _>>()?))
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<Located, A::Error> {
+        let all = std::iter::from_fn(|| members.next_entry().transpose());
+        Ok(Located::Object(all.collect::<Result<_, _>>()?))
+    }
+}

@@ -1,0 +1,53 @@
+//! The failures of one configuration of an app, and whether they are a crash loop.
+
+use std::sync::Arc;
+
+use imbl::Vector;
+use regency_types::WallTime;
+
+use crate::{Instance, Version};
+
+/// Attempts that are remembered.
+const ATTEMPTS_MAX: usize = 5;
+/// An app is failing when so many attempts failed within [`LOOP_WINDOW_MS`].
+const LOOP_ATTEMPTS: usize = 3;
+const LOOP_WINDOW_MS: u64 = 10 * 60 * 1000;
+/// It has recovered after this time without a failure.
+const RECOVERY_MS: u64 = 5 * 60 * 1000;
+
+/// Instances that ended without being asked to.
+#[derive(Debug, Clone, Default)]
+pub struct Failures {
+    /// How many, of the tasks that the state had since this master started.
+    pub count: usize,
+    /// The first of each attempt, the newest in front. Instances that fail together are one attempt: the next
+    /// begins with an instance that was launched afterwards.
+    pub attempts: Vector<Arc<Instance>>,
+    pub(crate) config: Version,
+}
+
+impl Failures {
+    pub(crate) fn add(&mut self, instance: &Arc<Instance>) {
+        if self.config != instance.marks.config {
+            *self = Self {
+                config: instance.marks.config,
+                ..Self::default()
+            };
+        }
+        self.count += 1;
+        let last = self.attempts.front();
+        if last.is_none_or(|last| last.ended() <= instance.launched()) {
+            self.attempts.push_front(Arc::clone(instance));
+            self.attempts
+                .truncate(ATTEMPTS_MAX.min(self.attempts.len()));
+        }
+    }
+
+    pub(crate) fn are_a_loop(&self, now: WallTime) -> bool {
+        let is_within = |n: usize, ms: u64| {
+            let attempt = self.attempts.get(n);
+            attempt.is_some_and(|it| now.0.abs_diff(it.ended().0) < ms)
+        };
+        is_within(0, RECOVERY_MS) && is_within(LOOP_ATTEMPTS - 1, LOOP_WINDOW_MS)
+    }
+}

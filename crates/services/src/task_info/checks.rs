@@ -1,0 +1,171 @@
+//! The checks of an instance, as its agent runs them.
+
+use regency_wire::check_options::CheckOptions;
+use regency_wire::v1::network_info::Protocol;
+use regency_wire::v1::{self, check_info, health_check};
+
+use super::Launch;
+use crate::app::{Check, HealthCheck, IpProtocol, ReadinessCheck};
+
+impl Launch<'_> {
+    /// The first health check. An agent has one rule for all, so it gets the most lenient of each setting.
+    pub(super) fn first_health_check(&self) -> Option<v1::HealthCheck> {
+        let all: Vec<_> = self.health_checks().collect();
+        Some(v1::HealthCheck {
+            consecutive_failures: all.iter().filter_map(|it| it.consecutive_failures).max(),
+            grace_period_seconds: all
+                .iter()
+                .filter_map(|it| it.grace_period_seconds)
+                .reduce(f64::max),
+            ..all.first()?.clone()
+        })
+    }
+
+    /// The readiness check, or else the app's `check`.
+    pub(super) fn general_check(&self) -> Option<v1::CheckInfo> {
+        let app = &self.definition.app;
+        let readiness = app.readiness_checks.first();
+        let readiness = readiness.map(|it| self.readiness_check(it));
+        readiness.or_else(|| app.check.as_ref().map(|it| self.plain_check(it)))
+    }
+
+    /// What the messages of Mesos cannot say.
+    pub(super) fn check_options(&self) -> CheckOptions {
+        let app = &self.definition.app;
+        let (checks, readiness) = (app.health_checks.iter(), app.readiness_checks.first());
+        let scheme = match readiness {
+            Some(readiness) => Some(&readiness.protocol),
+            None => app
+                .check
+                .as_ref()
+                .and_then(|it| it.http.as_ref()?.scheme.as_ref()),
+        };
+        CheckOptions {
+            more_health_checks: self.health_checks().skip(1).collect(),
+            external_health_checks: checks
+                .enumerate()
+                .filter_map(|(n, it)| it.is_external().then_some(n))
+                .collect(),
+            external_check: readiness.is_some(),
+            https_check: scheme.is_some_and(|it| it == "HTTPS"),
+        }
+    }
+
+    fn health_checks(&self) -> impl Iterator<Item = v1::HealthCheck> {
+        let checks = self.definition.app.health_checks.iter();
+        checks.map(|it| self.health_check(it))
+    }
+
+    /// The port that the task listens on, in its own network, which is where checks run.
+    fn inner_port(&self, index: Option<usize>) -> u32 {
+        let mut ports = self.definition.app.ports().into_iter().zip(self.host_ports);
+        match index.and_then(|index| ports.nth(index)) {
+            Some((port, Some(host))) if port.container == 0 => (*host).into(),
+            Some((port, _)) => port.container.into(),
+            None => 0,
+        }
+    }
+
+    fn checked_port(&self, check: &HealthCheck) -> u32 {
+        let ports = self.definition.app.ports();
+        let Some(number) = check.port else {
+            return self.inner_port(check.port_index);
+        };
+        // Marathon's own checks name a port of the agent.
+        match ports.iter().position(|it| it.host == Some(number)) {
+            Some(index) if check.is_external() && ports.iter().all(|it| it.container != number) => {
+                self.inner_port(Some(index))
+            }
+            _ => number.into(),
+        }
+    }
+
+    fn health_check(&self, check: &HealthCheck) -> v1::HealthCheck {
+        let port = self.checked_port(check);
+        let protocol = (check.ip_protocol == IpProtocol::IPv6).then_some(Protocol::IPv6 as i32);
+        let delay_seconds = match check.is_external() {
+            // Who chose these did not expect the default delay of Mesos' checks.
+            true => check.delay_seconds.min(check.interval_seconds),
+            false => check.delay_seconds,
+        };
+        let mut info = v1::HealthCheck {
+            delay_seconds: Some(delay_seconds.into()),
+            interval_seconds: Some(check.interval_seconds.into()),
+            timeout_seconds: Some(check.timeout_seconds.into()),
+            grace_period_seconds: Some(check.grace_period_seconds.into()),
+            consecutive_failures: Some(match check.max_consecutive_failures {
+                0 => u32::MAX,
+                n => n,
+            }),
+            ..v1::HealthCheck::default()
+        };
+        if let Some(command) = &check.command {
+            info.set_type(health_check::Type::Command);
+            info.command = Some(shell(&command.value));
+        } else if let Some(scheme) = check.scheme() {
+            info.set_type(health_check::Type::Http);
+            info.http = Some(health_check::HttpCheckInfo {
+                scheme: Some(scheme.to_owned()),
+                port,
+                protocol,
+                path: check.path.clone(),
+                ..health_check::HttpCheckInfo::default()
+            });
+        } else {
+            info.set_type(health_check::Type::Tcp);
+            info.tcp = Some(health_check::TcpCheckInfo { port, protocol });
+        }
+        info
+    }
+
+    fn readiness_check(&self, check: &ReadinessCheck) -> v1::CheckInfo {
+        let ports = self.definition.app.ports();
+        let index = ports
+            .iter()
+            .position(|port| port.name == Some(&check.port_name));
+        v1::CheckInfo {
+            r#type: Some(check_info::Type::Http as i32),
+            http: Some(check_info::Http {
+                port: self.inner_port(index),
+                path: Some(check.path.clone()),
+            }),
+            delay_seconds: Some(0.0),
+            interval_seconds: Some(check.interval_seconds.into()),
+            timeout_seconds: Some(check.timeout_seconds.into()),
+            ..v1::CheckInfo::default()
+        }
+    }
+
+    fn plain_check(&self, check: &Check) -> v1::CheckInfo {
+        let mut info = v1::CheckInfo {
+            delay_seconds: Some(check.delay_seconds.into()),
+            interval_seconds: Some(check.interval_seconds.into()),
+            timeout_seconds: Some(check.timeout_seconds.into()),
+            ..v1::CheckInfo::default()
+        };
+        let port = check.target().map_or(0, |target| {
+            let indexed = || self.inner_port(target.port_index.or(Some(0)));
+            target.port.map_or_else(indexed, u32::from)
+        });
+        if let Some(http) = &check.http {
+            info.set_type(check_info::Type::Http);
+            let path = http.path.clone();
+            info.http = Some(check_info::Http { port, path });
+        } else if let Some(exec) = &check.exec {
+            info.set_type(check_info::Type::Command);
+            let command = shell(&exec.command.shell);
+            info.command = Some(check_info::Command { command });
+        } else {
+            info.set_type(check_info::Type::Tcp);
+            info.tcp = Some(check_info::Tcp { port });
+        }
+        info
+    }
+}
+
+fn shell(command: &str) -> v1::CommandInfo {
+    v1::CommandInfo {
+        value: Some(command.to_owned()),
+        ..v1::CommandInfo::default()
+    }
+}

@@ -1,0 +1,22 @@
+//! The condition of an app: what Regency's commands show beyond the fields of Marathon.
+
+use regency_types::WallTime;
+use serde_json::{Value, json};
+
+use super::task;
+use crate::{Definition, Service};
+
+/// The value of `condition` in an app.
+pub(super) fn condition(service: &Service, newest: &Definition, now: WallTime) -> Value {
+    let (counts, failures) = (service.counts(), service.failures());
+    let attempts = failures.iter().flat_map(|it| &it.attempts);
+    json!({
+        "status": service.status(now).name(),
+        "serving": counts.serving,
+        "upToDate": counts.up_to_date,
+        "servingTasks": service.instances().filter(|it| it.is_serving()).map(|it| it.id()).collect::<Vec<_>>(),
+        "failureCount": failures.map_or(0, |it| it.count),
+        "failures": attempts.map(|it| task::failure(it)).collect::<Value>(),
+        "unsupported": newest.app.unsupported(),
+    })
+}

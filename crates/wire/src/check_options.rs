@@ -1,0 +1,49 @@
+//! Options of a task's checks that the messages of Mesos lack. They travel in a label, which older agents ignore.
+
+use serde::{Deserialize, Serialize};
+
+use crate::v1::{HealthCheck, TaskInfo};
+
+/// The label, whose value is [`CheckOptions`] as JSON. Running tasks keep it, so it is a stored format.
+pub const LABEL: &str = "regency.service.checks";
+
+/// An *external* check is one that Marathon makes from its own host (`HealthCheckWorker.scala`): it names the
+/// agent as `Host`, follows no redirect, and reaches a server that does not listen on loopback.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct CheckOptions {
+    /// Health checks after that of the task. It is healthy when all pass.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub more_health_checks: Vec<HealthCheck>,
+    /// Which health checks are external; that of the task is number 0.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub external_health_checks: Vec<usize>,
+    /// Whether the task's `check` is external.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub external_check: bool,
+    /// Whether the task's `check` uses TLS.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub https_check: bool,
+}
+
+impl CheckOptions {
+    /// Those of a task.
+    ///
+    /// # Errors
+    /// If its label cannot be read.
+    pub fn of(task: &TaskInfo) -> Result<Self, String> {
+        let mut labels = task.labels.iter().flat_map(|it| &it.labels);
+        match labels.find(|it| it.key == LABEL) {
+            None => Ok(Self::default()),
+            Some(label) => serde_json::from_str(label.value())
+                .map_err(|error| format!("the label '{LABEL}' is invalid: {error}")),
+        }
+    }
+
+    /// Key and value of the label; `None` if no option is set.
+    #[must_use]
+    pub fn label(&self) -> Option<(String, String)> {
+        let value = || serde_json::json!(self).to_string();
+        (*self != Self::default()).then(|| (LABEL.to_owned(), value()))
+    }
+}

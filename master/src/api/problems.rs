@@ -1,0 +1,36 @@
+//! `GET /regency/problems`: what is wrong with the cluster, as the leader sees it.
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::{StatusCode, Uri};
+use axum::response::{IntoResponse as _, Response};
+use regency_access::{Action, Caller};
+use serde_json::json;
+
+use super::{ApiCx, Where, answer, at_leisure};
+use crate::problems;
+use crate::services::{AppRights, metrics::status_counts};
+
+pub(super) async fn list(State(cx): State<ApiCx>, caller: Caller, uri: Uri) -> Response {
+    let leader = match cx.await_leader().await {
+        Where::Here(leader) => leader,
+        Where::There(leader) => return answer::redirect(&leader.http, &uri),
+        Where::Nowhere => {
+            return answer::text(StatusCode::SERVICE_UNAVAILABLE, "No leader elected");
+        }
+    };
+    let encode = move || {
+        let sees_frameworks =
+            caller.may_all(Action::ViewFrameworks) && caller.may_all(Action::ViewRoles);
+        let rights = AppRights(caller);
+        let catalog = cx.services.catalog(&cx.consensus);
+        Json(json!({
+            "problems": problems::current(&cx, &leader, &rights, sees_frameworks),
+            "services": status_counts(&catalog, &rights, cx.clock.wall()),
+        }))
+        .into_response()
+    };
+    at_leisure(encode)
+        .await
+        .unwrap_or_else(|error| answer::text(StatusCode::SERVICE_UNAVAILABLE, error.to_string()))
+}

@@ -1,0 +1,68 @@
+//! Problems of the agents.
+
+use regency_figures::AgentState;
+use regency_state::model::{Agent, AgentPhase};
+
+use super::{Area, Observations, Problem, duration};
+
+const FILES_USED_MAX: f64 = 0.8;
+
+pub(super) fn problems(seen: &Observations<'_>) -> Vec<Problem> {
+    let mut all = Vec::new();
+    let n_unreachable = seen.figures.agents(AgentState::Unreachable);
+    let known = AgentState::ALL
+        .into_iter()
+        .filter(|it| *it != AgentState::Gone);
+    let n_known: u64 = known.map(|it| seen.figures.agents(it)).sum();
+    if n_unreachable > 1 && n_unreachable * 10 >= n_known {
+        let message = format!("{n_unreachable} of {n_known} agents are unreachable");
+        all.push(Area::Agents.problem("many-agents-unreachable", "cluster", message));
+    }
+    if seen.agent_files_used > FILES_USED_MAX {
+        let percent = seen.agent_files_used * 100.0;
+        let message =
+            format!("agents use {percent:.0} % of the open files that the leader has for them");
+        all.push(Area::Agents.problem("open-files-low", "cluster", message));
+    }
+    for agent in seen.state.agents() {
+        of_agent(seen, agent, &mut all);
+    }
+    all
+}
+
+fn of_agent(seen: &Observations<'_>, agent: &Agent, all: &mut Vec<Problem>) {
+    let host = &agent.spec.hostname;
+    let mut add = |runbook: &str, text: String| all.push(Area::Agents.problem(runbook, host, text));
+    let since = |time| duration(seen.now.since(time).to_std());
+    match (&agent.phase, agent.suspect_since) {
+        (AgentPhase::Unreachable { since: time, .. }, _) => {
+            add(
+                "agent-unreachable",
+                format!("agent {host} has been unreachable for {}", since(*time)),
+            );
+        }
+        _ if !agent.is_registered() => {}
+        (_, Some(time)) => {
+            add(
+                "agent-unreachable",
+                format!("agent {host} has been disconnected for {}", since(time)),
+            );
+        }
+        (_, None) => {
+            for fault in agent.spec.faults() {
+                let runbook = if fault.starts_with("docker") {
+                    "docker-unreachable"
+                } else {
+                    "agent-disk-fault"
+                };
+                add(
+                    runbook,
+                    format!("agent {host} takes no new tasks because of {fault}"),
+                );
+            }
+            for (kind, text) in seen.agent_notices.get(&agent.id).into_iter().flatten() {
+                add(kind, format!("agent {host}: {text}"));
+            }
+        }
+    }
+}

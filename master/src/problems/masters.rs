@@ -1,0 +1,105 @@
+//! Problems of the masters.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use regency_raft_store::ProcessReport;
+use regency_state::State;
+use regency_types::NodeId;
+
+use super::{Area, NOTICE_KINDS, Problem, duration};
+
+/// The kind of the notice that holds the digest of a master's ACLs.
+pub(super) const ACLS_DIGEST: &str = "acls-digest";
+/// How far a clock may be from the median of all.
+const CLOCK_OFFSET_MAX: Duration = Duration::from_secs(30);
+const LEADER_CHANGES_MAX: usize = 3;
+const LEADER_CHANGES_WINDOW_MS: u64 = 15 * 60 * 1000;
+
+/// What the leader knows of the masters.
+#[derive(Debug, Default)]
+pub(super) struct Masters {
+    /// What makes the cluster unhealthy.
+    pub(super) of_replication: Vec<Problem>,
+    pub(super) voters: usize,
+    /// How many more of them may fail.
+    pub(super) tolerates: usize,
+    pub(super) reports: BTreeMap<NodeId, ProcessReport>,
+    pub(super) versions: BTreeSet<String>,
+}
+
+pub(super) fn subject(node: NodeId) -> String {
+    format!("master {node}")
+}
+
+pub(super) fn problems(masters: &Masters, state: &State) -> Vec<Problem> {
+    let mut all = masters.of_replication.clone();
+    let mut add =
+        |runbook, message: String| all.push(Area::Masters.problem(runbook, "cluster", message));
+    if masters.voters > 1 && masters.tolerates == 0 {
+        add(
+            "no-failure-tolerated",
+            "writes stop when one more master fails".to_owned(),
+        );
+    }
+    let recent = state
+        .leader_changes()
+        .filter(|it| state.wall().0.abs_diff(it.wall.0) < LEADER_CHANGES_WINDOW_MS);
+    let n_changes = recent.filter(|it| it.from.is_some()).count();
+    if n_changes > LEADER_CHANGES_MAX {
+        add(
+            "leader-changes-often",
+            format!("the leader changed {n_changes} times in 15 minutes"),
+        );
+    }
+    if masters.versions.len() > 1 {
+        let versions = Vec::from_iter(masters.versions.iter().map(String::as_str));
+        add(
+            "versions-differ",
+            format!("masters run different versions: {}", versions.join(", ")),
+        );
+    }
+    let digests: BTreeSet<_> = masters
+        .reports
+        .values()
+        .map(|it| it.notices.get(ACLS_DIGEST))
+        .collect();
+    if digests.len() > 1 {
+        add(
+            "acls-differ",
+            "masters have different ACLs; give all the same file".to_owned(),
+        );
+    }
+    for (node, report) in &masters.reports {
+        let notices = report
+            .notices
+            .iter()
+            .filter(|it| NOTICE_KINDS.contains(&it.0.as_str()));
+        all.extend(notices.map(|(kind, text)| {
+            Area::Masters.problem(kind, subject(*node), format!("master {node}: {text}"))
+        }));
+    }
+    all.extend(clocks(&masters.reports));
+    all
+}
+
+fn clocks(reports: &BTreeMap<NodeId, ProcessReport>) -> impl Iterator<Item = Problem> {
+    let mut walls: Vec<u64> = reports.values().map(|it| it.wall.0).collect();
+    walls.sort_unstable();
+    let median = walls.get(walls.len() / 2).copied().unwrap_or_default();
+    reports.iter().filter_map(move |(node, report)| {
+        let offset = Duration::from_millis(report.wall.0.abs_diff(median));
+        let direction = if report.wall.0 > median {
+            "ahead of"
+        } else {
+            "behind"
+        };
+        (offset > CLOCK_OFFSET_MAX).then(|| {
+            let message = format!(
+                "the clock of master {node} is {} {direction} the others; synchronize the clocks",
+                duration(offset + Duration::from_millis(500))
+            );
+            Area::Masters.problem("clocks-differ", subject(*node), message)
+        })
+    })
+}

@@ -1,0 +1,143 @@
+//! The list of what is wrong with a cluster, for `regency status`, the overview page and the metrics.
+//!
+//! | file | job |
+//! |---|---|
+//! | `masters`, `agents`, `workloads` | pure: from observations to problems |
+//! | `observe` | collects the observations at the leader, and reports those of this process |
+//! | `metrics` | the list as series |
+
+mod agents;
+mod masters;
+pub(crate) mod metrics;
+mod observe;
+#[cfg(test)]
+mod tests;
+mod workloads;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use regency_figures::Figures;
+use regency_services::{Catalog, Rights};
+use regency_state::State;
+use regency_types::{AgentId, ClusterTime};
+use serde::{Deserialize, Serialize};
+
+use self::masters::Masters;
+pub(crate) use self::observe::{current, of_replication, report_process};
+
+/// Subjects that are named for each kind; the others are counted.
+const SUBJECTS_MAX: usize = 20;
+
+/// Kinds for which somebody is woken.
+const CRITICAL: [&str; 6] = [
+    "write-outage",
+    "no-leader",
+    "states-differ",
+    "no-failure-tolerated",
+    "many-agents-unreachable",
+    "certificate-expired",
+];
+
+/// Kinds that masters and agents report of their own processes.
+pub(crate) const NOTICE_KINDS: [&str; 4] = [
+    "certificate-expired",
+    "certificate-expires",
+    "file-invalid",
+    "insecure-listener",
+];
+
+/// Texts that a process reports of itself, by kind.
+pub(crate) type Notices = BTreeMap<String, String>;
+
+/// As the label of its alert.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Severity {
+    Critical,
+    Warning,
+}
+
+/// What a subject is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Area {
+    Masters,
+    Agents,
+    Services,
+    Frameworks,
+}
+
+/// One thing that is wrong.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Problem {
+    pub(crate) severity: Severity,
+    pub(crate) area: Area,
+    /// Its kind, which is the name of its page in `deploy/runbooks`.
+    pub(crate) runbook: String,
+    /// `master 2`, a host name, the id of an app, or `cluster`.
+    pub(crate) subject: String,
+    /// One sentence that names the subject.
+    pub(crate) message: String,
+}
+
+impl Area {
+    fn problem(self, runbook: &str, subject: impl ToString, message: impl ToString) -> Problem {
+        Problem {
+            severity: match CRITICAL.contains(&runbook) {
+                true => Severity::Critical,
+                false => Severity::Warning,
+            },
+            area: self,
+            runbook: runbook.to_owned(),
+            subject: subject.to_string(),
+            message: message.to_string(),
+        }
+    }
+}
+
+/// All that the list is made of.
+struct Observations<'a> {
+    state: &'a State,
+    figures: &'a Figures,
+    now: ClusterTime,
+    masters: Masters,
+    agent_notices: BTreeMap<AgentId, Notices>,
+    /// Attached agents, of those that the leader has files for.
+    agent_files_used: f64,
+    catalog: &'a Catalog,
+    /// Apps that the engine failed on.
+    set_aside: Vec<String>,
+    /// The fullest buffer of a framework's stream, as a share of its limit.
+    stream_buffer_used: f64,
+    /// Which apps the reader may see.
+    rights: &'a dyn Rights,
+    /// Whether the reader may see all frameworks and roles.
+    sees_frameworks: bool,
+}
+
+/// The most severe first.
+fn list(seen: &Observations<'_>) -> Vec<Problem> {
+    let mut all = masters::problems(&seen.masters, seen.state);
+    all.extend(agents::problems(seen));
+    all.extend(workloads::of_services(seen));
+    all.extend(workloads::of_frameworks(seen));
+    all.sort_by(|a, b| (a.severity, a.area, &a.runbook).cmp(&(b.severity, b.area, &b.runbook)));
+    let kinds = all.chunk_by(|a, b| (a.area, &a.runbook) == (b.area, &b.runbook));
+    let bounded = kinds.flat_map(|kind| {
+        let (named, others) = kind.split_at(kind.len().min(SUBJECTS_MAX));
+        let others = others.first().map(|first| Problem {
+            subject: "others".to_owned(),
+            message: format!("and {} more of this kind", others.len()),
+            ..first.clone()
+        });
+        named.iter().cloned().chain(others)
+    });
+    bounded.collect()
+}
+
+/// In its two largest units.
+fn duration(time: Duration) -> String {
+    let whole = humantime::format_duration(Duration::from_secs(time.as_secs())).to_string();
+    whole.split(' ').take(2).collect::<Vec<_>>().join(" ")
+}

@@ -1,0 +1,155 @@
+//! The observations that the list of problems is made of.
+
+use std::time::Duration;
+
+use regency_raft_store::ProcessReport;
+use regency_raft_store::members::MemberProblem;
+use regency_services::Rights;
+
+use super::masters::{ACLS_DIGEST, Masters, subject};
+use super::{Area, Notices, Observations, Problem, list};
+use crate::api::ApiCx;
+use crate::leader::Leader;
+use crate::open_files::FileBudget;
+
+const REPORT_PERIOD: Duration = Duration::from_secs(2);
+
+/// Keeps what the other masters hear of this process up to date.
+pub(crate) async fn report_process(cx: ApiCx) {
+    let mut period = tokio::time::interval(REPORT_PERIOD);
+    period.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    loop {
+        period.tick().await;
+        let (wall, access) = (cx.clock.wall(), cx.access.status());
+        let of_access = access
+            .notice()
+            .into_iter()
+            .chain(access.acls_digest.map(|it| (ACLS_DIGEST, it)));
+        let all = cx.tls.status().notices(wall.0).into_iter().chain(of_access);
+        let notices: Notices = all.map(|(kind, text)| (kind.to_owned(), text)).collect();
+        cx.consensus.report_process(ProcessReport { wall, notices });
+    }
+}
+
+/// What is wrong now, as far as a reader with these rights may know.
+pub(crate) fn current(
+    cx: &ApiCx,
+    leader: &Leader,
+    rights: &dyn Rights,
+    sees_frameworks: bool,
+) -> Vec<Problem> {
+    let (consensus, applied) = (&cx.consensus, cx.consensus.state().get());
+    let (members, health) = consensus.health();
+    let nodes = || members.members.iter().map(|it| it.node);
+    let round = cx.services.last_round.borrow().clone().unwrap_or_default();
+    // A copy: entries are not applied while the figures are held.
+    let figures = cx.figures.get().clone();
+    list(&Observations {
+        state: &applied.state,
+        figures: &figures,
+        now: consensus.cluster_time().unwrap_or(applied.state.now()),
+        masters: Masters {
+            of_replication: of_replication(cx),
+            voters: health.voters,
+            tolerates: health.tolerates,
+            reports: nodes()
+                .filter_map(|it| Some((it, consensus.process_report(it)?)))
+                .collect(),
+            versions: nodes()
+                .filter_map(|it| Some(consensus.program(it)?.version))
+                .collect(),
+        },
+        agent_notices: leader.attachments.notices(),
+        agent_files_used: leader.attachments.n_attached() as f64
+            / FileBudget::current().agents as f64,
+        catalog: &cx.services.catalog(consensus),
+        set_aside: round.set_aside.iter().map(ToString::to_string).collect(),
+        stream_buffer_used: leader.streams.unread_bytes_max() as f64
+            / leader.config.stream_buffer_bytes_max as f64,
+        rights,
+        sees_frameworks,
+    })
+}
+
+/// What makes the masters unhealthy, as the leader sees it.
+pub(crate) fn of_replication(cx: &ApiCx) -> Vec<Problem> {
+    let (consensus, mut all) = (&cx.consensus, Vec::new());
+    let mut add = |runbook, subject: String, text: String| {
+        all.push(Area::Masters.problem(runbook, subject, text))
+    };
+    let cluster = || "cluster".to_owned();
+    let (members, health) = consensus.health();
+    for text in &health.problems {
+        let mut all = members.members.iter().zip(&health.members);
+        let Some((member, health)) = all.find(|(_, it)| it.problem.as_ref() == Some(text)) else {
+            let has_quorum = health.voters_writing >= health.quorum;
+            add(
+                if has_quorum {
+                    "member-unhealthy"
+                } else {
+                    "no-leader"
+                },
+                cluster(),
+                text.clone(),
+            );
+            continue;
+        };
+        let node = member.node;
+        let (runbook, text) = match health.reason {
+            Some(MemberProblem::Unreachable) if consensus.is_link_one_way(node) => (
+                "one-way-link",
+                format!(
+                    "node {node} runs and reaches the leader, but the leader cannot reach its Raft port at {}; \
+                     check the firewall",
+                    member.raft
+                ),
+            ),
+            Some(MemberProblem::Unreachable) => ("master-down", text.clone()),
+            Some(MemberProblem::Behind(_)) => ("master-behind", text.clone()),
+            _ => ("member-unhealthy", text.clone()),
+        };
+        add(runbook, subject(node), text);
+    }
+    let ours = consensus.timing();
+    for (node, theirs) in consensus.timing_disagreements() {
+        let text =
+            format!("node {node} runs with {theirs}, the leader with {ours}; all must be the same");
+        add("member-unhealthy", subject(node), text);
+    }
+    for (node, theirs) in consensus.state_hash_disagreements() {
+        let text = format!(
+            "node {node} runs with --state-hash-every-entries {theirs}, which is another one than that \
+             of the leader; their states are compared seldom or never"
+        );
+        add("member-unhealthy", subject(node), text);
+    }
+    for (node, text) in consensus.disk_alarms() {
+        add("disk-low", subject(node), text);
+    }
+    if let Some(dispute) = consensus.state_dispute() {
+        let writes = if dispute.settled {
+            "; no writes are taken"
+        } else {
+            ""
+        };
+        let text = format!(
+            "{dispute}{writes}; find out which one is right, and replace the masters that differ from it"
+        );
+        add("states-differ", cluster(), text);
+    }
+    if let Some(episode) = cx
+        .leading()
+        .and_then(|it| it.overload())
+        .filter(|it| it.is_lasting())
+    {
+        add("overloaded", subject(consensus.node()), episode.to_string());
+    }
+    if let Some(why) = consensus.write_outage() {
+        add(
+            "write-outage",
+            cluster(),
+            format!("nothing can be written: {why}"),
+        );
+    }
+    all
+}

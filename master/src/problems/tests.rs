@@ -1,0 +1,94 @@
+use std::collections::BTreeSet;
+
+use regency_raft_store::ProcessReport;
+use regency_services::Unrestricted;
+use regency_types::{NodeId, WallTime};
+
+use super::*;
+use crate::query::fixture::Cluster;
+
+fn listed(masters: Masters) -> Vec<Problem> {
+    let state = &Cluster::new().state;
+    list(&Observations {
+        state,
+        figures: &Figures::of(state),
+        now: state.now(),
+        masters,
+        agent_notices: BTreeMap::new(),
+        agent_files_used: 0.0,
+        catalog: &Catalog::of(state),
+        set_aside: (0..25).map(|n| format!("/app{n}")).collect(),
+        stream_buffer_used: 0.0,
+        rights: &Unrestricted,
+        sees_frameworks: true,
+    })
+}
+
+#[test]
+fn the_clock_that_differs_is_named_and_a_long_kind_is_cut() {
+    let report = |(node, seconds): (u64, u64)| {
+        let wall = WallTime(seconds * 1000);
+        (
+            NodeId(node),
+            ProcessReport {
+                wall,
+                ..ProcessReport::default()
+            },
+        )
+    };
+    let problems = listed(Masters {
+        voters: 3,
+        reports: [(1, 1900), (2, 1000), (3, 971)].map(report).into(),
+        ..Masters::default()
+    });
+    let messages: Vec<_> = problems.iter().map(|it| it.message.as_str()).collect();
+    assert_eq!(
+        messages[..2],
+        [
+            "writes stop when one more master fails",
+            "the clock of master 1 is 15m ahead of the others; synchronize the clocks"
+        ]
+    );
+    assert_eq!(messages[2 + SUBJECTS_MAX..], ["and 5 more of this kind"]);
+}
+
+/// Alerts on rates and trends, and on what no single master can see.
+const ONLY_IN_PROMETHEUS: [&str; 10] = [
+    "agent-state-mismatch",
+    "commits-slow",
+    "disk-fills-up",
+    "framework-too-slow",
+    "limits-exceeded",
+    "log-sync-slow",
+    "no-master-answers",
+    "peer-refused",
+    "poison-entry",
+    "two-leaders",
+];
+
+#[test]
+fn each_alert_has_its_kind_of_problem_with_the_same_severity() {
+    let sources = [
+        include_str!("mod.rs"),
+        include_str!("masters.rs"),
+        include_str!("agents.rs"),
+        include_str!("workloads.rs"),
+        include_str!("observe.rs"),
+    ]
+    .concat();
+    let mut missing = BTreeSet::new();
+    for alert in include_str!("../../../grafana/alerts.yml")
+        .split("- alert: ")
+        .skip(1)
+    {
+        let (before, _) = alert.split_once(".md'").expect("a link to a runbook");
+        let (_, runbook) = before.rsplit_once('/').expect("a path");
+        if sources.contains(&format!("\"{runbook}\"")) {
+            let is_critical = before.contains("severity: critical");
+            assert_eq!(CRITICAL.contains(&runbook), is_critical, "{runbook}");
+        } else {
+            missing.insert(runbook);
+        }
+    }
+    assert_eq!(missing, ONLY_IN_PROMETHEUS.into());
+}

@@ -1,0 +1,165 @@
+//! Problems of services and frameworks.
+
+use std::collections::BTreeMap;
+
+use regency_services::{Definition, Service, Status};
+use regency_state::bounds;
+use regency_types::{DurationMs, TaskState};
+
+use super::{Area, Observations, Problem, duration};
+
+/// A deployment may leave its app without an instance for so long.
+const START_TIME: DurationMs = DurationMs::from_secs(60);
+const DEPLOYMENT_TIME_MAX: DurationMs = DurationMs::from_secs(3600);
+const DOCUMENTS_USED_MAX: f64 = 0.85;
+const ROLE_WAIT_MAX: DurationMs = DurationMs::from_secs(15 * 60);
+const UPDATE_AGE_MAX: DurationMs = DurationMs::from_secs(10 * 60);
+const STREAM_BUFFER_USED_MAX: f64 = 0.5;
+/// Characters of a task's message that are shown.
+const CAUSE_MAX: usize = 200;
+
+pub(super) fn of_services(seen: &Observations<'_>) -> Vec<Problem> {
+    let mut all = Vec::new();
+    let mut add = |runbook, subject: &str, text: String| {
+        all.push(Area::Services.problem(runbook, subject, text))
+    };
+    let deployments = seen.catalog.deployments(seen.rights);
+    let ages: BTreeMap<&String, DurationMs> = deployments
+        .iter()
+        .map(|it| (&it.id, seen.now.since(it.began)))
+        .collect();
+    for (service, definition) in seen.catalog.apps(seen.rights) {
+        let id = service.id.as_str();
+        if service.status(seen.state.wall()) == Status::Failing {
+            add("service-failing", id, failing(service));
+        }
+        let age = service.deployment.as_ref().and_then(|id| ages.get(id));
+        let is_starting = age.is_some_and(|age| *age < START_TIME);
+        if definition.app.instances > 0 && service.counts().serving == 0 && !is_starting {
+            add("service-down", id, down(service, definition));
+        }
+    }
+    for deployment in deployments
+        .iter()
+        .filter(|it| ages[&it.id] > DEPLOYMENT_TIME_MAX)
+    {
+        let open = deployment
+            .changes
+            .iter()
+            .find(|it| !it.is_done(seen.catalog));
+        let app = open
+            .map(|it| format!(", and waits for {}", it.app))
+            .unwrap_or_default();
+        let (id, age) = (&deployment.id, duration(ages[&deployment.id].to_std()));
+        add(
+            "deployment-stalled",
+            id,
+            format!("deployment {id} has been running for {age}{app}"),
+        );
+    }
+    if seen.rights.may_view(None) {
+        for app in &seen.set_aside {
+            add(
+                "service-set-aside",
+                app,
+                format!("the leader failed on app {app}, and skips it"),
+            );
+        }
+        for (key, why) in seen.catalog.unreadable() {
+            add(
+                "service-set-aside",
+                key,
+                format!("the leader cannot read {key}: {why}"),
+            );
+        }
+    }
+    let used = (seen.state.n_documents() as f64 / bounds::DOCUMENTS_MAX as f64)
+        .max(seen.state.documents_bytes() as f64 / bounds::DOCUMENTS_BYTES_MAX as f64);
+    if used > DOCUMENTS_USED_MAX {
+        let message = format!("the store of app definitions is {:.0} % full", used * 100.0);
+        add("documents-fill-up", "cluster", message);
+    }
+    all
+}
+
+fn failing(service: &Service) -> String {
+    let failures = service.failures().cloned().unwrap_or_default();
+    let cause = failures
+        .attempts
+        .front()
+        .map(|it| it.cause_of_end())
+        .unwrap_or_default();
+    let cause: String = cause
+        .lines()
+        .next()
+        .unwrap_or_default()
+        .chars()
+        .take(CAUSE_MAX)
+        .collect();
+    format!(
+        "app {} keeps failing, {} times so far; last: {cause}",
+        service.id, failures.count
+    )
+}
+
+fn down(service: &Service, definition: &Definition) -> String {
+    let unreachable = service
+        .instances()
+        .find(|it| it.state() == TaskState::Unreachable);
+    let why = match (definition.app.unsupported(), unreachable) {
+        (Some(why), _) => why.to_owned(),
+        (None, Some(instance)) => {
+            format!("it waits for the unreachable agent {}", instance.hostname())
+        }
+        (None, None) => format!("see 'regency service status {}'", service.id),
+    };
+    format!("app {} has no instance that serves; {why}", service.id)
+}
+
+pub(super) fn of_frameworks(seen: &Observations<'_>) -> Vec<Problem> {
+    let (mut all, figures) = (Vec::new(), seen.figures);
+    let mut add = |runbook, subject: &str, text: String| {
+        all.push(Area::Frameworks.problem(runbook, subject, text))
+    };
+    let age = figures.update_age_max(seen.now);
+    if age > UPDATE_AGE_MAX {
+        let message = format!(
+            "a framework has not acknowledged a status update for {}",
+            duration(age.to_std())
+        );
+        add("updates-unacknowledged", "cluster", message);
+    }
+    if seen.stream_buffer_used > STREAM_BUFFER_USED_MAX {
+        add(
+            "framework-reads-slowly",
+            "cluster",
+            "a framework does not keep up with its events".to_owned(),
+        );
+    }
+    if seen.sees_frameworks {
+        let mut waits = BTreeMap::new();
+        for waiting in figures
+            .waiting(seen.now)
+            .filter(|it| it.waited > ROLE_WAIT_MAX)
+        {
+            let longest = waits.entry(waiting.role).or_insert(waiting.waited);
+            *longest = waiting.waited.max(*longest);
+        }
+        for (role, waited) in waits {
+            let message = format!(
+                "role {role} has waited {} for an offer",
+                duration(waited.to_std())
+            );
+            add("role-waits", role, message);
+        }
+        for id in figures.declining(seen.now) {
+            let name = seen
+                .state
+                .framework(id)
+                .map_or(id.as_str(), |it| &it.spec.name);
+            let message = format!("framework {name} declines every offer while others wait");
+            add("framework-declines-all", name, message);
+        }
+    }
+    all
+}

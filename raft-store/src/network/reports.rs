@@ -1,0 +1,90 @@
+//! What masters tell each other for operators: their clocks and their notices, and who is heard asking.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use regency_rpc::proto::regency::raft::v1 as proto;
+use regency_types::{NodeId, WallTime};
+use tokio::time::Instant;
+
+/// Followers ask every two seconds; after this time one has stopped asking.
+const CALL_GAP_MAX: Duration = Duration::from_secs(5);
+
+/// What a master says of its process. Replication does not look at it.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ProcessReport {
+    /// Its wall clock.
+    pub wall: WallTime,
+    /// Texts by kind.
+    pub notices: BTreeMap<String, String>,
+}
+
+impl ProcessReport {
+    /// `None` from masters that make none.
+    pub(crate) fn of(answer: &proto::IdentifyResponse) -> Option<Self> {
+        let report = answer.process_report.as_ref()?;
+        let notices = report.notices.iter();
+        Some(Self {
+            wall: WallTime(report.wall_ms),
+            notices: notices
+                .map(|it| (it.kind.clone(), it.text.clone()))
+                .collect(),
+        })
+    }
+
+    /// The same with the clock some time later.
+    pub(crate) fn after(mut self, time: Duration) -> Self {
+        let ms = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+        self.wall.0 = self.wall.0.saturating_add(ms);
+        self
+    }
+
+    pub(crate) fn into_proto(self) -> proto::ProcessReport {
+        let notices = self.notices.into_iter();
+        proto::ProcessReport {
+            wall_ms: self.wall.0,
+            notices: notices
+                .map(|(kind, text)| proto::Notice { kind, text })
+                .collect(),
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Reports {
+    own: Mutex<Option<(Instant, ProcessReport)>>,
+    /// First and last call of each master that keeps asking this one.
+    callers: Mutex<BTreeMap<NodeId, (Instant, Instant)>>,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Reports {
+    pub(crate) fn set_own(&self, report: ProcessReport) {
+        *lock(&self.own) = Some((Instant::now(), report));
+    }
+
+    pub(crate) fn own(&self) -> Option<ProcessReport> {
+        let (made, report) = lock(&self.own).clone()?;
+        Some(report.after(made.elapsed()))
+    }
+
+    pub(crate) fn note_call(&self, node: NodeId) {
+        let (mut callers, now) = (lock(&self.callers), Instant::now());
+        callers.retain(|_, (_, last)| now - *last <= CALL_GAP_MAX);
+        callers.entry(node).or_insert((now, now)).1 = now;
+    }
+
+    /// For how long a master has been calling within the last `window`; zero if it has stopped.
+    pub(crate) fn calling_within(&self, node: NodeId, window: Duration) -> Duration {
+        match lock(&self.callers).get(&node) {
+            Some((first, last)) if last.elapsed() <= CALL_GAP_MAX => {
+                first.elapsed().min(window).saturating_sub(last.elapsed())
+            }
+            _ => Duration::ZERO,
+        }
+    }
+}
