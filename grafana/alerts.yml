@@ -6,6 +6,9 @@
 # cluster fires. The rules do that themselves, through the two series `regency:…:firing`, so it also works
 # without Alertmanager.
 #
+# Tickets about apps, agents and links have the label `subject`. The leader names at most 20 subjects of a kind, and
+# then `others`.
+#
 # `runbook_url` begins with the external label `runbooks` of Prometheus, see prometheus.yml.example.
 groups:
   # Often enough that a write outage pages within a minute.
@@ -80,11 +83,13 @@ groups:
             master. Replace the masters that differ, one after the other.
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/states-differ.md'
 
+      # By the leader's count, since the targets may include masters that were removed. While no master leads, the
+      # figures of the last minute hold.
       - alert: RegencyNoFailureTolerated
         expr: >-
-          (sum(up{job="regency-master"}) <= floor(count(up{job="regency-master"}) / 2) + 1
-          or max(regency_autopilot_failure_tolerance) < 1)
-          and on() count(up{job="regency-master"}) > 1
+          (max(regency_autopilot_failure_tolerance) >= 0
+            or min(min_over_time(regency_autopilot_failure_tolerance[1m]))) < 1
+          and on() count(max by (node) (max_over_time(regency_autopilot_member_healthy[1m])) >= 0) > 1
           unless on() regency:outage:firing
         for: 15m
         labels: { severity: critical }
@@ -131,8 +136,8 @@ groups:
         annotations:
           summary: 'certificates of {{ $value }} masters or agents have expired'
           description: >-
-            Clients refuse them now, and masters will in 30 days. Make new ones with `regency tls cert` and copy them
-            over the old files; no restart is needed.
+            Clients refuse them now, and masters will in 30 days. Make new ones with `regency tls cert --renew` and copy
+            them over the old files; no restart is needed.
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/certificate-expired.md'
 
       - record: regency:page:firing
@@ -141,9 +146,27 @@ groups:
   - name: regency-tickets
     interval: 15s
     rules:
+      # Only the leader exports problems. Until one has led for a minute, those of the last minute still count, so that
+      # a change of leader neither ends an alert nor makes it wait again.
+      - record: regency:problem:present
+        expr: >-
+          max by (problem, subject) (regency_master_problem)
+          or (max by (problem, subject) (last_over_time(regency_master_problem[1m]))
+            unless on() (regency_raft_is_leader == 1 and min_over_time(regency_raft_is_leader[1m]) == 1))
+
+      # Prometheus keeps the last list of targets that it had from a dead master, which names that master
+      # (https://prometheus.io/docs/prometheus/latest/http_sd/). A target that is down while all members are healthy and
+      # scraped is no member. It stays marked until it answers again.
+      - record: regency:master:removed
+        expr: >-
+          up{job="regency-master"} == 0
+          and (regency:master:removed
+            or (up and on() max(regency_autopilot_healthy) == 1
+              and on() sum(up{job="regency-master"}) >= count(max by (node) (regency_autopilot_member_healthy) >= 0)))
+
       # Time for a restart.
       - alert: RegencyMasterDown
-        expr: up{job="regency-master"} == 0 unless on() regency:page:firing
+        expr: up{job="regency-master"} == 0 unless regency:master:removed unless on() regency:page:firing
         for: 2m
         labels: { severity: warning }
         annotations:
@@ -178,12 +201,36 @@ groups:
             one with a larger disk.
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/disk-fills-up.md'
 
-      # By entries where there are writes, by time where there are few.
+      - alert: RegencyOneWayLink
+        expr: max by (subject) (regency:problem:present{problem="one-way-link"}) unless on() regency:page:firing
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: the leader cannot reach the raft port of {{ $labels.subject }}
+          description: >-
+            That master runs and reaches the leader, but gets no log entries. Check firewalls and its address in
+            `regency members list`.
+          runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/one-way-link.md'
+
+      - alert: RegencyClocksDiffer
+        expr: max by (subject) (regency:problem:present{problem="clocks-differ"}) unless on() regency:page:firing
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: the clock of {{ $labels.subject }} is more than 30 s from those of the other masters
+          description: >-
+            Writes go on. Times in the status, versions of apps and checks of certificates are affected. Repair time
+            synchronization on its machine.
+          runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/clocks-differ.md'
+
+      # By entries where there are writes, by time where there are few. Behind a one-way link the log does not grow.
       - alert: RegencyMasterBehind
         expr: >-
           (scalar(max(regency_raft_last_log_index)) - regency_raft_applied_index > 10000
           or regency_raft_newest_entry_age_seconds > 60 + scalar(min(regency_raft_newest_entry_age_seconds)))
           unless on(instance) regency_raft_disk_low == 1
+          unless on(instance) (changes(regency_raft_last_log_index[1m]) == 0
+            and on() regency:problem:present{problem="one-way-link"})
           unless on() regency:page:firing
         for: 5m
         labels: { severity: warning }
@@ -194,12 +241,20 @@ groups:
             shrink, check its disk and the raft port between it and the leader.
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/master-behind.md'
 
-      # What the leader sees and no alert above explains. Other masters export NaN, which max ignores.
-      - alert: RegencyMemberUnhealthy
+      # Other masters than the leader export NaN, which max ignores.
+      - record: regency:member:unhealthy
         expr: >-
           max by (node) (regency_autopilot_member_healthy) < 1
-          and on() count(max by (node) (regency_autopilot_member_healthy) < 1)
-            > (count(count by (instance) (up{job="regency-master"} == 0 or regency_raft_disk_low == 1
+          unless on(node)
+            label_replace(regency:problem:present{problem="one-way-link"}, "node", "$1", "subject", "master (.+)")
+
+      # What the leader sees and no alert above explains.
+      - alert: RegencyMemberUnhealthy
+        expr: >-
+          regency:member:unhealthy
+          and on() count(regency:member:unhealthy)
+            > (count(count by (instance) ((up{job="regency-master"} == 0 unless regency:master:removed)
+              or regency_raft_disk_low == 1
               or ALERTS{alertname="RegencyMasterBehind", alertstate="firing"})) or vector(0))
           unless on() regency:page:firing
         for: 10m
@@ -263,8 +318,6 @@ groups:
             {{ $labels.instance }} names it.
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/peer-refused.md'
 
-      # During an upgrade they differ for minutes, not for hours.
-      # Masters of 0.1.0 have no build metric, and count as one version without labels.
       - alert: RegencyOverloaded
         expr: >-
           avg_over_time(regency_master_overloaded[10m]) > 0.8
@@ -289,6 +342,8 @@ groups:
             Further agents will be refused. Raise `LimitNOFILE` on all masters.
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/open-files-low.md'
 
+      # During an upgrade they differ for minutes, not for hours.
+      # Masters of 0.1.0 have no build metric, and count as one version without labels.
       - alert: RegencyVersionsDiffer
         expr: >-
           count(count by (version, feature_level) (
@@ -306,15 +361,16 @@ groups:
 
       - alert: RegencyAgentUnreachable
         expr: >-
-          max(regency_cluster_agents{state="unreachable"}) > 0
+          max by (subject) (regency:problem:present{problem="agent-unreachable"})
           unless on() regency:page:firing
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: '{{ $value }} agents are unreachable'
+          summary: >-
+            {{ if eq $labels.subject "others" }}further agents are unreachable
+            {{- else }}agent {{ $labels.subject }} is unreachable{{ end }}
           description: >-
-            `regency agents list` names them. Start the agent again with the same work directory, or mark it gone if its
-            machine is lost.
+            Start the agent again with the same work directory, or mark it gone if its machine is lost.
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/agent-unreachable.md'
 
       - alert: RegencyAgentDiskFault
@@ -430,17 +486,25 @@ groups:
             if it is not used any more.
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/updates-unacknowledged.md'
 
-      # One alert for all that were made together. Without TLS the value is 0.
+      # Without TLS the time is 0.
+      - record: regency:certificate:seconds_left
+        expr: (regency_tls_expiry_timestamp_seconds > 0) - time() < 14 * 86400
+
+      # One alert for all that were made together. It names the three processes whose certificates expire first.
       - alert: RegencyCertificateExpires
-        expr: >-
-          min by (certificate) (regency_tls_expiry_timestamp_seconds > 0) - time() < 14 * 86400
-          unless on() regency:page:firing
+        expr: min by (certificate) (regency:certificate:seconds_left) unless on() regency:page:firing
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: 'a certificate ({{ $labels.certificate }}) expires in {{ $value | humanizeDuration }}'
+          summary: >-
+            {{ $all := printf "regency:certificate:seconds_left{certificate=%q}" $labels.certificate -}}
+            the certificate ({{ $labels.certificate }}) of
+            {{ range $i, $one := printf "bottomk(3, %s)" $all | query | sortByLabel "instance" -}}
+            {{ if $i }}, {{ end }}{{ $one.Labels.instance }}{{ end -}}
+            {{ range printf "count(%s) - 3 > 0" $all | query }} and {{ .Value }} more{{ end }}
+            expires in {{ $value | humanizeDuration }}
           description: >-
-            Make new ones with `regency tls` and copy them over the old files; no restart is needed.
+            Make new ones with `regency tls cert --renew` and copy them over the old files; no restart is needed.
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/certificate-expires.md'
 
       # Time to copy a file to all of them.
@@ -481,21 +545,45 @@ groups:
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/insecure-listener.md'
 
       - alert: RegencyServiceDown
-        expr: max(regency_cluster_services{state="down"}) > 0 unless on() regency:page:firing
+        expr: >-
+          max by (subject) (regency:problem:present{problem="service-down"})
+          unless on() regency:page:firing
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: '{{ $value }} apps have no instance that serves'
+          summary: >-
+            {{ if eq $labels.subject "others" }}further apps have no instance that serves
+            {{- else }}app {{ $labels.subject }} has no instance that serves{{ end }}
           description: >-
-            /v2/queue says why instances are not launched, and `lastTaskFailure` of an app why they fail.
+            `regency service status APP` says why instances are not launched, or how they failed.
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/service-down.md'
 
-      - alert: RegencyDeploymentStalled
-        expr: max(regency_cluster_deployment_oldest_seconds) > 3600 unless on() regency:page:firing
+      # One ticket for an app that is down because it fails.
+      - alert: RegencyServiceFailing
+        expr: >-
+          max by (subject) (regency:problem:present{problem="service-failing"})
+          unless on(subject) ALERTS{alertname="RegencyServiceDown", alertstate="firing"}
+          unless on() regency:page:firing
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: 'a deployment has been running for {{ $value | humanizeDuration }}'
+          summary: >-
+            {{ if eq $labels.subject "others" }}instances of further apps fail repeatedly
+            {{- else }}instances of app {{ $labels.subject }} fail repeatedly{{ end }}
+          description: >-
+            `regency service status APP` lists the last failures, and `regency service logs APP` shows the output.
+          runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/service-failing.md'
+
+      - alert: RegencyDeploymentStalled
+        expr: >-
+          max by (subject) (regency:problem:present{problem="deployment-stalled"})
+          unless on() regency:page:firing
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: >-
+            {{ if eq $labels.subject "others" }}further deployments have been running for over an hour
+            {{- else }}deployment {{ $labels.subject }} has been running for over an hour{{ end }}
           description: >-
             Its new instances do not start or do not become healthy. Correct the app, or undo the deployment.
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/deployment-stalled.md'
@@ -511,11 +599,15 @@ groups:
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/documents-fill-up.md'
 
       - alert: RegencyServiceSetAside
-        expr: max(regency_master_services_set_aside) > 0 unless on() regency:page:firing
+        expr: >-
+          max by (subject) (regency:problem:present{problem="service-set-aside"})
+          unless on() regency:page:firing
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: 'the leader cannot manage {{ $value }} apps or documents'
+          summary: >-
+            {{ if eq $labels.subject "others" }}the leader cannot manage further apps
+            {{- else }}the leader cannot manage {{ $labels.subject }}{{ end }}
           description: >-
-            /v2/info?embed=setAside of the leader names them. This is a bug: report it with the log of the leader.
+            Other apps are not affected. This is a bug: report it with the log of the leader.
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/service-set-aside.md'

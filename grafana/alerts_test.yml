@@ -300,7 +300,9 @@ tests:
       - { series: 'regency_raft_is_leader{instance="m3"}', values: 0x200 }
       - { series: 'regency_autopilot_failure_tolerance{instance="m1"}', values: 1x3 0x75 1x100 }
       - { series: 'regency_autopilot_failure_tolerance{instance="m2"}', values: _x5 }
+      - { series: 'regency_autopilot_member_healthy{instance="m1", node="1"}', values: 1x200 }
       - { series: 'regency_autopilot_member_healthy{instance="m1", node="2"}', values: 1x3 0x75 1x100 }
+      - { series: 'regency_autopilot_member_healthy{instance="m1", node="3"}', values: 1x200 }
     alert_rule_test:
       - alertname: RegencyMasterDown
         eval_time: 3m
@@ -341,6 +343,10 @@ tests:
       - { series: 'regency_raft_is_leader{instance="m2"}', values: 0x1000 }
       - { series: 'regency_raft_is_leader{instance="m3"}', values: 0x1000 }
       - { series: 'regency_autopilot_failure_tolerance{instance="m1"}', values: 0x70 1x100 }
+      - { series: 'regency_autopilot_member_healthy{instance="m1", node="1"}', values: 1x200 }
+      - { series: 'regency_autopilot_member_healthy{instance="m1", node="2"}', values: 1x200 }
+      - { series: 'regency_autopilot_member_healthy{instance="m1", node="3"}', values: 0x70 1x100 }
+      - { series: 'regency_raft_disk_low{instance="m3"}', values: 1x70 0x100 }
     alert_rule_test:
       - alertname: RegencyNoFailureTolerated
         eval_time: 15m
@@ -353,9 +359,12 @@ tests:
                 disk. Start or replace them now.
               runbook_url: deploy/runbooks/no-failure-tolerated.md
     promql_expr_test:
-      - { expr: *firing, eval_time: 14m45s }
       - expr: *firing
-        eval_time: 15m
+        eval_time: 14m45s
+        exp_samples:
+          - { labels: '{alertname="RegencyDiskLow"}', value: 1 }
+      - expr: *firing
+        eval_time: 15m30s
         exp_samples:
           - { labels: '{alertname="RegencyNoFailureTolerated"}', value: 1 }
       - { expr: *firing, eval_time: 18m }
@@ -374,6 +383,8 @@ tests:
       - { series: 'regency_cluster_agents{instance="m1", state="unreachable"}', values: 0x3 2x8 1x60 0x100 }
       - { series: 'regency_cluster_agents{instance="m2", state="unreachable"}', values: 0x3 2x8 1x60 0x100 }
       - { series: 'regency_cluster_agents{instance="m1", state="gone"}', values: 7x200 }
+      - { series: 'regency_master_problem{instance="m1", problem="agent-unreachable", subject="a1"}', values: _x4 1x69 stale }
+      - { series: 'regency_master_problem{instance="m1", problem="agent-unreachable", subject="a2"}', values: _x4 1x8 stale }
     alert_rule_test:
       - alertname: RegencyManyAgentsUnreachable
         eval_time: 2m
@@ -410,6 +421,7 @@ tests:
       - { series: 'regency_raft_is_leader{instance="m3"}', values: 0x1000 }
       - { series: 'regency_cluster_agents{instance="m1", state="active"}', values: 2x200 }
       - { series: 'regency_cluster_agents{instance="m1", state="unreachable"}', values: 0x3 1x38 0x100 }
+      - { series: 'regency_master_problem{instance="m1", problem="agent-unreachable", subject="a1"}', values: _x4 1x38 stale }
     promql_expr_test:
       - { expr: *firing, eval_time: 5m }
       - { expr: *firing, eval_time: 10m45s }
@@ -467,6 +479,7 @@ tests:
       - { series: 'regency_raft_log_sync_seconds_bucket{instance="m1", le="+Inf"}', values: 0+100x200 }
       - { series: 'regency_raft_refused_peers_total{instance="m1", reason="cluster"}', values: 0+1x200 }
       - { series: 'regency_cluster_agents{instance="m1", state="unreachable"}', values: 1x200 }
+      - { series: 'regency_master_problem{instance="m1", problem="agent-unreachable", subject="a1"}', values: 1x59 stale _x39 1x100 }
       - { series: 'regency_master_agent_digest_mismatches_total{instance="m1"}', values: 0+1x200 }
       - { series: 'regency_master_frameworks_declining{instance="m1"}', values: 1x200 }
       - { series: 'regency_master_framework_streams_too_slow_total{instance="m1"}', values: 0+1x200 }

@@ -22,13 +22,34 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, certificate: own }
             exp_annotations:
-              summary: a certificate (own) expires in 13d 23h 50m 0s
+              summary: the certificate (own) of a1, m1 expires in 13d 23h 50m 0s
               description: >-
-                Make new ones with `regency tls` and copy them over the old files; no restart is needed.
+                Make new ones with `regency tls cert --renew` and copy them over the old files; no restart is needed.
               runbook_url: deploy/runbooks/certificate-expires.md
     promql_expr_test:
       - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 20m, exp_samples: [{ labels: '{}', value: 1 }] }
       - { expr: ALERTS, eval_time: 31m }
+
+  # Five that were made together are one ticket.
+  - interval: 1m
+    input_series:
+      - *up
+      - *leads
+      - { series: 'regency_tls_expiry_timestamp_seconds{instance="a1", certificate="own"}', values: 86764x9 }
+      - { series: 'regency_tls_expiry_timestamp_seconds{instance="a2", certificate="own"}', values: 86763x9 }
+      - { series: 'regency_tls_expiry_timestamp_seconds{instance="a3", certificate="own"}', values: 86762x9 }
+      - { series: 'regency_tls_expiry_timestamp_seconds{instance="a4", certificate="own"}', values: 86761x9 }
+      - { series: 'regency_tls_expiry_timestamp_seconds{instance="a5", certificate="own"}', values: 86760x9 }
+    alert_rule_test:
+      - alertname: RegencyCertificateExpires
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: { severity: warning, certificate: own }
+            exp_annotations:
+              summary: the certificate (own) of a3, a4, a5 and 2 more expires in 1d 0h 0m 0s
+              description: >-
+                Make new ones with `regency tls cert --renew` and copy them over the old files; no restart is needed.
+              runbook_url: deploy/runbooks/certificate-expires.md
 
   # Two expire after 10 minutes. One of the agents cannot be scraped any more until it has a new one.
   - interval: 1m
@@ -47,8 +68,8 @@ tests:
             exp_annotations:
               summary: certificates of 2 masters or agents have expired
               description: >-
-                Clients refuse them now, and masters will in 30 days. Make new ones with `regency tls cert` and copy
-                them over the old files; no restart is needed.
+                Clients refuse them now, and masters will in 30 days. Make new ones with `regency tls cert --renew` and
+                copy them over the old files; no restart is needed.
               runbook_url: deploy/runbooks/certificate-expired.md
     promql_expr_test:
       - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 20m, exp_samples: [{ labels: '{}', value: 1 }] }

@@ -10,34 +10,49 @@ tests:
     input_series:
       - { series: 'up{job="regency-master", instance="m1"}', values: 1x40 }
       - { series: 'regency_raft_is_leader{instance="m1"}', values: 1x40 }
-      - { series: 'regency_cluster_services{state="suspended"}', values: 5x40 }
-      # A master that does not lead.
-      - { series: 'regency_master_services_set_aside{instance="m2"}', values: NaN+0x40 }
-      - { series: 'regency_cluster_services{state="down"}', values: 0x4 2x14 0x20 }
-      - { series: 'regency_cluster_deployment_oldest_seconds', values: 3000+60x19 0x20 }
+      - { series: 'regency_master_problem{instance="m1", problem="service-down", subject="/shop/web"}', values: _x5 1x14 stale }
+      - { series: 'regency_master_problem{instance="m1", problem="service-down", subject="others"}', values: _x5 1x14 stale }
+      - { series: 'regency_master_problem{instance="m1", problem="service-failing", subject="/shop/cart"}', values: _x5 1x14 stale }
+      - { series: 'regency_master_problem{instance="m1", problem="deployment-stalled", subject="5ed4c0c5"}', values: _x11 1x8 stale }
+      - { series: 'regency_master_problem{instance="m1", problem="service-set-aside", subject="/old"}', values: _x5 1x14 stale }
       - { series: 'regency_cluster_documents_used_ratio', values: 0.85x4 0.9x14 0.8x20 }
-      - { series: 'regency_master_services_set_aside', values: 0x4 2x14 0x20 }
     promql_expr_test:
       - { expr: ALERTS, eval_time: 4m }
-      - { expr: ALERTS, eval_time: 21m }
+      - { expr: ALERTS, eval_time: 20m }
     alert_rule_test:
       - { alertname: RegencyServiceDown, eval_time: 14m }
       - alertname: RegencyServiceDown
         eval_time: 16m
         exp_alerts:
-          - exp_labels: { severity: warning }
+          - exp_labels: { severity: warning, subject: /shop/web }
             exp_annotations:
-              summary: 2 apps have no instance that serves
+              summary: app /shop/web has no instance that serves
               description: >-
-                /v2/queue says why instances are not launched, and `lastTaskFailure` of an app why they fail.
+                `regency service status APP` says why instances are not launched, or how they failed.
               runbook_url: deploy/runbooks/service-down.md
+          - exp_labels: { severity: warning, subject: others }
+            exp_annotations:
+              summary: further apps have no instance that serves
+              description: >-
+                `regency service status APP` says why instances are not launched, or how they failed.
+              runbook_url: deploy/runbooks/service-down.md
+      - { alertname: RegencyServiceFailing, eval_time: 5m45s }
+      - alertname: RegencyServiceFailing
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: { severity: warning, subject: /shop/cart }
+            exp_annotations:
+              summary: instances of app /shop/cart fail repeatedly
+              description: >-
+                `regency service status APP` lists the last failures, and `regency service logs APP` shows the output.
+              runbook_url: deploy/runbooks/service-failing.md
       - { alertname: RegencyDeploymentStalled, eval_time: 11m }
       - alertname: RegencyDeploymentStalled
         eval_time: 13m
         exp_alerts:
-          - exp_labels: { severity: warning }
+          - exp_labels: { severity: warning, subject: 5ed4c0c5 }
             exp_annotations:
-              summary: a deployment has been running for 1h 3m 0s
+              summary: deployment 5ed4c0c5 has been running for over an hour
               description: >-
                 Its new instances do not start or do not become healthy. Correct the app, or undo the deployment.
               runbook_url: deploy/runbooks/deployment-stalled.md
@@ -55,9 +70,51 @@ tests:
       - alertname: RegencyServiceSetAside
         eval_time: 11m
         exp_alerts:
-          - exp_labels: { severity: warning }
+          - exp_labels: { severity: warning, subject: /old }
             exp_annotations:
-              summary: the leader cannot manage 2 apps or documents
+              summary: the leader cannot manage /old
               description: >-
-                /v2/info?embed=setAside of the leader names them. This is a bug: report it with the log of the leader.
+                Other apps are not affected. This is a bug: report it with the log of the leader.
               runbook_url: deploy/runbooks/service-set-aside.md
+
+  # An app is down because it fails: one ticket at a time.
+  - interval: 1m
+    input_series:
+      - { series: 'up{job="regency-master", instance="m1"}', values: 1x12 }
+      - { series: 'regency_raft_is_leader{instance="m1"}', values: 1x12 }
+      - { series: 'regency_master_problem{instance="m1", problem="service-down", subject="/web"}', values: 1x12 }
+      - { series: 'regency_master_problem{instance="m1", problem="service-failing", subject="/web"}', values: 1x12 }
+    promql_expr_test:
+      - expr: &firing 'count by (alertname, subject, instance, node) (ALERTS{alertstate="firing"})'
+        eval_time: 9m
+        exp_samples:
+          - { labels: '{alertname="RegencyServiceFailing", subject="/web"}', value: 1 }
+      - expr: *firing
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="RegencyServiceDown", subject="/web"}', value: 1 }
+
+  # The leader is killed after 5 minutes, and the next one hands over after 11. Each successor names the app 30 s
+  # later. The alert neither waits again nor ends in between.
+  - interval: 15s
+    input_series:
+      - { series: 'up{job="regency-master", instance="m1"}', values: 1x19 0x3 1x40 }
+      - { series: 'up{job="regency-master", instance="m2"}', values: 1x64 }
+      - { series: 'regency_raft_is_leader{instance="m1"}', values: 1x19 stale _x3 0x19 1x20 }
+      - { series: 'regency_raft_is_leader{instance="m2"}', values: 0x20 1x22 0x20 }
+      - { series: 'regency_master_problem{instance="m1", problem="service-down", subject="/web"}', values: 1x19 stale _x25 1x9 stale }
+      - { series: 'regency_master_problem{instance="m2", problem="service-down", subject="/web"}', values: _x22 1x21 stale }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="RegencyServiceDown", subject="/web"}', value: 1 }
+      - expr: *firing
+        eval_time: 11m15s
+        exp_samples:
+          - { labels: '{alertname="RegencyServiceDown", subject="/web"}', value: 1 }
+      - expr: *firing
+        eval_time: 13m45s
+        exp_samples:
+          - { labels: '{alertname="RegencyServiceDown", subject="/web"}', value: 1 }
+      - { expr: *firing, eval_time: 14m }

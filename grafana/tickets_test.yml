@@ -46,6 +46,7 @@ tests:
       - { series: 'up{job="regency-master", instance="m1"}', values: 1x1000 }
       - { series: 'regency_raft_is_leader{instance="m1"}', values: 1x1000 }
       - { series: 'regency_autopilot_failure_tolerance{instance="m1"}', values: 0x200 }
+      - { series: 'regency_autopilot_member_healthy{instance="m1", node="1"}', values: 1x200 }
     promql_expr_test:
       - { expr: *firing, eval_time: 30m }
 
@@ -60,16 +61,15 @@ tests:
       - { series: 'regency_raft_is_leader{instance="m3"}', values: 0x1000 }
       - { series: 'regency_cluster_agents{instance="m1", state="active"}', values: 2x200 }
       - { series: 'regency_cluster_agents{instance="m1", state="unreachable"}', values: 0x3 1x59 0x100 }
+      - { series: 'regency_master_problem{instance="m1", problem="agent-unreachable", subject="a1.example"}', values: _x4 1x59 stale }
     alert_rule_test:
       - alertname: RegencyAgentUnreachable
         eval_time: 11m
         exp_alerts:
-          - exp_labels: { severity: warning }
+          - exp_labels: { severity: warning, subject: a1.example }
             exp_annotations:
-              summary: 1 agents are unreachable
-              description: >-
-                `regency agents list` names them. Start the agent again with the same work directory, or mark it
-                gone if its machine is lost.
+              summary: agent a1.example is unreachable
+              description: Start the agent again with the same work directory, or mark it gone if its machine is lost.
               runbook_url: deploy/runbooks/agent-unreachable.md
     promql_expr_test:
       - { expr: *firing, eval_time: 10m45s }
