@@ -2,13 +2,21 @@
 
 import json
 import re
+import subprocess
+import sys
+import tempfile
 import unittest
+import urllib.parse
 from pathlib import Path
 
-from dashboards.problems import PROBLEMS
+from dashboards.problems import PAGE, PROBLEMS, TICKET
 
 HERE = Path(__file__).resolve().parent
 RUNBOOKS = HERE.parent / "deploy" / "runbooks"
+
+
+def variable(dashboard, name):
+    return next(one for one in dashboard["templating"]["list"] if one["name"] == name)
 
 
 class Dashboards(unittest.TestCase):
@@ -22,7 +30,7 @@ class Dashboards(unittest.TestCase):
 
     def test_links_lead_to_dashboards_that_exist(self):
         known = {dashboard["uid"] for dashboard in self.dashboards.values()}
-        self.assertEqual(len(known), 4)
+        self.assertEqual(len(known), 5)
         # Released: bookmarks lead there.
         self.assertEqual(self.dashboards["regency.json"]["uid"], "regency-overview")
         linked = set(re.findall(r"/d/([\w-]+)", json.dumps(list(self.dashboards.values()))))
@@ -43,6 +51,51 @@ class Dashboards(unittest.TestCase):
         for _, panel in self.panels():
             named |= set(re.findall(r"\$\{runbooks:raw\}/([\w-]+)\.md", panel.get("description", "")))
         self.assertEqual({name for name in named if not (RUNBOOKS / f"{name}.md").exists()}, set())
+
+    def test_what_is_wrong_has_a_row_for_every_alert(self):
+        rules = (HERE / "alerts.yml").read_text().split("- alert: ")[1:]
+        severities = {"critical": PAGE, "warning": TICKET}
+        alerts = {
+            (re.search(r"runbook_url: .*/([\w-]+)\.md", rule)[1], severities[re.search(r"severity: (\w+)", rule)[1]])
+            for rule in rules
+        }
+        self.assertEqual(len(alerts), len(rules))
+        self.assertEqual({(problem.runbook, problem.severity) for problem in PROBLEMS}, alerts)
+
+    def test_queries_fit_into_a_url(self):
+        # The drill sends them with GET, every sign encoded, and its client takes 65,534 bytes.
+        for place, panel in self.panels():
+            for target in panel.get("targets", []):
+                self.assertLess(len(re.sub(r"[^A-Za-z0-9]", "%00", target["expr"])), 60_000, place)
+
+    def test_ages_are_not_negative_when_clocks_differ(self):
+        for place, panel in self.panels():
+            for target in panel.get("targets", []):
+                self.assertNotRegex(target["expr"], r"(?<!clamp_min\()time\(\) - ", place)
+
+    def test_the_provisioned_source_is_chosen(self):
+        name = re.search(r"- name: (.+)", (HERE / "provisioning/datasources/regency.yml").read_text())[1]
+        for dashboard in self.dashboards.values():
+            self.assertEqual(variable(dashboard, "source")["current"]["text"], name)
+
+    def test_links_pass_on_the_variables_that_all_dashboards_have(self):
+        names = [{one["name"] for one in dashboard["templating"]["list"]} for dashboard in self.dashboards.values()]
+        links = re.findall(r'"(/d/[^"]+)"', json.dumps(list(self.dashboards.values())))
+        self.assertTrue(links)
+        for link in links:
+            self.assertEqual(set(re.findall(r"\$\{(\w+):queryparam\}", link)), set.intersection(*names), link)
+
+    def test_the_address_of_the_runbooks_is_absolute_and_can_be_set(self):
+        for dashboard in self.dashboards.values():
+            self.assertTrue(urllib.parse.urlparse(variable(dashboard, "runbooks")["query"]).netloc)
+        with tempfile.TemporaryDirectory() as out:
+            generate = [sys.executable, HERE / "generate", "--out", out, "--runbooks"]
+            subprocess.run([*generate, "https://wiki.example/runbooks/"], check=True)
+            for name in self.dashboards:
+                runbooks = variable(json.loads((Path(out) / name).read_text()), "runbooks")
+                self.assertEqual({runbooks["query"], runbooks["current"]["value"]}, {"https://wiki.example/runbooks"})
+            refused = subprocess.run([*generate, "deploy/runbooks"], capture_output=True, text=True)
+            self.assertIn("does not begin with http", refused.stderr)
 
 
 if __name__ == "__main__":

@@ -2,10 +2,10 @@
 
 from .panels import (
     BLUE, GREEN, GREY, ORANGE, RED, YELLOW,
-    bars, column, dashboard, lines, query, row, stat, table, timeline,
+    bars, column, dashboard, dashboard_link, lines, query, row, stat, table, timeline,
 )
 from .problems import CLUSTER_UID, MASTER_UID, NOTHING, PAGE, PROBLEMS, TICKET, problems_query
-from .queries import MASTER, behind, cluster, newest, quantile
+from .queries import MASTER, UP, age, behind, cluster, in_state, newest, quantile
 
 # States of the panel "Writes", and of masters: with different numbers, because one panel shows both.
 NO_ANSWER, FAIL, NO_LEADER, COMMIT = 10, 11, 12, 13
@@ -29,16 +29,16 @@ WRITE_STATES = [
 MASTER_STATES = [(DOWN, "down", RED), (FOLLOWS, "follower", BLUE), (LEADS, "leader", GREEN)]
 
 MASTER_STATE = f"""max by (instance) (regency_raft_is_leader{{{MASTER}}}) + {FOLLOWS}
-or max by (instance) (up{{{MASTER}}})"""
+or max by (instance) {UP}"""
 
 _LEADER = newest("regency_cluster_leader_info", "regency_cluster_leader_since_timestamp_seconds", "node, hostname")
-LEADER = f"""label_replace(time() - {_LEADER}, "node", "(master $1)", "node", "(.+)")
+LEADER = f"""label_replace({age(_LEADER)}, "node", "(master $1)", "node", "(.+)")
 and on () max(regency_raft_is_leader{{{MASTER}}}) == 1
 or on () label_replace(vector(-1), "hostname", "none", "", "")"""
 
-LAST_CHANGE = "time() - " + newest(
+LAST_CHANGE = age(newest(
     "regency_cluster_leader_change_info", "regency_cluster_leader_change_timestamp_seconds", "reason, from, to"
-)
+))
 
 STAGES = ["detection", "election", "first_commit", "first_offer", "agents_back"]
 
@@ -60,7 +60,7 @@ def build():
         [
             row(
                 4,
-                (5, stat(
+                (4, stat(
                     "Writes",
                     "Healthy: green. It is green only while a master leads and entries are committed, so also an idle "
                     "cluster shows an outage.",
@@ -103,16 +103,21 @@ def build():
                     ["agent-unreachable"],
                     names=True, wrong=["unreachable"],
                 )),
-                (3, stat(
-                    "Offers",
-                    "Offers that frameworks have and did not answer yet. Healthy: any number, if it changes.",
-                    [query(cluster("regency_cluster_offers"))],
+                (4, stat(
+                    "Apps",
+                    "Healthy: each app that is not scaled to 0 has an instance that serves.",
+                    [
+                        query(in_state("regency_cluster_services", state), state)
+                        for state in ("ok", "degraded", "down")
+                    ],
+                    ["service-down", "service-failing"],
+                    names=True, wrong=["degraded", "down"],
                 )),
             ),
             row(
-                13,
-                (16, [(7, _problems()), (6, _masters())]),
-                (8, [(5, _last_change()), (8, _stages())]),
+                15,
+                (18, [(9, _problems()), (6, _masters())]),
+                (6, [(6, _last_change()), (9, _stages())]),
             ),
             row(
                 7,
@@ -162,12 +167,10 @@ def _problems():
             column("Value", "Severity", 90, maps=[(PAGE, "PAGE", RED), (TICKET, "TICKET", ORANGE), (NOTHING, "OK", GREEN)],
                    colored="background"),
             column("problem", "Problem"),
-            column("where", "Where", 200),
+            column("where", "Where", 280),
             column("runbook", "Runbook", 200, link=("Open the runbook", "${runbooks:raw}/${__data.fields.runbook}.md")),
-            column("open", "Look at", 160, link=(
-                "Open the dashboard",
-                "/d/${__data.fields.open}?var-instance=${__data.fields.where}&${__url_time_range}",
-            )),
+            column("open", "Look at", 160,
+                   link=dashboard_link("Open the dashboard", "${__data.fields.open}", "${__data.fields.where}")),
         ],
         sort="Severity",
     )
@@ -189,9 +192,7 @@ def _masters():
             query(f"max by (instance, version) (regency_build_info{{{MASTER}}})"),
         ],
         [
-            column("instance", "Master", link=(
-                "Open this master", f"/d/{MASTER_UID}?var-instance=${{__data.fields.instance}}&${{__url_time_range}}",
-            )),
+            column("instance", "Master", link=dashboard_link("Open this master", MASTER_UID, "${__data.fields.instance}")),
             column("Value #A", "State", 100, maps=MASTER_STATES, colored="text"),
             column("Value #B", "Entries behind", 130, steps=[("text", None), (ORANGE, 10000)], colored="text"),
             column("Value #C", "Disk free", 110, unit="bytes"),

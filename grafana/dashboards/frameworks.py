@@ -25,12 +25,13 @@ def build():
                 )),
                 (4, stat(
                     "Frameworks",
-                    "Healthy: none is disconnected. A disconnected framework keeps its tasks until its failover timeout.",
+                    "Healthy: no scheduler that should run is disconnected; those of `regency run --detach` are. A "
+                    "disconnected framework keeps its tasks until its failover timeout.",
                     [
                         query(cluster("regency_cluster_frameworks", where=f'state="{state}"'), state)
                         for state in ("subscribed", "disconnected")
                     ],
-                    names=True, wrong=["disconnected"],
+                    names=True,
                 )),
                 (4, stat(
                     "Decline everything",
@@ -186,14 +187,14 @@ def _roles():
             column("Value #B", "Share", 90, unit="percentunit"),
             column("Value #C", "Weight", 80),
             column("Value #D", "CPUs", 70),
-            column("Value #E", "CPUs guaranteed", 130),
+            column("Value #E", "CPUs guaranteed", 145),
             column("Value #F", "CPU limit", 90),
             column("Value #G", "Memory", 100, unit="bytes"),
-            column("Value #H", "Memory guaranteed", 155, unit="bytes"),
-            column("Value #I", "Memory limit", 110, unit="bytes"),
+            column("Value #H", "Memory guaranteed", 165, unit="bytes"),
+            column("Value #I", "Memory limit", 115, unit="bytes"),
             column("Value #J", "Want offers", 100),
             column("Value #K", "Suppressed", 100),
-            column("Value #L", "Disconnected", 110),
+            column("Value #L", "Disconnected", 120),
         ],
         ["role-waits"],
         sort="Waits for",

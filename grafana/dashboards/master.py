@@ -3,7 +3,7 @@
 from .cluster import MASTER_STATES
 from .panels import GREEN, GREY, ORANGE, RED, dashboard, heading, lines, query, query_variable, row, stat
 from .problems import MASTER_UID
-from .queries import MASTER, ONE, behind, mean, quantile
+from .queries import MASTER, ONE, age, behind, mean, quantile
 
 
 def build():
@@ -24,7 +24,7 @@ def build():
                 (4, stat(
                     "Runs for",
                     "Since the process started. Healthy: since the last upgrade.",
-                    [query(f"time() - process_start_time_seconds{{{ONE}}}")],
+                    [query(age(f"process_start_time_seconds{{{ONE}}}"))],
                     ["master-down"],
                     unit="s", empty="down",
                 )),

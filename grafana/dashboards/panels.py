@@ -3,14 +3,33 @@
 Fields and migrations are those of dashboard schema 36, which Grafana 9.0 writes and later versions migrate from.
 """
 
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any, Optional, Union
+
+Json = dict[str, Any]
+Steps = Sequence[tuple[str, Optional[float]]]
+Maps = Sequence[tuple[Union[float, tuple[Optional[float], Optional[float]]], str, Optional[str]]]
+Column = tuple[str, str, Json]
+Entry = tuple[int, Union[Json, list[tuple[int, Json]]]]
+Row = tuple[int, Sequence[Entry]]
+
 GREEN, YELLOW, ORANGE, RED, BLUE, GREY = "green", "yellow", "orange", "red", "blue", "#808080"
 
 SOURCE = {"type": "prometheus", "uid": "${source}"}
+# The name in provisioning/datasources. Grafana takes the source with this name, else the first
+# (`findOptionMatchingCurrent` in MultiValueVariable.ts of grafana/scenes).
+SOURCE_NAME = "Regency"
+# As in prometheus.yml.example; `generate --runbooks` puts the real one in its place.
+RUNBOOKS = "https://git.example/regency/deploy/runbooks"
+# What all dashboards have, and links pass on.
+SHARED_VARIABLES = ("source", "master_job", "agent_job", "runbooks")
 
 
-def dashboard(uid, title, description, rows, variables=()):
+def dashboard(uid: str, title: str, description: str, rows: Sequence[Row], variables: Sequence[Json] = ()) -> Json:
     """A whole dashboard. `rows` are lists of panels with their widths, see `row`."""
-    panels = []
+    panels: list[Json] = []
     y = 0
     for height, entries in rows:
         x = 0
@@ -54,11 +73,17 @@ def dashboard(uid, title, description, rows, variables=()):
         ],
         "templating": {
             "list": [
-                {"name": "source", "label": "Prometheus", "type": "datasource", "query": "prometheus", "current": {}},
+                {
+                    "name": "source",
+                    "label": "Prometheus",
+                    "type": "datasource",
+                    "query": "prometheus",
+                    "current": {"text": SOURCE_NAME, "value": SOURCE_NAME},
+                },
                 *variables,
                 text_variable("master_job", "Master job", "regency-master"),
                 text_variable("agent_job", "Agent job", "regency-agent"),
-                text_variable("runbooks", "Runbooks at", "deploy/runbooks"),
+                text_variable("runbooks", "Runbooks at", RUNBOOKS),
             ]
         },
         "annotations": {"list": []},
@@ -66,7 +91,7 @@ def dashboard(uid, title, description, rows, variables=()):
     }
 
 
-def row(height, *entries):
+def row(height: int, *entries: Entry) -> Row:
     """Panels beside each other, each with its width; 24 are the whole width.
 
     In the place of a panel there may be a list of panels below each other, each with its height.
@@ -74,12 +99,18 @@ def row(height, *entries):
     return height, entries
 
 
-def heading(title):
+def heading(title: str) -> Row:
     """A line between groups of panels."""
     return 1, [(24, {"type": "row", "title": title, "collapsed": False, "panels": []})]
 
 
-def text_variable(name, label, default):
+def dashboard_link(title: str, uid: str, instance: str) -> tuple[str, str]:
+    """For `column`: a link to a dashboard, with the variables and the time of this one."""
+    shared = "&".join(f"${{{name}:queryparam}}" for name in SHARED_VARIABLES)
+    return title, f"/d/{uid}?var-instance={instance}&{shared}&${{__url_time_range}}"
+
+
+def text_variable(name: str, label: str, default: str) -> Json:
     option = {"text": default, "value": default, "selected": True}
     return {
         "name": name,
@@ -91,7 +122,7 @@ def text_variable(name, label, default):
     }
 
 
-def query_variable(name, label, query):
+def query_variable(name: str, label: str, query: str) -> Json:
     """One of the values that `query` finds."""
     return {
         "name": name,
@@ -109,13 +140,25 @@ def query_variable(name, label, query):
     }
 
 
-def query(expr, legend="", **more):
+def query(expr: str, legend: str = "", **more: object) -> Json:
     """A query. `legend` is a name with labels in double braces."""
     return {"expr": expr, "legendFormat": legend} | more
 
 
-def stat(title, healthy, queries, runbooks=(), unit="none", steps=(), maps=(), background=False, names=False, wrong=(),
-         empty=None, **more):
+def stat(
+    title: str,
+    healthy: str,
+    queries: Sequence[Json],
+    runbooks: Sequence[str] = (),
+    unit: str = "none",
+    steps: Steps = (),
+    maps: Maps = (),
+    background: bool = False,
+    names: bool = False,
+    wrong: Sequence[str] = (),
+    empty: str | None = None,
+    **more: object,
+) -> Json:
     """Large figures. With `names`, that of the series is above each; those in `wrong` should be 0."""
     fields = _fields(unit, steps, maps, empty, **more)
     fields["overrides"] = [_override(name, thresholds=_steps([("text", None), (ORANGE, 1)])) for name in wrong]
@@ -133,7 +176,16 @@ def stat(title, healthy, queries, runbooks=(), unit="none", steps=(), maps=(), b
     }
 
 
-def bars(title, healthy, queries, runbooks=(), unit="none", steps=(), empty=None, **more):
+def bars(
+    title: str,
+    healthy: str,
+    queries: Sequence[Json],
+    runbooks: Sequence[str] = (),
+    unit: str = "none",
+    steps: Steps = (),
+    empty: str | None = None,
+    **more: object,
+) -> Json:
     """A horizontal bar for each series, with its current value."""
     return _panel("bargauge", title, healthy, queries, runbooks, instant=True) | {
         "fieldConfig": _fields(unit, steps, (), empty, min=0, **more),
@@ -146,8 +198,18 @@ def bars(title, healthy, queries, runbooks=(), unit="none", steps=(), empty=None
     }
 
 
-def lines(title, healthy, queries, runbooks=(), unit="none", limit=None, stacked=False, colors=None,
-          empty=None, **more):
+def lines(
+    title: str,
+    healthy: str,
+    queries: Sequence[Json],
+    runbooks: Sequence[str] = (),
+    unit: str = "none",
+    limit: float | None = None,
+    stacked: bool = False,
+    colors: dict[str, str] | None = None,
+    empty: str | None = None,
+    **more: object,
+) -> Json:
     """Values over time. `limit` draws a dashed line above which something is wrong."""
     custom = {
         "drawStyle": "line",
@@ -158,6 +220,9 @@ def lines(title, healthy, queries, runbooks=(), unit="none", limit=None, stacked
         "stacking": {"mode": "normal" if stacked else "none", "group": "A"},
         "thresholdsStyle": {"mode": "off" if limit is None else "dashed"},
     }
+    if more.get("decimals") == 0:
+        # The axis of a count that stays at 0 would reach to 100 (`rangeFn` in UPlotScaleBuilder.ts of @grafana/ui).
+        custom["axisSoftMax"] = 1
     steps = [] if limit is None else [("transparent", None), (RED, limit)]
     fields = _fields(unit, steps, (), empty, **({"min": 0} | more))
     fields["defaults"] |= {"color": {"mode": "palette-classic"}, "custom": custom}
@@ -173,10 +238,15 @@ def lines(title, healthy, queries, runbooks=(), unit="none", limit=None, stacked
     }
 
 
-def timeline(title, healthy, queries, runbooks=(), maps=()):
+def timeline(title: str, healthy: str, queries: Sequence[Json], runbooks: Sequence[str] = (), maps: Maps = ()) -> Json:
     """States over time, a line for each series."""
     fields = _fields("none", (), maps, None)
-    fields["defaults"]["custom"] = {"lineWidth": 0, "fillOpacity": 80}
+    # With colors by thresholds, Grafana merges values into their threshold and ignores the mappings
+    # (`prepareTimelineFields` in its TimelineChart/utils.ts).
+    fields["defaults"] |= {
+        "color": {"mode": "fixed", "fixedColor": GREY},
+        "custom": {"lineWidth": 0, "fillOpacity": 80},
+    }
     return _panel("state-timeline", title, healthy, queries, runbooks) | {
         "fieldConfig": fields,
         "options": {
@@ -190,7 +260,15 @@ def timeline(title, healthy, queries, runbooks=(), maps=()):
     }
 
 
-def table(title, healthy, queries, columns, runbooks=(), sort=None, empty=None):
+def table(
+    title: str,
+    healthy: str,
+    queries: Sequence[Json],
+    columns: Sequence[Column],
+    runbooks: Sequence[str] = (),
+    sort: str | None = None,
+    empty: str | None = None,
+) -> Json:
     """The current values of several queries, joined where their labels are the same.
 
     `columns` are those to show, in this order; see `column`. Their names are labels, and `Value #A` for the value of
@@ -206,7 +284,13 @@ def table(title, healthy, queries, columns, runbooks=(), sort=None, empty=None):
     shown = [name for name, _, _ in columns]
     values = ["Value"] if len(queries) == 1 else [f"Value #{_ref(i)}" for i in range(len(queries))]
     fields = _fields("none", (), (), empty)
-    fields["overrides"] = [_override(name, **properties) for name, _, properties in columns if properties]
+    # With a unit, Grafana rounds labels that look like numbers, such as the role `2024.10`.
+    del fields["defaults"]["unit"]
+    # Grafana also writes the text for an empty panel into each empty cell (`getDisplayProcessor` of @grafana/data).
+    cell = {} if empty is None else {"noValue": "-"}
+    fields["overrides"] = [
+        _override(name, **cell, **properties) for name, _, properties in columns if cell or properties
+    ]
     return _panel("table", title, healthy, queries, runbooks, instant=True, format="table") | {
         "transformations": [
             {"id": "merge", "options": {}},
@@ -227,11 +311,22 @@ def table(title, healthy, queries, columns, runbooks=(), sort=None, empty=None):
     }
 
 
-def column(name, title, width=None, unit=None, steps=None, maps=None, colored=None, link=None):
+def column(
+    name: str,
+    title: str,
+    width: int | None = None,
+    unit: str | None = None,
+    decimals: int | None = None,
+    steps: Steps | None = None,
+    maps: Maps | None = None,
+    colored: str | None = None,
+    link: tuple[str, str] | None = None,
+) -> Column:
     """A column of a table. `colored` is `text` or `background`; `link` is a title and a URL."""
     properties = {
         "custom.width": width,
         "unit": unit,
+        "decimals": decimals,
         "thresholds": steps and _steps(steps),
         "mappings": maps and _mappings(maps),
         # Grafana 10 and later turn this into a cell type.
@@ -241,7 +336,9 @@ def column(name, title, width=None, unit=None, steps=None, maps=None, colored=No
     return name, title, {key: value for key, value in properties.items() if value is not None}
 
 
-def _panel(kind, title, healthy, queries, runbooks, **target):
+def _panel(
+    kind: str, title: str, healthy: str, queries: Sequence[Json], runbooks: Sequence[str], **target: object
+) -> Json:
     description = healthy
     if runbooks:
         links = ", ".join(f"[{name}](${{runbooks:raw}}/{name}.md)" for name in runbooks)
@@ -258,7 +355,7 @@ def _panel(kind, title, healthy, queries, runbooks, **target):
     }
 
 
-def _override(name, **properties):
+def _override(name: str, **properties: object) -> Json:
     """Other settings for the series or column with this name."""
     return {
         "matcher": {"id": "byName", "options": name},
@@ -266,11 +363,11 @@ def _override(name, **properties):
     }
 
 
-def _ref(i):
+def _ref(i: int) -> str:
     return chr(ord("A") + i)
 
 
-def _fields(unit, steps, maps, empty, **more):
+def _fields(unit: str, steps: Steps, maps: Maps, empty: str | None, **more: object) -> Json:
     defaults = {
         "unit": unit,
         "color": {"mode": "thresholds"},
@@ -282,26 +379,24 @@ def _fields(unit, steps, maps, empty, **more):
     return {"defaults": defaults, "overrides": []}
 
 
-def _steps(steps):
+def _steps(steps: Steps) -> Json:
     """Colors, each with the value from which it is used; the first has none."""
     steps = steps or [("text", None)]
     return {"mode": "absolute", "steps": [{"color": color, "value": value} for color, value in steps]}
 
 
-def _mappings(maps):
+def _mappings(maps: Maps) -> list[Json]:
     """Words and colors for values: a single value, or the bounds of a range."""
-    mappings = []
+    mappings: list[Json] = []
     values = {str(value): _word(i, word) for i, (value, *word) in enumerate(maps) if not isinstance(value, tuple)}
     if values:
         mappings.append({"type": "value", "options": values})
     for i, (value, *word) in enumerate(maps):
         if isinstance(value, tuple):
-            mappings.append(
-                {"type": "range", "options": {"from": value[0], "to": value[1], "result": _word(i, word)}}
-            )
+            mappings.append({"type": "range", "options": {"from": value[0], "to": value[1], "result": _word(i, word)}})
     return mappings
 
 
-def _word(index, word):
+def _word(index: int, word: Sequence[str | None]) -> Json:
     text, color = word
     return {"index": index, "text": text} | ({} if color is None else {"color": color})

@@ -5,13 +5,16 @@ The conditions are those of the alerts in alerts.yml, without the time for which
 
 from dataclasses import dataclass
 
-from .queries import AGENT, MASTER, cluster
+from .queries import AGENT, MASTER, UP, cluster, subjects
 
 CLUSTER_UID, FRAMEWORKS_UID, MASTER_UID = "regency-overview", "regency-frameworks", "regency-master"
-CONTAINERS_UID = "regency-containers"
+CONTAINERS_UID, SERVICES_UID = "regency-containers", "regency-services"
 
 PAGE, TICKET, NOTHING = 2, 1, 0
 COUNT = ("value",)
+INSTANCE, SUBJECT = ("instance",), ("subject",)
+# So many processes get a row each.
+NAMED_MAX = 5
 
 
 @dataclass(frozen=True)
@@ -21,12 +24,12 @@ class Problem:
     expr: str
     runbook: str
     # Labels that say where it is, and words around them. The label `value` is the value.
-    where: tuple = ()
+    where: tuple[str, ...] = ()
     shown: str = "$1"
     # The dashboard that shows more of it, if there is one.
     open: str = ""
 
-    def query(self):
+    def query(self) -> str:
         series = self.expr
         if self.where == COUNT:
             # The only function that turns a value into text.
@@ -42,23 +45,64 @@ class Problem:
         return series
 
 
-def problems_query(problems):
+def problems_query(problems: list[Problem], labels: str = "problem, where, runbook, open") -> str:
     found = "\nor ".join(problem.query() for problem in problems)
     nothing = f'label_replace(vector({NOTHING}), "problem", "Nothing is known to be wrong", "", "")'
-    return f"sort_desc(max by (problem, where, runbook, open) (\n{found}\n)\nor on () {nothing})"
+    return f"sort_desc(max by ({labels}) (\n{found}\n)\nor on () {nothing})"
 
 
-def _process(metric):
+def _process(metric: str) -> str:
     return f"{metric}{{{MASTER}}}"
 
 
-def _of_all(metric):
+def _of_all(metric: str) -> str:
     return f"({_process(metric)} or {metric}{{{AGENT}}})"
 
 
-_EXPIRY = _of_all("regency_tls_expiry_timestamp_seconds")
+def _first(series: str) -> str:
+    """The processes with the lowest values, and how many more there are: one cause may affect thousands of agents."""
+    more = f'count_values("instance", count({series}) - {NAMED_MAX} > 0)'
+    return f'bottomk({NAMED_MAX}, {series}) or label_replace({more}, "instance", "and $1 more", "instance", "(.+)")'
+
+
+def _expiring(certificate: str, condition: str) -> str:
+    """Processes by the seconds that are left of a certificate. Those with an expired one are not scraped any more."""
+    expiry = f'regency_tls_expiry_timestamp_seconds{{job=~"$master_job|$agent_job"{certificate}}}'
+    return _first(f"min by (instance) (last_over_time({expiry}[1h]) > 0) - time() {condition}")
+
+
+def _p99(metric: str, by: str) -> str:
+    return f"histogram_quantile(0.99, sum by ({by}) (rate({_process(metric + '_bucket')}[5m])))"
+
+
+def _increased(metric: str, span: str) -> str:
+    return f"increase({_process(metric)}[{span}]) > 0"
+
+
+_MEMBERS = f"count({cluster('regency_autopilot_member_healthy', by='node')} >= 0)"
+_ONE_WAY = subjects("one-way-link")
+_SLOW_SYNC = f"{_p99('regency_raft_log_sync_seconds', 'le, instance')} > 0.1"
 _UNREACHABLE = cluster("regency_cluster_agents", where='state="unreachable"')
 _KNOWN = "sum(" + cluster("regency_cluster_agents", by="state", where='state!="gone"') + ")"
+
+SERVICE_PROBLEMS = [
+    *(
+        Problem(TICKET, words, subjects(kind), kind, where=SUBJECT, open=SERVICES_UID)
+        for words, kind in (
+            ("App has no instance that serves", "service-down"),
+            ("Instances of an app fail repeatedly", "service-failing"),
+            ("Deployment has been running for an hour", "deployment-stalled"),
+            ("The leader cannot manage an app", "service-set-aside"),
+        )
+    ),
+    Problem(
+        TICKET,
+        "The store of app definitions is almost full",
+        f"{cluster('regency_cluster_documents_used_ratio')} > 0.85",
+        "documents-fill-up",
+        open=SERVICES_UID,
+    ),
+]
 
 PROBLEMS = [
     Problem(PAGE, "No master answers", f"absent({_process('up')} == 1)", "no-master-answers"),
@@ -92,7 +136,7 @@ PROBLEMS = [
     Problem(
         PAGE,
         "Writes stop when one more master fails",
-        f"{cluster('regency_autopilot_failure_tolerance')} < 1 and on () count({_process('up')}) > 1",
+        f"{cluster('regency_autopilot_failure_tolerance')} < 1 and on () {_MEMBERS} > 1",
         "no-failure-tolerated",
     ),
     Problem(
@@ -104,17 +148,27 @@ PROBLEMS = [
         shown="agents: $1",
     ),
     Problem(
+        PAGE,
+        "A log entry was refused on all masters",
+        f"max({_increased('regency_raft_poison_entries_total', '15m')})",
+        "poison-entry",
+    ),
+    Problem(PAGE, "Certificate has expired", _expiring("", "< 0"), "certificate-expired", where=INSTANCE),
+    Problem(
         TICKET,
         "Master is down",
-        f"{_process('up')} == 0",
+        f"{UP} == 0",
         "master-down",
-        where=("instance",),
+        where=INSTANCE,
         open=MASTER_UID,
     ),
+    Problem(TICKET, "The leader cannot reach the raft port of a master", _ONE_WAY, "one-way-link", where=SUBJECT),
+    Problem(TICKET, "Clock differs by more than 30 s", subjects("clocks-differ"), "clocks-differ", where=SUBJECT),
     Problem(
         TICKET,
         "The leader finds a master unhealthy",
-        f"{cluster('regency_autopilot_member_problem', by='node, reason')} == 1",
+        f"{cluster('regency_autopilot_member_problem', by='node, reason')} == 1"
+        f' unless on (node) label_replace({_ONE_WAY}, "node", "$1", "subject", "master (.+)")',
         "member-unhealthy",
         where=("node", "reason"),
         shown="master $1",
@@ -124,7 +178,7 @@ PROBLEMS = [
         "Disk is almost full",
         f"{_process('regency_raft_disk_low')} == 1",
         "disk-low",
-        where=("instance",),
+        where=INSTANCE,
         open=MASTER_UID,
     ),
     Problem(
@@ -135,15 +189,18 @@ PROBLEMS = [
         # A few minutes are no trend.
         f" and {_process('regency_raft_disk_free_bytes')} offset 30m",
         "disk-fills-up",
-        where=("instance",),
+        where=INSTANCE,
         open=MASTER_UID,
     ),
     Problem(
         TICKET,
-        "Master is more than 10,000 entries behind",
-        f"scalar({cluster('regency_raft_last_log_index')}) - {_process('regency_raft_applied_index')} > 10000",
+        "Master is 10,000 entries or a minute behind",
+        f"(scalar({cluster('regency_raft_last_log_index')}) - {_process('regency_raft_applied_index')} > 10000"
+        f" or {_process('regency_raft_newest_entry_age_seconds')}"
+        f" > 60 + scalar(min({_process('regency_raft_newest_entry_age_seconds')})))"
+        f" unless (changes({_process('regency_raft_last_log_index')}[1m]) == 0 and on () {_ONE_WAY})",
         "master-behind",
-        where=("instance",),
+        where=INSTANCE,
         open=MASTER_UID,
     ),
     Problem(
@@ -152,24 +209,71 @@ PROBLEMS = [
         f"max(increase({_process('regency_raft_leader_changes_total')}[15m])) >= 4",
         "leader-changes-often",
     ),
-    Problem(TICKET, "Agents are unreachable", f"{_UNREACHABLE} > 0", "agent-unreachable", where=COUNT, shown="agents: $1"),
+    Problem(TICKET, "Log sync is slow", _SLOW_SYNC, "log-sync-slow", where=INSTANCE, open=MASTER_UID),
     Problem(
         TICKET,
-        "Disks of agents are full or read-only",
-        f'sum(regency_agent_faults{{{AGENT}, fault=~"disk-.*"}}) > 0',
-        "agent-disk-fault",
+        "Commits are slow",
+        f"{_p99('regency_raft_commit_seconds', 'le, instance')} > 0.25 unless on () {_SLOW_SYNC}",
+        "commits-slow",
+        where=INSTANCE,
+        open=MASTER_UID,
+    ),
+    Problem(
+        TICKET,
+        "Master refuses another master",
+        _increased("regency_raft_refused_peers_total", "10m"),
+        "peer-refused",
+        where=("instance", "reason"),
+    ),
+    Problem(
+        TICKET,
+        "The leader is overloaded",
+        f"avg_over_time({_process('regency_master_overloaded')}[10m]) > 0.8",
+        "overloaded",
+        where=INSTANCE,
+        open=MASTER_UID,
+    ),
+    Problem(
+        TICKET,
+        "Agents use most of the open files of a master",
+        f"{_process('regency_master_agent_connections')} / {_process('regency_master_agent_connections_limit')} > 0.8",
+        "open-files-low",
+        where=INSTANCE,
+        open=MASTER_UID,
+    ),
+    Problem(
+        TICKET,
+        "Masters run different versions",
+        "count(count by (version, feature_level) ("
+        f"{_process('regency_build_info')} or on (instance) {_process('regency_raft_is_leader')})) > 1",
+        "versions-differ",
         where=COUNT,
-        shown="agents: $1",
+        shown="versions: $1",
+    ),
+    Problem(TICKET, "Agent is unreachable", subjects("agent-unreachable"), "agent-unreachable", where=SUBJECT),
+    Problem(
+        TICKET,
+        "Disk of an agent is full or read-only",
+        _first(f'max by (instance) (regency_agent_faults{{{AGENT}, fault=~"disk-.*"}}) == 1'),
+        "agent-disk-fault",
+        where=INSTANCE,
         open=CONTAINERS_UID,
     ),
     Problem(
         TICKET,
-        "Docker does not answer on agents",
-        f"sum(regency_agent_docker_unreachable{{{AGENT}}}) > 0",
+        "Docker does not answer on an agent",
+        _first(f"regency_agent_docker_unreachable{{{AGENT}}} == 1"),
         "docker-unreachable",
-        where=COUNT,
-        shown="agents: $1",
+        where=INSTANCE,
         open=CONTAINERS_UID,
+    ),
+    Problem(
+        TICKET,
+        "The tasks of an agent differed from the state of the masters",
+        _increased("regency_master_agent_digest_mismatches_total", "1h"),
+        "agent-state-mismatch",
+        where=INSTANCE,
+        shown="in the log of $1",
     ),
     Problem(
         TICKET,
@@ -202,7 +306,15 @@ PROBLEMS = [
         f"{_process('regency_master_framework_stream_bytes_max')}"
         f" / {_process('regency_master_framework_stream_limit_bytes')} > 0.5",
         "framework-reads-slowly",
-        where=("instance",),
+        where=INSTANCE,
+        open=FRAMEWORKS_UID,
+    ),
+    Problem(
+        TICKET,
+        "The stream of a framework was closed because it did not read",
+        _increased("regency_master_framework_streams_too_slow_total", "10m"),
+        "framework-too-slow",
+        where=INSTANCE,
         open=FRAMEWORKS_UID,
     ),
     Problem(
@@ -212,12 +324,15 @@ PROBLEMS = [
         "updates-unacknowledged",
         open=FRAMEWORKS_UID,
     ),
-    Problem(
-        TICKET,
-        "A certificate expires within 14 days, or has expired",
-        f"min by (certificate) ({_EXPIRY} > 0) - time() < 14 * 86400",
-        "certificate-expires",
-        where=("certificate",),
+    *(
+        Problem(
+            TICKET,
+            f"{name} expires within 14 days",
+            _expiring(f', certificate="{certificate}"', "< 14 * 86400 >= 0"),
+            "certificate-expires",
+            where=INSTANCE,
+        )
+        for name, certificate in (("Certificate", "own"), ("Certificate of the CA", "ca"))
     ),
     Problem(
         TICKET,
@@ -228,40 +343,16 @@ PROBLEMS = [
     Problem(
         TICKET,
         "Changed certificates, credentials or ACLs cannot be loaded",
-        f"{_of_all('regency_tls_files_invalid')} > 0 or {_of_all('regency_access_files_invalid')} > 0",
+        _first(f"{_of_all('regency_tls_files_invalid')} > 0 or {_of_all('regency_access_files_invalid')} > 0"),
         "file-invalid",
-        where=("instance",),
+        where=INSTANCE,
     ),
     Problem(
         TICKET,
         "Ports are open without TLS or authentication",
-        f"sum({_of_all('regency_insecure')}) > 0",
+        _first(f"{_of_all('regency_insecure')} > 0"),
         "insecure-listener",
-        where=COUNT,
-        shown="processes: $1",
+        where=INSTANCE,
     ),
-    Problem(
-        TICKET,
-        "Apps have no instance that serves",
-        cluster("regency_cluster_services", where='state="down"') + " > 0",
-        "service-down",
-    ),
-    Problem(
-        TICKET,
-        "A deployment has been running for an hour",
-        f"{cluster('regency_cluster_deployment_oldest_seconds')} > 3600",
-        "deployment-stalled",
-    ),
-    Problem(
-        TICKET,
-        "The store of app definitions is almost full",
-        f"{cluster('regency_cluster_documents_used_ratio')} > 0.85",
-        "documents-fill-up",
-    ),
-    Problem(
-        TICKET,
-        "The leader cannot manage some apps",
-        f"max({_process('regency_master_services_set_aside')}) > 0",
-        "service-set-aside",
-    ),
+    *SERVICE_PROBLEMS,
 ]

@@ -1,6 +1,7 @@
 # Copy to /etc/grafana/provisioning/datasources.
 apiVersion: 1
 datasources:
+  # The dashboards choose the source with this name.
   - name: Regency
     type: prometheus
     access: proxy
