@@ -10,64 +10,16 @@ import urllib.parse
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 
-from drawing import display, fields
-from drawing.model import Panel, fill_in
-from drawing.prometheus import Series
+from drawing.model import fill_in
 
 DRAW = Path(__file__).resolve().parent / "draw"
 
 
 class Values(unittest.TestCase):
-    def shown(self, value, **config):
-        return display.show(value, config)[0]
-
-    def test_units(self):
-        self.assertEqual(self.shown(0.0021, unit="s"), "2.1 ms")
-        self.assertEqual(self.shown(5400, unit="s"), "1.5 hours")
-        self.assertEqual(self.shown(0, unit="s"), "0 s")
-        self.assertEqual(self.shown(3 * 1024**3, unit="bytes"), "3 GiB")
-        self.assertEqual(self.shown(0.256, unit="percentunit", decimals=0), "26%")
-        self.assertEqual(self.shown(1234, unit="none"), "1234")
-        with self.assertRaisesRegex(ValueError, "furlongs"):
-            self.shown(1, unit="furlongs")
-
-    def test_words_come_before_units_and_thresholds(self):
-        config = {
-            "mappings": [
-                {"type": "value", "options": {"1": {"text": "up", "color": "green"}}},
-                {"type": "range", "options": {"from": 100, "to": None, "result": {"text": "many"}}},
-            ],
-            "thresholds": {"steps": [{"color": "red", "value": None}, {"color": "orange", "value": 50}]},
-        }
-        self.assertEqual(display.show(1, config), ("up", display.COLORS["green"]))
-        self.assertEqual(display.show(2, config), ("2", display.COLORS["red"]))
-        self.assertEqual(display.show(100, config), ("many", display.COLORS["orange"]))
-
     def test_variables(self):
         values = {"job": "a", "jobs": "b"}
         self.assertEqual(fill_in("$job ${job:raw} $jobs ${__data.fields.where} $other", values),
                          "a a b ${__data.fields.where} $other")
-
-
-class Tables(unittest.TestCase):
-    def test_rows_of_several_queries_are_joined_by_their_labels(self):
-        panel = Panel({
-            "type": "table",
-            "targets": [{"refId": "A", "expr": "a"}, {"refId": "B", "expr": "b"}],
-            "transformations": [
-                {"id": "merge", "options": {}},
-                {"id": "organize", "options": {
-                    "excludeByName": {"Value #B": True}, "indexByName": {"host": 0}, "renameByName": {"host": "Host"},
-                }},
-            ],
-            "options": {"sortBy": [{"displayName": "Value #A", "desc": True}]},
-        })
-        first = [Series({"host": "x"}, [(0, 1.0)]), Series({"host": "y"}, [(0, 2.0)])]
-        second = [Series({"host": "x", "version": "7"}, [(0, 1.0)]), Series({"host": "z", "version": "8"}, [(0, 1.0)])]
-        columns, rows = fields.table(panel, [first, second])
-        self.assertEqual(columns, [("host", "Host"), ("Value #A", "Value #A"), ("version", "version")])
-        self.assertEqual([row["host"] for row in rows], ["y", "x", "z"])
-        self.assertEqual(rows[1]["version"], "7")
 
 
 class Answers(BaseHTTPRequestHandler):

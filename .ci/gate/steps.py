@@ -103,6 +103,7 @@ def _downloads() -> list[Step]:
         download("cargo-deny", "cargo-deny", ".ci/tool cargo-deny", ()),
         download("prometheus", "Prometheus", ".ci/prometheus", prometheus),
         download("nginx", "nginx", ".ci/nginx", has.installed_or(apt, "nginx")),
+        download("grafana", "Grafana's library for data", "grafana/frames/test --install", npm),
         download("spark", "PySpark", "chaos-tests/spark/run --install", has.programs("javac")),
         download("clients", "Mesos clients from PyPI", pypi_clients, ()),
         download("pymesos", "pymesos", pymesos, has.python_for_pymesos()),
@@ -223,6 +224,7 @@ def _analysis() -> list[Step]:
             "grafana/generate --check\npython3 -B -m unittest discover -s grafana",
             60,
         ),
+        compute("panels", "what Grafana's library makes of each panel", "grafana/frames/test", 60, "get-grafana"),
         compute(
             "alerts",
             "each alert fires when it should, and only then",

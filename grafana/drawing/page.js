@@ -1,48 +1,116 @@
-// Draws the charts of a page: each `.chart` has what to draw in `data-chart`, see charts.py.
-const GRID = { stroke: "rgba(240, 250, 255, 0.09)", width: 1 };
-const TEXT = "#8e8e99";
+// Shows the dashboard in `window.shown` (see picture.py) with the components of @grafana/ui.
+//
+// The state timeline is part of Grafana's application only, so this page has its own.
+'use strict';
 
-// A dashed line where something begins to be wrong.
-function limitLine(limit) {
-  return (plot) => {
-    const { left, top, width, height } = plot.bbox;
-    const y = plot.valToPos(limit, "y", true);
-    if (y < top || y > top + height) return;
-    const context = plot.ctx;
-    context.save();
-    context.strokeStyle = "#f2495c";
-    context.setLineDash([10, 10]);
-    context.beginPath();
-    context.moveTo(left, y);
-    context.lineTo(left + width, y);
-    context.stroke();
-    context.restore();
-  };
+const { cacheFieldDisplayNames, dateTime, getDisplayValueAlignmentFactors, ThemeContext } = require('@grafana/data');
+const { BarGauge, BigValue, GlobalStyles, PanelChrome, TimeSeries, VizLegend, VizRepeater } = require('@grafana/ui');
+const { TableNG } = require('@grafana/ui/unstable');
+const { createElement: h } = require('react');
+const { flushSync } = require('react-dom');
+const { createRoot } = require('react-dom/client');
+require('uplot/dist/uPlot.min.css');
+
+const { figuresOf, framesOf, theme } = require('../frames/frames');
+
+const { dashboard, answers, instance, start, end, step, layout } = window.shown;
+const [from, to] = [dateTime(start * 1000), dateTime(end * 1000)];
+const timeRange = { from, to, raw: { from, to } };
+
+const div = (style, ...children) => h('div', { style }, ...children);
+
+function repeated(panel, frames, size, more, renderValue) {
+  return h(VizRepeater, {
+    ...size,
+    ...more,
+    source: frames,
+    orientation: panel.options.orientation,
+    getValues: () => figuresOf(panel, frames),
+    getAlignmentFactors: getDisplayValueAlignmentFactors,
+    renderValue,
+  });
 }
 
-for (const place of document.querySelectorAll(".chart")) {
-  const chart = JSON.parse(place.dataset.chart);
-  const top = Math.max(...chart.values.flat().filter((value) => value !== null), 0);
-  const opacity = Math.round(chart.opacity * 255).toString(16).padStart(2, "0");
-  const options = {
-    width: place.clientWidth,
-    height: place.clientHeight,
-    legend: { show: false },
-    cursor: { show: false },
-    padding: [8, 20, 0, 0],
-    scales: { x: { min: chart.times[0], max: chart.times.at(-1) }, y: { range: [0, chart.max ?? (top * 1.1 || 1)] } },
-    axes: [
-      { stroke: TEXT, grid: GRID, ticks: { show: false }, size: 24, space: 70, font: "12px sans-serif",
-        values: chart.times.at(-1) - chart.times[0] > 900 ? "{HH}:{mm}" : "{HH}:{mm}:{ss}" },
-      { stroke: TEXT, grid: GRID, ticks: { show: false }, size: 56, font: "12px sans-serif",
-        values: (_, ticks) => ticks.map((tick) => +tick.toPrecision(6) + chart.suffix) },
-    ],
-    series: [{}, ...chart.colors.map((color) => ({
-      stroke: color, width: chart.width, fill: color + opacity, points: { show: false },
-    }))],
-    // What is stacked is filled down to the series below it.
-    bands: chart.stacked ? chart.colors.slice(1).map((_, i) => ({ series: [i + 2, i + 1] })) : [],
-    hooks: { draw: chart.limit === null ? [] : [limitLine(chart.limit)] },
-  };
-  new uPlot(options, [chart.times, ...chart.values], place);
+function stat(panel, frames, size) {
+  const { wideLayout, ...options } = panel.options;
+  return repeated(panel, frames, size, { autoGrid: true, itemSpacing: 3 }, ({ value, ...place }) =>
+    h(BigValue, { ...options, ...place, theme, value: value.display, disableWideLayout: !wideLayout }));
 }
+
+function bars(panel, frames, size) {
+  return repeated(panel, frames, size, { itemSpacing: 10 }, ({ value, ...place }) => {
+    const source = value.view.dataFrame.fields[value.colIndex];
+    const field = { ...value.field, ...source.state.range };
+    return h(BarGauge, { ...panel.options, ...place, theme, field, value: value.display, display: source.display });
+  });
+}
+
+function table(panel, [data], size) {
+  return h(TableNG, { ...size, data, sortBy: panel.options.sortBy, cellHeight: 'sm', timeRange });
+}
+
+function lines(panel, frames, size) {
+  // NaN is a gap (`prepareGraphableFields` in Grafana's timeseries/utils.ts).
+  for (const { fields: [, field] } of frames) field.values = field.values.map((one) => (Number.isFinite(one) ? one : null));
+  return h(TimeSeries, { ...size, frames, timeRange, timeZone: 'browser', legend: panel.options.legend, structureRev: 1 });
+}
+
+function timeline(panel, frames, { height }) {
+  const legend = new Map();
+  const percent = (seconds) => `${(seconds / (end - start)) * 100}%`;
+  const rows = frames.map(({ fields: [time, field] }) => {
+    const parts = field.values.map((value, i) => {
+      const { text, color } = field.display(value);
+      legend.set(text, { label: text, color, yAxis: 1 });
+      const left = percent(time.values[i] / 1000 - start);
+      return div({ position: 'absolute', left, width: `calc(${percent(step)} + 1px)`, height: '100%', background: color });
+    });
+    const name = div({ width: 110, fontSize: 12, alignSelf: 'center' }, field.state.displayName);
+    return div({ flex: 1, display: 'flex' }, name, div({ flex: 1, position: 'relative', overflow: 'hidden' }, ...parts));
+  });
+  const items = [...legend.values()];
+  return div({ height, display: 'flex', flexDirection: 'column', gap: 6 }, ...rows,
+    h(VizLegend, { items, displayMode: 'list', placement: 'bottom' }));
+}
+
+const KINDS = { stat, bargauge: bars, table, timeseries: lines, 'state-timeline': timeline };
+
+function empty(panel, _, size) {
+  const style = { ...size, display: 'grid', placeItems: 'center', textAlign: 'center', color: theme.colors.text.secondary };
+  return div(style, panel.fieldConfig.defaults.noValue ?? 'No data');
+}
+
+async function placed(panel, i) {
+  const { x, y, w, h: rows } = panel.gridPos;
+  const [column, row] = [(layout.width - layout.gap) / 24, layout.cell + layout.gap];
+  const place = { position: 'absolute', left: layout.gap + x * column, top: layout.header + y * row };
+  if (panel.type === 'row') return div({ ...place, ...theme.typography.h5, lineHeight: `${layout.cell}px` }, panel.title);
+  if (!KINDS[panel.type]) throw new Error(`${panel.title}: cannot draw panels of type '${panel.type}'`);
+  const content = answers[i].some((answer) => answer.length > 0) ? KINDS[panel.type] : empty;
+  const frames = await framesOf(panel, answers[i], step);
+  cacheFieldDisplayNames(frames);
+  const chrome = {
+    title: panel.title,
+    width: Math.floor(w * column - layout.gap),
+    height: rows * row - layout.gap,
+    padding: panel.type === 'stat' ? 'none' : 'md',
+  };
+  return div(place, h(PanelChrome, chrome, (width, height) => content(panel, frames, { width, height })));
+}
+
+// picture.py reads the first outcome.
+function report(outcome) {
+  document.body.dataset.outcome ??= String(outcome);
+}
+
+async function main() {
+  const time = `${from.format('HH:mm:ss')} to ${to.format('HH:mm:ss')}`;
+  const title = [dashboard.title, instance, time].filter(Boolean).join(' · ');
+  const header = div({ padding: '0 16px', lineHeight: `${layout.header}px` }, title);
+  const panels = await Promise.all(dashboard.panels.map(placed));
+  const root = createRoot(document.getElementById('root'), { onUncaughtError: report });
+  flushSync(() => root.render(h(ThemeContext.Provider, { value: theme }, h(GlobalStyles), header, ...panels)));
+  setTimeout(report, 1000, 'drawn');
+}
+
+main().catch(report);
