@@ -381,6 +381,7 @@ mod tests {
             "--tls-ca=/a",
             "--tls-crl=/r",
             "--tls-require-client-cert",
+            "--default-network-name=blue",
         ]);
         for flag in Program::command().get_arguments() {
             let name = flag.get_id().as_str();

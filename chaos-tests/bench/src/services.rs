@@ -182,7 +182,11 @@ impl Leader {
 
     async fn create(&self, numbers: std::ops::Range<u32>, instances: u32) -> anyhow::Result<()> {
         for n in numbers {
-            let app = json!({"id": format!("/app-{n}"), "cmd": "sleep 3600", "cpus": CPUS, "mem": 32, "instances": instances});
+            // Without a check, each deployment would wait five seconds.
+            let app = json!({
+                "id": format!("/app-{n}"), "cmd": "sleep 3600", "cpus": CPUS, "mem": 32, "instances": instances,
+                "healthChecks": [{"protocol": "TCP"}],
+            });
             self.post("/v2/apps", &app).await?;
         }
         self.deployed(LOOK_AGAIN * 10).await

@@ -34,6 +34,9 @@ pub struct Group {
 pub struct Catalog {
     /// Empty as long as there are no documents.
     pub(crate) state: State,
+    /// Those of the newest state, also without documents.
+    pub(crate) feature_level: u32,
+    pub(crate) term: u64,
     pub(crate) head: Version,
     pub(crate) services: OrdMap<PathId, Arc<Service>>,
     pub(crate) groups: OrdMap<PathId, Group>,

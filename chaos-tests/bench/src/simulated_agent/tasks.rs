@@ -104,6 +104,7 @@ impl Tasks {
                     agent_id: Some(info.agent_id),
                     state: TaskState::TaskStaging.into(),
                     source: Some(task_status::Source::Executor.into()),
+                    healthy: info.health_check.map(|_| true),
                     ..TaskStatus::default()
                 };
                 let task = Task {

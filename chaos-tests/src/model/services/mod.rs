@@ -79,6 +79,8 @@ pub fn run_seed(seed: u64) -> Checked<Tried> {
         while run.rng.chance(40) {
             run.act()?;
             run.fail_broken_releases();
+            // Instances serve after five seconds.
+            run.world.now_ms += 500;
             run.world.step(
                 n,
                 Op {

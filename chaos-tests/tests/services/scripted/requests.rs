@@ -274,6 +274,7 @@ fn documents_of_format_1_are_read() {
     assert_eq!(scene.catalog.unreadable().next(), None);
     assert!(scene.is_deploying());
     scene.settle();
+    scene.pass(5_000);
     assert_eq!(
         (scene.tasks("web.shop").len(), scene.is_deploying()),
         (2, false)

@@ -187,7 +187,7 @@ mod tests {
     use crate::apps::Deployment;
     use crate::history::Leader;
 
-    /// The rules that do not hold after a change to a sound upgrade of one instance.
+    /// The rules that are violated after a change to a sound upgrade of one instance.
     fn broken_by(change: impl FnOnce(&mut App)) -> Vec<String> {
         let deployment = |revision, healthy| Deployment {
             from_us: 0,
@@ -234,7 +234,7 @@ mod tests {
         };
         check(&history)
             .into_iter()
-            .filter(|it| !it.holds())
+            .filter(|it| it.n_violations > 0)
             .map(|it| it.id)
             .collect()
     }

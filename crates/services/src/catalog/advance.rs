@@ -17,8 +17,10 @@ use crate::volume::VolumeSet;
 use crate::{Definition, Deployment, Instance, PathId, Service, framework};
 
 impl Catalog {
-    /// Makes this the catalog of a later state. It does nothing in a cluster without documents.
+    /// Makes this the catalog of a later state. It costs nothing in a cluster without documents.
     pub fn advance(&mut self, state: &State) {
+        self.feature_level = state.feature_level();
+        self.term = state.term().map_or(0, |it| it.term.0);
         if state.n_documents() == 0 && !self.is_used() {
             return;
         }

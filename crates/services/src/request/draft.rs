@@ -38,7 +38,7 @@ impl<'a> Draft<'a> {
             listed: true,
             request: format!("{digest:032x}"),
             request_id: cx.request_id.map(str::to_owned),
-            term: catalog.state.term().map_or(0, |it| it.term.0),
+            term: catalog.term,
             ..Deployment::default()
         };
         Self {

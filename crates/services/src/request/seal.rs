@@ -46,7 +46,7 @@ impl Draft<'_> {
     }
 
     fn limits(&self) -> DocumentLimits {
-        DocumentLimits::at(self.catalog.state.feature_level())
+        DocumentLimits::at(self.catalog.feature_level)
     }
 
     /// What to do about a limit that a later feature level raises.
