@@ -97,7 +97,12 @@ async fn bad_requests_get_the_codes_of_marathon_and_change_nothing() {
         ),
         ("POST /v2/apps", r#"{"id":"Web"}"#, 422, r#""path":"/id""#),
         ("PUT /v2/apps/a", r#"{"id":"b"}"#, 422, "needs 'cmd'"),
-        ("PUT /v2/groups/a", r#"{"id":"/b"}"#, 422, "the URL names '/a'"),
+        (
+            "PUT /v2/groups/a",
+            r#"{"id":"/b"}"#,
+            422,
+            "the URL names '/a'",
+        ),
         (
             "PUT /v2/apps/shop/db",
             r#"{"cmd":"x","dependencies":["/shop/web"]}"#,

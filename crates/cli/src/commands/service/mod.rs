@@ -17,7 +17,7 @@ use http::Method;
 use serde_json::{Value, json};
 
 use self::api::{Api, Change, app_path};
-use self::progress::FailedTask;
+use self::progress::FailingVersion;
 use super::ask::{block_on, print};
 use super::tasks::logs;
 use super::{Common, Masters};
@@ -280,7 +280,8 @@ async fn deploy(changes: &[Change], flags: &DeployFlags, outcome: &str) -> anyho
                 let waited = humantime::format_duration(flags.timeout);
                 format!("the deployment is still in progress after {waited}; 'regency service status APP' says why, and 'regency service rollback APP' undoes it")
             })?;
-            if let Some(FailedTask(task)) = followed.as_ref().err().and_then(|it| it.downcast_ref())
+            if let Some(FailingVersion { task, .. }) =
+                followed.as_ref().err().and_then(|it| it.downcast_ref())
             {
                 logs::show_end_of_stderr(&flags.common.masters, task).await?;
             }

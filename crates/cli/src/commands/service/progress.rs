@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io::Write as _;
 use std::time::Duration;
 
-use anyhow::{anyhow, bail};
+use anyhow::bail;
 use serde::Deserialize;
 
 use super::api::{Api, App, Begun, Change, path};
@@ -13,10 +13,14 @@ const LOOK_EVERY: Duration = Duration::from_millis(500);
 /// In a step with more apps than this, one line counts them.
 const APPS_SHOWN: usize = 20;
 
-/// The cause of an error: a task whose output tells why a version fails.
+/// A version that does not get up.
 #[derive(Debug, thiserror::Error)]
-#[error("the last task was {0}")]
-pub(super) struct FailedTask(pub(super) String);
+#[error("{text}")]
+pub(super) struct FailingVersion {
+    text: String,
+    /// The task whose output tells why.
+    pub(super) task: String,
+}
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -126,7 +130,8 @@ fn check(app: &App, begun: &Begun) -> anyhow::Result<()> {
                 ),
             };
             let text = format!("{} keeps failing: {}; {next}", app.id, last.cause());
-            Err(anyhow!(FailedTask(last.task_id.clone())).context(text))
+            let task = last.task_id.clone();
+            Err(FailingVersion { text, task }.into())
         }
         _ => Ok(()),
     }
