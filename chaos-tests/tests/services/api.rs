@@ -30,7 +30,9 @@ async fn bad_requests_get_the_codes_of_marathon_and_change_nothing() {
     );
     assert_eq!(client.send("POST /v2/apps", file).await.0, 201);
     let before = client.get("/v2/groups").await;
-    let many: Value = (0..99).map(|n| app(json!({"id": n.to_string()}))).collect();
+    let many: Value = (0..5_001)
+        .map(|n| app(json!({"id": n.to_string(), "ports": []})))
+        .collect();
     for (line, body, status, words) in [
         ("POST /v2/apps", "{", 400, "Invalid JSON"),
         ("POST /v2/apps", "[]", 400, "expected an object"),

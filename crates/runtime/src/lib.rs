@@ -7,6 +7,7 @@ pub mod address;
 pub mod backoff;
 pub mod clock;
 pub mod files;
+pub mod huge_pages;
 pub mod ids;
 pub mod memory;
 pub mod net;

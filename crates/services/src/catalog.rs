@@ -180,7 +180,8 @@ impl Catalog {
     }
 
     /// An instance, also one that has ended, as long as the state keeps its task.
-    pub(crate) fn instance(&self, id: &TaskId) -> Option<Arc<Instance>> {
+    #[must_use]
+    pub fn instance(&self, id: &TaskId) -> Option<Arc<Instance>> {
         self.instances.get(id).cloned().or_else(|| {
             let completed = &framework::current(&self.state)?.completed_tasks;
             let task = completed.iter().rev().find(|task| task.key.task == *id)?;

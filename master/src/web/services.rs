@@ -47,7 +47,7 @@ fn serving((service, definition, _): &Row<'_>) -> Markup {
     }
 }
 
-fn link(id: &PathId) -> Markup {
+pub(super) fn link(id: &PathId) -> Markup {
     html! { a href=(Page::Service(id.to_string()).path()) { (clipped(id.as_str())) } }
 }
 

@@ -10,6 +10,7 @@ use super::parts::{
     quantities, task_state,
 };
 use super::sandbox::Sandbox;
+use super::services;
 use super::tasks::TaskRow;
 use crate::query::task::{info, sent};
 
@@ -46,6 +47,7 @@ pub(super) fn page(look: &Look, framework: &str, id: &str) -> Option<Markup> {
             (facts(vec![
                 ("Name", html! { (clipped(&task.name)) }),
                 ("Framework", framework_link(&task.key.framework, &row.framework.spec.name)),
+                ("Service", html! { @if let Some(instance) = look.catalog.instance(&task.key.task).filter(|it| it.task.key == task.key) { (services::link(instance.app())) } }),
                 ("Role", html! { (task.role) }),
                 ("Health", badge(row.health())),
                 ("Host", agent_link(task.agent.as_str(), row.host())),

@@ -40,6 +40,9 @@ impl Storage {
         let identity = Arc::new(opened.identity);
         let space = Space::new(&config.data_dir, config.log.disk_reserve_bytes);
         tokio::spawn(Arc::clone(&space).run());
+        if !regency_runtime::simulated() {
+            tokio::spawn(follow_heap());
+        }
         let bounds = LogBounds {
             cache_bytes_max: config.log.cache_bytes_max,
             append_bytes_max: config.log.append_bytes_max,
@@ -86,5 +89,16 @@ impl Storage {
             outgoing,
             read_in: opened.read_in,
         })
+    }
+}
+
+/// Uses huge pages once the caches of the log have made the heap large.
+async fn follow_heap() {
+    let mut huge_pages = regency_runtime::huge_pages::HugePages::default();
+    loop {
+        tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+        if let Err(error) = huge_pages.follow_heap() {
+            return tracing::info!(%error, "cannot use transparent huge pages");
+        }
     }
 }

@@ -182,11 +182,13 @@ async fn leaderless(
     let silent =
         silent.map(|voter| format!("master {} at {} does not answer", voter.id, voter.http));
     let quorum = voters.len() / 2 + 1;
-    let masters = format!(
-        "{} of {} voters answer; {quorum} are needed",
-        answering.len(),
-        voters.len()
-    );
+    let masters = match voters.len() {
+        0 => "no cluster yet; it forms when all masters of --peers run with --bootstrap".to_owned(),
+        n => format!(
+            "{} of {n} voters answer; {quorum} are needed",
+            answering.len()
+        ),
+    };
     let mut rows = vec![
         ["writes".to_owned(), NOT_COMMITTED.to_owned()],
         ["leader".to_owned(), "none".to_owned()],
