@@ -1,0 +1,70 @@
+"""A Prometheus with the configuration and the rules in grafana/, and the times of `drill --speed 10`."""
+
+import json
+import re
+import shutil
+import time
+from typing import Any
+from urllib.parse import urlencode
+from urllib.request import ProxyHandler, build_opener
+
+from cluster import ADDRESSES, CHECKOUT, Cluster
+from wait import eventually
+
+# Any faster, and the page about a lost failure tolerance would silence tickets that a one-way link must not raise.
+SPEED = 10
+ADDRESS = "127.0.0.1:9090"
+RUNBOOKS = "https://git.example/regency/deploy/runbooks"
+
+Labels = dict[str, str]
+
+
+def shorten(text: str) -> str:
+    def seconds(found: re.Match[str], least: int) -> str:
+        real = int(found[2]) * {"s": 1, "m": 60, "h": 3600}[found[3]]
+        return f"{found[1]}{max(real // SPEED, min(least, real))}s"
+
+    text = re.sub(r"(\bfor: )(\d+)([mh])$", lambda it: seconds(it, 10), text, flags=re.M)
+    text = re.sub(r"(interval: )(\d+)([smh])$", lambda it: seconds(it, 2), text, flags=re.M)
+    # How far a trend is followed.
+    text = text.replace(" * 3600", f" * {3600 // SPEED}")
+    return re.sub(r"(\[)(\d+)([smh])(?=\])", lambda it: seconds(it, 30), text)
+
+
+def start(cluster: Cluster) -> None:
+    directory = cluster.directory / "prometheus"
+    directory.mkdir()
+    for name in ("prometheus.yml.example", "alerts.yml"):
+        (directory / name.removesuffix(".example")).write_text(shorten((CHECKOUT / "grafana" / name).read_text()))
+    for name in ("ca.pem", "client-prometheus.pem", "client-prometheus.key"):
+        shutil.copy(cluster.pki / name, directory)
+    flags = [f"--config.file={directory}/prometheus.yml", f"--storage.tsdb.path={directory}/data"]
+    cluster.spawn("prometheus", "prometheus", f"--web.listen-address={ADDRESS}", *flags)
+    eventually(scrapes_all, 60)
+
+
+def scrapes_all() -> None:
+    targets = [(it["scrapeUrl"], it["health"], it["lastError"]) for it in get("targets")["activeTargets"]]
+    assert len(query("up == 1")) == len(ADDRESSES), f"not all are scraped: {targets}"
+
+
+def get(path: str, **parameters: str) -> dict[str, Any]:
+    url = f"http://{ADDRESS}/api/v1/{path}?{urlencode(parameters)}"
+    with build_opener(ProxyHandler({})).open(url, timeout=30) as answer:
+        data: dict[str, Any] = json.load(answer)["data"]
+        return data
+
+
+def query(expression: str) -> list[Labels]:
+    return [it["metric"] for it in get("query", query=expression)["result"]]
+
+
+def alerts(name: str, labels: Labels) -> list[dict[str, Any]]:
+    """Those that are pending or firing."""
+    wanted = labels | {"alertname": name}
+    return [it for it in get("alerts")["alerts"] if wanted.items() <= it["labels"].items()]
+
+
+def fired_since(began: float) -> list[Labels]:
+    seconds = int(time.monotonic() - began) + 1
+    return query(f'last_over_time(ALERTS{{alertstate="firing"}}[{seconds}s])')
