@@ -164,8 +164,7 @@ class Cluster:
         (self.directory / "clock.new").replace(self.directory / "clock")
 
     def status(self, *flags: str, status: Optional[int] = 0) -> str:
-        """`regency status`, with each wrapped row on one line."""
-        return re.sub(r"\n {2,}", " ", self.regency("status", *flags, status=status))
+        return self.regency("status", *flags, status=status)
 
     def is_healthy(self) -> None:
         status = self.status()

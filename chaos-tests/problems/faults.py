@@ -114,6 +114,7 @@ def link(view: View) -> None:
             assert not prometheus.alerts(misleading, {}), f"{misleading} is pending"
         view.summary(one_way)
         apply(cluster, "/written", "true", "a1.example", instances=0)
+        assert any("runs and reaches the leader" in it for it in view.notes(cut)), view.notes(cut)
         for note in view.notes(cut):
             if note.startswith("Nothing can be written"):
                 view.fail(f"writes are committed, but the overview of master {cut} says '{note}'")

@@ -12,6 +12,9 @@ use crate::problems;
 use crate::services::{AppRights, metrics::status_counts};
 
 pub(super) async fn list(State(cx): State<ApiCx>, caller: Caller, uri: Uri) -> Response {
+    if let Some((_, leader)) = cx.consensus.leader_out_of_touch() {
+        return answer::redirect(&leader, &uri);
+    }
     let leader = match cx.await_leader().await {
         Where::Here(leader) => leader,
         Where::There(leader) => return answer::redirect(&leader.http, &uri),

@@ -99,7 +99,7 @@ pub(crate) fn of_replication(cx: &ApiCx) -> Vec<Problem> {
             Some(MemberProblem::Unreachable) if consensus.is_link_one_way(node) => (
                 "one-way-link",
                 format!(
-                    "node {node} runs and reaches the leader, but the leader cannot reach its Raft port at {}; \
+                    "master {node} runs and reaches the leader, but the leader cannot reach its Raft port at {}; \
                      check the firewall",
                     member.raft
                 ),

@@ -100,7 +100,9 @@ pub(super) fn state(standing: &Standing) -> Markup {
     html! {
         p #state role="status" {
             @match (&standing.leader, &standing.outage) {
-                (None, _) => strong.bad { "No leader" },
+                (None, _) => strong.bad {
+                    @if let Some(leader) = standing.cut_off_from { "Cut off from the leader, master " (leader) } @else { "No leader" }
+                },
                 (Some(_), Some(why)) => strong.bad { "No writes: " (why) },
                 (Some(leader), None) => { "Leader: " strong title=(leader.hostname) { "master " (leader.node) } }
             }

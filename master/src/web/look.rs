@@ -8,6 +8,7 @@ use regency_raft_store::members::decide::Health;
 use regency_raft_store::{MasterAddress, Status};
 use regency_services::Catalog;
 use regency_state::State;
+use regency_types::NodeId;
 
 use super::visitor::Visitor;
 use crate::access::sight::Sight;
@@ -46,6 +47,8 @@ pub(super) struct Standing {
     pub(super) leader: Option<MasterAddress>,
     /// Why nothing can be written.
     pub(super) outage: Option<String>,
+    /// The leader, if it serves and does not reach this master.
+    pub(super) cut_off_from: Option<NodeId>,
     /// How old the state is at most; `None` before this master has caught up once.
     pub(super) age: Option<Duration>,
 }
@@ -53,10 +56,15 @@ pub(super) struct Standing {
 impl Standing {
     pub(super) fn now(cx: &ApiCx) -> Self {
         let leader = cx.consensus.leadership().borrow().leader.clone();
+        let cut_off_from = cx.consensus.leader_out_of_touch().map(|(node, _)| node);
         Self {
             // Raft goes on naming a leader that is not heard any more.
             leader: leader.filter(|_| !matches!(cx.leader(), Where::Nowhere)),
-            outage: cx.consensus.write_outage(),
+            outage: cx
+                .consensus
+                .write_outage()
+                .filter(|_| cut_off_from.is_none()),
+            cut_off_from,
             age: cx.consensus.staleness(),
         }
     }

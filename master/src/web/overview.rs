@@ -81,6 +81,12 @@ fn counted(name: &str, n: usize, link: &str, is_bad: bool) -> Markup {
 }
 
 fn leader(look: &Look) -> Markup {
+    if let Some(leader) = look.standing.cut_off_from {
+        return html! {
+            p.figure { "master " (leader) }
+            p.bad { "It does not reach this master, whose pages are out of date." }
+        };
+    }
     let Some(leader) = &look.standing.leader else {
         return html! {
             p.figure.bad { "None" }

@@ -52,6 +52,7 @@ fn look(cluster: &Cluster) -> Look {
         standing: Standing {
             leader: None,
             outage: Some(HOSTILE.to_owned()),
+            cut_off_from: None,
             age: Some(Duration::ZERO),
         },
         actions: true,

@@ -60,7 +60,10 @@ pub(super) fn question(look: &Look, page: &Page) -> Option<Question> {
             let query = format!("framework={}&task={}", encoded(framework), encoded(task));
             waits.then_some(Question::Explain(query))
         }
-        Page::Overview => look.standing.leader.as_ref().map(|_| Question::Problems),
+        Page::Overview => {
+            let has_leader = look.standing.leader.is_some() || look.standing.cut_off_from.is_some();
+            has_leader.then_some(Question::Problems)
+        }
         Page::Service(id) => services::may_wait(look, id).then(|| Question::Queue(id.clone())),
         _ => None,
     }

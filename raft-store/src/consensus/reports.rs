@@ -25,6 +25,20 @@ impl Consensus {
         }
     }
 
+    /// The leader, with its address for clients, if this master reaches it but has long had no entry from it.
+    #[must_use]
+    pub fn leader_out_of_touch(&self) -> Option<(NodeId, String)> {
+        let is_heard = self
+            .last_leader_contact()
+            .is_some_and(|it| it < ONE_WAY_AFTER);
+        if is_heard || self.newest_entry_age() < Self::QUIET_MAX + ONE_WAY_AFTER {
+            return None;
+        }
+        let mut members = self.status().members.into_iter();
+        let leader = members.find(|it| self.conditions().serves(it.node))?;
+        Some((leader.node, leader.http))
+    }
+
     /// Whether a member reaches this master, and this master does not reach it.
     #[must_use]
     pub fn is_link_one_way(&self, node: NodeId) -> bool {

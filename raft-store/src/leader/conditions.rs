@@ -28,6 +28,8 @@ pub(crate) struct Condition {
     /// Members that it does not find where its `--peers` says.
     pub(crate) wrong_peers: Vec<WrongPeer>,
     report: Option<ProcessReport>,
+    /// Whether it leads and serves.
+    serves: bool,
     pub(crate) heard: Instant,
 }
 
@@ -43,6 +45,7 @@ impl Condition {
                 .map(WrongPeer::from_proto)
                 .collect(),
             report: ProcessReport::of(answer),
+            serves: answer.serves == Some(true),
             heard: Instant::now(),
         }
     }
@@ -126,6 +129,11 @@ impl Conditions {
     pub(crate) fn process_report(&self, node: NodeId) -> Option<ProcessReport> {
         let condition = self.heard(node)?;
         Some(condition.report?.after(condition.heard.elapsed()))
+    }
+
+    /// Whether another member says that it leads and serves, and still answers.
+    pub(crate) fn serves(&self, node: NodeId) -> bool {
+        self.heard(node).is_some_and(|it| it.serves) && self.missed_for(node).is_zero()
     }
 
     /// For how long a member has answered nothing.
@@ -255,6 +263,7 @@ mod tests {
         };
         let condition = Condition {
             report: None,
+            serves: false,
             room: Some(room),
             program: program(u32::try_from(node).expect("small")),
             wrong_peers: Vec::new(),

@@ -104,21 +104,31 @@ pub(super) fn rows(all: &OfMasters, now_ms: u64) -> Vec<[String; 2]> {
         add(
             "warning",
             format!(
-                "ACLs differ: {}; give all masters the same file",
+                "ACLs differ: {}; give all masters the same file [runbook acls-differ]",
                 summary(all, digest)
             ),
         );
     }
     let warnings = [
-        grouped(all, |one| one.tls.expiry_warning(now_ms)),
+        grouped(all, |one| {
+            let (runbook, text) = one
+                .tls
+                .notices(now_ms)
+                .into_iter()
+                .find(|it| it.0.starts_with("certificate"))?;
+            Some(format!("{text} [runbook {runbook}]"))
+        }),
         grouped(all, |one| {
             Some(format!(
-                "TLS files not reloaded: {}",
+                "TLS files not reloaded: {} [runbook file-invalid]",
                 one.tls.files_invalid.as_ref()?
             ))
         }),
         grouped(all, |one| {
-            Some(format!("insecure: {}", one.insecure.as_ref()?))
+            Some(format!(
+                "insecure: {} [runbook insecure-listener]",
+                one.insecure.as_ref()?
+            ))
         }),
         grouped(all, |one| {
             let why = one.unknown.as_ref().filter(|_| uses_tls || uses_acls)?;

@@ -1,6 +1,7 @@
 //! `regency status`: how a cluster is, on one screen.
 
 use std::collections::BTreeMap;
+use std::io::IsTerminal as _;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use super::ask::{self, Operator, block_on, block_on_status, print};
 use super::leader_changes::{self, History};
 use super::members::api::{Cluster, Failure, Health, Member};
 use super::security;
-use super::table::table;
+use super::table::{lines, table};
 
 /// How long a leader is looked for.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -306,7 +307,11 @@ fn text(
             .iter()
             .map(|text| ["note".to_owned(), text.clone()]),
     );
-    table(["cluster", state], rows)
+    // In a pipe each problem stays on one line, for grep.
+    match std::io::stdout().is_terminal() {
+        true => table(["cluster", state], rows),
+        false => lines(["cluster", state], rows),
+    }
 }
 
 fn leader(health: &Health, counts: &Counts, history: &History) -> String {
