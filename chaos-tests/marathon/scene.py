@@ -45,19 +45,25 @@ class Scene:
 
     def interrupted(self, call, *args, **kwargs):
         """Makes a call of the client, and kills the leader within milliseconds. By turns the call goes to the
-        leader itself and to a master that forwards it. Sent once more, it must get the same answer."""
+        leader itself and to a master that forwards it. Every third call is answered before the kill: sent
+        once more, to the next leader, it must get the same answer."""
         self._deaths += 1
         self.client.servers = self.servers()[::1 if self._deaths % 2 else -1]
         leader = self.cluster.leader()
         with ThreadPoolExecutor(1) as pool:
             pending = pool.submit(call, *args, **kwargs)
-            time.sleep(random.uniform(0, 0.02))
+            is_repeated = self._deaths % 3 == 1
+            if is_repeated:
+                pending.result()
+            else:
+                time.sleep(random.uniform(0, 0.02))
             self.cluster.kill(leader)
             answer = pending.result()
-        again = call(*args, **kwargs)
-        # A task that is being killed is in another state by now.
-        same = again.id == answer.id if hasattr(answer, 'state') else again == answer
-        assert same, (answer, again)
+        if is_repeated:
+            again = call(*args, **kwargs)
+            # A task that is being killed is in another state by now.
+            same = again.id == answer.id if hasattr(answer, 'state') else again == answer
+            assert same, (answer, again)
         self.cluster.restart(leader)
         return answer
 

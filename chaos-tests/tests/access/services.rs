@@ -70,6 +70,6 @@ async fn an_app_is_deployed_scaled_rolled_back_and_removed_within_the_acls() {
     check("rollback shop/web", true, "deployed").await;
     check("restart shop/web --json", true, "deploymentId").await;
     comes("logs shop/web", "first").await;
-    check("remove shop/web", true, "deployed").await;
+    check("remove shop/web", true, "removed").await;
     check("versions shop/web", false, "does not exist").await;
 }

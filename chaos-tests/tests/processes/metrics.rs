@@ -13,7 +13,8 @@ use regency_client::Http;
 use regency_client::v1::TaskState;
 
 /// Gauges and counters that a healthy cluster does not emit, and why.
-const RARE: [(&str, &str); 8] = [
+const RARE: [(&str, &str); 9] = [
+    ("regency_master_problem", "nothing is wrong"),
     ("regency_raft_snapshot_bytes", "no snapshot is due"),
     ("regency_raft_snapshot_sending_ratio", "no snapshot is due"),
     (

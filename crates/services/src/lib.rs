@@ -32,6 +32,7 @@ mod task_info;
 mod version;
 pub mod view;
 mod volume;
+mod volume_use;
 
 pub use catalog::{Catalog, Group};
 pub use deployment::{Action, Change, Deployment, End};

@@ -11,6 +11,7 @@ use crate::app::App;
 use crate::constraint::Constraint;
 use crate::instance::instance_of;
 use crate::volume::VolumeSet;
+use crate::volume_use::VolumeUse;
 use crate::{Failures, Instance, PathId, RunAs, Version};
 
 /// One version of an app.
@@ -163,6 +164,7 @@ pub struct Service {
     pub(crate) instances: OrdMap<TaskId, Arc<Instance>>,
     /// By role and instance. Who may reserve for another role cannot displace them by copying their labels.
     pub(crate) volumes: OrdMap<(String, String), Arc<VolumeSet>>,
+    pub(crate) volume_use: VolumeUse,
     pub(crate) cache: Cache,
 }
 
@@ -176,6 +178,7 @@ impl Service {
             history: OrdMap::new(),
             instances: OrdMap::new(),
             volumes: OrdMap::new(),
+            volume_use: VolumeUse::default(),
             cache: Cache::default(),
         }
     }
@@ -199,9 +202,57 @@ impl Service {
 
     /// The instances that have not ended and were not given up with their agent.
     pub fn instances(&self) -> impl Iterator<Item = &Arc<Instance>> {
-        self.instances
-            .values()
-            .filter(|it| it.is_present() || it.is_active())
+        let waits = self
+            .definition()
+            .is_some_and(|it| it.app.waits_for_unreachable());
+        let all = self.instances.values();
+        all.filter(move |it| it.is_present() || it.is_active() || (waits && !it.task.is_terminal()))
+    }
+
+    /// Why fewer instances serve than should, as far as those that exist are the reason.
+    #[must_use]
+    pub fn obstacle(&self) -> Option<String> {
+        let definition = self.definition()?;
+        if self.counts().up_to_date >= definition.app.instances as usize {
+            return None;
+        }
+        let on = |test: &dyn Fn(&Instance) -> bool| {
+            Some(self.instances().find(|it| test(it))?.hostname())
+        };
+        let is_new = |it: &Instance| {
+            it.marks.config == definition.config && it.state() == TaskState::Running
+        };
+        let unreachable = on(&|it| !it.is_present())
+            .map(|host| format!("waits for the unreachable agent {host}; if that is lost, run 'regency agents gone {host}'"));
+        unreachable
+            .or_else(|| {
+                Some(format!(
+                    "its health check fails on {}",
+                    on(&|it| is_new(it) && it.healthy == Some(false))?
+                ))
+            })
+            .or_else(|| {
+                Some(format!(
+                    "its readiness check does not pass on {}",
+                    on(&|it| is_new(it) && !it.ready)?
+                ))
+            })
+    }
+
+    /// The version that a rollback should return to: the one that still serves if the newest does not, or else the
+    /// last that differs.
+    #[must_use]
+    pub fn rollback_version(&self) -> Option<Version> {
+        let newest = self.definition()?;
+        let serving: BTreeSet<_> = self
+            .instances()
+            .filter(|it| it.is_serving())
+            .map(|it| it.marks.config)
+            .collect();
+        let still_serves = self.versions().find(|it| serving.contains(&it.config));
+        let still_serves = still_serves.filter(|it| it.config != newest.config);
+        let differs = || self.versions().find(|it| it.app != newest.app);
+        still_serves.or_else(differs).map(|it| it.version)
     }
 
     /// How many instances are in which condition.

@@ -1,15 +1,12 @@
 //! `/`: what there is at this port. Browsers get the first page, everything else a list.
 
 use axum::body::Body;
-use axum::extract::State;
+use axum::extract::{Request, State};
 use axum::http::header::ACCEPT;
-use axum::http::request::Parts;
-use axum::http::{HeaderMap, Response, StatusCode};
+use axum::http::{HeaderMap, Response, StatusCode, Uri};
 
 use super::answer::text;
 use super::cx::{ApiCx, Where};
-use crate::flags::Ui;
-use crate::web;
 
 /// Paths that a person may want first.
 const PATHS: [(&str, &str); 10] = [
@@ -37,10 +34,15 @@ const PATHS: [(&str, &str); 10] = [
     ("/api/v1/scheduler", "calls of frameworks (POST)"),
 ];
 
-pub(super) async fn index(State(cx): State<ApiCx>, head: Parts) -> Response<Body> {
-    if cx.ui.ui != Ui::Off && is_browser(&head.headers) {
-        return web::first_page(cx, head).await;
+/// Sends a browser that asks for `/` to the overview, without a redirect.
+pub(super) async fn overview_for_browsers(mut request: Request) -> Request {
+    if request.uri().path() == "/" && is_browser(request.headers()) {
+        *request.uri_mut() = Uri::from_static("/ui");
     }
+    request
+}
+
+pub(super) async fn index(State(cx): State<ApiCx>) -> Response<Body> {
     let leader = match cx.leader() {
         Where::Here(_) => "this master leads".to_owned(),
         Where::There(leader) => format!("the leader is at {}", leader.http),

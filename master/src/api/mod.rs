@@ -88,10 +88,10 @@ pub(crate) fn router(cx: ApiCx, events: Arc<EventHub>) -> Router {
     let of_any_master = admin
         .merge(operator::routes().with_state(here))
         .layer(from_fn_with_state(forwarder, forward::to_leader));
-    let pages = if cx.ui.ui == Ui::Off {
-        Router::new()
-    } else {
-        web::routes(web::Pages::new(cx, of_any_master.clone()))
+    let has_pages = cx.ui.ui != Ui::Off;
+    let pages = match has_pages {
+        true => web::routes(web::Pages::new(cx, of_any_master.clone())),
+        false => Router::new(),
     };
     let routes = own
         .merge(of_any_master)
@@ -102,9 +102,11 @@ pub(crate) fn router(cx: ApiCx, events: Arc<EventHub>) -> Router {
         .layer(map_request_with_state(gate, hold_in_doubt))
         .layer(from_fn(timed::timed));
     // Around all routes, so that it comes before one is chosen.
-    Router::new()
-        .fallback_service(routes)
-        .layer(from_fn_with_state((access.clone(), body_max), body::read))
+    let mut all = Router::new().fallback_service(routes);
+    if has_pages {
+        all = all.layer(map_request(index::overview_for_browsers));
+    }
+    all.layer(from_fn_with_state((access.clone(), body_max), body::read))
         .layer(from_fn_with_state(access, realm::admit))
         .layer(map_request(plain_path))
 }

@@ -34,7 +34,10 @@ pub(super) fn of_services(seen: &Observations<'_>) -> Vec<Problem> {
             add("service-failing", id, failing(service));
         }
         let age = service.deployment.as_ref().and_then(|id| ages.get(id));
-        let is_starting = age.is_some_and(|age| *age < START_TIME);
+        let is_starting = age.is_some_and(|age| *age < START_TIME)
+            && service
+                .instances()
+                .all(|it| it.state() != TaskState::Unreachable);
         if definition.app.instances > 0 && service.counts().serving == 0 && !is_starting {
             add("service-down", id, down(service, definition));
         }
@@ -103,16 +106,12 @@ fn failing(service: &Service) -> String {
 }
 
 fn down(service: &Service, definition: &Definition) -> String {
-    let unreachable = service
-        .instances()
-        .find(|it| it.state() == TaskState::Unreachable);
-    let why = match (definition.app.unsupported(), unreachable) {
-        (Some(why), _) => why.to_owned(),
-        (None, Some(instance)) => {
-            format!("it waits for the unreachable agent {}", instance.hostname())
-        }
-        (None, None) => format!("see 'regency service status {}'", service.id),
-    };
+    let why = definition
+        .app
+        .unsupported()
+        .map(str::to_owned)
+        .or_else(|| service.obstacle());
+    let why = why.unwrap_or_else(|| format!("see 'regency service status {}'", service.id));
     format!("app {} has no instance that serves; {why}", service.id)
 }
 

@@ -1,8 +1,7 @@
 //! Requests for pages and for actions.
 
 use axum::body::Body;
-use axum::extract::{FromRequestParts as _, State};
-use axum::http::request::Parts;
+use axum::extract::State;
 use axum::http::{Response, StatusCode, Uri};
 use axum::response::{IntoResponse as _, Redirect};
 use maud::{Markup, html};
@@ -13,16 +12,7 @@ use super::look::Look;
 use super::page::Page;
 use super::visitor::Visitor;
 use super::{Pages, layout, sandbox, why};
-use crate::api::{ApiCx, answer_at_leisure};
-
-/// The overview, at the address where people begin.
-pub(crate) async fn first_page(cx: ApiCx, mut head: Parts) -> Response<Body> {
-    let look = match Visitor::from_request_parts(&mut head, &()).await {
-        Ok(visitor) => Look::now(&cx, &visitor).await,
-        Err(rejection) => return rejection.into_response(),
-    };
-    respond(look, Page::Overview, Listing::default(), html! {}).await
-}
+use crate::api::answer_at_leisure;
 
 /// A page, or what an action will do.
 pub(super) async fn show(State(pages): State<Pages>, visitor: Visitor, uri: Uri) -> Response<Body> {

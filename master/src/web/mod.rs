@@ -60,7 +60,6 @@ use axum::Router;
 use axum::routing::get;
 use tokio::sync::Semaphore;
 
-pub(crate) use self::handlers::first_page;
 pub(crate) use self::metrics::METRICS;
 use self::watched::Watched;
 use crate::api::ApiCx;

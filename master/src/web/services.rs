@@ -144,6 +144,7 @@ pub(super) fn one(look: &Look, id: &str, listing: &Listing) -> Option<Markup> {
     Some(html! {
         (heading("Service", service.id.as_str(), &badge(status.name()), &buttons))
         @if let Some(why) = &look.why { div #why { (why) } }
+        @if let Some(why) = service.obstacle() { p #obstacle .note.warn { (why) } }
         @if let Some(failed) = &service.last_failure {
             p #failure .note.bad[status != Status::Running] {
                 "Last failure" @if let Some(when) = failed.reached(failed.state()) { ", " (at(when)) } ": "

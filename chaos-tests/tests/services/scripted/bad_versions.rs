@@ -31,7 +31,7 @@ fn an_instance_without_checks_serves_after_five_seconds() {
 #[test]
 fn a_version_that_fails_replaces_nothing_and_is_shown_until_it_is_corrected() {
     let mut scene = Scene::new(&["a"]);
-    scene.put("web", unchecked(3));
+    let first = scene.put("web", unchecked(3));
     scene.settle();
     // The old instances are still warming up.
     let good = scene.tasks("web");
@@ -49,7 +49,11 @@ fn a_version_that_fails_replaces_nothing_and_is_shown_until_it_is_corrected() {
         assert_eq!((scene.is_deploying(), status(&scene)), (true, expected));
     }
     scene.put("web", json!({"cmd": "corrected"}));
-    assert_eq!(status(&scene), Status::Deploying);
+    let (web, _) = scene.catalog.app(&id("web"), &Unrestricted).unwrap();
+    assert_eq!(
+        (status(&scene), web.rollback_version()),
+        (Status::Deploying, Some(first.version))
+    );
 }
 
 #[test]
@@ -110,7 +114,14 @@ fn a_single_instance_is_replaced_only_when_it_is_known_to_have_ended() {
     scene.lose(&agent);
     scene.pass(3_600_000);
     assert_eq!(scene.tasks("web")[0].state, TaskState::Unreachable);
-    assert_eq!(scene.state.tasks().count(), 1);
+    scene.put("web", json!({"cmd": "newer"}));
+    scene.settle();
+    let (web, _) = scene.catalog.app(&id("web"), &Unrestricted).unwrap();
+    assert!(web.obstacle().unwrap().contains("regency agents gone"));
+    assert_eq!(
+        (scene.state.tasks().count(), web.instances().count()),
+        (1, 1)
+    );
     scene.commit(Command::MarkAgentGone(MarkAgentGone { agent }));
     scene.settle();
     assert_eq!(scene.tasks("web")[0].state, TaskState::Running);

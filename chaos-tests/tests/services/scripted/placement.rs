@@ -118,6 +118,45 @@ fn the_volume_of_an_instance_that_was_scaled_away_is_listed_and_can_be_wiped() {
 }
 
 #[test]
+fn after_scaling_down_the_instance_returns_to_its_own_volume() {
+    for kill_selection in ["YOUNGEST_FIRST", "OLDEST_FIRST"] {
+        let mut scene = Scene::new(&["a", "b"]);
+        let container = json!({"type": "MESOS", "volumes": [{"containerPath": "data", "persistent": {"size": 30}}]});
+        scene.put("db", app(json!({"role": "db", "container": container, "instances": 2, "killSelection": kill_selection})));
+        scene.settle();
+        scene.put("db", json!({"instances": 1}));
+        scene.run();
+        // It crashes while the other is still being killed.
+        let kept = scene.tasks("db").remove(0);
+        let other = scene
+            .state
+            .tasks()
+            .find(|it| it.kill.is_some())
+            .unwrap()
+            .clone();
+        scene.report(&other, TaskState::Killing, None);
+        scene.report(&kept, TaskState::Failed, None);
+        scene.pass(2_000);
+        for change in [
+            json!({"mem": 11}),
+            json!({"mem": 12}),
+            json!({"instances": 0}),
+            json!({"instances": 1}),
+            json!({}),
+        ] {
+            scene.settle();
+            assert!(
+                scene.tasks("db").iter().all(|it| it.agent == kept.agent),
+                "before {change}"
+            );
+            scene.put("db", change);
+            scene.catalog = Catalog::of(&scene.state);
+        }
+        assert_eq!(scene.tasks("db").len(), 1);
+    }
+}
+
+#[test]
 fn volumes_outlive_tasks_until_they_are_wiped_or_their_app_is_deleted() {
     let mut scene = Scene::new(&["a", "b"]);
     let volumes = |scene: &mut Scene| {

@@ -113,6 +113,11 @@ fn a_large_group_is_one_write_and_returns_whole_after_its_apps_were_deleted() {
         scene.ask(&put(body), false).unwrap();
         assert_eq!(scene.catalog.apps(&Unrestricted).count(), n_apps);
     }
+    scene.ask(&Request::DeleteGroup(id("fleet")), true).unwrap();
+    scene
+        .ask(&put(json!({"version": first.version})), true)
+        .unwrap();
+    assert_eq!(scene.catalog.apps(&Unrestricted).count(), 300);
 }
 
 #[test]

@@ -204,9 +204,9 @@ mod tests {
             "tls off (master 1), offer (master 2); certificates of masters valid for 2 more days\n\
              acls enforce\n\
              plain master 2: 10.0.0.1 (raft)\n\
-             warning ACLs differ: aa (master 1), bb (master 2); give all masters the same file\n\
-             warning master 2: certificate expires at 1970-01-03T00:00:00Z; replace it\n\
-             warning masters 1, 2: insecure: no TLS\n\
+             warning ACLs differ: aa (master 1), bb (master 2); give all masters the same file [runbook acls-differ]\n\
+             warning master 2: certificate expires at 1970-01-03T00:00:00Z; replace it [runbook certificate-expires]\n\
+             warning masters 1, 2: insecure: no TLS [runbook insecure-listener]\n\
              warning master 3: TLS and ACLs unknown: timeout\n"
         );
     }

@@ -170,6 +170,11 @@ impl App {
         }
     }
 
+    /// Whether its only instance takes room on an unreachable agent too.
+    pub(crate) fn waits_for_unreachable(&self) -> bool {
+        self.is_single_instance() && self.unreachable_timeouts().is_none()
+    }
+
     /// Why no instance can be launched, although Marathon takes the definition. Such an app is stored, so that
     /// one of them does not hold up the move of a whole cluster.
     #[must_use]

@@ -199,7 +199,7 @@ impl Catalog {
         }
     }
 
-    /// Notes the failures among the tasks that were completed between two states.
+    /// Notes the failures and the use of volumes of the tasks that were completed between two states.
     fn note_completed(&mut self, before: &State, after: &State) {
         let Some(framework) = framework::current(after) else {
             return;
@@ -215,11 +215,18 @@ impl Catalog {
             .take_while(is_new)
             .collect();
         for task in completed.into_iter().rev() {
-            let ended = self.instance_of(task);
-            let Some(ended) = ended.filter(|it| it.has_failed() || it.has_crashed()) else {
+            let Some(ended) = self.instance_of(task) else {
                 continue;
             };
             self.edit(ended.app(), |service| {
+                if let Some(set) = service.volumes_of(ended.id()).cloned() {
+                    let has_volumes = |it: &str| {
+                        service
+                            .volumes
+                            .contains_key(&(set.role.clone(), it.to_owned()))
+                    };
+                    service.volume_use.note_end(&ended, has_volumes);
+                }
                 if ended.has_failed() {
                     service.last_failure = Some(Arc::clone(&ended));
                 }

@@ -1,5 +1,6 @@
 //! What one app needs now, given the deployments that are running.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -126,7 +127,7 @@ pub(super) fn of<'a>(
             since: inputs.wall,
             hold,
             default_roles: inputs.default_roles,
-            idle_volumes: service.idle_volumes().filter(usable).cloned().collect(),
+            idle_volumes: resumable_volumes(service, definition, usable),
             n_new_volumes: (definition.app.instances as usize).saturating_sub(n_volumes),
         })
     };
@@ -168,6 +169,22 @@ pub(super) fn of<'a>(
     let step = rollout::step(newest, active, room, is_confirmed);
     kills.extend(step.kills);
     (kills, demand(newest, step.n_launches, None))
+}
+
+/// The idle volumes that instances return to: those that were used last, and no more than are missing. An instance
+/// whose task is ending, or whose end is not acknowledged yet, keeps its place.
+fn resumable_volumes(
+    service: &Service,
+    definition: &Definition,
+    usable: impl Fn(&&Arc<VolumeSet>) -> bool,
+) -> Vec<Arc<VolumeSet>> {
+    let users: BTreeSet<&str> = service.instances.keys().map(instance_of).collect();
+    let sets = service.volumes.values().filter(usable).cloned();
+    let (used, mut idle): (Vec<_>, Vec<_>) =
+        sets.partition(|it| users.contains(it.instance.as_str()));
+    idle.sort_by_cached_key(|it| Reverse(service.volume_use.rank(&it.instance)));
+    idle.truncate((definition.app.instances as usize).saturating_sub(used.len()));
+    idle
 }
 
 fn refusal(inputs: Inputs<'_>, definition: &Definition) -> Option<Hold> {

@@ -15,7 +15,7 @@ pub(super) struct Step<'a> {
 /// How many more instances may exist. One that is being killed takes room until it has ended. On an unreachable
 /// agent it does not, unless it is the only one that may run.
 pub(super) fn room(app: &App, service: &Service, active: &[&Instance]) -> usize {
-    let n_existing = match app.is_single_instance() && app.unreachable_timeouts().is_none() {
+    let n_existing = match app.waits_for_unreachable() {
         true => service
             .instances
             .values()

@@ -17,6 +17,8 @@ pub(super) fn condition(service: &Service, newest: &Definition, now: WallTime) -
         "servingTasks": service.instances().filter(|it| it.is_serving()).map(|it| it.id()).collect::<Vec<_>>(),
         "failureCount": failures.map_or(0, |it| it.count),
         "failures": attempts.map(|it| task::failure(it)).collect::<Value>(),
+        "obstacle": service.obstacle(),
+        "rollbackVersion": service.rollback_version(),
         "unsupported": newest.app.unsupported(),
     })
 }

@@ -17,18 +17,17 @@ pub fn status(
     rights: &dyn Rights,
     embed: Embed,
 ) -> Result<Value, Error> {
+    let groups = catalog.group_ids(rights);
+    if !groups.contains(id) {
+        return Err(Error::unknown("Group", id));
+    }
     let version = versions(catalog, id, rights)?
         .first()
         .copied()
         .unwrap_or(catalog.head);
     let apps = catalog.apps(rights).filter(|(it, _)| it.id.is_within(id));
     let apps = apps.map(|(service, it)| (it, app::status(service, it, embed)));
-    Ok(tree(
-        catalog,
-        (id, version),
-        catalog.group_ids(rights),
-        apps,
-    ))
+    Ok(tree(catalog, (id, version), groups, apps))
 }
 
 /// A group with the apps that it had at one of its versions.
@@ -52,7 +51,7 @@ pub fn at(
     ))
 }
 
-/// The versions of a group, the newest first.
+/// The versions of a group, the newest first; of a deleted one as long as those of its apps are kept.
 ///
 /// # Errors
 /// If there is no such group.
@@ -61,13 +60,13 @@ pub fn versions(
     id: &PathId,
     rights: &dyn Rights,
 ) -> Result<Vec<Version>, Error> {
-    if !catalog.group_ids(rights).contains(id) {
-        return Err(Error::unknown("Group", id));
-    }
     let services = catalog
         .within(id)
-        .filter(|it| rights.may_view(it.run_as().as_ref()));
+        .filter(|it| it.id != *id && rights.may_view(it.run_as().as_ref()));
     let mut all: BTreeSet<Version> = services.flat_map(|it| it.history.keys().copied()).collect();
+    if all.is_empty() && !catalog.group_ids(rights).contains(id) {
+        return Err(Error::unknown("Group", id));
+    }
     all.extend(catalog.groups.get(id).map(|group| group.version));
     Ok(all.into_iter().rev().collect())
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use anyhow::{Context as _, anyhow};
+use anyhow::{Context as _, anyhow, bail};
 use http::Method;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;
@@ -25,6 +25,11 @@ pub(super) struct Change {
 impl Change {
     pub(super) fn new(method: Method, path: String, body: Value) -> Self {
         Self { method, path, body }
+    }
+
+    /// Whether it replaces a group, which deletes the apps that it leaves out.
+    pub(super) fn is_of_group(&self) -> bool {
+        self.path.starts_with("/v2/groups")
     }
 
     /// Whether it names this app, or a group around it.
@@ -96,6 +101,8 @@ pub(super) struct Condition {
     pub(super) failure_count: usize,
     /// Of the newest configuration, the newest first.
     pub(super) failures: Vec<TaskFailure>,
+    pub(super) obstacle: Option<String>,
+    pub(super) rollback_version: Option<String>,
     pub(super) unsupported: Option<String>,
 }
 
@@ -205,11 +212,18 @@ impl Api {
         Begun::deserialize(answer).context("the response names no deployment")
     }
 
-    /// Fails as the change would, and changes nothing.
-    pub(super) async fn check(&self, change: &Change, force: bool) -> anyhow::Result<()> {
-        self.send(change, &format!("force={force}&dryRun=true"))
-            .await
-            .map(drop)
+    /// Fails as the change would, and changes nothing. Returns the apps that it would delete.
+    pub(super) async fn check(&self, change: &Change, force: bool) -> anyhow::Result<Vec<String>> {
+        let plan = self
+            .send(change, &format!("force={force}&dryRun=true"))
+            .await?;
+        let steps = plan["steps"].as_array().into_iter().flatten();
+        let actions = steps.filter_map(|it| it["actions"].as_array()).flatten();
+        let stops = actions.filter(|it| it["action"] == "StopApplication");
+        Ok(stops
+            .filter_map(|it| it["app"].as_str())
+            .map(str::to_owned)
+            .collect())
     }
 
     /// Kills a task if it runs, and destroys its volumes.
@@ -228,7 +242,16 @@ impl Api {
         let path = format!("{}?partialUpdate={is_partial}&{parameters}", change.path);
         let body = Some(&change.body).filter(|body| !body.is_null());
         let answer = self.0.request(&change.method, &path, body).await;
-        answer.map_err(|failure| explained(failure, &change.body))
+        let Some(id) = answer.as_ref().err().and_then(lock_of) else {
+            return answer.map_err(|failure| explained(failure, &change.body));
+        };
+        let running = self.deployments().await?.into_iter().find(|it| it.id == id);
+        let app = running
+            .and_then(|it| it.affected_apps.into_iter().next())
+            .unwrap_or_else(|| "APP".to_owned());
+        bail!(
+            "deployment {id} of {app} is in progress; wait for it, undo it with 'regency service rollback {app}', or add --force"
+        )
     }
 
     /// The part of a response that a JSON pointer names.
@@ -282,6 +305,12 @@ impl Api {
     }
 }
 
+/// The deployment that a request was refused for.
+fn lock_of(failure: &Failure) -> Option<String> {
+    let body: Value = serde_json::from_str(&failure.to_string()).ok()?;
+    body["deployments"][0]["id"].as_str().map(str::to_owned)
+}
+
 /// A refusal in words, with a line for each field of the `request`.
 fn explained(failure: Failure, request: &Value) -> anyhow::Error {
     #[derive(Deserialize)]
@@ -289,8 +318,6 @@ fn explained(failure: Failure, request: &Value) -> anyhow::Error {
         message: String,
         #[serde(default)]
         details: Vec<Detail>,
-        #[serde(default)]
-        deployments: Vec<DeploymentId>,
     }
     #[derive(Deserialize)]
     struct Detail {
@@ -300,11 +327,6 @@ fn explained(failure: Failure, request: &Value) -> anyhow::Error {
     let Ok(body) = serde_json::from_str::<Body>(&failure.to_string()) else {
         return failure.into();
     };
-    if let Some(DeploymentId { id }) = body.deployments.first() {
-        return anyhow!(
-            "deployment {id} is in progress; wait for it, undo it with 'regency service rollback APP', or add --force"
-        );
-    }
     let details = body.details.iter().map(|it| {
         format!(
             "\n  {}{}: {}",
@@ -313,7 +335,11 @@ fn explained(failure: Failure, request: &Value) -> anyhow::Error {
             it.errors.join("; ")
         )
     });
-    anyhow!("{}{}", body.message, details.collect::<String>())
+    // The file was JSON or YAML, or it would not have been sent.
+    let message = body
+        .message
+        .replace("Invalid JSON", "a field has the wrong type");
+    anyhow!("{message}{}", details.collect::<String>())
 }
 
 /// The id of the innermost listed app or group on a path such as `/groups(1)/apps(0)/mem`, between parentheses.

@@ -50,6 +50,11 @@ pub(super) fn convert(node: &Node, kind: &Kind, path: &str, remarks: &mut Vec<Re
             let mut json = Map::new();
             for Member { key, line, value } in members {
                 match kind.field(key) {
+                    Some(_) if matches!((kind, value), (Kind::Map(_), Node::Scalar(Value::Null, _))) => remarks.push(Remark {
+                        line: *line,
+                        text: format!("'{path}{key}' has no value, and is left out; write \"\" for an empty one"),
+                        is_unknown_field: false,
+                    }),
                     Some(field) => {
                         json.insert(
                             key.clone(),

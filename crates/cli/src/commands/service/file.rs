@@ -27,7 +27,12 @@ struct Contents {
 /// Unknown fields are errors in YAML, unless they are to be ignored. In JSON they are warnings: that is written for
 /// Marathon, which ignores them, and has no other place for comments.
 pub(super) fn read(file: &Path, ignore_unknown_fields: bool) -> anyhow::Result<Vec<Change>> {
-    let text = regency_runtime::text::read_file(file).map_err(anyhow::Error::from);
+    let source = if file == Path::new("-") {
+        Path::new("/dev/stdin")
+    } else {
+        file
+    };
+    let text = regency_runtime::text::read_file(source).map_err(anyhow::Error::from);
     let name = file.display();
     let contents = text
         .and_then(|text| parse(&text))
@@ -156,8 +161,8 @@ mod tests {
     #[test]
     fn values_are_read_as_they_were_typed() {
         let text = "# größer\nx-shared: &shared {ZIP: 01234, RATE: 1.50}\nid: 7\nmem: 1.5Gi\ndisk: 512m\ncpus: 250m\n\
-                    instances: '2'\nargs: [sleep, 1e3]\nenv: {<<: *shared, DEBUG: true, 8: 0x1F}\n";
-        let env = json!({"ZIP": "01234", "RATE": "1.50", "DEBUG": "true", "8": "0x1F"});
+                    instances: '2'\nargs: [sleep, 1e3]\nenv: {<<: *shared, DEBUG: true, 8: 0x1F, COMMIT: 1234e567, KEY: 123456789012345678901234}\n";
+        let env = json!({"ZIP": "01234", "RATE": "1.50", "DEBUG": "true", "8": "0x1F", "COMMIT": "1234e567", "KEY": "123456789012345678901234"});
         let body = json!({"id": "7", "mem": 1536.0, "disk": 512.0, "cpus": 0.25, "instances": 2.0, "args": ["sleep", "1e3"], "env": env});
         assert_eq!(changes(text), [request("/v2/apps/7", body)]);
         let bytes = json!({"id": "a", "mem": "512B"});

@@ -18,7 +18,7 @@ pub(super) async fn show(common: &Common) -> anyhow::Result<()> {
         return print(json!({"apps": apps, "waiting": reasons}));
     }
     let rows = Vec::<App>::deserialize(apps)?.into_iter().map(|app| {
-        let status = match reasons.remove(&app.id) {
+        let status = match reasons.remove(&app.id).or(app.condition.obstacle.clone()) {
             _ if app.is_failing() => {
                 let last = app.condition.failures.first().map(|it| it.cause());
                 format!(

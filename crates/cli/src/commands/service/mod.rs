@@ -8,6 +8,7 @@ mod progress;
 mod status;
 mod syntax;
 
+use std::io::Write as _;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -22,13 +23,15 @@ use super::ask::{block_on, print};
 use super::tasks::logs;
 use super::{Common, Masters};
 
+const DELETIONS_SHOWN: usize = 20;
+
 /// What to do.
 #[derive(Debug, Clone, clap::Subcommand)]
 pub(crate) enum Service {
     /// Create or replace what a file defines: an app, a list of apps, or a group.
     #[command(visible_alias = "deploy")]
     Apply {
-        /// Marathon's JSON, or the same as YAML; also what Marathon's /v2/apps and /v2/groups return.
+        /// Marathon's JSON, or the same as YAML; also what Marathon's /v2/apps and /v2/groups return. - is standard input.
         file: PathBuf,
         /// Only warn of unknown fields in YAML, as in JSON.
         #[arg(long)]
@@ -70,7 +73,7 @@ pub(crate) enum Service {
         #[command(flatten)]
         flags: DeployFlags,
     },
-    /// Undo the deployment in progress, or else go back to the previous version.
+    /// Undo the deployment in progress, or else go back to the last version that differs.
     Rollback {
         /// The id of the app.
         app: String,
@@ -143,7 +146,7 @@ pub(crate) fn run(command: Service) -> anyhow::Result<ExitCode> {
                 return print(match common.json {
                     true => json!({"taskId": task}).to_string(),
                     false => format!(
-                        "the volumes of {task} will be destroyed as soon as their agent is available"
+                        "the volumes of {task} are being destroyed; 'regency service status {app}' lists them until then"
                     ),
                 });
             }
@@ -215,19 +218,20 @@ pub(crate) fn run(command: Service) -> anyhow::Result<ExitCode> {
                 return deploy(&[change], &flags, "removed").await;
             }
             Service::Rollback { app, to, mut flags } => {
-                // On a deployment, `force` would cancel it and leave the app as it is.
-                flags.force &= to.is_some();
-                (
-                    rollback(&Api::of(&flags.common.masters).await?, &app, to).await?,
-                    flags,
-                )
+                let api = Api::of(&flags.common.masters).await?;
+                (rollback(&api, &app, to, &mut flags.force).await?, flags)
             }
         };
         deploy(&[change], &flags, "deployed").await
     })
 }
 
-async fn rollback(api: &Api, app: &str, to: Option<String>) -> anyhow::Result<Change> {
+async fn rollback(
+    api: &Api,
+    app: &str,
+    to: Option<String>,
+    force: &mut bool,
+) -> anyhow::Result<Change> {
     // Not from the app, which is gone while its removal is in progress.
     let id = format!("/{}", app.trim_matches('/'));
     let running = api
@@ -238,18 +242,35 @@ async fn rollback(api: &Api, app: &str, to: Option<String>) -> anyhow::Result<Ch
     let version = match (to, running) {
         (Some(version), _) => version,
         (None, Some(running)) => {
-            return Ok(Change::new(
-                Method::DELETE,
-                format!("/v2/deployments/{}", running.id),
-                Value::Null,
-            ));
+            // Undoing it would return to the version before, which may be as broken.
+            let alone = if running.affected_apps.len() == 1 {
+                api.app(app).await.ok()
+            } else {
+                None
+            };
+            let condition = alone
+                .map(|it| it.condition)
+                .filter(|it| it.serving > 0 && it.up_to_date == 0);
+            let serving = condition.and_then(|it| it.rollback_version);
+            // On a deployment, `force` would cancel it and leave the app as it is.
+            *force = serving.is_some();
+            let Some(version) = serving else {
+                return Ok(Change::new(
+                    Method::DELETE,
+                    format!("/v2/deployments/{}", running.id),
+                    Value::Null,
+                ));
+            };
+            version
         }
-        (None, None) => api
-            .versions(app)
-            .await?
-            .into_iter()
-            .nth(1)
-            .with_context(|| format!("{app} has no earlier version"))?,
+        (None, None) => {
+            // Masters of earlier releases name none.
+            let previous = api.versions(app).await?.into_iter().nth(1);
+            let named = api.app(app).await?.condition.rollback_version;
+            named
+                .or(previous)
+                .with_context(|| format!("{app} has no earlier version"))?
+        }
     };
     Ok(Change::new(
         Method::PUT,
@@ -261,8 +282,24 @@ async fn rollback(api: &Api, app: &str, to: Option<String>) -> anyhow::Result<Ch
 /// Starts the changes, unless one would be refused, and waits for them. `outcome` is the word for their success.
 async fn deploy(changes: &[Change], flags: &DeployFlags, outcome: &str) -> anyhow::Result<()> {
     let api = Api::of(&flags.common.masters).await?;
-    for change in changes.iter().skip(1) {
-        api.check(change, flags.force).await?;
+    for change in changes
+        .iter()
+        .filter(|it| it.is_of_group() || changes.len() > 1)
+    {
+        let deleted = api.check(change, flags.force).await?;
+        if !deleted.is_empty() {
+            let more = if deleted.len() > DELETIONS_SHOWN {
+                ", …"
+            } else {
+                ""
+            };
+            let named = deleted[..deleted.len().min(DELETIONS_SHOWN)].join(", ");
+            let n = deleted.len();
+            writeln!(
+                std::io::stderr(),
+                "deleting {n} app(s) that the group leaves out, with their volumes: {named}{more}"
+            )?;
+        }
     }
     let mut started = Vec::new();
     for change in changes {

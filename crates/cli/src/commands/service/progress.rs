@@ -85,7 +85,15 @@ async fn follow(api: &Api, id: &str, begun: &Begun) -> anyhow::Result<()> {
             let mut line = apps
                 .get(&*app)
                 .map_or_else(|| "stopping".to_owned(), |app| counts(app));
-            line.extend(reasons.get(&app).map(|reason| format!("; {reason}")));
+            let obstacle = apps
+                .get(&*app)
+                .and_then(|it| it.condition.obstacle.as_ref());
+            line.extend(
+                reasons
+                    .get(&app)
+                    .or(obstacle)
+                    .map(|reason| format!("; {reason}")),
+            );
             // Of many apps only some that cannot go on.
             let is_wanted =
                 n_apps <= APPS_SHOWN || (reasons.contains_key(&app) && shown.len() < APPS_SHOWN);

@@ -16,7 +16,10 @@ pub(super) async fn show(common: &Common, id: &str) -> anyhow::Result<()> {
     let path = app_path(id) + "?embed=app.condition";
     let (json, mut reasons) = tokio::try_join!(api.get::<Value>(&path, "/app"), api.reasons())?;
     let app = App::deserialize(&json)?;
-    let (waiting, mut versions) = (reasons.remove(&app.id), Vec::new());
+    let (waiting, mut versions) = (
+        reasons.remove(&app.id).or(app.condition.obstacle.clone()),
+        Vec::new(),
+    );
     for version in api.versions(id).await?.iter().take(VERSIONS_MAX) {
         let path = format!("{}/versions/{version}", app_path(id));
         versions.push(api.get::<Value>(&path, "").await?);

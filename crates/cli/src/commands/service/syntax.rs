@@ -6,6 +6,7 @@ use anyhow::Context as _;
 use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::Value;
 use serde_saphyr::Spanned;
+use serde_saphyr::options::NonFiniteFloatPolicy;
 
 /// A part of a file.
 #[derive(Debug, Clone)]
@@ -40,14 +41,21 @@ pub(super) fn parse(text: &str) -> anyhow::Result<Documents> {
             .filter(|it| matches!(&it[..], [one] if one.is(&value)));
         with_lines.unwrap_or_else(|| vec![Node::of(value)])
     } else {
-        yaml(text).context("invalid YAML")?
+        // Files that were joined may each have begun with a byte-order mark.
+        let parsed = yaml(&text.replace("\n\u{feff}", "\n"));
+        let why = |error: serde_saphyr::Error| {
+            error
+                .to_string()
+                .replace(", set DuplicateKeyPolicy in Options if acceptable", "")
+        };
+        parsed.map_err(|error| anyhow::anyhow!("invalid YAML: {}", why(error)))?
     };
     Ok(Documents { all, is_json })
 }
 
 fn yaml(text: &str) -> Result<Vec<Node>, serde_saphyr::Error> {
     // Or `no` and `on` in labels and variables would be booleans.
-    let options = serde_saphyr::options! { strict_booleans: true };
+    let options = serde_saphyr::options! { strict_booleans: true, non_finite_float_policy: NonFiniteFloatPolicy::PassThrough };
     let documents: Vec<Located> = serde_saphyr::from_str_multiple_with_options(text, options)?;
     Ok(documents
         .into_iter()
@@ -96,6 +104,8 @@ impl Node {
 /// A node while it is parsed.
 enum Located {
     Scalar(Value),
+    /// A number that JSON does not have, such as `1234e567`. It is text.
+    OutOfRange,
     List(Vec<Spanned<Located>>),
     Object(Vec<(Spanned<String>, Spanned<Located>)>),
 }
@@ -113,6 +123,7 @@ impl Located {
                 let typed = typed.filter(|_| value.is_number() || value.is_boolean());
                 Node::Scalar(value, typed.map(str::to_owned))
             }
+            Self::OutOfRange => Node::Scalar(typed.unwrap_or_default().into(), None),
             Self::List(items) => Node::List(items.into_iter().map(child).collect()),
             Self::Object(members) => {
                 let members = members.into_iter().map(|(key, value)| Member {
@@ -162,13 +173,18 @@ impl<'de> Visitor<'de> for LocatedVisitor {
     }
 
     fn visit_f64<E>(self, value: f64) -> Result<Located, E> {
-        // JSON has no infinity, and null would mean the default.
-        let json = if value.is_finite() {
-            value.into()
-        } else {
-            value.to_string().into()
-        };
-        Ok(Located::Scalar(json))
+        Ok(match value.is_finite() {
+            true => Located::Scalar(value.into()),
+            false => Located::OutOfRange,
+        })
+    }
+
+    fn visit_i128<E>(self, _: i128) -> Result<Located, E> {
+        Ok(Located::OutOfRange)
+    }
+
+    fn visit_u128<E>(self, _: u128) -> Result<Located, E> {
+        Ok(Located::OutOfRange)
     }
 
     fn visit_str<E>(self, value: &str) -> Result<Located, E> {

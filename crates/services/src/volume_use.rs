@@ -1,0 +1,46 @@
+//! The order in which the instances of an app last used their volumes.
+
+use imbl::Vector;
+use regency_types::{TaskState, WallTime};
+
+use crate::Instance;
+use crate::instance::instance_of;
+
+#[derive(Debug, Clone)]
+struct Use {
+    instance: String,
+    crashed: Option<WallTime>,
+}
+
+/// An app that was scaled down has more volumes than instances. The one that was used last has its current data.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct VolumeUse(Vector<Use>);
+
+impl VolumeUse {
+    /// Notes the end of a task, and forgets the instances that have no volumes.
+    pub(crate) fn note_end(&mut self, ended: &Instance, has_volumes: impl Fn(&str) -> bool) {
+        let instance = instance_of(ended.id());
+        self.0
+            .retain(|it| it.instance != instance && has_volumes(&it.instance));
+        // One that is scaled away may take longer to end than another takes to crash.
+        let stopping = ended
+            .reached(TaskState::Killing)
+            .filter(|_| ended.task.kill.is_some());
+        let is_later = |it: &&Use| {
+            stopping
+                .zip(it.crashed)
+                .is_some_and(|(from, at)| (from..=ended.ended()).contains(&at))
+        };
+        let n_later = self.0.iter().rev().take_while(is_later).count();
+        let last = Use {
+            instance: instance.to_owned(),
+            crashed: ended.task.kill.is_none().then(|| ended.ended()),
+        };
+        self.0.insert(self.0.len() - n_later, last);
+    }
+
+    /// Greater for a later use; `None` if it ended before the tasks that the state remembers.
+    pub(crate) fn rank(&self, instance: &str) -> Option<usize> {
+        self.0.iter().position(|it| it.instance == instance)
+    }
+}
