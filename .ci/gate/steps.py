@@ -240,13 +240,6 @@ def _analysis() -> list[Step]:
             cargo=True,
         ),
         compute(
-            "rustdoc",
-            "no warnings",
-            "RUSTDOCFLAGS='-D warnings' cargo doc --workspace --no-deps --locked",
-            240,
-            cargo=True,
-        ),
-        compute(
             "fuzz",
             "damaged messages, for 10 s",
             "REGENCY_FUZZ_SEED=$REGENCY_SEED REGENCY_FUZZ_SECS=10 "

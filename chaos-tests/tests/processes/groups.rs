@@ -257,10 +257,13 @@ async fn tasks_of_a_group_share_a_persistent_volume_that_outlives_them() {
             .on(&offer)
     };
     let wait = "while ! [ -e kept/word ]; do sleep 0.05; done; grep -q hello kept/word";
-    let tasks = vec![
-        member("reads", wait),
-        member("writes", "echo hello > kept/new; mv kept/new kept/word"),
-    ];
+    // FAILURE is not sent again to a scheduler that subscribes after the executor has ended.
+    let subscribed = dir.path().join("subscribed");
+    let write = format!(
+        "while ! [ -e {} ]; do sleep 0.05; done; echo hello > kept/new; mv kept/new kept/word",
+        subscribed.display()
+    );
+    let tasks = vec![member("reads", wait), member("writes", &write)];
     let operations: [Operation; 3] = [
         read(json!({"type": "RESERVE", "reserve": {"resources": [disk]}})),
         read(json!({"type": "CREATE", "create": {"volumes": [volume]}})),
@@ -274,6 +277,7 @@ async fn tasks_of_a_group_share_a_persistent_volume_that_outlives_them() {
         .await;
     accepted.expect("an answer");
     world.kill_leader().await;
+    std::fs::write(subscribed, "").expect("a file");
     world
         .all_are(TaskState::TaskFinished, &["reads", "writes"])
         .await;
