@@ -186,14 +186,13 @@ impl Instance {
 
     /// Whether it ended by itself or by its health check, and not on request or with its agent.
     pub(crate) fn has_crashed(&self) -> bool {
-        let has_crashed = match self.task.state {
+        match self.task.state {
             TaskState::Killed => self.healthy == Some(false),
             other => matches!(
                 other,
                 TaskState::Failed | TaskState::Error | TaskState::Finished
             ),
-        };
-        has_crashed && self.task.kill.is_none()
+        }
     }
 
     /// Whether it ended other than by success or on request.

@@ -25,7 +25,7 @@ impl VolumeUse {
         // One that is scaled away may take longer to end than another takes to crash.
         let stopping = ended
             .reached(TaskState::Killing)
-            .filter(|_| ended.task.kill.is_some());
+            .filter(|_| !ended.has_crashed());
         let is_later = |it: &&Use| {
             stopping
                 .zip(it.crashed)
@@ -34,7 +34,7 @@ impl VolumeUse {
         let n_later = self.0.iter().rev().take_while(is_later).count();
         let last = Use {
             instance: instance.to_owned(),
-            crashed: ended.task.kill.is_none().then(|| ended.ended()),
+            crashed: ended.has_crashed().then(|| ended.ended()),
         };
         self.0.insert(self.0.len() - n_later, last);
     }

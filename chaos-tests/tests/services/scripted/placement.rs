@@ -136,7 +136,10 @@ fn after_scaling_down_the_instance_returns_to_its_own_volume() {
             .clone();
         scene.report(&other, TaskState::Killing, None);
         scene.report(&kept, TaskState::Failed, None);
+        scene.run();
         scene.pass(2_000);
+        scene.settle();
+        assert_eq!(scene.tasks("db")[0].agent, kept.agent);
         for change in [
             json!({"mem": 11}),
             json!({"mem": 12}),
