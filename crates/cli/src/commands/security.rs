@@ -28,6 +28,13 @@ pub(super) struct Security {
     unknown: Option<String>,
 }
 
+impl Security {
+    /// Whether the master answered.
+    pub(super) fn is_known(&self) -> bool {
+        self.unknown.is_none()
+    }
+}
+
 /// By node id.
 pub(super) type OfMasters = BTreeMap<u64, Security>;
 

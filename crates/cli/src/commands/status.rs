@@ -101,9 +101,15 @@ async fn show(common: Common) -> anyhow::Result<ExitCode> {
         }
     };
     let security = security::collect(&connection.http, &health.members.members).await;
-    let leader = health.members.members.iter().find(|it| it.leader);
-    // Last: it may not be reachable from here, and any master forwards.
-    connection.masters.extend(leader.map(|it| it.http.clone()));
+    // Those that have just answered first: any of them forwards, and a frozen one would be waited for.
+    let answering = health
+        .members
+        .members
+        .iter()
+        .filter(|it| security[&it.id].is_known());
+    connection
+        .masters
+        .splice(..0, answering.map(|it| it.http.clone()));
     let problems = match Operator::new(connection)
         .read_value("/regency/problems", None)
         .await
