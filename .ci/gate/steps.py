@@ -83,7 +83,7 @@ cargo metadata --locked --format-version 1 >{CARGO_METADATA}"""
             "RUSTC_WORKSPACE_WRAPPER= CARGO_BUILD_BUILD_DIR=$PWD/target CARGO_TARGET_DIR=$PWD/target/shipped "
             "cargo build --locked -p regency --config .ci/shipped.toml",
             Kind.COMPUTE,
-            540,
+            600,
             resources=CARGO,
         ),
         Step("build-tests", "all test programs", build_tests, Kind.COMPUTE, 900, resources=CARGO),
@@ -132,9 +132,8 @@ def _rust_tests(root: Path) -> list[Step]:
     built = ("build-tests", "build-shipped")
     unit = Step(
         "unit-tests",
-        "unit tests and examples in documentation",
-        "cargo test --workspace --locked --no-fail-fast --lib --bins\n"
-        "cargo test --workspace --locked --no-fail-fast --doc",
+        "unit tests",
+        "cargo test --workspace --locked --no-fail-fast --lib --bins",
         Kind.REALTIME,
         240,
         after=("build-tests",),
@@ -245,6 +244,14 @@ def _analysis() -> list[Step]:
             + "".join(f"{build} --message-format json\n" for build in TEST_BUILDS)
             + "} | python3 -B .ci/gate/diagnostics.py",
             60,
+            "build-tests",
+            cargo=True,
+        ),
+        compute(
+            "doc-tests",
+            "examples in documentation",
+            "cargo test --workspace --locked --no-fail-fast --doc",
+            240,
             "build-tests",
             cargo=True,
         ),
