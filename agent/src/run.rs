@@ -33,7 +33,9 @@ use crate::containerizer::docker::{self, Docker};
 use crate::containerizer::fetch::{self, Fetcher};
 use crate::containerizer::gc;
 use crate::containerizer::isolation::{self, Isolation, Isolator};
-use crate::containerizer::launcher::{LaunchContext, PreparedShim, Shim, ShimProgram, strays};
+use crate::containerizer::launcher::{
+    ForkServer, LaunchContext, PreparedShim, Shim, ShimProgram, strays,
+};
 use crate::containerizer::operator_containers::{self, Containers};
 use crate::containerizer::tasks::{self, TaskEvent, Tasks};
 use crate::containerizer::volumes::{self, VolumeRules};
@@ -173,6 +175,7 @@ impl Startup {
         let isolation = Isolation::new(choice, &flags.isolation, epoch, cpus)
             .context("cannot make control groups (--isolation)")?;
         let context = Arc::new(LaunchContext {
+            fork_server: ForkServer::default(),
             paths: directory.paths(),
             work_dir_id: mountinfo::location(directory.root())
                 .context("cannot find the mount of --work-dir")?,

@@ -3,23 +3,25 @@
 use std::fs::File;
 use std::io;
 use std::os::fd::OwnedFd;
+use std::os::unix::fs::FileExt;
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, Stdio};
 
 use nix::sched::{CloneFlags, setns, unshare};
+use nix::sys::memfd::{MFdFlags, memfd_create};
 use nix::unistd::Pid;
 use regency_agent_core::{Exit, Limitation, LimitationKind};
 
 use super::descendants;
-use super::enter::namespace_of;
-use super::exec_spec::{ExecChannel, ExecReplies, ExecReply};
+use super::enter::{enter, namespace_of, program_command};
+use super::exec_spec::{Destination, ExecChannel, ExecReplies, ExecReply};
 use super::mount_points::path_of;
 use super::protocol::confinement::Confinement;
 use super::protocol::constants::{ENTER_FLAG, INIT_FLAG};
 use super::protocol::limit_file::limitation;
 use super::protocol::sandbox_path::SandboxPath;
 use super::protocol::spec::{CommandSpec, ContainerSpec, Program};
-use crate::os::process::run_as;
+use crate::os::process::{is_single_threaded, run_as, spawn_with_setup};
 
 /// Status of a command that could not be started at all, as Mesos reports it.
 pub(super) const CANNOT_START_STATUS: i32 = 1;
@@ -27,10 +29,18 @@ pub(super) const CANNOT_START_STATUS: i32 = 1;
 /// A command that is ready to get its standard streams and be spawned.
 pub(super) struct PreparedCommand {
     command: Command,
-    /// The spec of its second stage, and the pid namespace that it runs in.
-    entry: Option<(ExecChannel, PidNamespace)>,
-    /// Its working directory, if it is started directly.
-    _directory: Option<OwnedFd>,
+    entry: Entry,
+}
+
+/// The way into a command's container.
+enum Entry {
+    /// There is nothing to enter but the working directory.
+    Direct { _directory: OwnedFd },
+    /// The child enters it between fork and exec.
+    Forked(Box<Destination>),
+    /// This program is executed again and enters it: in another pid namespace, whose processes must not see the shim's
+    /// memory and descriptors, or if the shim has threads.
+    Executed(ExecChannel, PidNamespace),
 }
 
 /// The pid namespace of a command.
@@ -82,49 +92,47 @@ impl PreparedCommand {
         owner: Option<(u32, u32)>,
         confinement: &Confinement,
     ) -> Result<Self, StartError> {
-        if !confinement.is_empty() {
-            let sent = ExecChannel::new(program, environment, directory, owner, confinement)?;
-            let processes = match &confinement.joins {
-                Some(folder) => {
-                    let joined = namespace_of(folder, "pid");
-                    let joined =
-                        joined.map_err(|error| StartError::NotEntered(format!("{error:#}")))?;
-                    PidNamespace::Of(joined)
-                }
-                None if confinement.pid_namespace => PidNamespace::New,
-                None => PidNamespace::Shared,
+        if confinement.is_empty() {
+            let directory = directory.open()?.into();
+            let mut command = program_command(program, environment)?;
+            command.current_dir(path_of(&directory));
+            if let Some(owner) = owner {
+                run_as(&mut command, owner)?;
+            }
+            let entry = Entry::Direct {
+                _directory: directory,
             };
-            let flag = match processes {
-                PidNamespace::New => INIT_FLAG,
-                PidNamespace::Shared | PidNamespace::Of(_) => ENTER_FLAG,
-            };
-            return Ok(Self {
-                command: sent.command(flag),
-                entry: Some((sent, processes)),
-                _directory: None,
-            });
+            return Ok(Self { command, entry });
         }
-        let (name, arguments) = program
-            .argv
-            .split_first()
-            .ok_or_else(|| io::Error::from(io::ErrorKind::InvalidInput))?;
-        let directory = directory.open()?.into();
-        let mut command = Command::new(name);
-        command
-            .args(arguments)
-            .env_clear()
-            .envs(environment.iter().map(|(name, value)| (name, value)))
-            .current_dir(path_of(&directory));
-        if let Some(name) = &program.arg0 {
-            command.arg0(name);
-        }
-        if let Some(owner) = owner {
-            run_as(&mut command, owner)?;
-        }
+        let destination = Destination {
+            directory: directory.clone(),
+            owner,
+            confinement: confinement.clone(),
+        };
+        let processes = match &confinement.joins {
+            Some(folder) => {
+                let joined = namespace_of(folder, "pid");
+                PidNamespace::Of(
+                    joined.map_err(|error| StartError::NotEntered(format!("{error:#}")))?,
+                )
+            }
+            None if confinement.pid_namespace => PidNamespace::New,
+            None if is_single_threaded() => {
+                return Ok(Self {
+                    command: program_command(program, environment)?,
+                    entry: Entry::Forked(Box::new(destination)),
+                });
+            }
+            None => PidNamespace::Shared,
+        };
+        let channel = ExecChannel::new(program, environment, destination)?;
+        let flag = match processes {
+            PidNamespace::New => INIT_FLAG,
+            PidNamespace::Shared | PidNamespace::Of(_) => ENTER_FLAG,
+        };
         Ok(Self {
-            command,
-            entry: None,
-            _directory: Some(directory),
+            command: channel.command(flag),
+            entry: Entry::Executed(channel, processes),
         })
     }
 
@@ -155,17 +163,28 @@ impl PreparedCommand {
         connect: impl FnOnce(&mut Command),
     ) -> Result<(Child, RunningCommand), StartError> {
         connect(&mut self.command);
-        let Some((sent, processes)) = self.entry else {
-            let child = self.command.spawn()?;
-            let command = pid_of(&child)?;
-            let started = RunningCommand {
-                command,
-                child: command,
-                answers: None,
-            };
-            return Ok((child, started));
+        let child = match self.entry {
+            Entry::Direct { .. } => self.command.spawn()?,
+            Entry::Forked(destination) => fork_into(self.command, destination)?,
+            Entry::Executed(channel, processes) => {
+                return Self::start_second_stage(self.command, channel, &processes);
+            }
         };
-        let mut child = spawn_in(&mut self.command, &processes)?;
+        let command = pid_of(&child)?;
+        let started = RunningCommand {
+            command,
+            child: command,
+            answers: None,
+        };
+        Ok((child, started))
+    }
+
+    fn start_second_stage(
+        mut command: Command,
+        sent: ExecChannel,
+        processes: &PidNamespace,
+    ) -> Result<(Child, RunningCommand), StartError> {
+        let mut child = spawn_in(&mut command, processes)?;
         let number = pid_of(&child)?;
         let mut answers = sent.taken();
         let command = match answers.first()? {
@@ -218,6 +237,26 @@ impl RunningCommand {
         let said = self.answers.as_mut().and_then(ExecReplies::last);
         Ok(Some(said.unwrap_or(exit)))
     }
+}
+
+/// Starts a child that enters its container before it executes the command.
+fn fork_into(command: Command, destination: Box<Destination>) -> Result<Child, StartError> {
+    // `spawn` reports only an error number, so the reason takes a file.
+    let mut reason =
+        File::from(memfd_create(c"reason", MFdFlags::MFD_CLOEXEC).map_err(io::Error::from)?);
+    let written = reason.try_clone()?;
+    let setup = move || {
+        enter(&destination).or_else(|error| {
+            written.write_all_at(format!("{error:#}").as_bytes(), 0)?;
+            Err(io::ErrorKind::Other.into())
+        })
+    };
+    spawn_with_setup(command, setup).or_else(|error| {
+        Err(match io::read_to_string(&mut reason)? {
+            why if why.is_empty() => StartError::Io(error),
+            why => StartError::NotEntered(why),
+        })
+    })
 }
 
 /// Starts a child in a pid namespace. This process stays in its own, and so do its later children.

@@ -1,5 +1,5 @@
-//! The second stage of a confined command (`task-shim --enter`): it enters cgroups and namespaces, sets limits, drops
-//! privileges, and executes the command.
+//! The second stage of a confined command (a fork of the shim, or `task-shim --enter`): it enters cgroups and
+//! namespaces, sets limits, drops privileges, and executes the command.
 //!
 //! It has all privileges of the agent until it switches user, so it uses nothing of the command before that: neither
 //! its environment nor anything in its namespaces.
@@ -19,9 +19,10 @@ use rustix::thread::{
     set_keep_capabilities, set_no_new_privs,
 };
 
-use super::exec_spec::{ExecReply, ExecSpec, InheritedSpec, own_pid};
+use super::exec_spec::{Destination, ExecReply, ExecSpec, InheritedSpec, own_pid};
 use super::protocol::command_file;
 use super::protocol::confinement::{Capabilities, Rlimit};
+use super::protocol::spec::Program;
 use super::{mounts, output};
 use crate::os::process::{Identity, start_ticks};
 
@@ -51,7 +52,7 @@ pub(super) fn run(number: &str) -> anyhow::Result<ExitCode> {
     let mut received = InheritedSpec::read(number)?;
     received.let_go()?;
     let number = own_pid()?;
-    if let Err(error) = enter(&received.order) {
+    if let Err(error) = enter(&received.order.destination) {
         received.answer(&ExecReply::Refused(format!("{error:#}")))?;
         return Ok(ExitCode::FAILURE);
     }
@@ -61,16 +62,7 @@ pub(super) fn run(number: &str) -> anyhow::Result<ExitCode> {
         environment,
         ..
     } = &received.order;
-    let (name, arguments) = program.argv.split_first().context("there is no program")?;
-    let mut command = Command::new(name);
-    if let Some(name) = &program.arg0 {
-        command.arg0(name);
-    }
-    let error = command
-        .args(arguments)
-        .env_clear()
-        .envs(environment.iter().map(|(name, value)| (name, value)))
-        .exec();
+    let error = program_command(program, environment)?.exec();
     // This is the command's own standard error.
     writeln!(
         std::io::stderr(),
@@ -80,13 +72,39 @@ pub(super) fn run(number: &str) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::FAILURE)
 }
 
-fn enter(order: &ExecSpec) -> anyhow::Result<()> {
-    let ExecSpec {
+/// The command that executes `program` with only these variables.
+///
+/// # Errors
+/// When it has no name.
+pub(super) fn program_command(
+    program: &Program,
+    environment: &[(String, String)],
+) -> std::io::Result<Command> {
+    let (name, arguments) = program
+        .argv
+        .split_first()
+        .ok_or(std::io::ErrorKind::InvalidInput)?;
+    let mut command = Command::new(name);
+    command
+        .args(arguments)
+        .env_clear()
+        .envs(environment.iter().map(|(name, value)| (name, value)));
+    if let Some(name) = &program.arg0 {
+        command.arg0(name);
+    }
+    Ok(command)
+}
+
+/// Moves this process, which must have one thread, into a container.
+///
+/// # Errors
+/// When a step fails; the command must not run then.
+pub(super) fn enter(destination: &Destination) -> anyhow::Result<()> {
+    let Destination {
         confinement,
         directory,
         owner,
-        ..
-    } = order;
+    } = destination;
     let identity = owner.map(Identity::look_up).transpose()?;
     for group in &confinement.groups {
         enter_group(group)
@@ -141,9 +159,10 @@ fn raise_oom_score(score: u64) -> std::io::Result<()> {
 }
 
 fn enter_group(group: &Path) -> std::io::Result<()> {
-    let mut processes = File::options()
-        .write(true)
-        .open(group.join("cgroup.procs"))?;
+    let open = |name| File::options().write(true).open(group.join(name));
+    // Version 1 can move a single thread. That takes no machine-wide lock if a thread moves itself:
+    // `cgroup_procs_write_start` in Linux' `kernel/cgroup/cgroup.c`.
+    let mut processes = open("tasks").or_else(|_| open("cgroup.procs"))?;
     // Pid 0 means the writing process, whatever its pid in other namespaces.
     processes.write_all(b"0")
 }

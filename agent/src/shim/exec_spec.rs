@@ -29,12 +29,19 @@ pub(super) struct ExecSpec {
     pub(super) program: Program,
     /// All of the command's environment.
     pub(super) environment: Vec<(String, String)>,
+    #[serde(flatten)]
+    pub(super) destination: Destination,
+    /// The descriptor that takes answers.
+    answers: RawFd,
+}
+
+/// Where and as whom a confined command runs.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Destination {
     pub(super) directory: SandboxPath,
     /// User and group; absent: those of the agent.
     pub(super) owner: Option<(u32, u32)>,
     pub(super) confinement: Confinement,
-    /// The descriptor that takes answers.
-    answers: RawFd,
 }
 
 /// The reply of the second stage.
@@ -62,18 +69,14 @@ impl ExecChannel {
     pub(super) fn new(
         program: &Program,
         environment: &[(String, String)],
-        directory: &SandboxPath,
-        owner: Option<(u32, u32)>,
-        confinement: &Confinement,
+        destination: Destination,
     ) -> io::Result<Self> {
         let (from, into) = io::pipe()?;
         fcntl_setfd(&into, FdFlags::empty())?;
         let order = ExecSpec {
             program: program.clone(),
             environment: environment.to_vec(),
-            directory: directory.clone(),
-            owner,
-            confinement: confinement.clone(),
+            destination,
             answers: into.as_raw_fd(),
         };
         let mut file = File::from(memfd_create(c"order", MFdFlags::empty())?);

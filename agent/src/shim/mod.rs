@@ -18,11 +18,12 @@
 //!
 //! The command's output goes to its sandbox through the shim (`output`, `pipe_copier`), which limits it (`rotation`).
 //!
-//! A command that enters cgroups or namespaces is started in two stages (`command`): the shim stays outside and runs
-//! this program again, which enters them (`enter`, `mounts`) and then executes the command.
+//! A command that enters cgroups or namespaces is started in two stages (`command`): the shim stays outside, and
+//! its child enters them (`enter`, `mounts`) and then executes the command.
 //!
 //! * Modes: `task` (a task or an executor), `container` (a nested or standalone container), `docker`, `check` (one
 //!   check command), `read_file` (a file, read as another user).
+//! * `fork_server`: the process from which the shims of tasks are forked.
 //! * `handshake`: the start of all modes. `status_files`: the files that they leave. `oom`: the memory limit.
 //! * `exec_spec`: the input of the second stage. `init`: process 1 of a pid namespace.
 
@@ -33,6 +34,7 @@ mod descendants;
 pub(crate) mod docker;
 mod enter;
 mod exec_spec;
+mod fork_server;
 mod handshake;
 mod init;
 mod mount_points;
@@ -56,8 +58,8 @@ use output::log_line;
 pub(crate) use output::open_stderr;
 pub use protocol::constants::SUBCOMMAND;
 use protocol::constants::{
-    CHECK_FLAG, CONTAINER_FLAG, COPY_FLAG, DOCKER_FLAG, ENTER_FLAG, INIT_FLAG, LOG_FORMAT,
-    READ_FLAG,
+    CHECK_FLAG, CONTAINER_FLAG, COPY_FLAG, DOCKER_FLAG, ENTER_FLAG, FORK_SERVER_FLAG, INIT_FLAG,
+    LOG_FORMAT, READ_FLAG,
 };
 
 /// The name in process listings. Without it that would be "exe", after the link that the shim is started from.
@@ -84,6 +86,10 @@ pub fn main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
         (Some(DOCKER_FLAG), Some(folder)) => docker::run(Path::new(&folder)),
         (Some(INIT_FLAG), Some(order)) => init::run(&order.to_string_lossy()),
         (Some(ENTER_FLAG), Some(order)) => return exit(enter::run(&order.to_string_lossy())),
+        (Some(flag), None) if flag.trim_end() == FORK_SERVER_FLAG => match fork_server::run() {
+            Ok(true) => return main(std::env::args_os().skip(2)),
+            ended => ended.map(drop),
+        },
         (_, None) => task::run(Path::new(&folder)),
         _ => return usage(),
     };

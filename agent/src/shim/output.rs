@@ -36,17 +36,32 @@ pub(super) struct Outputs {
 
 /// The threads that copy a command's output into its files.
 #[derive(Debug, Default)]
-pub(super) struct PipeCopiers(Vec<PipeCopier>);
+pub(super) struct PipeCopiers {
+    waiting: Vec<(io::PipeReader, RotatedFile)>,
+    running: Vec<PipeCopier>,
+}
 
 impl PipeCopiers {
+    /// Starts the threads, unless they run already.
+    ///
+    /// # Errors
+    /// When there is no thread for one.
+    pub(super) fn begin(&mut self) -> io::Result<()> {
+        for (from, to) in self.waiting.drain(..) {
+            self.running.push(PipeCopier::begin(from, to)?);
+        }
+        Ok(())
+    }
+
     /// Returns when all is written that the command wrote.
     pub(super) fn finish(self) {
-        self.0.into_iter().for_each(PipeCopier::finish);
+        self.running.into_iter().for_each(PipeCopier::finish);
     }
 }
 
 impl Outputs {
-    /// Opens the outputs of a task.
+    /// Opens the outputs of a task. The caller begins the copies after it has started the command, which is cheaper
+    /// while the shim has one thread.
     ///
     /// # Errors
     /// As [`open_in_task`].
@@ -59,7 +74,7 @@ impl Outputs {
     /// # Errors
     /// As [`open_in_task`].
     pub(super) fn for_docker(spec: &DockerSpec) -> io::Result<Self> {
-        Self::open(&File::open(&spec.sandbox)?, spec.owner, spec.output)
+        Self::open(&File::open(&spec.sandbox)?, spec.owner, spec.output)?.copying()
     }
 
     /// Opens the outputs of a nested or standalone container.
@@ -67,7 +82,12 @@ impl Outputs {
     /// # Errors
     /// As [`open_in_container`].
     pub(super) fn for_container(spec: &ContainerSpec) -> io::Result<Self> {
-        Self::open(&directory(spec)?, spec.owner, spec.output)
+        Self::open(&directory(spec)?, spec.owner, spec.output)?.copying()
+    }
+
+    fn copying(mut self) -> io::Result<Self> {
+        self.copies.begin()?;
+        Ok(self)
     }
 
     fn open(dir: &impl AsFd, owner: Option<(u32, u32)>, limits: OutputLimits) -> io::Result<Self> {
@@ -83,7 +103,7 @@ impl Outputs {
             if let Some((user, group)) = owner {
                 fchown(&into, Some(user), Some(group))?;
             }
-            copies.0.push(PipeCopier::begin(from, to)?);
+            copies.waiting.push((from, to));
             Ok(into)
         };
         let (stderr, stdout) = (open("stderr")?, open("stdout")?);

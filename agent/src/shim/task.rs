@@ -12,7 +12,7 @@ use super::command::{CANNOT_START_STATUS, RunningCommand, StartError, start};
 use super::descendants;
 use super::handshake::{self, Signals, close_stdin};
 use super::oom::{OomWatcher, exceeded};
-use super::output::{self, Outputs};
+use super::output::{self, Outputs, PipeCopiers};
 use super::protocol::constants::{RUNNING, STARTED_FILE};
 use super::protocol::exit_file;
 use super::protocol::spec::CommandSpec;
@@ -40,10 +40,7 @@ pub(super) fn run(folder: &Path) -> anyhow::Result<()> {
         }
         files::create_private(&folder.join(STARTED_FILE))?;
         let mut memory = OomWatcher::watch(spec.confinement.memory.as_deref());
-        let started = Outputs::for_task(&spec)
-            .map_err(StartError::Io)
-            .and_then(|given| Ok((start(&spec, given.stdout, given.stderr)?, given.copies)));
-        let exit = match started {
+        let exit = match start_with_output(&spec) {
             Ok((mut command, copies)) => {
                 if spec.confinement.has_namespaces() {
                     write_command_pid(folder, command.command);
@@ -79,6 +76,17 @@ pub(super) fn run(folder: &Path) -> anyhow::Result<()> {
         exit_file::write(folder, exit)?;
         Ok(())
     })
+}
+
+fn start_with_output(spec: &CommandSpec) -> Result<(RunningCommand, PipeCopiers), StartError> {
+    let Outputs {
+        stdout,
+        stderr,
+        mut copies,
+    } = Outputs::for_task(spec)?;
+    let command = start(spec, stdout, stderr)?;
+    copies.begin().inspect_err(|_| descendants::kill_all())?;
+    Ok((command, copies))
 }
 
 /// Waits for the command's first process to exit, and forwards signals until then. Kills all processes when the memory

@@ -7,6 +7,7 @@ use std::time::Duration;
 use regency_types::{AgentEpoch, BootId};
 use tokio::sync::Notify;
 
+use super::fork_server::ForkServer;
 use super::program::ShimProgram;
 use crate::containerizer::docker::Docker;
 use crate::containerizer::isolation::{DiskUsages, Isolation};
@@ -26,6 +27,7 @@ pub(crate) struct LaunchContext {
     pub(crate) faults: Arc<Faults>,
     /// Program that provides the hidden subcommand.
     pub(crate) shim: ShimProgram,
+    pub(crate) fork_server: ForkServer,
     pub(crate) epoch: AgentEpoch,
     pub(crate) boot: BootId,
     /// The advertised address of the agent's HTTP port.

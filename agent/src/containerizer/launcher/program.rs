@@ -1,5 +1,6 @@
 //! The executable that shims are started from.
 
+use std::ffi::OsStr;
 use std::fmt;
 use std::io;
 use std::os::unix::process::CommandExt;
@@ -32,6 +33,11 @@ impl ShimProgram {
     pub(crate) fn at(file: PathBuf) -> Self {
         let name = file.clone();
         Self { file, name }
+    }
+
+    /// Its `argv[0]`.
+    pub(super) fn name(&self) -> &OsStr {
+        self.name.as_os_str()
     }
 
     /// A command that runs the subcommand, to be completed with what it is to do.

@@ -40,7 +40,7 @@ struct Process {
     id: ProcessRef,
     /// None of a shim that was gone when it was found.
     held: Option<PidFd>,
-    /// The child handle of a shim that this run of the agent started. The shim is reaped when the handle is dropped, or
+    /// The child handle of a shim that this run of the agent spawned. The shim is reaped when the handle is dropped, or
     /// when it exits after that.
     _child: Option<Child>,
     /// Whether this run of the agent asked it to end.
@@ -56,12 +56,17 @@ pub(crate) enum RecoveredShim {
 }
 
 impl Shim {
-    /// A shim that is a child of this agent.
-    pub(super) fn new(id: ProcessRef, held: PidFd, child: Child, folder: ShimFolder) -> Self {
+    /// A shim that this run of the agent started; `child` is absent if it was forked.
+    pub(super) fn new(
+        id: ProcessRef,
+        held: PidFd,
+        child: Option<Child>,
+        folder: ShimFolder,
+    ) -> Self {
         let process = Process {
             id,
             held: Some(held),
-            _child: Some(child),
+            _child: child,
             was_asked: AtomicBool::new(false),
         };
         Self {

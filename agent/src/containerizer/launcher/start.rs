@@ -1,5 +1,6 @@
 //! Spawning of a shim, and the handshake up to the point where it waits for `go`.
 
+use std::fs::File;
 use std::io::{self, Write};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
@@ -9,7 +10,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use regency_agent_core::ProcessRef;
-use regency_types::BootId;
+use rustix::process::Signal;
 use tokio::process::Child;
 
 use super::context::LaunchContext;
@@ -40,10 +41,45 @@ pub(crate) struct PreparedShim {
 /// A shim that has not sent `ready` yet. If this is dropped, it exits without running anything.
 #[derive(Debug)]
 pub(crate) struct StartingShim {
-    child: Child,
+    process: ShimProcess,
     socket: UnixStream,
     folder: ShimFolder,
-    boot: BootId,
+}
+
+/// The process of a new shim.
+#[derive(Debug)]
+struct ShimProcess {
+    id: ProcessRef,
+    held: PidFd,
+    /// Absent if it was forked.
+    child: Option<Child>,
+}
+
+impl ShimProcess {
+    fn open(
+        context: &LaunchContext,
+        pid: u32,
+        start_ticks: u64,
+        child: Option<Child>,
+    ) -> io::Result<Self> {
+        let held = PidFd::open_same(pid, start_ticks)?.ok_or_else(ended_at_once)?;
+        let id = ProcessRef {
+            pid,
+            start_ticks,
+            boot: context.boot,
+        };
+        Ok(Self { id, held, child })
+    }
+
+    /// Kills an unusable shim. It has not received `go`, so no other process dies with it.
+    fn kill(&self) {
+        // It may have exited already.
+        let _ = self.held.signal(Signal::KILL);
+    }
+}
+
+fn ended_at_once() -> io::Error {
+    io::Error::other("its process ended at once")
 }
 
 /// The program of a shim of the container with these marks, to be completed with what it is to do.
@@ -75,33 +111,73 @@ pub(crate) fn start<S: ShimSpec>(
         .map_err(SetupError::file("write in", path))?;
     let mut line = serde_json::to_vec(spec)?;
     line.push(b'\n');
-    let (mut socket, theirs) = UnixStream::pair().map_err(SetupError::Socket)?;
-    socket.set_write_timeout(Some(START_TIMEOUT))?;
-    // Of the temporary command nothing stays but the child: the other end of the socket is only its.
-    let mut child = tokio::process::Command::from(shim_command(context, folder.marks()))
-        .args(S::FLAG)
-        .arg(path)
-        .stdin(OwnedFd::from(theirs))
-        .stdout(log.try_clone()?)
-        .stderr(log)
-        .spawn()
-        .map_err(|source| SetupError::Spawn {
-            program: context.shim.to_string(),
-            source,
-        })?;
-    let told = socket
+    let mut command = shim_command(context, folder.marks());
+    command.args(S::FLAG).arg(path);
+    let forked = S::FLAG.is_none().then(|| fork(context, &command, &log));
+    let (process, mut socket) = match forked {
+        Some(Ok(forked)) => forked,
+        Some(Err(error)) => {
+            tracing::warn!(%error, "cannot fork a shim; starting the program instead");
+            spawn(context, command, log)?
+        }
+        None => spawn(context, command, log)?,
+    };
+    let sent = socket
         .write_all(&line)
         .and_then(|()| socket.set_nonblocking(true));
-    if let Err(error) = told {
-        kill(&mut child);
+    if let Err(error) = sent {
+        process.kill();
         return Err(SetupError::Send(error));
     }
     Ok(StartingShim {
-        child,
+        process,
         socket,
         folder: folder.clone(),
-        boot: context.boot,
     })
+}
+
+/// The agent's end of a shim's socket, and the shim's end.
+fn socket_pair() -> io::Result<(UnixStream, UnixStream)> {
+    let (ours, theirs) = UnixStream::pair()?;
+    ours.set_write_timeout(Some(START_TIMEOUT))?;
+    ours.set_read_timeout(Some(START_TIMEOUT))?;
+    Ok((ours, theirs))
+}
+
+fn fork(
+    context: &LaunchContext,
+    command: &Command,
+    log: &File,
+) -> io::Result<(ShimProcess, UnixStream)> {
+    let (ours, theirs) = socket_pair()?;
+    let (pid, start) = context
+        .fork_server
+        .fork(&context.shim, command, (&ours, theirs), log)?;
+    Ok((ShimProcess::open(context, pid, start, None)?, ours))
+}
+
+fn spawn(
+    context: &LaunchContext,
+    command: Command,
+    log: File,
+) -> Result<(ShimProcess, UnixStream), SetupError> {
+    let (ours, theirs) = socket_pair().map_err(SetupError::Socket)?;
+    // The command is dropped here, so that only the child has the other end of the socket.
+    let spawned = tokio::process::Command::from(command)
+        .stdin(OwnedFd::from(theirs))
+        .stdout(log.try_clone()?)
+        .stderr(log)
+        .spawn();
+    let process = spawned.and_then(|child| {
+        let id = child.id().and_then(|pid| Some((pid, start_ticks(pid)?)));
+        let (pid, start) = id.ok_or_else(ended_at_once)?;
+        ShimProcess::open(context, pid, start, Some(child))
+    });
+    let process = process.map_err(|source| SetupError::Spawn {
+        program: context.shim.to_string(),
+        source,
+    })?;
+    Ok((process, ours))
 }
 
 /// Writes the initial files of a shim's folder, and reserves space for those that the shim writes at its end.
@@ -129,35 +205,20 @@ impl StartingShim {
     /// When it ended, or takes too long.
     pub(crate) async fn ready(self) -> anyhow::Result<PreparedShim> {
         let Self {
-            mut child,
+            process,
             socket,
             folder,
-            boot,
         } = self;
-        let ended = "its process ended at once";
-        let pid = child.id().context(ended)?;
-        let held = PidFd::open(pid)?.context(ended)?;
         let mut socket = tokio::net::UnixStream::from_std(socket)?;
         let ready = tokio::time::timeout(START_TIMEOUT, expect_message(&mut socket, READY)).await;
         let ready = ready.context("its process did not start in time");
         if let Err(error) = ready.flatten() {
-            kill(&mut child);
+            process.kill();
             return Err(error);
         }
-        let process = ProcessRef {
-            pid,
-            start_ticks: start_ticks(pid).context(ended)?,
-            boot,
-        };
         Ok(PreparedShim {
-            shim: Shim::new(process, held, child, folder),
+            shim: Shim::new(process.id, process.held, process.child, folder),
             socket: ShimSocket(socket.into_std()?),
         })
     }
-}
-
-/// Kills an unusable shim. It has not received `go`, so no other process dies with it.
-fn kill(child: &mut Child) {
-    // If the shim has already exited, it only needs reaping, which happens automatically.
-    let _ = child.start_kill();
 }

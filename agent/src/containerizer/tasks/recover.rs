@@ -92,7 +92,7 @@ pub(crate) mod tests {
 
     use super::*;
     use crate::containerizer::isolation::Isolation;
-    use crate::containerizer::launcher::ShimProgram;
+    use crate::containerizer::launcher::{ForkServer, ShimProgram};
     use crate::os::process::start_ticks;
     use crate::shim::protocol::constants::{EXIT_FILE, STARTED_FILE};
     use crate::shim::protocol::spec::OutputLimits;
@@ -141,6 +141,7 @@ pub(crate) mod tests {
             faults: Arc::default(),
             requires_tokens: false,
             paths: directory.paths(),
+            fork_server: ForkServer::default(),
             shim: ShimProgram::at("/nowhere".into()),
             epoch: AgentEpoch(1),
             boot: BootId(2),

@@ -14,6 +14,9 @@ pub(crate) const CONTAINER_FLAG: &str = "--container";
 /// Before the folder: starts a Docker container and follows it.
 pub(crate) const DOCKER_FLAG: &str = "--docker";
 
+/// Instead of a folder, and followed by spaces up to its length: forks the shims of tasks.
+pub(crate) const FORK_SERVER_FLAG: &str = "--fork-server";
+
 /// Before a descriptor number, in a child of a shim: enters the confinement in the spec there, and executes the
 /// command.
 pub(crate) const ENTER_FLAG: &str = "--enter";

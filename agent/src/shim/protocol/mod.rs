@@ -12,6 +12,7 @@
 //! * [`command_file`]: its process. [`dropped_file`]: counters of dropped output.
 //! * [`offsets`]: the index of a rotated output. [`sandbox_path`]: the working directory.
 //! * [`frame`]: input and output of a container with pipes or a terminal.
+//! * [`fork_request`]: the request for a new shim, which only processes of the same release exchange.
 
 pub(crate) mod command_file;
 pub(crate) mod confinement;
@@ -19,6 +20,7 @@ pub(crate) mod confinement_file;
 pub(crate) mod constants;
 pub(crate) mod dropped_file;
 pub(crate) mod exit_file;
+pub(crate) mod fork_request;
 pub(crate) mod frame;
 pub(crate) mod limit_file;
 pub(crate) mod offsets;

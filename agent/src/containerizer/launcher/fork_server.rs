@@ -1,0 +1,148 @@
+//! The agent's handle of its fork server (`crate::shim`), which is started with the first task and again if it ends.
+
+use std::ffi::{OsStr, OsString};
+use std::fs::File;
+use std::io;
+use std::os::fd::{AsFd, OwnedFd};
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::net::UnixStream;
+use std::process::{Command, Stdio};
+use std::sync::{Mutex, PoisonError};
+
+use rustix::net::{AddressFamily, SocketFlags, SocketType, socketpair};
+
+use super::program::ShimProgram;
+use crate::os::process::has_same_layout;
+use crate::shim::protocol::constants::{FORK_SERVER_FLAG, LOG_FORMAT};
+use crate::shim::protocol::fork_request;
+
+/// The fork server of an agent, if one runs.
+#[derive(Debug, Default)]
+pub(crate) struct ForkServer(Mutex<Option<ServerProcess>>);
+
+#[derive(Debug)]
+struct ServerProcess {
+    requests: OwnedFd,
+    /// The title of a shim that it can fork; all others must have the same layout.
+    title: Vec<u8>,
+    /// Killed when dropped. Its shims keep running.
+    _child: tokio::process::Child,
+}
+
+impl ForkServer {
+    /// Forks the shim that `command` would start, with `theirs` as its socket, and returns its pid and start time.
+    /// `command` has the shim's folder as its only argument after the subcommand. Blocks for as long as a read from
+    /// `ours` does.
+    ///
+    /// # Errors
+    /// When there is no such shim, or it will end without running anything once `ours` is closed.
+    pub(super) fn fork(
+        &self,
+        program: &ShimProgram,
+        command: &Command,
+        (ours, theirs): (&UnixStream, UnixStream),
+        log: &File,
+    ) -> io::Result<(u32, u64)> {
+        let server = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let title = title(program, command);
+        {
+            let mut server = server();
+            let running = match server
+                .take()
+                .filter(|it| has_same_layout(&it.title, &title))
+            {
+                Some(running) => running,
+                None => ServerProcess::start(program, command)?,
+            };
+            fork_request::send(&running.requests, &title, theirs.as_fd(), log.as_fd())?;
+            *server = Some(running);
+        }
+        drop(theirs);
+        fork_request::read_reply(ours).inspect_err(|_| *server() = None)
+    }
+}
+
+impl ServerProcess {
+    fn start(program: &ShimProgram, shim: &Command) -> io::Result<Self> {
+        let (requests, theirs) = socketpair(
+            AddressFamily::UNIX,
+            SocketType::SEQPACKET,
+            SocketFlags::CLOEXEC,
+            None,
+        )?;
+        let command = placeholder(program, shim);
+        let title = title(program, &command);
+        let child = tokio::process::Command::from(command)
+            .stdin(theirs)
+            .stdout(Stdio::null())
+            .kill_on_drop(true)
+            .spawn()?;
+        Ok(Self {
+            requests,
+            title,
+            _child: child,
+        })
+    }
+}
+
+/// The server's command: its arguments and variables are as long as those of `shim`, but have none of the markers by
+/// which shims and tasks are found.
+fn placeholder(program: &ShimProgram, shim: &Command) -> Command {
+    let folder_bytes = shim.get_args().last().map_or(0, OsStr::len);
+    let mut command = program.command();
+    command
+        .arg(format!("{FORK_SERVER_FLAG:folder_bytes$}"))
+        .env_clear();
+    for (name, value) in variables(shim) {
+        let mut blank = OsString::from(name);
+        match name == LOG_FORMAT || value.is_empty() {
+            true => command.env(name, value),
+            // Variables are passed in the order of their names, which the suffix does not change.
+            false => {
+                blank.push("#");
+                command.env(blank, " ".repeat(value.len() - 1))
+            }
+        };
+    }
+    command
+}
+
+fn variables(command: &Command) -> impl Iterator<Item = (&OsStr, &OsStr)> {
+    command
+        .get_envs()
+        .filter_map(|(name, value)| Some((name, value?)))
+}
+
+/// The title that a process has if `command`, with a cleared environment, starts it.
+fn title(program: &ShimProgram, command: &Command) -> Vec<u8> {
+    let arguments = [program.name()].into_iter().chain(command.get_args());
+    let arguments = arguments.flat_map(|it| [it.as_bytes(), b"\0"]);
+    let variables = variables(command)
+        .flat_map(|(name, value)| [name.as_bytes(), b"=", value.as_bytes(), b"\0"]);
+    arguments.chain(variables).flatten().copied().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_server_has_the_layout_of_a_shim_and_none_of_its_markers() {
+        let program = ShimProgram::at("/usr/bin/regency".into());
+        let mut shim = program.command();
+        shim.arg("/var/lib/regency/shims/0123").env_clear();
+        shim.envs([
+            ("DIR_ID", "7:/x"),
+            ("DIR", "/var/lib/regency"),
+            ("MARK", "1"),
+            (LOG_FORMAT, "json"),
+        ]);
+        let server = placeholder(&program, &shim);
+        assert!(has_same_layout(
+            &title(&program, &shim),
+            &title(&program, &server)
+        ));
+        let names: Vec<_> = variables(&server).map(|(name, _)| name).collect();
+        assert_eq!(names, ["DIR#", "DIR_ID#", "MARK#", LOG_FORMAT]);
+    }
+}

@@ -1,0 +1,48 @@
+//! The fork server (`task-shim --fork-server`): one idle process per agent from which the shims of tasks are forked.
+//! That saves loading the program for each task, and the shims share its memory.
+//!
+//! Its standard input is a socket with the agent's requests, and it ends when that is closed.
+
+use std::fs::File;
+use std::io;
+
+use anyhow::Context;
+use nix::unistd::{dup2_stderr, dup2_stdin, dup2_stdout};
+
+use super::output::log_line;
+use super::protocol::fork_request::{self, ForkRequest};
+use crate::os::process::{ProcessTitle, fork_detached, start_ticks};
+
+/// Serves requests. Returns `true` in each new shim, which then has the arguments, variables and standard streams that
+/// it would have been started with, and `false` in the server when the agent has ended.
+///
+/// # Errors
+/// Any I/O error.
+pub(super) fn run() -> anyhow::Result<bool> {
+    let title = ProcessTitle::own().context("cannot fork shims")?;
+    while let Some(request) = fork_request::receive(io::stdin(), title.size())? {
+        match fork_detached() {
+            Ok(true) => return become_shim(&title, request).map(|()| true),
+            Ok(false) => {}
+            // The agent sees the request's socket close.
+            Err(error) => log_line(&format!("cannot fork a shim: {error}")),
+        }
+    }
+    Ok(false)
+}
+
+fn become_shim(title: &ProcessTitle, request: ForkRequest) -> anyhow::Result<()> {
+    title
+        .replace(&request.title)
+        .context("cannot set the arguments of a shim")?;
+    dup2_stdin(&request.socket)?;
+    dup2_stdout(&request.log)?;
+    dup2_stderr(&request.log)?;
+    let pid = std::process::id();
+    let start = start_ticks(pid).context("/proc does not show this process")?;
+    Ok(fork_request::write_reply(
+        File::from(request.socket),
+        pid,
+        start,
+    )?)
+}
