@@ -22,9 +22,27 @@ use crate::services::{EngineDriver, Services};
 /// Maximum time that a SUBSCRIBE is held while no leader is serving.
 const LEADER_WAIT: Duration = Duration::from_secs(5);
 
-/// Shared by all handlers; cloning it is cheap.
+/// Shared by all handlers. Each layer of a route clones it for each request, so it is one reference count.
 #[derive(Debug, Clone)]
-pub(crate) struct MasterContext {
+pub(crate) struct MasterContext(Arc<MasterComponents>);
+
+impl From<MasterComponents> for MasterContext {
+    fn from(components: MasterComponents) -> Self {
+        Self(Arc::new(components))
+    }
+}
+
+impl std::ops::Deref for MasterContext {
+    type Target = MasterComponents;
+
+    fn deref(&self) -> &MasterComponents {
+        &self.0
+    }
+}
+
+/// The parts of a master that handlers use.
+#[derive(Debug)]
+pub(crate) struct MasterComponents {
     pub(crate) consensus: Consensus,
     pub(crate) leader: LeaderWatch,
     pub(crate) gate: ServingGate,

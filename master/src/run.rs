@@ -16,7 +16,7 @@ use tokio::sync::watch;
 
 use crate::api::operator::{AttachedFiles, EventHub};
 use crate::api::{self};
-use crate::context::MasterContext;
+use crate::context::{MasterComponents, MasterContext};
 use crate::event_log::{starvation, write_outage};
 use crate::flags::{AbortTimeout, MasterFlags};
 use crate::http_server;
@@ -140,7 +140,7 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
     };
     let port = AgentPort::new(flags.security.agent_handshakes_max, files.agents);
     rpc::serve(agents, port, service, stopped.clone())?;
-    let cx = MasterContext {
+    let cx = MasterContext::from(MasterComponents {
         consensus: consensus.clone(),
         leader: leader.clone(),
         gate: consensus.gate(),
@@ -160,7 +160,7 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
         http: Http::new(&tls),
         tls: tls.clone(),
         access,
-    };
+    });
     let http = http
         .into_net()
         .await

@@ -25,7 +25,8 @@ use super::{
 };
 use crate::access::view_filter::ViewFilter;
 use crate::api::latency::CallName;
-use crate::api::read_pool::respond_on_read_pool;
+use crate::api::read_pool::not_encoded;
+use crate::api::streamed_body::streamed_body;
 use crate::query::v1;
 
 /// Mesos takes the longest prefix that is a route, so more than one path arrives here.
@@ -149,12 +150,13 @@ async fn read<C: OperatorContext>(
         Type::GetMetrics => (reads::view_with_metrics(cx), false),
         _ => (view(cx, parts, &parameters(parts)?).await?, true),
     };
-    let answer = move || {
-        let bytes = encode(accepted, &v1::answer(&view.view(), what));
-        with_age(body(accepted.media_type(), bytes), &view)
-    };
-    Ok(match is_long {
-        true => respond_on_read_pool(answer).await,
-        false => answer(),
+    let head = with_age(body(accepted.media_type(), Body::empty()), &view);
+    if !is_long {
+        return Ok(head.map(|_| encode(accepted, &v1::answer(&view.view(), what)).into()));
+    }
+    let written = streamed_body(move |out| v1::write_answer(&view.view(), what, accepted, out));
+    Ok(match written.await {
+        Some(written) => head.map(|_| written),
+        None => not_encoded(),
     })
 }

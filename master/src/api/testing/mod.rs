@@ -35,7 +35,7 @@ use tower::ServiceExt as _;
 use crate::MasterFlags;
 use crate::api::operator::{EventHub, EventLimits};
 use crate::api::{self};
-use crate::context::MasterContext;
+use crate::context::{MasterComponents, MasterContext};
 use crate::leader::{Leader, LeaderConfig, supervise};
 use crate::metrics::cluster::StatsCache;
 use crate::query::fixture::{identity, resources};
@@ -112,7 +112,7 @@ impl TestMaster {
         let leader_config = LeaderConfig::new(&flags, regency_allocator::Options::default());
         let figures = StatsCache::new(&consensus.state().get().state, BTreeSet::new(), WallTime(0));
         let figures = Arc::new(figures);
-        let cx = MasterContext {
+        let cx = MasterContext::from(MasterComponents {
             consensus: consensus.clone(),
             leader: leader.clone(),
             gate: consensus.gate(),
@@ -135,7 +135,7 @@ impl TestMaster {
             http: regency_http::Http::default(),
             tls: regency_tls::Tls::default(),
             access: regency_auth::Access::default(),
-        };
+        });
         let applied = consensus.state().get();
         let limits = EventLimits {
             streams: 10,

@@ -19,14 +19,14 @@ use crate::query::{MESOS_VERSION, View, agent_pid};
 /// All registered agents. None is ever waiting to be recovered.
 pub(super) fn get(view: &View<'_>) -> GetAgents {
     GetAgents {
-        agents: view
-            .state
-            .agents()
-            .filter(|agent| agent.is_registered())
-            .map(|agent| encode(view, agent))
-            .collect(),
+        agents: registered(view).collect(),
         recovered_agents: Vec::new(),
     }
+}
+
+pub(super) fn registered<'a>(view: &'a View<'_>) -> impl Iterator<Item = get_agents::Agent> + 'a {
+    let agents = view.state.agents().filter(|agent| agent.is_registered());
+    agents.map(|agent| encode(view, agent))
 }
 
 /// Returns the `AgentInfo` that an agent reported, with its resources as modified by operations.

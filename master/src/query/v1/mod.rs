@@ -4,6 +4,7 @@ mod agents;
 pub mod events;
 mod executors;
 mod frameworks;
+mod listing;
 mod master;
 mod quota;
 mod roles;
@@ -16,6 +17,7 @@ use regency_wire::v1::master::response::{self, Type};
 use regency_wire::v1::master::{Response, response::GetState};
 
 pub(crate) use agents::info as agent_info;
+pub(crate) use listing::write_answer;
 pub use quota::status as quota_status;
 pub(crate) use roles::weights;
 

@@ -1,6 +1,7 @@
 //! The response to GET_TASKS of the v1 operator API.
 
 use regency_types::TaskState;
+use regency_wire::v1::Task;
 use regency_wire::v1::master::response::GetTasks;
 
 use crate::query::View;
@@ -8,28 +9,40 @@ use crate::query::task::encode;
 
 /// All tasks: live ones, unreachable ones, and those that ended as far as they are kept.
 pub(super) fn get(view: &View<'_>) -> GetTasks {
-    let mut answer = GetTasks::default();
-    for framework in view.state.frameworks() {
-        let capabilities = &framework.spec.capabilities;
-        for task in view.state.tasks_of(framework) {
-            let list = if task.state == TaskState::Unreachable {
-                &mut answer.unreachable_tasks
-            } else {
-                &mut answer.tasks
-            };
-            list.push(encode(task, capabilities));
-        }
-        let completed = framework.completed_tasks.iter();
-        answer
-            .completed_tasks
-            .extend(completed.map(|task| encode(task, capabilities)));
+    GetTasks {
+        tasks: reachable(view).collect(),
+        unreachable_tasks: unreachable(view).collect(),
+        completed_tasks: completed(view).collect(),
+        ..GetTasks::default()
     }
-    for ended in view.state.completed_frameworks() {
-        let capabilities = &ended.framework.spec.capabilities;
-        let completed = ended.framework.completed_tasks.iter();
-        answer
-            .completed_tasks
-            .extend(completed.map(|task| encode(task, capabilities)));
-    }
-    answer
+}
+
+pub(super) fn reachable<'a>(view: &View<'a>) -> impl Iterator<Item = Task> + use<'a> {
+    unfinished(view, false)
+}
+
+pub(super) fn unreachable<'a>(view: &View<'a>) -> impl Iterator<Item = Task> + use<'a> {
+    unfinished(view, true)
+}
+
+fn unfinished<'a>(view: &View<'a>, is_unreachable: bool) -> impl Iterator<Item = Task> + use<'a> {
+    let state = view.state;
+    state.frameworks().flat_map(move |framework| {
+        let tasks = state.tasks_of(framework);
+        let tasks =
+            tasks.filter(move |task| (task.state == TaskState::Unreachable) == is_unreachable);
+        tasks.map(|task| encode(task, &framework.spec.capabilities))
+    })
+}
+
+pub(super) fn completed<'a>(view: &View<'a>) -> impl Iterator<Item = Task> + use<'a> {
+    let ended = view.state.completed_frameworks().map(|it| &it.framework);
+    view.state
+        .frameworks()
+        .map(|it| &**it)
+        .chain(ended)
+        .flat_map(|framework| {
+            let tasks = framework.completed_tasks.iter();
+            tasks.map(|task| encode(task, &framework.spec.capabilities))
+        })
 }

@@ -1,0 +1,193 @@
+//! The responses that list all tasks or agents, written piece by piece so that they are never whole in memory.
+
+use std::io::{self, Write};
+
+use prost::Message as _;
+use regency_wire::ContentType;
+use regency_wire::json::AsJson;
+use regency_wire::v1::master::Response;
+use regency_wire::v1::master::response::{GetAgents, GetState, GetTasks, Type};
+use regency_wire::{WireMessage, encode};
+
+use super::{agents, answer, executors, frameworks, tasks};
+use crate::query::View;
+
+/// The items of each list in one piece of protobuf.
+const PIECE_ITEMS: usize = 1_000;
+
+/// Writes the same message as [`answer`] gives.
+///
+/// # Errors
+/// Those of `out`.
+pub(crate) fn write_answer(
+    view: &View<'_>,
+    what: Type,
+    content: ContentType,
+    out: &mut impl Write,
+) -> io::Result<()> {
+    match (what, content) {
+        (Type::GetState | Type::GetTasks | Type::GetAgents, ContentType::Json) => {
+            write_json(view, what, out)
+        }
+        (Type::GetState | Type::GetTasks | Type::GetAgents, ContentType::Protobuf) => {
+            write_protobuf(view, what, PIECE_ITEMS, out)
+        }
+        _ => out.write_all(&encode(content, &answer(view, what))),
+    }
+}
+
+/// Parsers merge concatenated messages, and append their lists: "Last One Wins" in protobuf's guide to the encoding.
+fn write_protobuf(
+    view: &View<'_>,
+    what: Type,
+    n_items: usize,
+    out: &mut impl Write,
+) -> io::Result<()> {
+    let (mut reachable, mut unreachable) = (
+        tasks::reachable(view).fuse(),
+        tasks::unreachable(view).fuse(),
+    );
+    let (mut completed, mut agents) = (
+        tasks::completed(view).fuse(),
+        agents::registered(view).fuse(),
+    );
+    let mut is_first = true;
+    loop {
+        let get_tasks = (what != Type::GetAgents).then(|| GetTasks {
+            tasks: reachable.by_ref().take(n_items).collect(),
+            unreachable_tasks: unreachable.by_ref().take(n_items).collect(),
+            completed_tasks: completed.by_ref().take(n_items).collect(),
+            ..GetTasks::default()
+        });
+        let get_agents = (what != Type::GetTasks).then(|| GetAgents {
+            agents: agents.by_ref().take(n_items).collect(),
+            recovered_agents: Vec::new(),
+        });
+        let has_items = get_tasks
+            .as_ref()
+            .is_some_and(|it| *it != GetTasks::default())
+            || get_agents.as_ref().is_some_and(|it| !it.agents.is_empty());
+        if !(is_first || has_items) {
+            return Ok(());
+        }
+        let mut piece = Response {
+            r#type: Some(what as i32),
+            ..Response::default()
+        };
+        if what == Type::GetState {
+            piece.get_state = Some(GetState {
+                get_tasks,
+                get_executors: is_first.then(|| executors::get(view)),
+                get_frameworks: is_first.then(|| frameworks::get(view)),
+                get_agents,
+            });
+        } else {
+            (piece.get_tasks, piece.get_agents) = (get_tasks, get_agents);
+        }
+        out.write_all(&piece.encode_to_vec())?;
+        is_first = false;
+    }
+}
+
+fn write_json(view: &View<'_>, what: Type, out: &mut impl Write) -> io::Result<()> {
+    write!(out, r#"{{"type":"{}","#, what.as_str_name())?;
+    match what {
+        Type::GetTasks => write_tasks(view, out)?,
+        Type::GetAgents => write_agents(view, out)?,
+        _ => {
+            out.write_all(br#""get_state":{"#)?;
+            write_tasks(view, out)?;
+            out.write_all(br#","get_executors":"#)?;
+            serde_json::to_writer(&mut *out, &AsJson(&executors::get(view)))?;
+            out.write_all(br#","get_frameworks":"#)?;
+            serde_json::to_writer(&mut *out, &AsJson(&frameworks::get(view)))?;
+            out.write_all(b",")?;
+            write_agents(view, out)?;
+            out.write_all(b"}")?;
+        }
+    }
+    out.write_all(b"}")
+}
+
+fn write_tasks(view: &View<'_>, out: &mut impl Write) -> io::Result<()> {
+    write_list(r#""get_tasks":{"tasks":"#, tasks::reachable(view), out)?;
+    write_list(r#","unreachable_tasks":"#, tasks::unreachable(view), out)?;
+    write_list(r#","completed_tasks":"#, tasks::completed(view), out)?;
+    out.write_all(b"}")
+}
+
+fn write_agents(view: &View<'_>, out: &mut impl Write) -> io::Result<()> {
+    write_list(r#""get_agents":{"agents":"#, agents::registered(view), out)?;
+    out.write_all(br#","recovered_agents":[]}"#)
+}
+
+fn write_list(
+    prefix: &str,
+    items: impl Iterator<Item: WireMessage>,
+    out: &mut impl Write,
+) -> io::Result<()> {
+    write!(out, "{prefix}[")?;
+    for (n, item) in items.enumerate() {
+        if n > 0 {
+            out.write_all(b",")?;
+        }
+        serde_json::to_writer(&mut *out, &AsJson(&item))?;
+    }
+    out.write_all(b"]")
+}
+
+#[cfg(test)]
+mod tests {
+    use regency_state::model::Capabilities;
+    use regency_types::TaskState;
+    use serde_json::Value;
+
+    use super::*;
+    use crate::query::LocalState;
+    use crate::query::fixture::{Cluster, identity};
+
+    #[test]
+    fn a_listing_in_pieces_is_the_whole_answer() {
+        let mut cluster = Cluster::new();
+        let check = |cluster: &Cluster| {
+            let (live, identity) = (LocalState::default(), identity());
+            let view = View {
+                state: &cluster.state,
+                live: &live,
+                identity: &identity,
+            };
+            for what in [Type::GetState, Type::GetTasks, Type::GetAgents] {
+                let (whole, mut json) = (answer(&view, what), Vec::new());
+                write_json(&view, what, &mut json).expect("written");
+                let parse = |bytes: &[u8]| serde_json::from_slice::<Value>(bytes).expect("JSON");
+                assert_eq!(parse(&json), parse(&encode(ContentType::Json, &whole)));
+                for n_items in [1, 2, PIECE_ITEMS] {
+                    let mut pieces = Vec::new();
+                    write_protobuf(&view, what, n_items, &mut pieces).expect("written");
+                    assert_eq!(Response::decode(&pieces[..]).expect("protobuf"), whole);
+                }
+            }
+        };
+        check(&cluster);
+        let aware = Capabilities {
+            partition_aware: true,
+            ..Capabilities::default()
+        };
+        let framework = cluster.subscribe("eng", aware);
+        for n in 1..=5 {
+            let (agent, id) = (cluster.agent(n, "cpus:2;mem:64"), format!("t{n}"));
+            cluster.launch(
+                &framework,
+                "eng",
+                &agent,
+                vec![(Cluster::task_info(&id), "cpus:1")],
+            );
+        }
+        cluster.run_through(
+            &Cluster::key(&framework, "t1"),
+            &[TaskState::Running, TaskState::Finished],
+        );
+        cluster.lose_agent(&Cluster::key(&framework, "t2"));
+        check(&cluster);
+    }
+}
