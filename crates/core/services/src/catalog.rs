@@ -5,6 +5,7 @@ mod advance;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use imbl::ordmap::DiffItem;
 use imbl::{OrdMap, OrdSet};
 use regency_state::State;
 use regency_types::{AgentId, TaskId, TaskKey, WallTime};
@@ -30,6 +31,16 @@ pub struct Group {
     pub author: Option<String>,
 }
 
+/// A value that equals only its own clones.
+#[derive(Debug, Clone, Default)]
+struct EditToken(Arc<()>);
+
+impl PartialEq for EditToken {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+}
+
 /// The documents and tasks of one state, parsed and sorted by app. `clone` costs O(1), and
 /// [`Catalog::advance`] costs what changed.
 #[derive(Debug, Clone, Default)]
@@ -41,6 +52,8 @@ pub struct Catalog {
     pub(crate) term: u64,
     pub(crate) head: Version,
     pub(crate) services: OrdMap<PathId, Arc<Service>>,
+    /// For each service, a token that is replaced at each change. Unlike the services, these can be compared.
+    edits: OrdMap<PathId, EditToken>,
     pub(crate) groups: OrdMap<PathId, Group>,
     /// With those that ended lately.
     pub(crate) deployments: OrdMap<String, Arc<Deployment>>,
@@ -153,6 +166,18 @@ impl Catalog {
     /// The key of each document that cannot be read, and why. Instances of such an app are left alone.
     pub fn unreadable(&self) -> impl Iterator<Item = (&String, &String)> {
         self.unreadable.iter()
+    }
+
+    /// The apps that may differ from those of another catalog.
+    pub(crate) fn apps_changed_since<'a>(
+        &'a self,
+        before: &'a Self,
+    ) -> impl Iterator<Item = &'a PathId> {
+        before.edits.diff(&self.edits).map(|change| match change {
+            DiffItem::Add(id, _)
+            | DiffItem::Remove(id, _)
+            | DiffItem::Update { new: (id, _), .. } => id,
+        })
     }
 
     pub(crate) fn running(&self) -> impl Iterator<Item = &Deployment> {

@@ -126,11 +126,34 @@ impl Catalog {
         for edge in edges(self) {
             self.children.remove(&edge);
         }
+        self.count_roles(id, |n| n - 1);
         self.edit(id, |job| {
             job.versions = job.versions.alter(|_| revision, version)
         });
+        self.count_roles(id, |n| n + 1);
+        let versions = self
+            .jobs
+            .get(id)
+            .into_iter()
+            .flat_map(|job| job.versions.values());
+        match versions
+            .filter_map(Revision::definition)
+            .any(|it| it.job.run.uses_pools())
+        {
+            true => self.pool_jobs.insert(id.clone()),
+            false => self.pool_jobs.remove(id),
+        };
         let edges = edges(self);
         self.children.extend(edges);
+    }
+
+    /// Changes the counts of the roles of a job's newest definition.
+    fn count_roles(&mut self, id: &JobId, change: fn(usize) -> usize) {
+        let definition = self.definition(id).cloned();
+        for role in definition.iter().flat_map(|it| it.job.run.roles()) {
+            let count = |n: Option<usize>| Some(change(n.unwrap_or(0))).filter(|n| *n > 0);
+            self.roles = self.roles.alter(count, role.clone());
+        }
     }
 
     fn run_changed(&mut self, key: RunKey, after: Option<Run>) {

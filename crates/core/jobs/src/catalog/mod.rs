@@ -30,6 +30,10 @@ pub struct Catalog {
     pub(crate) jobs: OrdMap<JobId, Job>,
     /// Each parent with each job whose newest definition depends on it.
     pub(crate) children: OrdSet<(JobId, JobId)>,
+    /// The number of jobs whose newest definition has each role.
+    pub(crate) roles: OrdMap<String, usize>,
+    /// The jobs of which any kept version has a field of pools.
+    pub(crate) pool_jobs: OrdSet<JobId>,
     pub(crate) runs: OrdMap<RunKey, Arc<Run>>,
     /// The runs by the digest of their submission.
     pub(crate) submissions: OrdSet<(String, RunKey)>,

@@ -8,6 +8,7 @@ use regency_workload::{Call, offers, roles};
 
 use super::queue::{Lane, LaneKey, Shape};
 use super::{Engine, Inputs, Round, claimed_launch, placement};
+use crate::Catalog;
 use crate::draft::Draft;
 
 impl Engine {
@@ -27,7 +28,7 @@ impl Engine {
         if framework.filters.is_empty() {
             self.declined_for = None;
         }
-        round.calls = self.role_calls(framework, &lanes);
+        round.calls = self.role_calls(inputs.catalog, framework, &lanes);
         let revives = round
             .calls
             .iter()
@@ -85,7 +86,12 @@ impl Engine {
         }
     }
 
-    fn role_calls(&self, framework: &Framework, lanes: &[(&LaneKey, &Lane)]) -> Vec<Call> {
+    fn role_calls(
+        &self,
+        catalog: &Catalog,
+        framework: &Framework,
+        lanes: &[(&LaneKey, &Lane)],
+    ) -> Vec<Call> {
         let is_untried = |shape| {
             self.declined_for
                 .as_ref()
@@ -97,7 +103,7 @@ impl Engine {
             needy.extend(roles);
             changed.extend(roles.iter().filter(|_| is_untried(&key.shape)));
         }
-        let all = self.roles.iter().chain(needy.iter().copied()).collect();
+        let all = catalog.roles.keys().chain(needy.iter().copied()).collect();
         roles::calls(framework, &all, &needy, &changed)
     }
 }

@@ -1,5 +1,7 @@
 //! Cleanup by the job engine: removes old runs, versions that no run uses, and what is left of removed jobs.
 
+use std::collections::BTreeSet;
+
 use regency_types::DurationMs;
 
 use super::Inputs;
@@ -17,30 +19,46 @@ const SHORT_RETENTION: DurationMs = DurationMs::from_secs(60);
 /// The histories of pools without a price that one entry removes.
 const SALES_REMOVED_MAX: usize = 100;
 
-/// Adds removals until the draft is full.
-pub(super) fn prune(inputs: Inputs<'_>, draft: &mut Draft<'_>) {
-    let is_tight = inputs
-        .catalog
-        .store_used()
-        .exceeds(inputs.limits.store.share(3, 4));
-    let (kept, retention) = match is_tight {
-        true => (1, SHORT_RETENTION),
-        false => (inputs.limits.runs_kept, RETENTION),
-    };
-    let unpriced = inputs
-        .catalog
-        .sales
-        .keys()
-        .filter(|pool| inputs.catalog.state.policy_of(pool).pricing.is_none());
-    unpriced
-        .take(SALES_REMOVED_MAX)
-        .for_each(|pool| draft.remove(Key::Sales(pool.clone())));
-    for (id, job) in &inputs.catalog.jobs {
-        prune_runs(inputs, id, job, (kept, retention), draft);
-        prune_versions(inputs, id, job, draft);
-        if draft.is_full() {
-            return;
+/// The jobs that cleanup looks at.
+#[derive(Debug, Default)]
+pub(super) struct Cleanup {
+    /// Jobs that have changed, or have something that time alone may make removable.
+    pub(super) candidates: BTreeSet<JobId>,
+    /// The number of runs that each job kept at the last cleanup.
+    kept: usize,
+}
+
+impl Cleanup {
+    /// Adds removals until the draft is full.
+    pub(super) fn prune(&mut self, inputs: Inputs<'_>, draft: &mut Draft<'_>) {
+        let catalog = inputs.catalog;
+        let is_tight = catalog
+            .store_used()
+            .exceeds(inputs.limits.store.share(3, 4));
+        let (kept, retention) = match is_tight {
+            true => (1, SHORT_RETENTION),
+            false => (inputs.limits.runs_kept, RETENTION),
+        };
+        if kept < std::mem::replace(&mut self.kept, kept) {
+            self.candidates.extend(catalog.jobs.keys().cloned());
         }
+        let unpriced = catalog
+            .sales
+            .keys()
+            .filter(|pool| catalog.state.policy_of(pool).pricing.is_none());
+        unpriced
+            .take(SALES_REMOVED_MAX)
+            .for_each(|pool| draft.remove(Key::Sales(pool.clone())));
+        self.candidates.retain(|id| {
+            let Some(job) = catalog.jobs.get(id) else {
+                return false;
+            };
+            if !draft.is_full() {
+                prune_runs(inputs, id, job, (kept, retention), draft);
+                prune_versions(inputs, id, job, draft);
+            }
+            job.finished.len() > kept || job.versions.len() > 1 || job.definition().is_none()
+        });
     }
 }
 

@@ -27,6 +27,7 @@ use regency_workload::pool::AppDemand;
 
 use self::agenda::Agenda;
 pub(crate) use self::attempt::started;
+use self::cleanup::Cleanup;
 pub(crate) use self::progress::next_attempt;
 use self::queue::Shape;
 pub(crate) use self::queue::{Lane, LaneKey, Queue};
@@ -41,7 +42,7 @@ use crate::{Catalog, Definition, JobId, Limits, RunId, RunKey};
 
 /// Kills and acknowledgements of one round, beyond which no further run is looked at.
 const CALLS_MAX: usize = 1_000;
-/// The time between two passes over all jobs.
+/// The time between two cleanups.
 const CLEANUP_INTERVAL: DurationMs = DurationMs::from_secs(1);
 
 /// The source of the demands of apps.
@@ -119,8 +120,7 @@ pub struct Engine {
     is_queue_complete: bool,
     pools: PoolScheduler,
     stderr: StderrCollector,
-    /// The roles of all jobs, at the last cleanup.
-    roles: BTreeSet<String>,
+    cleanup: Cleanup,
     next_cleanup: ClusterTime,
     /// The shapes that fitted none of the offers that were declined since the last REVIVE.
     declined_for: Option<BTreeSet<Shape>>,
@@ -146,17 +146,7 @@ impl Engine {
         self.advance_schedules(inputs, &mut draft);
         self.stderr.store(inputs, &mut draft);
         if inputs.now >= self.next_cleanup && !draft.is_full() {
-            cleanup::prune(inputs, &mut draft);
-            let definitions = catalog.jobs.values().filter_map(|job| job.definition());
-            self.roles = definitions
-                .flat_map(|it| it.job.run.roles())
-                .collect::<BTreeSet<_>>()
-                .into_iter()
-                .cloned()
-                .collect();
-            let mut definitions = catalog.jobs.values().flat_map(|job| job.versions.values());
-            self.pools.has_pool_jobs =
-                definitions.any(|it| it.definition().is_some_and(|it| it.job.run.uses_pools()));
+            self.cleanup.prune(inputs, &mut draft);
             if !draft.is_full() {
                 self.next_cleanup = inputs.now + CLEANUP_INTERVAL;
             }
@@ -195,6 +185,7 @@ impl Engine {
         for change in before.jobs.diff(&catalog.jobs) {
             let id = changed_key(&change);
             self.schedules.due.insert(id.clone());
+            self.cleanup.candidates.insert(id.clone());
             let (old, new) = (before.jobs.get(id), catalog.jobs.get(id));
             let version = |job: Option<&crate::job::Job>| {
                 job.and_then(|it| it.versions.get_max()).map(|it| it.0)

@@ -23,7 +23,7 @@ mod preemption;
 
 use std::fmt;
 
-use regency_state::{FEATURE_LEVEL_POOLS, State};
+use regency_state::FEATURE_LEVEL_POOLS;
 use regency_types::{ClusterTime, DurationMs};
 use regency_workload::pool::{APP_CLAIM_PREFIX, IdlePools};
 
@@ -34,7 +34,7 @@ pub(crate) use self::fit::{Access, Deference, Demand, Horizon};
 use self::pass::{Pass, Timers};
 use crate::draft::Draft;
 use crate::engine::{Inputs, Lane, LaneKey, Queue, Round};
-use crate::{JobId, RunKey};
+use crate::{Catalog, JobId, RunKey};
 
 /// The time between two passes while nothing of jobs changes. It grows by 1 ms for each ten agents and lanes.
 const INTERVAL: DurationMs = DurationMs(200);
@@ -81,8 +81,6 @@ pub(crate) struct PoolScheduler {
     pub(crate) is_outdated: bool,
     /// Whether the last pass changed claims, so that the next may get further.
     has_changed_claims: bool,
-    /// Whether any job has a field of pools.
-    pub(crate) has_pool_jobs: bool,
     next_pass: ClusterTime,
     idle: IdlePools,
     timers: Timers,
@@ -102,7 +100,7 @@ impl PoolScheduler {
         let is_prompt = self.has_changed_claims || (self.is_outdated && lanes.len() <= SHORT_QUEUE);
         let is_due =
             inputs.now >= self.next_pass || (is_prompt && state.n_agents() <= SMALL_CLUSTER);
-        if !is_due || !self.is_needed(state, lanes) {
+        if !is_due || !is_needed(inputs.catalog) {
             return;
         }
         self.idle.follow(state, inputs.now);
@@ -115,14 +113,12 @@ impl PoolScheduler {
         self.next_pass =
             inputs.now + DurationMs(INTERVAL.0 + (state.n_agents() + lanes.len()) as u64 / 10);
     }
+}
 
-    fn is_needed(&self, state: &State, lanes: &[(&LaneKey, &Lane)]) -> bool {
-        state.feature_level() >= FEATURE_LEVEL_POOLS
-            && (self.has_pool_jobs
-                || state.claims().len() > 0
-                || state.role_configs().any(|it| it.pool.is_some())
-                || lanes
-                    .iter()
-                    .any(|(_, lane)| lane.definition.job.run.uses_pools()))
-    }
+fn is_needed(catalog: &Catalog) -> bool {
+    let state = &catalog.state;
+    state.feature_level() >= FEATURE_LEVEL_POOLS
+        && (!catalog.pool_jobs.is_empty()
+            || state.claims().len() > 0
+            || state.role_configs().any(|it| it.pool.is_some()))
 }

@@ -8,7 +8,7 @@ mod pools;
 mod run;
 mod waiting;
 
-use std::cell::{OnceCell, RefCell};
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 use regency_types::{ClusterTime, WallTime};
@@ -49,8 +49,6 @@ pub struct View<'a> {
     shortages: RefCell<BTreeMap<WaitingKind, String>>,
     /// The model of the pools, once a reason has needed it.
     cluster: RefCell<Option<Cluster<'a>>>,
-    /// Whether any job has a field of pools, once a reason has needed it.
-    has_pool_jobs: OnceCell<bool>,
 }
 
 impl<'a> View<'a> {
@@ -62,7 +60,6 @@ impl<'a> View<'a> {
             reader,
             shortages: RefCell::default(),
             cluster: RefCell::default(),
-            has_pool_jobs: OnceCell::new(),
         }
     }
 }

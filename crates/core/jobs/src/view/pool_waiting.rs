@@ -67,7 +67,7 @@ impl<'a> View<'a> {
     fn pool_shortage(&self, definition: &Definition, role: &str, priority: Option<u8>) -> String {
         let (state, spec, pool) = (&self.catalog.state, &definition.job.run, role::top(role));
         let uses_pools = spec.uses_pools()
-            || self.has_pool_jobs()
+            || !self.catalog.pool_jobs.is_empty()
             || state.claims().len() > 0
             || state.role_configs().next().is_some();
         let needs = definition.requirements(role, self.reader.default_roles, self.reader.region);
@@ -225,17 +225,6 @@ impl<'a> View<'a> {
             }
             _ => for_one,
         }
-    }
-
-    fn has_pool_jobs(&self) -> bool {
-        let mut definitions = self
-            .catalog
-            .jobs
-            .values()
-            .filter_map(|job| job.definition());
-        *self
-            .has_pool_jobs
-            .get_or_init(|| definitions.any(|it| it.job.run.uses_pools()))
     }
 
     /// The model without the leader's memory: all agents count as attached, and all attempts as old enough.

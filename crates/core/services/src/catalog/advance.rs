@@ -10,7 +10,7 @@ use regency_workload::document::{self, SERVICES_PREFIX, StoreSize};
 use regency_workload::framework;
 use serde::de::DeserializeOwned;
 
-use super::{Catalog, Group};
+use super::{Catalog, EditToken, Group};
 use crate::document::Key;
 use crate::instance::WARM_UP_MS;
 use crate::service::{Cache, Revision};
@@ -91,6 +91,9 @@ impl Catalog {
         if service.history.is_empty() && service.instances.is_empty() && service.volumes.is_empty()
         {
             self.services.remove(id);
+            self.edits.remove(id);
+        } else {
+            self.edits.insert(id.clone(), EditToken::default());
         }
     }
 

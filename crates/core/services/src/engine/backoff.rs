@@ -7,7 +7,7 @@ use regency_state::model::Framework;
 use regency_types::{ClusterTime, DurationMs, TaskId, TaskState};
 
 use super::LaunchHold;
-use crate::{Catalog, Definition, PathId, Version};
+use crate::{Catalog, Definition, PathId, Service, Version};
 
 #[derive(Debug, Default)]
 struct Backoff {
@@ -34,7 +34,13 @@ impl Backoffs {
     }
 
     /// Counts the failures since the last round.
-    pub(super) fn observe(&mut self, catalog: &Catalog, framework: &Framework, now: ClusterTime) {
+    pub(super) fn observe(
+        &mut self,
+        catalog: &Catalog,
+        unsettled: &[&Service],
+        framework: &Framework,
+        now: ClusterTime,
+    ) {
         self.delays.retain(|_, backoff| now < backoff.forgotten);
         self.counted
             .retain(|task| catalog.instances.contains_key(task));
@@ -48,9 +54,8 @@ impl Backoffs {
                 self.count(definition, now).last = describe(status.state, &status.message);
             }
         }
-        let unsteady = catalog
-            .services
-            .values()
+        let unsteady = unsettled
+            .iter()
             .filter(|it| it.counts().present < it.instances.len());
         for service in unsteady {
             // A service that exits with 0 would otherwise be launched in a tight loop.

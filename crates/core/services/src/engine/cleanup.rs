@@ -7,6 +7,7 @@ use regency_types::{BatchLimit, split_into_batches};
 use regency_workload::document;
 
 use super::Inputs;
+use super::app_index::AppIndex;
 use crate::deployment::DEPLOYMENT_RETENTION;
 use crate::document::Key;
 use crate::{Catalog, Deployment, DeploymentEnd, PathId, Service, Version};
@@ -16,8 +17,38 @@ const HISTORY_BYTES_MAX: usize = 1024 * 1024;
 /// Most deletions whose apps keep their versions, for the rollback of their groups.
 const DELETED_MAX: usize = 100;
 
+/// How much history is kept.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Retention {
+    versions_max: usize,
+    deleted_max: usize,
+}
+
+impl Retention {
+    /// A store that is nearly full keeps the least.
+    pub(super) fn new(catalog: &Catalog, versions_max: usize) -> Self {
+        match catalog
+            .store_used()
+            .exceeds(catalog.store_capacity().share(3, 4))
+        {
+            true => Self {
+                versions_max: 1,
+                deleted_max: 0,
+            },
+            false => Self {
+                versions_max,
+                deleted_max: DELETED_MAX,
+            },
+        }
+    }
+}
+
 /// The cleanup writes that fit into one entry; the next round does the rest.
-pub(super) fn writes(inputs: Inputs<'_>) -> Vec<DocumentWrite> {
+pub(super) fn writes(
+    inputs: Inputs<'_>,
+    index: &AppIndex,
+    retention: Retention,
+) -> Vec<DocumentWrite> {
     let (catalog, state) = (inputs.catalog, &inputs.catalog.state);
     let deployments = catalog.deployments.values().filter_map(|deployment| {
         let key = || Key::Deployment(deployment.id.clone());
@@ -41,7 +72,7 @@ pub(super) fn writes(inputs: Inputs<'_>) -> Vec<DocumentWrite> {
             }),
         }
     });
-    let versions = expired_versions(catalog, inputs.versions_max).into_iter();
+    let versions = expired_versions(catalog, index, retention).into_iter();
     let versions = versions.map(|(version, id)| Key::App(id.clone(), version).remove(state));
     let all: Vec<_> = deployments
         .chain(versions)
@@ -54,45 +85,39 @@ pub(super) fn writes(inputs: Inputs<'_>) -> Vec<DocumentWrite> {
 }
 
 /// The oldest first, so that a deletion is never removed before the definitions that it hides.
-fn expired_versions(catalog: &Catalog, versions_max: usize) -> BTreeSet<(Version, &PathId)> {
-    let is_tight = catalog
-        .store_used()
-        .exceeds(catalog.store_capacity().share(3, 4));
-    let (versions_max, deleted_max) = if is_tight {
-        (1, 0)
-    } else {
-        (versions_max, DELETED_MAX)
-    };
-    let (mut expired, mut deleted) = (BTreeSet::new(), Vec::new());
-    for service in catalog.services.values() {
-        match service.deleted() {
-            Some(version)
-                if service.deployment.is_none()
-                    && service.instances.is_empty()
-                    && service.volumes.is_empty() =>
-            {
-                deleted.push((version, service));
-            }
-            _ => expired.extend(
-                versions_beyond_limits(service, versions_max).map(|version| (version, &service.id)),
-            ),
-        }
+fn expired_versions<'a>(
+    catalog: &Catalog,
+    index: &'a AppIndex,
+    retention: Retention,
+) -> BTreeSet<(Version, &'a PathId)> {
+    let mut expired = BTreeSet::new();
+    for id in &index.expiring {
+        let versions = versions_beyond_limits(&catalog.services[id], retention);
+        expired.extend(versions.map(|version| (version, id)));
     }
-    deleted.sort_by_key(|(version, _)| *version);
+    let deleted: Vec<_> = index.deleted.iter().collect();
     let deletions = deleted.chunk_by(|a, b| a.0 == b.0).rev();
-    for (_, service) in deletions.skip(deleted_max).flatten() {
+    for (_, id) in deletions.skip(retention.deleted_max).flatten() {
         expired.extend(
-            service
+            catalog.services[id]
                 .history
                 .keys()
-                .map(|version| (*version, &service.id)),
+                .map(|version| (*version, id)),
         );
     }
     expired
 }
 
+/// Whether no deployment, instance or volume of an app is left.
+pub(super) fn has_only_versions(service: &Service) -> bool {
+    service.deployment.is_none() && service.instances.is_empty() && service.volumes.is_empty()
+}
+
 /// The versions of an app beyond the limits.
-fn versions_beyond_limits(service: &Service, versions_max: usize) -> impl Iterator<Item = Version> {
+pub(super) fn versions_beyond_limits(
+    service: &Service,
+    retention: Retention,
+) -> impl Iterator<Item = Version> {
     // The second newest version is a deployment's rollback target, and identifies the owner of a deleted app.
     let n_needed = if service.deployment.is_some() || service.definition().is_none() {
         2
@@ -107,6 +132,7 @@ fn versions_beyond_limits(service: &Service, versions_max: usize) -> impl Iterat
         .enumerate()
         .filter_map(move |(n, (version, revision))| {
             bytes += revision.definition().map_or(0, |it| it.bytes);
-            (n >= n_needed && (n >= versions_max || bytes > HISTORY_BYTES_MAX)).then_some(*version)
+            (n >= n_needed && (n >= retention.versions_max || bytes > HISTORY_BYTES_MAX))
+                .then_some(*version)
         })
 }

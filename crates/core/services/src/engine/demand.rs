@@ -118,6 +118,11 @@ impl<'a> DeploymentDirectives<'a> {
         orders
     }
 
+    /// The apps of which deployments kill instances.
+    pub(super) fn apps_with_kills(&self) -> impl Iterator<Item = &'a PathId> {
+        self.kills.keys().copied()
+    }
+
     pub(super) fn kills_in(&self, app: &PathId) -> bool {
         self.kills.contains_key(app)
     }

@@ -4,6 +4,7 @@
 //! catalog that contains them. If an outcome is unknown, the caller must first make sure that the call can no longer
 //! take effect. Any part of a round may be lost, and its parts may commit in any order.
 
+mod app_index;
 mod backoff;
 mod cleanup;
 mod demand;
@@ -20,7 +21,9 @@ use regency_types::{AgentId, ClusterTime, WallTime};
 use regency_workload::Call;
 use regency_workload::framework;
 
+use self::app_index::AppTracker;
 use self::backoff::Backoffs;
+use self::cleanup::Retention;
 use self::demand::DeploymentDirectives;
 pub use self::demand::{Demand, LaunchHold};
 use self::placement::Placement;
@@ -77,6 +80,7 @@ pub struct Engine {
     seed: u128,
     n_launches: u64,
     first_round: Option<ClusterTime>,
+    apps: AppTracker,
     backoffs: Backoffs,
     queue: BTreeMap<PathId, Demand>,
     /// The app that is being decided on, to know the culprit after a panic.
@@ -105,13 +109,27 @@ impl Engine {
             return Round::default();
         };
         self.first_round.get_or_insert(inputs.now);
-        self.backoffs.observe(catalog, framework, inputs.now);
+        // After a panic it is rebuilt.
+        let mut apps = std::mem::take(&mut self.apps);
+        let retention = Retention::new(catalog, inputs.versions_max);
+        let index = apps.follow(catalog, retention);
+        let orders = DeploymentDirectives::from_catalog(catalog);
+        let unsettled: BTreeSet<_> = index
+            .unsettled
+            .iter()
+            .chain(orders.apps_with_kills())
+            .collect();
+        let unsettled: Vec<_> = unsettled
+            .into_iter()
+            .filter_map(|id| Some(&**catalog.services.get(id)?))
+            .collect();
+        self.backoffs
+            .observe(catalog, &unsettled, framework, inputs.now);
         self.set_aside
             .retain(|id, version| catalog.definition(id).map(|it| it.version) == *version);
-        let orders = DeploymentDirectives::from_catalog(catalog);
         let before = std::mem::take(&mut self.queue);
         let (mut kills, mut obsolete) = (Vec::new(), Vec::new());
-        for service in catalog.services.values() {
+        for service in unsettled {
             if !self.set_aside.contains_key(&service.id) {
                 obsolete.extend(
                     service
@@ -123,7 +141,7 @@ impl Engine {
                 }
             }
         }
-        let mut calls = roles::calls(catalog, framework, &before, &self.queue, &obsolete);
+        let mut calls = roles::calls(index, framework, &before, &self.queue, &obsolete);
         // Offers to roles that are left end with that call.
         if !matches!(calls[..], [Call::SetRoles { .. }]) {
             let mut placement = Placement::new(inputs, framework);
@@ -132,10 +150,12 @@ impl Engine {
         }
         calls.extend(kills.into_iter().take(ROUND_MAX));
         calls.extend(acknowledgements(catalog));
+        let writes = cleanup::writes(inputs, index, retention);
+        self.apps = apps;
         let oldest = catalog.warming.get_min();
         Round {
             calls,
-            writes: cleanup::writes(inputs),
+            writes,
             needs_entry: oldest.is_some_and(|(since, _)| since.0 + WARM_UP_MS <= inputs.wall.0),
         }
     }

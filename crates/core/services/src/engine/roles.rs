@@ -7,13 +7,14 @@ use regency_state::model::Framework;
 use regency_workload::Call;
 
 use super::Demand;
+use super::app_index::AppIndex;
+use crate::PathId;
 use crate::volume::VolumeSet;
-use crate::{Catalog, PathId};
 
 /// The UPDATE_FRAMEWORK, REVIVE and SUPPRESS calls that are due. `before` is the queue of the last round. Destroying
 /// volumes needs offers, too.
 pub(super) fn calls(
-    catalog: &Catalog,
+    index: &AppIndex,
     framework: &Framework,
     before: &BTreeMap<PathId, Demand>,
     queue: &BTreeMap<PathId, Demand>,
@@ -23,12 +24,7 @@ pub(super) fn calls(
     let mut needy: BTreeSet<&String> = due().map(|it| &it.definition.app.role).collect();
     needy.extend(obsolete.iter().map(|set| &set.role));
     let mut roles = needy.clone();
-    roles.extend(
-        catalog
-            .services
-            .values()
-            .filter_map(|it| Some(&it.definition()?.app.role)),
-    );
+    roles.extend(index.roles.keys());
     // What was declined may fit a new demand, or fit the constraints now that other instances are placed.
     let is_news = |demand: &&Demand| {
         before.get(&demand.definition.app.id).is_none_or(|it| {

@@ -1,0 +1,99 @@
+//! The apps that a round must look at, so that it costs nothing for those that are as they should be.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::cleanup::{self, Retention};
+use crate::{Catalog, PathId, Service, Version};
+
+/// Sets of apps, kept up to date from the changes of the catalog.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct AppIndex {
+    /// Apps that lack instances, have others than they should, or have idle volumes.
+    pub(super) unsettled: BTreeSet<PathId>,
+    /// Apps with more versions than are kept.
+    pub(super) expiring: BTreeSet<PathId>,
+    /// Deleted apps of which only versions are left, by the version of their deletion.
+    pub(super) deleted: BTreeSet<(Version, PathId)>,
+    /// The number of apps in each role.
+    pub(super) roles: BTreeMap<String, usize>,
+}
+
+/// An [`AppIndex`] with the catalog that it describes.
+#[derive(Debug, Default)]
+pub(super) struct AppTracker {
+    index: AppIndex,
+    seen: Catalog,
+    retention: Retention,
+}
+
+impl AppTracker {
+    /// The index of `catalog`.
+    pub(super) fn follow(&mut self, catalog: &Catalog, retention: Retention) -> &AppIndex {
+        if retention != self.retention {
+            *self = Self {
+                retention,
+                ..Self::default()
+            };
+        }
+        let before = std::mem::replace(&mut self.seen, catalog.clone());
+        for id in catalog.apps_changed_since(&before) {
+            if let Some(service) = before.services.get(id) {
+                self.index.remove(service);
+            }
+            if let Some(service) = catalog.services.get(id) {
+                self.index.insert(service, retention);
+            }
+        }
+        debug_assert_eq!(
+            self.index,
+            AppIndex::from_services(catalog.services.values(), retention)
+        );
+        &self.index
+    }
+}
+
+impl AppIndex {
+    fn from_services<'a>(
+        services: impl Iterator<Item = &'a Arc<Service>>,
+        retention: Retention,
+    ) -> Self {
+        let mut index = Self::default();
+        services.for_each(|service| index.insert(service, retention));
+        index
+    }
+
+    fn insert(&mut self, service: &Service, retention: Retention) {
+        let id = || service.id.clone();
+        if !service.is_steady() || service.idle_volumes().next().is_some() {
+            self.unsettled.insert(id());
+        }
+        if let Some(version) = service
+            .deleted()
+            .filter(|_| cleanup::has_only_versions(service))
+        {
+            self.deleted.insert((version, id()));
+        } else if cleanup::versions_beyond_limits(service, retention)
+            .next()
+            .is_some()
+        {
+            self.expiring.insert(id());
+        }
+        if let Some(definition) = service.definition() {
+            *self.roles.entry(definition.app.role.clone()).or_default() += 1;
+        }
+    }
+
+    fn remove(&mut self, service: &Service) {
+        self.unsettled.remove(&service.id);
+        self.expiring.remove(&service.id);
+        if let Some(version) = service.deleted() {
+            self.deleted.remove(&(version, service.id.clone()));
+        }
+        if let Some(role) = service.definition().map(|it| &it.app.role)
+            && let Some(n_apps) = self.roles.remove(role).filter(|n| *n > 1)
+        {
+            self.roles.insert(role.clone(), n_apps - 1);
+        }
+    }
+}
