@@ -21,8 +21,9 @@ async fn status(address: &str) -> Option<Value> {
 async fn a_leader_in_doubt_holds_its_answers_and_keeps_its_streams() {
     let dir = tempfile::tempdir().expect("a directory");
     let ledger = Ledger::new(dir.path());
-    // In doubt after 4.2 s, for 8 s.
-    let mut cluster = Cluster::start(&["--agents=1", "--election-timeout-max=4s"]).await;
+    // In doubt after 3.2 s, for 6 s. It must begin within two ping intervals (4 s): an agent leaves a leader whose
+    // ping shows an older response of a majority (`PROOF_INTERVALS_MAX`).
+    let mut cluster = Cluster::start(&["--agents=1", "--election-timeout-max=3s"]).await;
     let mut scheduler = Scheduler::start("held", &cluster.masters()).await;
     let offer = scheduler.take_offer().await;
     let leader = cluster.agreed_leader().await;
