@@ -691,3 +691,51 @@ groups:
           description: >-
             Work that cannot be preempted uses it, or agents are missing. `regency pool list` shows who uses what.
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/guarantee-unmet.md'
+
+      - alert: RegencyScalingAtMaximum
+        expr: >-
+          max by (subject) (regency:problem:present{problem="scaling-at-maximum"})
+          unless on() regency:page:firing
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.subject }} needs more than its maximum'
+          description: >-
+            Its load or the waiting work needs more. Raise the maximum, or find the cause of the load.
+          runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/scaling-at-maximum.md'
+
+      - alert: RegencyLoadUnknown
+        expr: >-
+          max by (subject) (regency:problem:present{problem="load-unknown"})
+          unless on() regency:page:firing
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'the load of {{ $labels.subject }} is unknown'
+          description: >-
+            The app does not shrink, and may not grow. `regency status` gives the cause.
+          runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/load-unknown.md'
+
+      - alert: RegencyMachinesMissing
+        expr: >-
+          max by (subject) (regency:problem:present{problem="machines-missing"})
+          unless on() regency:page:firing
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: 'machines of {{ $labels.subject }} do not come as its template says'
+          description: >-
+            A machine got no agent in time, or a smaller one. `regency agents group list` gives the cause.
+          runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/machines-missing.md'
+
+      - alert: RegencyMachineProgramFails
+        expr: >-
+          max by (subject) (regency:problem:present{problem="machine-program-fails"})
+          unless on() regency:page:firing
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'the machine program of the {{ $labels.subject }} fails'
+          description: >-
+            Agent groups do not shrink, and may not grow. `regency agents group list` shows its error.
+          runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/machine-program-fails.md'

@@ -9,7 +9,7 @@ from .queries import AGENT, MASTER, UP, cluster, subjects
 
 CLUSTER_UID, FRAMEWORKS_UID, MASTER_UID = "regency-overview", "regency-frameworks", "regency-master"
 CONTAINERS_UID, JOBS_UID, SERVICES_UID = "regency-containers", "regency-jobs", "regency-services"
-POOLS_UID = "regency-pools"
+POOLS_UID, SCALING_UID = "regency-pools", "regency-scaling"
 
 PAGE, TICKET, NOTHING = 2, 1, 0
 COUNT = ("value",)
@@ -383,5 +383,14 @@ PROBLEMS = [
         "guarantee-unmet",
         where=SUBJECT,
         open=POOLS_UID,
+    ),
+    *(
+        Problem(TICKET, title, subjects(runbook), runbook, where=SUBJECT, open=SCALING_UID)
+        for title, runbook in [
+            ("Scaling is at its maximum", "scaling-at-maximum"),
+            ("Load of an app is unknown", "load-unknown"),
+            ("Machines do not come", "machines-missing"),
+            ("Machine program fails", "machine-program-fails"),
+        ]
     ),
 ]

@@ -17,6 +17,7 @@ use crate::jobs::{JobDriver, Jobs};
 use crate::leader::{Duty, Leader, LeaderWatch};
 use crate::metrics::cluster::StatsCache;
 use crate::query::{LocalState, MasterIdentity};
+use crate::scaling::{AutoscaleDriver, GroupDriver, Scaling};
 use crate::services::{EngineDriver, Services};
 
 /// Maximum time that a SUBSCRIBE is held while no leader is serving.
@@ -56,6 +57,7 @@ pub(crate) struct MasterComponents {
     pub(crate) agent_files: AgentFileLimits,
     pub(crate) services: Arc<Services>,
     pub(crate) jobs: Arc<Jobs>,
+    pub(crate) scaling: Arc<Scaling>,
     pub(crate) ui: UiFlags,
     /// For requests to other masters and to agents.
     pub(crate) http: Http,
@@ -131,7 +133,7 @@ impl MasterContext {
         leader.filter(|_| self.gate.has_session())
     }
 
-    /// The built-in frameworks, which run while this master leads.
+    /// The built-in frameworks and their scalers, which run while this master leads.
     pub(crate) fn framework_duties(&self) -> Vec<Duty> {
         let driver = EngineDriver {
             services: Arc::clone(&self.services),
@@ -144,9 +146,22 @@ impl MasterContext {
             services: Arc::clone(&self.services),
             ids: Arc::clone(&self.ids),
         };
+        let autoscaler = AutoscaleDriver {
+            scaling: Arc::clone(&self.scaling),
+            services: Arc::clone(&self.services),
+            http: self.http.clone(),
+        };
+        let groups = GroupDriver {
+            scaling: Arc::clone(&self.scaling),
+            services: Arc::clone(&self.services),
+            jobs: Arc::clone(&self.jobs),
+            ids: Arc::clone(&self.ids),
+        };
         vec![
             Duty::restarting("services", driver),
             Duty::restarting("jobs", jobs),
+            Duty::restarting("autoscaler", autoscaler),
+            Duty::restarting("agent groups", groups),
         ]
     }
 

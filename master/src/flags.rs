@@ -10,6 +10,7 @@ mod jobs;
 mod limits;
 mod offers;
 mod registry;
+mod scaling;
 mod security;
 mod services;
 mod timing;
@@ -36,6 +37,7 @@ pub use self::jobs::JobFlags;
 pub use self::limits::LimitFlags;
 pub use self::offers::{Allocator, OfferFlags};
 pub use self::registry::RegistryFlags;
+pub use self::scaling::ScalingFlags;
 pub use self::services::ServiceFlags;
 pub use self::timing::TimingFlags;
 pub use self::ui::{UiFlags, UiMode};
@@ -247,6 +249,10 @@ pub struct MasterFlags {
     /// Jobs and the Metronome API.
     #[command(flatten, next_help_heading = "Jobs")]
     pub jobs: JobFlags,
+
+    /// Autoscaling and agent groups.
+    #[command(flatten, next_help_heading = "Scaling")]
+    pub scaling: ScalingFlags,
 
     /// Web UI.
     #[command(flatten, next_help_heading = "Web pages")]

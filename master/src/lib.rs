@@ -10,6 +10,7 @@
 //! | [`api`], `rpc`, `zk_facade` | protocols: HTTP for clients, gRPC for agents, ZooKeeper for leader discovery |
 //! | `problems`, `event_log` | what operators read in the status and in the log |
 //! | `context` | the handles that request handlers share |
+//! | `scaling` | the leader's loops that scale apps and agent groups |
 //! | `services`, `jobs` | the built-in frameworks, which run Marathon apps and batch jobs |
 //! | `workload` | what those two share |
 //! | `scheduler` | scheduler calls, without HTTP |
@@ -36,6 +37,7 @@ mod problems;
 pub mod query;
 mod rpc;
 mod run;
+mod scaling;
 mod scheduler;
 mod services;
 mod stream_buffer;

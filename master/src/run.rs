@@ -53,6 +53,7 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
     let agent_port = *flags.agent_port.get_or_insert(own.agent);
     let raft_port = *flags.raft_port.get_or_insert(own.raft);
     let timing = flags.timing.timing()?;
+    let scaling = crate::scaling::Scaling::new(&flags)?;
     let hostname = text::non_blank(flags.hostname.as_deref()).unwrap_or(&own.host);
     let hostname = hostname.to_owned();
     let ip = advertised_ip::resolve(&flags, &own);
@@ -156,6 +157,7 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
         agent_files: flags.http.agent_files(),
         services: Services::new(&flags.services),
         jobs: Jobs::new(&flags, &consensus, &clock, &access),
+        scaling,
         ui: flags.ui.clone(),
         http: Http::new(&tls),
         tls: tls.clone(),
@@ -396,6 +398,9 @@ mod tests {
             "--tls-crl=/r",
             "--tls-require-client-cert",
             "--default-network-name=blue",
+            "--prometheus-url=http://localhost:9090",
+            "--prometheus-authorization-file=/p",
+            "--machine-program=/m",
         ]);
         for flag in Cli::command().get_arguments() {
             let name = flag.get_id().as_str();

@@ -6,12 +6,17 @@ import time
 
 from cluster import Cluster
 
+import autoscale
 import discovery
 import operations
 from scene import Scene
 
 # The client logs each server that does not answer.
 logging.getLogger('marathon').setLevel(logging.CRITICAL)
+
+if sys.argv[2:] == ['autoscale']:
+    autoscale.main(sys.argv[1])
+    sys.exit()
 
 # Agents on one machine offer the same ports, so apps that really listen get one agent.
 for flags, scenarios in [([], operations.SCENARIOS), (['--agents=1'], discovery.SCENARIOS)]:

@@ -14,7 +14,12 @@ use regency_client::Http;
 use regency_client::v1::TaskState;
 
 /// Gauges and counters that a healthy cluster does not emit, and why.
-const RARE: [(&str, &str); 8] = [
+const RARE: [(&str, &str); 10] = [
+    ("regency_master_autoscale_instances", "no app has autoscale"),
+    (
+        "regency_master_autoscale_instances_needed",
+        "no app has autoscale",
+    ),
     ("regency_master_problem", "nothing is wrong"),
     ("regency_raft_snapshot_bytes", "no snapshot is due"),
     ("regency_raft_snapshot_sending_ratio", "no snapshot is due"),
@@ -162,6 +167,15 @@ async fn masters_and_agents_emit_what_is_listed() {
     let created = operator
         .regency("pool", &["set", "measured", "--limit", "cpus:1"])
         .await;
+    assert!(created.status.success(), "{created:?}");
+    let group = [
+        "group",
+        "set",
+        "measured",
+        "--resources=cpus:1;mem:64",
+        "--max=1",
+    ];
+    let created = operator.regency("agents", &group).await;
     assert!(created.status.success(), "{created:?}");
     assert_all_emitted(&Catalogue::from_section("Masters"), &cluster.masters()).await;
     let agent = cluster.info(Member::Agent(1)).http.clone();

@@ -6,6 +6,7 @@
 //! | `/v2` and below, `/ping` | services, with the API of Marathon | `marathon` |
 //! | `/regency/jobs`, `/v1/jobs` and below | jobs, with our API and that of Metronome | `jobs` |
 //! | `/regency/pools`, `/regency/budgets` | pools and budgets | `jobs` |
+//! | `/regency/autoscale`, `/regency/agent-groups`, `/regency/drains` | scaling and gentle drains | `scaling` |
 //! | `/` | a list of routes; in a browser, the overview page | `index` |
 //! | `/regency/status` | this master's view of the cluster, for tools | `status` |
 //! | `/regency/members` and below | membership and other administration of masters | `admin` |
@@ -36,6 +37,7 @@ pub mod operator;
 mod problems;
 pub(crate) mod read_pool;
 mod responses;
+mod scaling;
 mod scheduler;
 mod status;
 mod streamed_body;
@@ -83,6 +85,7 @@ pub(crate) fn routes(cx: &MasterContext, events: Arc<EventHub>) -> ApiRoutes {
         .route(routes::PROBLEMS, get(problems::list))
         .merge(marathon::routes())
         .merge(jobs::routes())
+        .merge(scaling::routes())
         .method_not_allowed_fallback(responses::no_such_method)
         .with_state(cx.clone());
     let forwarder = Forwarder {

@@ -1,10 +1,12 @@
-//! The leader's duty that sends inverse offers for machines with scheduled maintenance, and marks empty draining agents
-//! as drained.
+//! The leader's duty that sends inverse offers and begins evacuations for scheduled maintenance, and marks empty
+//! draining agents as drained.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use regency_leader_core::maintenance::{drained_commands, inverse_offer_commands};
+use regency_leader_core::maintenance::{
+    drained_commands, evacuation_commands, inverse_offer_commands,
+};
 use regency_types::DurationMs;
 
 use super::Leader;
@@ -17,9 +19,8 @@ pub(crate) async fn run(leader: Arc<Leader>) {
     let mut period = tokio::time::interval(PERIOD);
     period.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let config = &leader.config;
-    let timeout = config
-        .offer_timeout
-        .map(|t| DurationMs(u64::try_from(t.as_millis()).unwrap_or(u64::MAX)));
+    let [timeout, lead] = [config.offer_timeout, config.maintenance_lead]
+        .map(|it| it.map(|t| DurationMs(u64::try_from(t.as_millis()).unwrap_or(u64::MAX))));
     let mut asked: Option<Instant> = None;
     loop {
         period.tick().await;
@@ -29,8 +30,16 @@ pub(crate) async fn run(leader: Arc<Leader>) {
         let applied = leader.state();
         let mut commands = drained_commands(&applied.state);
         let is_scheduled = applied.state.machines().next().is_some();
-        if is_scheduled && asked.is_none_or(|at| at.elapsed() >= config.allocation_interval) {
+        let is_due = asked.is_none_or(|at| at.elapsed() >= config.allocation_interval);
+        if is_due {
             asked = Some(Instant::now());
+            commands.extend(evacuation_commands(
+                &applied.state,
+                leader.clock.wall(),
+                lead,
+            ));
+        }
+        if is_scheduled && is_due {
             let streams = leader.streams.all().into_iter();
             let connected = streams.map(|stream| stream.framework.clone()).collect();
             let attached = leader.attachments.attached();

@@ -74,6 +74,8 @@ pub(crate) const OFFER_TIMEOUT: Duration = Duration::from_secs(30);
 pub(crate) struct LeaderConfig {
     pub(crate) allocation_interval: Duration,
     pub(crate) offer_timeout: Option<Duration>,
+    /// The time before its maintenance window at which an agent is evacuated, if it is.
+    pub(crate) maintenance_lead: Option<Duration>,
     pub(crate) allocator: Allocator,
     /// Maximum number of declines that determine the order of frameworks.
     pub(crate) remembered_declines_max: usize,
@@ -99,6 +101,8 @@ impl LeaderConfig {
         Self {
             allocation_interval: flags.allocation_interval,
             offer_timeout: flags.offer_timeout,
+            maintenance_lead: (!flags.scaling.no_maintenance_drain)
+                .then_some(flags.scaling.maintenance_drain_lead),
             allocator: flags.offers.allocator,
             remembered_declines_max: flags.offers.max_remembered_declines,
             options,
@@ -121,6 +125,7 @@ impl LeaderConfig {
         Self {
             allocation_interval: Duration::from_secs(1),
             offer_timeout: None,
+            maintenance_lead: None,
             allocator: Allocator::Fair,
             remembered_declines_max: 100,
             options: regency_allocator::Options::default(),

@@ -13,6 +13,7 @@ pub(crate) mod leadership;
 pub mod mesos;
 pub(crate) mod pools;
 pub(crate) mod problems;
+pub(crate) mod scaling;
 pub(crate) mod services;
 pub(crate) mod web;
 
@@ -132,6 +133,7 @@ pub const CATALOGUE: &[&[Metric]] = &[
     services::METRICS,
     jobs::METRICS,
     pools::METRICS,
+    scaling::METRICS,
     problems::METRICS,
     web::METRICS,
     leadership::METRICS,

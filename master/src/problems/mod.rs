@@ -2,7 +2,7 @@
 //!
 //! | file | job |
 //! |---|---|
-//! | `masters`, `agents`, `workloads`, `jobs`, `pools` | pure: from observations to problems |
+//! | `masters`, `agents`, `workloads`, `jobs`, `pools`, `scaling` | pure: from observations to problems |
 //! | `observe` | collects the observations at the leader, and reports those of this process |
 
 mod agents;
@@ -10,6 +10,7 @@ mod jobs;
 mod masters;
 mod observe;
 mod pools;
+mod scaling;
 #[cfg(test)]
 mod tests;
 mod workloads;
@@ -19,7 +20,9 @@ use std::time::Duration;
 
 use regency_api::pools::Pool;
 use regency_api::problems::{Problem, ProblemArea, Severity};
-use regency_services::{Catalog, Rights};
+use regency_api::scaling::GroupList;
+use regency_services::autoscaler::ScalingHold;
+use regency_services::{Catalog, PathId, Rights};
 use regency_state::State;
 use regency_stats::ClusterStats;
 use regency_types::{AgentId, ClusterTime};
@@ -75,6 +78,8 @@ struct Observations<'a> {
     set_aside: Vec<String>,
     jobs: JobObservations,
     pools: Vec<Pool>,
+    scaling_holds: Vec<(PathId, ScalingHold)>,
+    groups: &'a GroupList,
     /// The fullest buffer of a framework's stream, as a share of its limit.
     stream_buffer_used: f64,
     /// The reader's rights, which determine the visible apps.
@@ -90,6 +95,7 @@ fn list(seen: &Observations<'_>) -> Vec<Problem> {
     all.extend(workloads::service_problems(seen));
     all.extend(jobs::problems(&seen.jobs));
     all.extend(pools::problems(&seen.pools, seen.state));
+    all.extend(scaling::problems(seen));
     all.extend(workloads::framework_problems(seen));
     all.sort_by(|a, b| (a.severity, a.area, &a.runbook).cmp(&(b.severity, b.area, &b.runbook)));
     let kinds = all.chunk_by(|a, b| (a.area, &a.runbook) == (b.area, &b.runbook));

@@ -47,6 +47,12 @@ pub(crate) fn current(
     let round = cx.services.last_round.borrow().clone().unwrap_or_default();
     // A copy, because entries cannot be applied while the stats are locked.
     let figures = cx.figures.get().clone();
+    let scaling_holds = cx
+        .scaling
+        .autoscaler()
+        .apps()
+        .filter_map(|(id, it)| Some((id.clone(), it.hold.clone()?)))
+        .collect();
     list(&Observations {
         state: &applied.state,
         figures: &figures,
@@ -73,6 +79,8 @@ pub(crate) fn current(
         } else {
             Vec::new()
         },
+        scaling_holds,
+        groups: &cx.scaling.group_report().status,
         stream_buffer_used: leader.streams.unread_bytes_max() as f64
             / leader.config.stream_buffer_bytes_max as f64,
         rights,

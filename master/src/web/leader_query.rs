@@ -16,7 +16,7 @@ use super::page::{Page, percent_encoded};
 use super::page_context::PageContext;
 use super::tasks::TaskRow;
 use super::visitor::{ApiFailure, Visitor};
-use super::{WebState, overview, services};
+use super::{WebState, autoscale, overview, services};
 
 /// The rest of the page does not wait longer for a leader that is frozen.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -27,6 +27,8 @@ pub(super) enum LeaderQuery {
     Explain(ExplainQuery),
     /// The id of an app in `/v2/queue`.
     Queue(String),
+    /// The same, and the app's `/regency/autoscale`.
+    Autoscale(String),
     /// `/regency/problems`.
     Problems,
 }
@@ -51,6 +53,9 @@ pub(super) fn query_for_page(look: &PageContext, page: &Page) -> Option<LeaderQu
         Page::Overview => {
             let has_leader = look.standing.leader.is_some() || look.standing.cut_off_from.is_some();
             has_leader.then_some(LeaderQuery::Problems)
+        }
+        Page::Service(id) if services::is_autoscaled(look, id) => {
+            Some(LeaderQuery::Autoscale(id.clone()))
         }
         Page::Service(id) => services::may_wait(look, id).then(|| LeaderQuery::Queue(id.clone())),
         _ => None,
@@ -101,7 +106,18 @@ async fn fetch_and_render(
             let answer: ProblemReport = visitor.get(&pages.operator, routes::PROBLEMS).await?;
             overview::problems(&answer.problems)
         }
-        LeaderQuery::Queue(id) => {
+        LeaderQuery::Queue(id) | LeaderQuery::Autoscale(id) => {
+            let scaling = match question {
+                LeaderQuery::Autoscale(_) => Some(
+                    visitor
+                        .get(
+                            &pages.operator,
+                            &format!("{}/{}", routes::AUTOSCALE, percent_encoded(id)),
+                        )
+                        .await?,
+                ),
+                _ => None,
+            };
             let target = format!("/v2/queue?id={}", percent_encoded(id));
             let answer: Value = visitor.get(&pages.operator, &target).await?;
             let items = answer["queue"].as_array().into_iter().flatten();
@@ -110,6 +126,7 @@ async fn fetch_and_render(
                     @let reason = item["processedOffersSummary"]["reason"].as_str().unwrap_or_default();
                     p.note.warn { (item["count"]) " more to launch: " (paragraph(reason)) }
                 }
+                @if let Some(status) = &scaling { (autoscale::section(status)) }
             }
         }
     })

@@ -26,6 +26,7 @@
 mod action;
 mod agents;
 mod assets;
+mod autoscale;
 mod bars;
 mod column;
 mod failovers;

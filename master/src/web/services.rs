@@ -37,6 +37,11 @@ pub(super) fn may_wait(look: &PageContext, id: &str) -> bool {
         .is_some_and(|(service, it, _)| service.counts().up_to_date < it.app.instances as usize)
 }
 
+/// Whether the count of an app follows its load.
+pub(super) fn is_autoscaled(look: &PageContext, id: &str) -> bool {
+    find(look, id).is_some_and(|(_, it, _)| it.app.autoscale.is_some())
+}
+
 /// Renders the number of serving instances out of the target number.
 fn serving((service, definition, _): &AppRow<'_>) -> Markup {
     let (counts, wanted) = (service.counts(), definition.app.instances);

@@ -15,7 +15,7 @@ use axum::response::{IntoResponse, Response};
 use regency_agent_core::DurableState;
 use regency_auth::{Access, AccessDenied, Action, Caller, Realm};
 use regency_http::server::{PeerAddr, TLS_REQUIRED};
-use regency_tls::{Mode, Tls, Transport};
+use regency_tls::{Identity, Mode, Tls, Transport};
 
 use super::local_peer;
 use super::realms::RoutePolicy;
@@ -94,6 +94,10 @@ impl Guard {
                 return Ok(());
             }
             RoutePolicy::Endpoint(realm) => self.access.admit(head, realm).await?,
+            // The leader reads them to scale apps. It knows all tasks anyway.
+            RoutePolicy::Authorizable(_, "/monitor/statistics") if is_master(head) => {
+                Caller::default()
+            }
             RoutePolicy::Authorizable(realm, path) => {
                 let caller = self.access.admit(head, realm).await?;
                 caller.authorize(Action::GetEndpoints, Some(path))?;
@@ -164,6 +168,13 @@ impl Guard {
         let peer = head.extensions.get();
         peer.is_some_and(|PeerAddr(peer)| local_peer::is_local(peer.ip(), self.ip))
     }
+}
+
+fn is_master(head: &Parts) -> bool {
+    matches!(
+        head.extensions.get(),
+        Some(Transport::Tls(Some(Identity::Master(_))))
+    )
 }
 
 /// The reason that a request is rejected before routing.

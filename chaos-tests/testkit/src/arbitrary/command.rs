@@ -12,10 +12,10 @@ use regency_state::{
     OfferPlan, Operation, QuotaConfig, RaiseFeatureLevel, ReactivateAgent, RecordLeaderChange,
     RegisterAgent, RemoveQuota, RemoveSecrets, ReportStateHash, ReportedExecutor, ReportedUpdate,
     ReregisterAgent, RescindOffers, ResourceOperation, ResyncAgent, ResyncExecutors, ReviveOffers,
-    SetQuota, ShutdownExecutor, StartMaintenance, StopMaintenance, SubscribeFramework,
-    SuppressOffers, SuspectAgents, TakeInventory, TaskReport, TaskSpec, TeardownFramework,
-    Transaction, UpdateFramework, UpdateMaintenance, UpdatePool, UpdateQuota, UpdateWeights,
-    WriteDocuments,
+    SetEvacuation, SetQuota, ShutdownExecutor, StartMaintenance, StopMaintenance,
+    SubscribeFramework, SuppressOffers, SuspectAgents, TakeInventory, TaskReport, TaskSpec,
+    TeardownFramework, Transaction, UpdateFramework, UpdateMaintenance, UpdatePool, UpdateQuota,
+    UpdateWeights, WriteDocuments,
 };
 use regency_types::{AgentEpoch, BootId, ClusterId, NodeId, OfferId, StreamId, Term};
 
@@ -31,7 +31,7 @@ use super::{
 use crate::Rng;
 
 /// The number of kinds of command.
-pub const N_COMMANDS: usize = 55;
+pub const N_COMMANDS: usize = 56;
 
 /// The index of a command's kind, from 0; [`command`] generates one for each index.
 #[must_use]
@@ -92,6 +92,7 @@ pub const fn kind_index(command: &Command) -> usize {
         Command::Transaction(_) => 52,
         Command::UpdatePool(_) => 53,
         Command::Batch(_) => 54,
+        Command::SetEvacuation(_) => 55,
     }
 }
 
@@ -221,14 +222,18 @@ pub fn command(rng: &mut Rng, place: usize) -> Command {
         54 => Command::Batch(Batch {
             commands: rng.several(5, batched_command),
         }),
+        55 => Command::SetEvacuation(SetEvacuation {
+            agent: agent_id(rng),
+            evacuation: super::evacuation(rng),
+        }),
         _ => panic!("there are {N_COMMANDS} kinds of command, none at {place}"),
     }
 }
 
 fn batched_command(rng: &mut Rng) -> BatchedCommand {
     loop {
-        // Batches are last, and hold none of their kind.
-        let place = rng.index(N_COMMANDS - 1);
+        // Batches hold only kinds that are older than they are.
+        let place = rng.index(kind_index(&Command::Batch(Batch::default())));
         if let Ok(command) = command(rng, place).try_into() {
             return command;
         }

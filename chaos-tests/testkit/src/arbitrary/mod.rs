@@ -101,3 +101,11 @@ fn generation(rng: &mut Rng) -> Generation {
 fn uuid(rng: &mut Rng) -> UpdateUuid {
     UpdateUuid(rng.wide_number())
 }
+
+/// Any reason for an evacuation, or none.
+pub(crate) fn evacuation(rng: &mut Rng) -> Option<regency_state::model::Evacuation> {
+    use regency_state::model::Evacuation::{Decommission, Drain, Maintenance, ScaleIn};
+    [Drain, Decommission, ScaleIn, Maintenance]
+        .get(rng.index(6))
+        .copied()
+}

@@ -369,6 +369,7 @@ fn agent(rng: &mut Rng) -> Agent {
         suspect_since: rng.maybe(time),
         inventory_due: rng.chance(20),
         deactivated: rng.chance(50),
+        evacuation: super::evacuation(rng),
         drain: rng.maybe(drain),
         answers: rng
             .several(3, |rng| (framework_id(rng), inverse_answer(rng)))

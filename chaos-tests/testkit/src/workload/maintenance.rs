@@ -18,7 +18,7 @@ impl Workload {
         if self.rng.chance(3) {
             agent = AgentId::new("elsewhere").expect("a word is a valid id");
         }
-        Some(match self.rng.below(20) {
+        Some(match self.rng.below(23) {
             0..=3 => Command::UpdateMaintenance(UpdateMaintenance {
                 windows: self.windows(state),
             }),
@@ -40,6 +40,10 @@ impl Workload {
                 let agent = self.rng.pick(&out).cloned().unwrap_or(agent);
                 Command::ReactivateAgent(ReactivateAgent { agent })
             }
+            20..=22 => Command::SetEvacuation(regency_state::SetEvacuation {
+                agent,
+                evacuation: crate::arbitrary::evacuation(&mut self.rng),
+            }),
             _ => Command::MarkAgentGone(MarkAgentGone { agent }),
         })
     }
@@ -111,9 +115,9 @@ impl Workload {
     /// The leader takes a draining agent for empty, mostly one that is.
     pub(super) fn leader_finds_empty(&mut self, state: &State) -> Option<Command> {
         let wrong = self.rng.chance(10);
-        let drained = state
-            .agents()
-            .filter(|a| a.is_draining() && (wrong || state.is_empty_of_work(a)));
+        let drained = state.agents().filter(|a| {
+            (a.is_draining() || a.evacuation.is_some()) && (wrong || state.is_empty_of_work(a))
+        });
         let drained: Vec<AgentId> = drained.map(|a| a.id.clone()).collect();
         let agent = self.rng.pick(&drained)?.clone();
         Some(Command::AgentDrained(AgentDrained { agent }))

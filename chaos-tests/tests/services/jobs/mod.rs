@@ -2,11 +2,13 @@
 
 mod access;
 mod cli;
+mod groups;
 mod limits;
 mod outages;
 mod pools;
 
 use regency_chaos_tests::cluster::Cluster;
+use regency_chaos_tests::operator::{Operator, text};
 use regency_chaos_tests::wait::until;
 use serde_json::{Value, json};
 
@@ -17,6 +19,17 @@ async fn one_master(flags: &[&str]) -> (Cluster, Client) {
         Cluster::start(&[&["--masters=1", "--timing=wan", "--agents=1"], flags].concat()).await;
     let client = Client::new(&cluster.masters()[0]);
     (cluster, client)
+}
+
+/// Runs a command line, checks its exit status, and returns all its output.
+pub(crate) async fn regency(cluster: &Cluster, line: &str, status: i32) -> String {
+    let words: Vec<&str> = line.split(' ').collect();
+    let output = Operator::for_masters(cluster.masters())
+        .regency(words[0], &words[1..])
+        .await;
+    let all = text(&output.stdout) + &text(&output.stderr);
+    assert_eq!(output.status.code(), Some(status), "{line}: {all}");
+    all
 }
 
 /// A small job with these fields in its `run`.

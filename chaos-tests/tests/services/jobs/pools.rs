@@ -3,26 +3,14 @@
 use std::collections::BTreeSet;
 
 use regency_chaos_tests::cluster::Cluster;
-use regency_chaos_tests::operator::{Operator, text};
 use regency_chaos_tests::scheduler::Scheduler;
 use regency_chaos_tests::wait::{until, until_true};
 use serde_json::{Value, json};
 
 use super::cli::assert_contains;
-use super::{job, one_master};
+use super::{job, one_master, regency};
 use crate::access::cluster_with_acls;
 use crate::client::Client;
-
-/// Runs a command line, checks its exit status, and returns all its output.
-async fn regency(cluster: &Cluster, line: &str, status: i32) -> String {
-    let words: Vec<&str> = line.split(' ').collect();
-    let output = Operator::for_masters(cluster.masters())
-        .regency(words[0], &words[1..])
-        .await;
-    let all = text(&output.stdout) + &text(&output.stderr);
-    assert_eq!(output.status.code(), Some(status), "{line}: {all}");
-    all
-}
 
 impl Client {
     /// Creates or changes a pool.

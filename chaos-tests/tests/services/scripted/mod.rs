@@ -1,8 +1,10 @@
 //! The fixture of the scripted service tests: the real state and service engine, with agents and an allocator that the
 //! test controls.
 
+mod autoscale;
 mod bad_versions;
 mod deployments;
+mod evacuation;
 mod jobs;
 mod placement;
 mod random;

@@ -16,8 +16,10 @@ pub mod operation {
     pub const AUDIT: &str = "audit";
     /// Kill a task of any framework.
     pub const KILL_TASKS: &str = "kill_tasks";
+    /// Change agent groups, which start and destroy machines.
+    pub const AGENT_GROUPS: &str = "agent_groups";
 
-    pub(crate) const ALL: [&str; 4] = [MEMBERS, SNAPSHOTS, AUDIT, KILL_TASKS];
+    pub(crate) const ALL: [&str; 5] = [MEMBERS, SNAPSHOTS, AUDIT, KILL_TASKS, AGENT_GROUPS];
 }
 
 /// The paths that `get_endpoints` applies to.

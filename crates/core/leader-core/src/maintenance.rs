@@ -1,10 +1,13 @@
-//! The leader's maintenance duties: inverse offers for agents with scheduled unavailability, and completion of
-//! draining. Both are derived from the state each time, so a new leader continues where the last one stopped.
+//! The leader's maintenance duties: inverse offers and evacuations for scheduled unavailability, and completion of
+//! draining. All are derived from the state each time, so a new leader continues where the last one stopped.
 
 use std::collections::BTreeSet;
 
-use regency_state::{AgentDrained, Command, IssueInverseOffers, State};
-use regency_types::{AgentId, ClusterTime, DurationMs, FrameworkId};
+use regency_state::model::{Agent, Evacuation, Unavailability};
+use regency_state::{
+    AgentDrained, Command, FEATURE_LEVEL_AUTOSCALING, IssueInverseOffers, SetEvacuation, State,
+};
+use regency_types::{AgentId, ClusterTime, DurationMs, FrameworkId, WallTime};
 
 /// Most inverse offers in one log entry.
 const PLANS_MAX: usize = 1000;
@@ -12,7 +15,9 @@ const PLANS_MAX: usize = 1000;
 /// The commands that mark draining agents as drained once nothing runs on them.
 #[must_use]
 pub fn drained_commands(state: &State) -> Vec<Command> {
-    let draining = state.agents().filter(|agent| agent.is_draining());
+    let draining = state
+        .agents()
+        .filter(|agent| agent.is_draining() || agent.evacuation == Some(Evacuation::Decommission));
     let empty = draining.filter(|agent| agent.is_registered() && state.is_empty_of_work(agent));
     empty
         .map(|agent| {
@@ -20,6 +25,45 @@ pub fn drained_commands(state: &State) -> Vec<Command> {
                 agent: agent.id.clone(),
             })
         })
+        .collect()
+}
+
+/// The commands that begin an agent's evacuation `lead` before its maintenance window, and end it with the window.
+/// Without a `lead` there are no such evacuations.
+#[must_use]
+pub fn evacuation_commands(
+    state: &State,
+    wall: WallTime,
+    lead: Option<DurationMs>,
+) -> Vec<Command> {
+    // Only services and jobs act on an evacuation, and both have documents.
+    if state.feature_level() < FEATURE_LEVEL_AUTOSCALING || state.n_documents() == 0 {
+        return Vec::new();
+    }
+    let ns = |ms: u64| i128::from(ms) * 1_000_000;
+    let is_near = |window: Unavailability| {
+        let since_start = ns(wall.0) - i128::from(window.start_ns);
+        lead.is_some_and(|lead| since_start >= -ns(lead.0))
+            && window.duration_ns.is_none_or(|it| since_start < it.into())
+    };
+    let change = |agent: &Agent| {
+        let evacuation = match (
+            agent.evacuation,
+            state.unavailability_of(&agent.spec).is_some_and(is_near),
+        ) {
+            (None, true) if agent.drain.is_none() => Some(Evacuation::Maintenance),
+            (Some(Evacuation::Maintenance), false) => None,
+            _ => return None,
+        };
+        Some(Command::SetEvacuation(SetEvacuation {
+            agent: agent.id.clone(),
+            evacuation,
+        }))
+    };
+    state
+        .agents()
+        .filter(|it| it.is_registered())
+        .filter_map(|it| change(it))
         .collect()
 }
 

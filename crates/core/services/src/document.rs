@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `services/head` | the newest version of anything; each request rewrites it, which puts them in one order |
 //! | `services/app/ID@VERSION` | a definition, or null for a deletion; the newest one counts |
+//! | `services/count/ID` | the count of an app with `autoscale`, and its last changes |
 //! | `services/group/ID` | the dependencies of a group |
 //! | `services/deployment/ID` | a deployment, until a minute after its end |
 
@@ -20,6 +21,7 @@ use crate::{PathId, Version};
 pub(crate) enum Key {
     Head,
     App(PathId, Version),
+    Count(PathId),
     Group(PathId),
     Deployment(String),
 }
@@ -34,6 +36,7 @@ impl Key {
                 let (id, version) = rest.split_once('@')?;
                 Self::App(PathId::new(id).ok()?, version.parse().ok()?)
             }
+            ("count", id) => Self::Count(PathId::new(id).ok()?),
             ("group", id) => Self::Group(PathId::new(id).ok()?),
             ("deployment", id) => Self::Deployment(id.to_owned()),
             _ => return None,
@@ -61,6 +64,7 @@ impl fmt::Display for Key {
         match self {
             Self::Head => write!(f, "services/head"),
             Self::App(id, version) => write!(f, "services/app{id}@{version}"),
+            Self::Count(id) => write!(f, "services/count{id}"),
             Self::Group(id) => write!(f, "services/group{id}"),
             Self::Deployment(id) => write!(f, "services/deployment/{id}"),
         }

@@ -6,12 +6,12 @@ use regency_resources::{Milli, ResourceKey, Resources};
 use regency_state::model::Agent;
 use regency_wire::abilities;
 use regency_workload::constraint::Host;
-use regency_workload::fit::{Mismatch, Requirements, TaskDemand};
+use regency_workload::fit::{Mismatch, PendingTasks, Requirements, TaskDemand};
 
 use crate::app::App;
 use crate::engine::Demand;
 use crate::volume::VolumeSet;
-use crate::{Catalog, task_info};
+use crate::{AcceptedRoles, Catalog, Definition, Instance, task_info};
 
 /// The resources, ports and volumes that an instance would get.
 #[derive(Debug)]
@@ -42,7 +42,27 @@ pub(crate) struct AppRequirements<'a> {
 impl<'a> AppRequirements<'a> {
     /// `region` is that of the masters.
     pub(crate) fn new(catalog: &'a Catalog, demand: &'a Demand, region: Option<&'a str>) -> Self {
-        let definition = &demand.definition;
+        Self {
+            idle_volumes: demand.idle_volumes.clone(),
+            n_new_volumes: demand.n_new_volumes,
+            ..Self::beside(
+                catalog,
+                &demand.definition,
+                demand.default_roles,
+                region,
+                |_| true,
+            )
+        }
+    }
+
+    /// The requirements without volumes to choose from, beside those instances that stay.
+    pub(crate) fn beside(
+        catalog: &'a Catalog,
+        definition: &'a Definition,
+        default_roles: AcceptedRoles,
+        region: Option<&'a str>,
+        stays: impl Fn(&Instance) -> bool,
+    ) -> Self {
         let app = &definition.app;
         // A demand whose constraints do not compile is held.
         let constraints = definition.constraints().unwrap_or_default();
@@ -58,6 +78,7 @@ impl<'a> AppRequirements<'a> {
             // Instances of other configurations do not count, or `hostname:UNIQUE` would stop an upgrade.
             let all = service.flat_map(|it| it.instances.values());
             all.filter(|it| it.is_present() && it.marks.config == definition.config)
+                .filter(|it| !it.is_displaced && stays(it))
                 .map(|it| &*it.host)
                 .collect()
         };
@@ -65,7 +86,7 @@ impl<'a> AppRequirements<'a> {
             role: &app.role,
             amounts: [app.cpus, app.mem, app.disk, app.gpus.into()],
             accepted_roles: &app.accepted_resource_roles,
-            default_roles: demand.default_roles,
+            default_roles,
             constraints,
             abilities: abilities::needed_by_task(&task_info::sample(app)),
             count: app.instances as usize,
@@ -73,8 +94,27 @@ impl<'a> AppRequirements<'a> {
         Self {
             app,
             task: Requirements::new(task, placed.into_iter(), region),
-            idle_volumes: demand.idle_volumes.clone(),
-            n_new_volumes: demand.n_new_volumes,
+            idle_volumes: Vec::new(),
+            n_new_volumes: 0,
+        }
+    }
+
+    /// Up to `count` instances for a trial placement; none that return to their volumes.
+    pub(crate) fn into_pending(mut self, count: usize) -> PendingTasks<'a> {
+        let volumes_size = self.volumes_size();
+        let [_, _, disk, _] = &mut self.task.demand.amounts;
+        *disk += volumes_size.to_f64();
+        PendingTasks {
+            owner: format!("app {}", self.app.id),
+            ports: self.app.ports().iter().map(|port| port.host).collect(),
+            count: if self.app.is_resident() {
+                count.min(self.n_new_volumes)
+            } else {
+                count
+            },
+            choices: vec![self.task],
+            gang_size: 1,
+            borrows: false,
         }
     }
 

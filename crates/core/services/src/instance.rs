@@ -35,6 +35,8 @@ pub struct Instance {
     pub(crate) reported: WallTime,
     /// Whether the instance has checks, or has run for [`WARM_UP_MS`]; the catalog records the latter.
     pub(crate) is_warm: bool,
+    /// Whether its agent is evacuated; the catalog records it.
+    pub(crate) is_displaced: bool,
 }
 
 impl Instance {
@@ -76,6 +78,7 @@ impl Instance {
             reported_state,
             reported: WallTime((status.timestamp.unwrap_or(0.0) * 1000.0) as u64),
             is_warm: marks.has_checks(),
+            is_displaced: false,
             marks,
             host,
         }

@@ -5,6 +5,7 @@
 //! | [`Catalog`] | the replicated state | apps with their instances, groups, deployments |
 //! | [`request`] | a catalog and a client's request | one write of documents |
 //! | [`engine`] | a catalog, the attached agents and the time | scheduler calls and writes of documents |
+//! | [`autoscaler`] | a catalog and samples of load | writes of the counts of apps |
 //! | [`view`] | a catalog | the JSON of `/v2` |
 //! | [`events`] | two catalogs | the events of `/v2/events` |
 //!
@@ -13,10 +14,12 @@
 //! This crate knows no clock, no randomness and no socket.
 
 pub mod app;
+pub mod autoscaler;
 mod catalog;
 mod deployment;
 mod document;
 pub mod engine;
+pub mod evacuation;
 pub mod events;
 mod failures;
 mod fit;

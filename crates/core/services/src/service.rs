@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 
 use imbl::OrdMap;
+use regency_api::scaling::ScalingDecision;
 use regency_types::{TaskId, TaskState, WallTime};
 use regency_workload::constraint::Constraint;
 use serde::{Deserialize, Serialize};
@@ -67,6 +68,16 @@ impl Revision {
     }
 }
 
+/// The count that the autoscaler has chosen for an app.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct ScaledCount {
+    /// The version whose `instances` it overrides. A later version has taken the count over.
+    pub(crate) version: Version,
+    pub(crate) count: u32,
+    /// The oldest first.
+    pub(crate) decisions: Vec<ScalingDecision>,
+}
+
 /// The numbers of an app's instances by condition.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Counts {
@@ -84,6 +95,8 @@ pub struct Counts {
     pub up_to_date: usize,
     /// Not ended, on agents that are not unreachable.
     pub present: usize,
+    /// Active on agents that are evacuated.
+    pub displaced: usize,
 }
 
 impl Counts {
@@ -104,6 +117,7 @@ impl Counts {
             counts.serving += usize::from(it.is_serving());
             counts.up_to_date += usize::from(it.is_serving() && Some(it.marks.config) == config);
             counts.present += usize::from(it.is_present());
+            counts.displaced += usize::from(it.is_displaced && it.is_active());
         }
         counts
     }
@@ -160,6 +174,9 @@ pub struct Service {
     pub last_failure: Option<Arc<Instance>>,
     pub(crate) failures: Failures,
     pub(crate) history: OrdMap<Version, Revision>,
+    pub(crate) scaled_count: Option<Arc<ScaledCount>>,
+    /// The newest version with that count, if it is overridden.
+    pub(crate) scaled: Option<Arc<Definition>>,
     /// With those whose end is not acknowledged.
     pub(crate) instances: OrdMap<TaskId, Arc<Instance>>,
     /// By role and instance. Who may reserve for another role cannot displace them by copying their labels.
@@ -176,6 +193,8 @@ impl Service {
             last_failure: None,
             failures: Failures::default(),
             history: OrdMap::new(),
+            scaled_count: None,
+            scaled: None,
             instances: OrdMap::new(),
             volumes: OrdMap::new(),
             volume_use: VolumeUse::default(),
@@ -183,10 +202,24 @@ impl Service {
         }
     }
 
-    /// The newest version; `None` if the app is deleted.
+    /// The newest version, with the autoscaler's count as its `instances`; `None` if the app is deleted.
     #[must_use]
     pub fn definition(&self) -> Option<&Arc<Definition>> {
-        self.history.get_max()?.1.definition()
+        self.scaled
+            .as_ref()
+            .or_else(|| self.history.get_max()?.1.definition())
+    }
+
+    /// To be called after each change of its history or its scaled count.
+    pub(crate) fn apply_scaled_count(&mut self) {
+        let both = self.versions().next().zip(self.scaled_count.as_ref());
+        self.scaled = both
+            .filter(|(newest, it)| newest.version == it.version)
+            .map(|(newest, it)| {
+                let mut scaled = Definition::clone(newest);
+                scaled.app.instances = it.count;
+                Arc::new(scaled)
+            });
     }
 
     /// The versions that are kept since the app was created, the newest first.
@@ -243,7 +276,7 @@ impl Service {
     /// last that differs.
     #[must_use]
     pub fn rollback_version(&self) -> Option<Version> {
-        let newest = self.definition()?;
+        let newest = self.versions().next()?;
         let serving: BTreeSet<_> = self
             .instances()
             .filter(|it| it.is_serving())
@@ -309,7 +342,9 @@ impl Service {
     /// Whether it has the instances that it should have, and no others.
     pub(crate) fn is_steady(&self) -> bool {
         let wanted = self.definition().map_or(0, |it| it.app.instances as usize);
-        self.instances.len() == wanted && self.counts().up_to_date == wanted
+        self.instances.len() == wanted
+            && self.counts().up_to_date == wanted
+            && self.counts().displaced == 0
     }
 
     pub(crate) fn volumes_of(&self, task: &TaskId) -> Option<&Arc<VolumeSet>> {

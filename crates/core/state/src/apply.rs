@@ -79,6 +79,7 @@ impl State {
             Command::AnswerInverseOffers(c) => inverse_offer::answer(self, c),
             Command::DrainAgent(c) => drain::drain(self, c),
             Command::AgentDrained(c) => drain::mark_drained(self, c),
+            Command::SetEvacuation(c) => drain::set_evacuation(self, c),
             Command::DeactivateAgent(c) => drain::deactivate(self, c),
             Command::ReactivateAgent(c) => drain::reactivate(self, c),
             Command::MarkAgentGone(c) => drain::mark_gone(self, c),

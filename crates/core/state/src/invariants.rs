@@ -402,6 +402,14 @@ impl State {
                 "I14 an agent that is drained is out of use",
                 what,
             )?;
+            check(
+                agent.evacuation.is_none_or(|it| {
+                    agent.drain.is_none()
+                        && (agent.deactivated || it == crate::model::Evacuation::Maintenance)
+                }),
+                "I14 an agent that is evacuated is not drained, and in use only before maintenance",
+                what,
+            )?;
             let drained = agent
                 .drain
                 .is_some_and(|drain| drain.progress == DrainProgress::Drained);

@@ -16,13 +16,16 @@
 //! | 8 | [`Command::Transaction`] |
 //! | 9 | [`Command::UpdatePool`]; claims in [`Command::Transaction`] |
 //! | 10 | [`Command::Batch`]; the [`crate::bounds`] that follow the size of the cluster |
+//! | 11 | [`Command::SetEvacuation`]; in documents, apps with `autoscale` and agent groups |
 
 use crate::command::{Command, LaunchSpec, Operation};
 use crate::model::AgentSpec;
 
 /// The highest level that this program supports.
-pub const FEATURE_LEVEL: u32 = 10;
+pub const FEATURE_LEVEL: u32 = 11;
 
+/// The level from which on agents can be evacuated, and apps and agent groups follow their load.
+pub const FEATURE_LEVEL_AUTOSCALING: u32 = 11;
 /// The level from which on commands can share an entry, and bounds grow with the cluster.
 pub const FEATURE_LEVEL_SCALE: u32 = 10;
 /// The level from which on the state has pool policies and claims, and jobs may use them.
@@ -66,6 +69,7 @@ impl Command {
             | Self::ChangeCluster(_)
             // Proposed when all members support the level it names, and thus know it.
             | Self::RaiseFeatureLevel(_) => FEATURE_LEVEL_FIRST,
+            Self::SetEvacuation(_) => FEATURE_LEVEL_AUTOSCALING,
             Self::RegisterAgent(c) => agent_spec_level(&c.spec),
             Self::ReregisterAgent(c) => agent_spec_level(&c.spec),
             Self::SubscribeFramework(c) => {

@@ -22,6 +22,9 @@ const PATTERN_BYTES_MAX: usize = 1024 * 1024;
 /// Steps of a pattern with look-around or back references on one value; beyond them the agent is not admitted.
 const BACKTRACKS_MAX: usize = 10_000;
 
+/// The attribute that names the group of an agent.
+pub const GROUP_ATTRIBUTE: &str = "regency_group";
+
 /// The properties of an agent that constraints can select.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Host {
@@ -35,7 +38,9 @@ pub struct Host {
 }
 
 impl Host {
-    fn from_agent(agent: &Agent) -> Self {
+    /// Reads the description of an agent.
+    #[must_use]
+    pub fn from_agent(agent: &Agent) -> Self {
         // Both were checked when the agent registered.
         let info = AgentInfo::decode(agent.spec.info.clone()).unwrap_or_default();
         let attributes = attributes_from_wire(&info.attributes).unwrap_or_default();
@@ -52,7 +57,15 @@ impl Host {
         }
     }
 
-    fn value(&self, field: &str) -> Option<&str> {
+    /// The agent group that it says it belongs to.
+    #[must_use]
+    pub fn group(&self) -> Option<&str> {
+        self.value(GROUP_ATTRIBUTE)
+    }
+
+    /// The value of an attribute, or of another field of constraints.
+    #[must_use]
+    pub fn value(&self, field: &str) -> Option<&str> {
         match field {
             "hostname" | "@hostname" => Some(&self.name),
             "@region" => self.region.as_deref(),
@@ -122,6 +135,12 @@ pub struct Constraint {
 }
 
 impl Constraint {
+    /// Whether its operator is GROUP_BY.
+    #[must_use]
+    pub fn is_group_by(&self) -> bool {
+        matches!(self.operator, Operator::GroupBy(_))
+    }
+
     /// Parses a constraint.
     ///
     /// # Errors
@@ -223,7 +242,7 @@ fn compile_anchored(pattern: &str) -> Result<Regex, String> {
 }
 
 /// The constraints of an app or job, each with the number of tasks at each value of its field.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct ConstraintCounts<'a>(Vec<(&'a Constraint, BTreeMap<&'a str, usize>)>);
 
 impl<'a> ConstraintCounts<'a> {

@@ -61,6 +61,19 @@ impl Error {
         Self::NotFound(format!("{kind} '{id}' does not exist"))
     }
 
+    /// Checks that a cluster of the feature level `level` has a feature.
+    ///
+    /// # Errors
+    /// If its level is below `needed`.
+    pub fn require_level(feature: &str, needed: u32, level: u32) -> Result<(), Self> {
+        if level >= needed {
+            return Ok(());
+        }
+        Err(Self::Conflict(format!(
+            "{feature} needs feature level {needed}, and the cluster has {level}; upgrade all masters, and remove --feature-level-max"
+        )))
+    }
+
     /// Prefixes the error's field paths with `path`, the location of the object in the body.
     #[must_use]
     pub fn below(mut self, path: &str) -> Self {

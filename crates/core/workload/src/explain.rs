@@ -40,6 +40,9 @@ pub fn nearest_miss(
             "its persistent volumes are still held by a task that is being killed or is unreachable"
                 .to_owned()
         }
+        Mismatch::Evacuation => {
+            "all active agents are being emptied for their maintenance windows".to_owned()
+        }
         Mismatch::Role => format!(
             "no agent has resources that the role '{}' and acceptedResourceRoles allow",
             demand.role

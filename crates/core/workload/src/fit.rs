@@ -29,6 +29,8 @@ pub enum AcceptedRoles {
 pub enum Mismatch {
     /// The volumes of the task are elsewhere.
     Volumes,
+    /// It is being emptied.
+    Evacuation,
     /// It has no resources of an accepted role.
     Role,
     /// The agent is in a different region from the masters, and no constraint requests that.
@@ -48,7 +50,7 @@ impl Mismatch {
     #[must_use]
     pub fn stage(&self) -> usize {
         match self {
-            Self::Volumes => 0,
+            Self::Volumes | Self::Evacuation => 0,
             Self::Role => 1,
             Self::Region | Self::Constraint(_) | Self::Ability(_) => 2,
             Self::Scalar(index, _) => 3 + index,
@@ -58,7 +60,7 @@ impl Mismatch {
 }
 
 /// The needs of the tasks of one app or job.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct TaskDemand<'a> {
     /// The role that their resources are allocated to.
     pub role: &'a str,
@@ -77,12 +79,29 @@ pub struct TaskDemand<'a> {
 }
 
 /// A demand, with the tasks that are placed so far.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Requirements<'a> {
     /// The demand.
     pub demand: TaskDemand<'a>,
     spread: ConstraintCounts<'a>,
     region: Option<&'a str>,
+}
+
+/// Tasks of one shape that need room, for a trial placement.
+#[derive(Debug, Clone)]
+pub struct PendingTasks<'a> {
+    /// Their app or job, such as `job train`.
+    pub owner: String,
+    /// Their requirements in each role that they may run in.
+    pub choices: Vec<Requirements<'a>>,
+    /// The ports of each, as for [`Requirements::take_ports`].
+    pub ports: Vec<Option<u16>>,
+    /// Their number.
+    pub count: usize,
+    /// So many start together or not at all; 1 unless they are gangs.
+    pub gang_size: usize,
+    /// Whether they may use the guarantees that other pools lend.
+    pub borrows: bool,
 }
 
 impl<'a> Requirements<'a> {
@@ -118,6 +137,9 @@ impl<'a> Requirements<'a> {
     /// # Errors
     /// The first of them that excludes the agent.
     pub fn admits(&self, agent: &Agent, host: &Host) -> Result<(), Mismatch> {
+        if agent.evacuation.is_some() {
+            return Err(Mismatch::Evacuation);
+        }
         if !agent.total.iter().any(|(key, _)| self.accepts(key)) {
             return Err(Mismatch::Role);
         }

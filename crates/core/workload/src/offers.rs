@@ -30,6 +30,12 @@ impl MergedOffer<'_> {
         self.agent.tasks.len() + self.accept.tasks.len()
     }
 
+    /// Whether the agent belongs to a group and has no tasks, so that it is spare or could be given back.
+    #[must_use]
+    pub fn is_spare(&self) -> bool {
+        self.n_tasks() == 0 && self.host.group().is_some()
+    }
+
     /// Whether the agent has GPUs. Tasks that need none go there only if they fit nowhere else.
     #[must_use]
     pub fn has_gpus(&self) -> bool {

@@ -23,6 +23,7 @@ pub mod members;
 pub mod pools;
 pub mod problems;
 pub mod routes;
+pub mod scaling;
 pub mod snapshot;
 pub mod status;
 pub mod targets;

@@ -36,6 +36,15 @@ pub const POOLS: &str = "/regency/pools";
 /// `GET`: a [`BudgetList`](crate::pools::BudgetList).
 pub const BUDGETS: &str = "/regency/budgets";
 
+/// `GET` with the id of an app appended: its [`AutoscaleStatus`](crate::scaling::AutoscaleStatus).
+pub const AUTOSCALE: &str = "/regency/autoscale";
+/// `GET`: a [`GroupList`](crate::scaling::GroupList). With a name appended, `PUT`:
+/// [`GroupSettings`](crate::scaling::GroupSettings), and `DELETE`.
+pub const AGENT_GROUPS: &str = "/regency/agent-groups";
+/// `GET`: a [`DrainList`](crate::scaling::DrainList). With the id of an agent appended, `PUT`: a
+/// [`DrainRequest`](crate::scaling::DrainRequest).
+pub const DRAINS: &str = "/regency/drains";
+
 /// `GET`: the whole state as a file, from any master; see [`snapshot`](crate::snapshot).
 pub const SNAPSHOT: &str = "/regency/snapshot";
 /// `GET`: a list of [`Target`](crate::targets::Target)s, from any master.

@@ -2,7 +2,9 @@
 
 use imbl::{OrdMap, OrdSet};
 use regency_resources::Resources;
-use regency_state::model::{Agent, AgentCommand, AgentPhase, AgentSpec, Drain, ExecutorKey};
+use regency_state::model::{
+    Agent, AgentCommand, AgentPhase, AgentSpec, Drain, Evacuation, ExecutorKey,
+};
 use regency_stored_field::{
     Stored, StoredError, id, load_u128, required, required_oneof, store_u128,
 };
@@ -52,6 +54,7 @@ impl Stored<proto::Agent> for Agent {
             suspect_since,
             inventory_due,
             deactivated,
+            evacuation,
             drain,
             answers,
             registered,
@@ -98,6 +101,7 @@ impl Stored<proto::Agent> for Agent {
                 .collect(),
             inventory_due: *inventory_due,
             deactivated: *deactivated,
+            evacuation: store_evacuation(*evacuation),
             drain: drain.as_ref().map(Stored::store),
             answers: store_answers(answers),
             checkpointed: (!checkpointed.is_empty()).then(|| checkpointed.store()),
@@ -131,6 +135,7 @@ impl Stored<proto::Agent> for Agent {
             suspect_since: message.suspect_since_ms.map(ClusterTime),
             inventory_due: message.inventory_due,
             deactivated: message.deactivated,
+            evacuation: load_evacuation(message.evacuation)?,
             drain: message.drain.map(Drain::load).transpose()?,
             answers: load_answers(message.answers)?,
             registered: WallTime(message.registered_wall_ms),
@@ -320,4 +325,28 @@ fn load_command(message: proto::AgentCommand) -> Result<(u64, AgentCommand), Sto
         },
     };
     Ok((message.seq, command))
+}
+
+pub(crate) fn store_evacuation(evacuation: Option<Evacuation>) -> i32 {
+    i32::from(match evacuation {
+        None => proto::Evacuation::None,
+        Some(Evacuation::Drain) => proto::Evacuation::Drain,
+        Some(Evacuation::Decommission) => proto::Evacuation::Decommission,
+        Some(Evacuation::ScaleIn) => proto::Evacuation::ScaleIn,
+        Some(Evacuation::Maintenance) => proto::Evacuation::Maintenance,
+    })
+}
+
+pub(crate) fn load_evacuation(number: i32) -> Result<Option<Evacuation>, StoredError> {
+    Ok(
+        match proto::Evacuation::try_from(number).map_err(|_| StoredError::Unknown {
+            what: "reason for an evacuation",
+        })? {
+            proto::Evacuation::None => None,
+            proto::Evacuation::Drain => Some(Evacuation::Drain),
+            proto::Evacuation::Decommission => Some(Evacuation::Decommission),
+            proto::Evacuation::ScaleIn => Some(Evacuation::ScaleIn),
+            proto::Evacuation::Maintenance => Some(Evacuation::Maintenance),
+        },
+    )
 }

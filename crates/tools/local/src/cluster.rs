@@ -15,7 +15,7 @@ use crate::netns::Netns;
 use crate::ports::{MASTERS_MAX, Ports};
 use crate::process::LaunchSpec;
 use crate::security_files::{self, SecurityFiles};
-use crate::{reap, supervisor};
+use crate::{machines, reap, supervisor};
 
 /// Timeout for a process to exit after SIGTERM.
 const STOP_GRACE: Duration = Duration::from_secs(3);
@@ -77,9 +77,14 @@ impl Cluster {
     pub fn new(dir: &Path, config: &Config) -> anyhow::Result<Self> {
         let ports = Ports::claim(config.port_base, config.masters, config.agents)?;
         let secure = config.tls.then(|| SecurityFiles::create(dir)).transpose()?;
+        let mut config = config.clone();
+        if config.agent_groups {
+            let flags = machines::install(dir, &config.program, &config.master_flags)?;
+            config.master_flags.extend(flags);
+        }
         let layout = Layout {
             dir,
-            config,
+            config: &config,
             ports: &ports,
             secure: secure.as_ref(),
         };

@@ -26,6 +26,8 @@ pub struct Config {
     pub tls: bool,
     /// Whether each master serves the ZooKeeper facade.
     pub zk_facade: bool,
+    /// Whether the masters get a machine program that starts agents on this machine.
+    pub agent_groups: bool,
     /// Format of the members' logs.
     pub log_format: LogFormat,
     /// Filter of the members' logs.
@@ -55,6 +57,7 @@ impl Config {
             agent_resources: DEFAULT_AGENT_RESOURCES.to_owned(),
             tls: false,
             zk_facade: false,
+            agent_groups: false,
             log_format: LogFormat::default(),
             log_filter: DEFAULT_FILTER.to_owned(),
             timing_flags: Vec::new(),

@@ -27,6 +27,7 @@ mod demo;
 mod event;
 mod failover;
 mod layout;
+mod machines;
 mod member;
 mod monitor;
 mod netns;

@@ -27,7 +27,7 @@ use serde_json::Value;
 
 pub(super) use self::sandbox::collect_stderr;
 use super::spawn_on_read_pool;
-use super::workload::{Parameters, RequestContext, WorkloadError};
+use super::workload::{Parameters, RequestContext, WorkloadError, json_body};
 use crate::context::MasterContext;
 use crate::workload::WorkloadRights;
 
@@ -84,13 +84,8 @@ struct JobRequest {
 }
 
 impl JobRequest {
-    /// A byte order mark is not JSON, but editors write one.
     fn json(&self) -> Result<Value, Error> {
-        let text = self
-            .body
-            .strip_prefix(b"\xEF\xBB\xBF")
-            .unwrap_or(&self.body);
-        serde_json::from_slice(text).map_err(|error| Error::malformed("/", error.to_string()))
+        json_body(&self.body)
     }
 
     /// Reads a state that has every write that was answered before.

@@ -23,6 +23,7 @@ pub(super) fn render(cx: &MasterContext) -> String {
         + &service_gauges(cx)
         + &job_gauges(cx)
         + &metrics::pools::text(cx.jobs.pools(&Unrestricted))
+        + &scaling_gauges(cx)
         + &problem_gauges(cx)
         + &cx.figures.text(consensus.newest_entry_age());
     histogram!(SCRAPE_SECONDS).record(begun.elapsed());
@@ -57,6 +58,20 @@ fn job_gauges(cx: &MasterContext) -> String {
         cx.jobs.limits.store,
         n_queued,
         cx.consensus.state().get().state.wall(),
+    )
+}
+
+fn scaling_gauges(cx: &MasterContext) -> String {
+    if cx.leading().is_none() {
+        return String::new();
+    }
+    let (catalog, autoscaler) = (cx.services.catalog(&cx.consensus), cx.scaling.autoscaler());
+    let apps = catalog
+        .apps(&Unrestricted)
+        .filter_map(|(it, _)| Some((it.id.as_str(), autoscaler.status(it)?)));
+    metrics::scaling::text(
+        &apps.take(metrics::scaling::APPS_MAX).collect::<Vec<_>>(),
+        &cx.scaling.group_report().status,
     )
 }
 

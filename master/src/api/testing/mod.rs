@@ -117,6 +117,7 @@ impl TestMaster {
             leader: leader.clone(),
             gate: consensus.gate(),
             identity: Arc::new(identity()),
+            scaling: crate::scaling::Scaling::new(&flags).expect("the flags name no files"),
             jobs: crate::jobs::Jobs::new(
                 &flags,
                 &consensus,

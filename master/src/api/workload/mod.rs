@@ -5,13 +5,34 @@ pub(super) mod reply;
 
 use std::sync::Arc;
 
+use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
+use axum::response::{IntoResponse, Response};
+use regency_auth::Caller;
+use regency_state::{Audited, Command, Refusal, State};
+use regency_workload::Error;
+use regency_workload::json::deserialize_with_path;
+use serde::de::DeserializeOwned;
 
 pub(super) use self::parameters::Parameters;
 pub(super) use self::reply::WorkloadError;
 use crate::context::{CurrentLeader, MasterContext};
 use crate::leader::Leader;
 use crate::workload::WorkloadRights;
+
+/// How often a change is planned again whose documents another write has changed.
+const ATTEMPTS_MAX: usize = 10;
+
+/// Reads the body of a request. A byte order mark is not JSON, but editors write one.
+pub(super) fn json_body(body: &[u8]) -> Result<serde_json::Value, Error> {
+    let text = body.strip_prefix(b"\xEF\xBB\xBF").unwrap_or(body);
+    serde_json::from_slice(text).map_err(|error| Error::malformed("/", error.to_string()))
+}
+
+/// Reads a body that is an object, with errors that name the field.
+pub(super) fn typed_body<T: DeserializeOwned>(body: &[u8]) -> Result<T, Error> {
+    deserialize_with_path(&regency_workload::json::object(&json_body(body)?)?.into())
+}
 
 /// A request without its body, with the caller's rights and the master's context.
 #[derive(Debug)]
@@ -22,7 +43,57 @@ pub(super) struct RequestContext {
     pub(super) parameters: Parameters,
 }
 
+impl FromRequestParts<MasterContext> for RequestContext {
+    type Rejection = Response;
+
+    async fn from_request_parts(head: &mut Parts, cx: &MasterContext) -> Result<Self, Response> {
+        let caller = Caller::from_request_parts(head, &())
+            .await
+            .map_err(IntoResponse::into_response)?;
+        Ok(Self {
+            cx: cx.clone(),
+            rights: WorkloadRights(caller),
+            parameters: Parameters::from_uri(&head.uri)
+                .map_err(|error| WorkloadError::from(error).into_response())?,
+            head: head.clone(),
+        })
+    }
+}
+
 impl RequestContext {
+    /// Commits what `plan` makes of the newest state, with an audit record. It is for the leader.
+    pub(super) async fn commit(
+        &self,
+        action: &str,
+        object: &str,
+        plan: impl Fn(&State) -> Result<Command, Error>,
+    ) -> Result<(), WorkloadError> {
+        for _ in 0..ATTEMPTS_MAX {
+            let leader = self.leader().await?;
+            self.read_barrier().await?;
+            let command = Command::Audited(Audited {
+                principal: self.rights.0.principal().map(str::to_owned),
+                action: action.to_owned(),
+                object: object.to_owned(),
+                command: Some(Box::new(plan(&leader.state().state)?)),
+            });
+            match leader
+                .consensus
+                .propose(command)
+                .await
+                .map_err(WorkloadError::unavailable)?
+            {
+                Ok(_) => return Ok(()),
+                Err(Refusal::DocumentChanged(_)) => {}
+                Err(refusal) => return Err(Error::Conflict(refusal.to_string()).into()),
+            }
+        }
+        Err(Error::Conflict(format!(
+            "'{object}' is being changed by other requests; try again"
+        ))
+        .into())
+    }
+
     /// Waits until this master has every write that was answered before, and returns the index of the last.
     pub(super) async fn read_barrier(&self) -> Result<u64, WorkloadError> {
         self.cx

@@ -31,6 +31,12 @@ impl From<Error> for WorkloadError {
     }
 }
 
+impl From<regency_auth::AccessDenied> for WorkloadError {
+    fn from(denied: regency_auth::AccessDenied) -> Self {
+        Error::Forbidden(denied.to_string()).into()
+    }
+}
+
 impl From<JoinError> for WorkloadError {
     fn from(error: JoinError) -> Self {
         tracing::error!(%error, "request for services or jobs failed");

@@ -30,7 +30,7 @@ pub(crate) use self::attempt::started;
 use self::cleanup::Cleanup;
 pub(crate) use self::progress::next_attempt;
 use self::queue::Shape;
-pub(crate) use self::queue::{Lane, LaneKey, Queue};
+pub(crate) use self::queue::{Lane, LaneKey, Queue, shape};
 use self::stderr::StderrCollector;
 pub use self::stderr::{STDERR_BYTES, StderrRequest};
 use crate::document::Key;

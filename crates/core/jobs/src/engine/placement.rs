@@ -36,7 +36,7 @@ struct Contender<'a> {
     key: &'a LaneKey,
     runs: Peekable<Iter<'a, (u64, RunKey)>>,
     needs: Requirements<'a>,
-    /// The offers that it may fit: whether they waste GPUs, the tasks on their agent, and their index.
+    /// The offers that it may fit: whether they waste GPUs, their [`crowding`], and their index.
     candidates: BinaryHeap<Reverse<(bool, usize, usize)>>,
 }
 
@@ -128,7 +128,7 @@ impl<'a> Contender<'a> {
                 .requirements(role, inputs.default_roles, inputs.region)
                 .ok()?,
             candidates: in_role
-                .map(|(at, it)| Reverse((spec.gpus == 0 && it.has_gpus(), it.n_tasks(), at)))
+                .map(|(at, it)| Reverse((spec.gpus == 0 && it.has_gpus(), crowding(it, 0), at)))
                 .collect(),
         })
     }
@@ -184,21 +184,28 @@ impl<'a> Contender<'a> {
         Some(bytes)
     }
 
-    /// The offer of the agent with the fewest tasks among those that fit, and what a task takes of it.
+    /// The offer with the least [`crowding`] among those that fit, and what a task takes of it.
     fn best_fit(&mut self, offered: &[MergedOffer<'_>]) -> Option<(usize, Resources)> {
         loop {
-            let Reverse((wastes_gpus, n_tasks, at)) = self.candidates.pop()?;
+            let Reverse((wastes_gpus, rank, at)) = self.candidates.pop()?;
             let offer = &offered[at];
-            if offer.n_tasks() != n_tasks {
+            if crowding(offer, 0) != rank {
                 self.candidates
-                    .push(Reverse((wastes_gpus, offer.n_tasks(), at)));
+                    .push(Reverse((wastes_gpus, crowding(offer, 0), at)));
             } else if self.needs.admits(offer.agent, offer.host).is_ok()
                 && let Ok(resources) = self.needs.take_scalars(offer.agent, &offer.free)
             {
                 self.candidates
-                    .push(Reverse((wastes_gpus, n_tasks + 1, at)));
+                    .push(Reverse((wastes_gpus, crowding(offer, 1), at)));
                 return Some((at, resources));
             }
         }
     }
+}
+
+/// The rank of an offer with `n_more` tasks; the least is taken first. Tasks are spread over permanent agents, and after
+/// those packed on the agents of groups, so that others become empty and can be given back.
+fn crowding(offer: &MergedOffer<'_>, n_more: usize) -> usize {
+    let n_tasks = offer.n_tasks() + n_more;
+    offer.host.group().map_or(n_tasks, |_| usize::MAX - n_tasks)
 }

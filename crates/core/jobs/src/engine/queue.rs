@@ -97,7 +97,7 @@ impl Queue {
     }
 }
 
-fn shape(definition: &Definition) -> Shape {
+pub(crate) fn shape(definition: &Definition) -> Shape {
     let spec = &definition.job.run;
     let abilities = abilities::to_names(&abilities::needed_by_task(&task_info::sample(
         &definition.job,

@@ -3,6 +3,7 @@
 mod health;
 mod job;
 pub mod metronome;
+mod pending;
 mod pool_waiting;
 mod pools;
 mod run;

@@ -3,6 +3,7 @@
 //! These types are the JSON of the API and the stored form at once. Fields that are not set are left out:
 //! Marathon's Python client fails on keys that it does not know.
 
+mod autoscale;
 mod check;
 mod container;
 mod legacy;
@@ -20,6 +21,7 @@ use regency_workload::template::{Artifact, CommandTemplate};
 pub(crate) use regency_workload::template::{Containerizer, Labels, Network, NetworkMode};
 use serde::{Deserialize, Serialize};
 
+pub use self::autoscale::Autoscale;
 pub(crate) use self::check::{Check, HealthCheck, IpProtocol, ReadinessCheck};
 pub(crate) use self::container::Container;
 use self::port::PortDefinition;
@@ -50,6 +52,9 @@ pub struct App {
     pub role: String,
     /// The target number of instances.
     pub instances: u32,
+    /// The policy by which that number follows the load. Marathon has no such field.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub autoscale: Option<Autoscale>,
     /// Processors of each instance.
     pub cpus: f64,
     /// Memory of each instance, in MiB.
@@ -102,6 +107,7 @@ impl Default for App {
             user: None,
             role: regency_resources::role::DEFAULT.to_owned(),
             instances: 1,
+            autoscale: None,
             cpus: 1.0,
             mem: 128.0,
             disk: 0.0,
@@ -160,6 +166,7 @@ impl App {
         *self
             == Self {
                 instances,
+                autoscale: self.autoscale.clone(),
                 ..other.clone()
             }
     }
@@ -203,6 +210,11 @@ impl App {
         } else {
             None
         }
+    }
+
+    /// Whether a new instance may start before the one that it replaces has ended.
+    pub(crate) fn may_overlap(&self) -> bool {
+        self.capacity().active_max > self.instances as usize
     }
 
     /// The bounds of an upgrade. They always leave room to replace one instance.

@@ -11,9 +11,10 @@ use super::{
 use crate::{Error, PathId};
 
 /// Fields that are absent from the JSON of an app that does not set them.
-const OPTIONAL: [&str; 9] = [
+const OPTIONAL: [&str; 10] = [
     "acceptedResourceRoles",
     "args",
+    "autoscale",
     "cmd",
     "container",
     "portDefinitions",
@@ -72,6 +73,8 @@ pub(crate) fn read(
         merged[key] = value.clone();
     }
     let mut app: App = deserialize_with_path(&merged)?;
+    app.autoscale
+        .take_if(|_| body.get("autoscale").is_some_and(Value::is_null));
     if app.network_mode() != NetworkMode::Host && !given.contains_key("portDefinitions") {
         app.port_definitions = None;
     }

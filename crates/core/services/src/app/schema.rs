@@ -152,6 +152,16 @@ const UNREACHABLE_STRATEGY: Kind = Object(&[
     ("expungeAfterSeconds", Number),
 ]);
 
+const AUTOSCALE: Kind = Object(&[
+    ("min", Number),
+    ("max", Number),
+    ("cpuPercent", Number),
+    ("query", Text),
+    ("target", Number),
+    ("warmUpSeconds", Number),
+    ("scaleDownDelaySeconds", Number),
+]);
+
 /// An app.
 pub static APP: Kind = Object(&[
     ("id", Text),
@@ -160,6 +170,7 @@ pub static APP: Kind = Object(&[
     ("user", Text),
     ("role", Text),
     ("instances", Number),
+    ("autoscale", AUTOSCALE),
     ("cpus", Cpus),
     ("mem", Mebibytes),
     ("disk", Mebibytes),

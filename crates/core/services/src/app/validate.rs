@@ -7,7 +7,8 @@ use regency_workload::constraint::Constraint;
 use regency_workload::template;
 
 use super::{
-    App, ResourceLimit, SINGLE_INSTANCE_LABEL, UnreachableStrategy, check, container, port,
+    App, ResourceLimit, SINGLE_INSTANCE_LABEL, UnreachableStrategy, autoscale, check, container,
+    port,
 };
 use crate::{Error, task_info};
 
@@ -19,6 +20,7 @@ pub(super) fn app(app: &App, wrong: &mut Violations) {
     container::validate(app, wrong);
     port::validate(app, wrong);
     check::validate(app, wrong);
+    autoscale::validate(app, wrong);
 }
 
 fn command(app: &App, wrong: &mut Violations) {

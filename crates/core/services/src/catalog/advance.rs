@@ -88,7 +88,10 @@ impl Catalog {
         service
             .last_failure
             .take_if(|it| created.is_none_or(|created| it.version() < created));
-        if service.history.is_empty() && service.instances.is_empty() && service.volumes.is_empty()
+        if service.history.is_empty()
+            && service.scaled_count.is_none()
+            && service.instances.is_empty()
+            && service.volumes.is_empty()
         {
             self.services.remove(id);
             self.edits.remove(id);
@@ -121,7 +124,15 @@ impl Catalog {
                     None => Revision::Unreadable,
                 });
                 self.edit(&id, |service| {
-                    service.history = service.history.alter(|_| revision, version)
+                    service.history = service.history.alter(|_| revision, version);
+                    service.apply_scaled_count();
+                });
+            }
+            Some(Key::Count(id)) => {
+                let count = self.read(document);
+                self.edit(&id, |service| {
+                    service.scaled_count = count;
+                    service.apply_scaled_count();
                 });
             }
             Some(Key::Group(id)) => {
@@ -158,6 +169,20 @@ impl Catalog {
     fn agent_changed(&mut self, change: Difference<'_, Agent>) {
         self.hosts.update(change);
         let Difference { before, after } = change;
+        if let Some((_, agent)) = before
+            .zip(after)
+            .filter(|(old, new)| old.evacuation != new.evacuation)
+        {
+            for key in &agent.tasks {
+                let known = self
+                    .instances
+                    .get(&key.task)
+                    .filter(|it| it.task.key == *key);
+                if let Some(instance) = known.and_then(|it| self.instance_of(&it.task)) {
+                    self.put_instance(instance);
+                }
+            }
+        }
         if before.map(|it| &it.checkpointed) == after.map(|it| &it.checkpointed) {
             return;
         }
@@ -179,7 +204,14 @@ impl Catalog {
             Some(known) => known.updated(task),
             None => Instance::new(task, self.host(&task.agent))?,
         };
-        Some(Arc::new(instance))
+        let is_displaced = self
+            .state
+            .agent(&task.agent)
+            .is_some_and(|it| it.evacuation.is_some());
+        Some(Arc::new(Instance {
+            is_displaced,
+            ..instance
+        }))
     }
 
     fn task_changed(&mut self, Difference { before, after }: Difference<'_, Task>) {

@@ -8,13 +8,16 @@ use regency_resources::Resources;
 use regency_state::model::{Agent, AgentPhase};
 use regency_types::{ClusterTime, DurationMs, Generation, TaskId, WallTime};
 use regency_workload::constraint::Host;
+use regency_workload::fit::PendingTasks;
 use regency_workload::pool::AppDemand;
 
 use super::{Inputs, rollout};
 use crate::fit::{AppRequirements, Volumes};
 use crate::instance::instance_of;
 use crate::volume::VolumeSet;
-use crate::{AcceptedRoles, Action, Catalog, Change, Definition, Instance, PathId, Service};
+use crate::{
+    AcceptedRoles, Action, Catalog, Change, Definition, Instance, PathId, Service, evacuation,
+};
 
 /// Instances that an app lacks.
 #[derive(Debug, Clone)]
@@ -36,6 +39,35 @@ pub struct Demand {
 }
 
 impl Demand {
+    /// `None` while it is held, and if `catalog` has instances that were launched since it was counted.
+    fn current_needs<'a>(
+        &'a self,
+        catalog: &'a Catalog,
+        region: Option<&'a str>,
+    ) -> Option<AppRequirements<'a>> {
+        let mut instances = catalog
+            .services
+            .get(&self.definition.app.id)?
+            .instances
+            .values();
+        let is_due =
+            self.hold.is_none() && instances.all(|it| it.task.generation <= self.counted_at);
+        is_due.then(|| AppRequirements::new(catalog, self, region))
+    }
+
+    /// The demand as agent groups need it to grow; `None` as for [`Self::for_preemption`].
+    #[must_use]
+    pub fn pending_tasks<'a>(
+        &'a self,
+        catalog: &'a Catalog,
+        region: Option<&'a str>,
+    ) -> Option<PendingTasks<'a>> {
+        Some(
+            self.current_needs(catalog, region)?
+                .into_pending(self.count),
+        )
+    }
+
     /// The demand as the job engine needs it to make room. `None` while it is held, and if `catalog` has instances that
     /// were launched since it was counted. `region` is that of the masters.
     #[must_use]
@@ -45,11 +77,12 @@ impl Demand {
         region: Option<&'a str>,
     ) -> Option<AppDemand<'a>> {
         let app = &self.definition.app;
-        let mut instances = catalog.services.get(&app.id)?.instances.values();
-        if self.hold.is_some() || instances.any(|it| it.task.generation > self.counted_at) {
+        let needs = self.current_needs(catalog, region)?;
+        // No job is killed for an instance that only moves.
+        let counts = catalog.services.get(&app.id)?.counts();
+        if counts.displaced > 0 && counts.up_to_date >= app.instances as usize {
             return None;
         }
-        let needs = AppRequirements::new(catalog, self, region);
         let fit = move |agent: &Agent, host: &Host, free: &Resources| {
             let fit = needs.fit(agent, host, free, 0).ok()?;
             Some(match fit.volumes {
@@ -206,14 +239,25 @@ pub(super) fn reconcile_app<'a>(
             replacements.or_else(|| demand(newest, n_lacking, hold)),
         );
     }
-    if n_lacking > 0
+    let has_displaced = service.counts().displaced > 0;
+    if (n_lacking > 0 || has_displaced)
         && let Some(hold) = refusal(inputs, newest)
     {
         // Nothing is killed that could not be replaced.
         return (kills, demand(newest, n_lacking, Some(hold)));
     }
     let room = rollout::free_slots(&newest.app, service, &active);
-    let step = rollout::step(newest, active, room, is_confirmed);
+    let may_interrupt = || {
+        service.instances.len() == newest.app.instances as usize
+            && evacuation::has_room(
+                inputs.catalog,
+                newest,
+                inputs.default_roles,
+                inputs.region,
+                inputs.is_attached,
+            )
+    };
+    let step = rollout::step(newest, active, room, is_confirmed, &may_interrupt);
     kills.extend(step.kills);
     (kills, demand(newest, step.n_launches, None))
 }

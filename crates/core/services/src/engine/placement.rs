@@ -22,6 +22,20 @@ use crate::instance::{instance_id, task_id};
 use crate::task_info::Launch;
 use crate::volume::{self, VolumeSet};
 
+/// The order of the offers for one app; the least is taken first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Rank {
+    /// The agent has GPUs that the app does not need.
+    wastes_gpus: bool,
+    /// Moving an instance to an empty agent of a group would undo the scale-in that displaced it.
+    moves_to_spare: bool,
+    /// The app's instances on the agent.
+    n_own: usize,
+    is_spare: bool,
+    n_tasks: usize,
+    index: usize,
+}
+
 /// The offers of one round, and the operations planned on them.
 pub(super) struct Placement<'a> {
     inputs: Inputs<'a>,
@@ -82,8 +96,8 @@ impl<'a> Placement<'a> {
         }
     }
 
-    /// Places as many instances as fit, each on the agent with the fewest of this app and then the fewest
-    /// tasks; without GPUs on an agent that has some only if no other fits. Returns the ids of their tasks, which are derived from `seed` and `n_launches`.
+    /// Places as many instances as fit, each on the offer of the least [`Rank`]. Returns the ids of their tasks, which are
+    /// derived from `seed` and `n_launches`.
     pub(super) fn launch(
         &mut self,
         demand: &Demand,
@@ -104,8 +118,7 @@ impl<'a> Placement<'a> {
             && !self.is_full()
             && let Some(Reverse(rank)) = candidates.pop()
         {
-            let (wastes_gpus, n_own, n_all, index) = rank;
-            let offered = &mut self.offered[index];
+            let offered = &mut self.offered[rank.index];
             match needs.fit(
                 offered.agent,
                 offered.host,
@@ -125,7 +138,13 @@ impl<'a> Placement<'a> {
                     offered.accept.tasks.push(task);
                     *n_launches += 1;
                     uuid = derived_uuid(seed, *n_launches);
-                    candidates.push(Reverse((wastes_gpus, n_own + 1, n_all + 1, index)));
+                    candidates.push(Reverse(Rank {
+                        moves_to_spare: false,
+                        n_own: rank.n_own + 1,
+                        is_spare: false,
+                        n_tasks: rank.n_tasks + 1,
+                        ..rank
+                    }));
                     candidates.extend(deferred.drain(..));
                 }
             }
@@ -133,12 +152,8 @@ impl<'a> Placement<'a> {
         tasks
     }
 
-    /// Ranks the offers to an app's role by: whether the agent has GPUs that the app does not need, the app's instances
-    /// on the agent, all tasks on the agent, and the offer's index.
-    fn candidates(
-        &self,
-        definition: &Definition,
-    ) -> BinaryHeap<Reverse<(bool, usize, usize, usize)>> {
+    /// Ranks the offers to an app's role.
+    fn candidates(&self, definition: &Definition) -> BinaryHeap<Reverse<Rank>> {
         let mut own: BTreeMap<&AgentId, usize> = BTreeMap::new();
         let service = self.inputs.catalog.services.get(&definition.app.id);
         for instance in service.iter().flat_map(|it| it.instances.values()) {
@@ -150,10 +165,16 @@ impl<'a> Placement<'a> {
             it.accept.role == definition.app.role
                 && self.claimed_by[*at].is_none_or(|app| app == definition.app.id.as_str())
         });
+        let is_moving = service.is_some_and(|it| it.counts().displaced > 0);
         let ranks = in_role.map(|(index, it)| {
-            let n_own = own.get(&it.agent.id).copied().unwrap_or(0);
-            let wastes_gpus = definition.app.gpus == 0 && it.has_gpus();
-            Reverse((wastes_gpus, n_own, it.n_tasks(), index))
+            Reverse(Rank {
+                wastes_gpus: definition.app.gpus == 0 && it.has_gpus(),
+                moves_to_spare: is_moving && it.is_spare(),
+                n_own: own.get(&it.agent.id).copied().unwrap_or(0),
+                is_spare: it.is_spare(),
+                n_tasks: it.n_tasks(),
+                index,
+            })
         });
         ranks.collect()
     }

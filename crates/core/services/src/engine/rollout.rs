@@ -1,6 +1,6 @@
 //! The rolling update rule: the next kills and launches of an app, within its upgrade bounds.
 //!
-//! Starting, scaling, upgrading, rolling back and replacing failed instances all use this one function.
+//! Starting, scaling, upgrading, rolling back, evacuating and replacing failed instances all use this one function.
 
 use regency_workload::constraint::ConstraintCounts;
 
@@ -27,12 +27,14 @@ pub(super) fn free_slots(app: &App, service: &Service, active: &[&Instance]) -> 
     app.capacity().active_max.saturating_sub(n_existing)
 }
 
-/// `active` are the instances that have not ended, are not being killed, and were not given up.
+/// `active` are the instances that have not ended, are not being killed, and were not given up. `may_interrupt` is whether a
+/// displaced instance may end before its replacement starts.
 pub(super) fn step<'a>(
     definition: &'a Definition,
     mut active: Vec<&'a Instance>,
     room: usize,
     is_confirmed: &dyn Fn(&Instance) -> bool,
+    may_interrupt: &dyn Fn() -> bool,
 ) -> Step<'a> {
     let app = &definition.app;
     let (wanted, capacity) = (app.instances as usize, app.capacity());
@@ -48,7 +50,13 @@ pub(super) fn step<'a>(
     let (mut current, outdated): (Vec<_>, Vec<_>) = active
         .into_iter()
         .partition(|it| it.marks.config == definition.config);
-    let n_launches = wanted.saturating_sub(current.len()).min(room);
+    let displaced: Vec<_> = current
+        .extract_if(.., |it| it.is_displaced && !app.is_resident())
+        .collect();
+    let mut n_current = current.len() + displaced.len();
+    // One at a time is replaced ahead of its end.
+    let n_ahead = usize::from(!displaced.is_empty());
+    let n_launches = (wanted + n_ahead).saturating_sub(n_current).min(room);
     if current.len() > wanted {
         keep_groups_even(definition, &mut current);
     }
@@ -61,6 +69,16 @@ pub(super) fn step<'a>(
         if !instance.passes_checks() || n_others >= capacity.healthy_min {
             kills.push(instance);
             n_healthy = n_others;
+        }
+    }
+    for instance in displaced.into_iter().rev() {
+        let n_others = n_healthy - usize::from(counts(instance));
+        let is_replaced = n_current > wanted && (n_others >= wanted || !instance.passes_checks());
+        let goes_first =
+            || !app.may_overlap() && kills.is_empty() && n_others + 1 >= wanted && may_interrupt();
+        if is_replaced || goes_first() {
+            kills.push(instance);
+            (n_healthy, n_current) = (n_others, n_current - 1);
         }
     }
     Step { kills, n_launches }

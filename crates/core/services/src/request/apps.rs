@@ -7,6 +7,7 @@ use regency_workload::json::deserialize_with_path;
 use serde::Deserialize;
 use serde_json::Value;
 
+use super::draft::refuse_manual_scaling;
 use super::{Draft, KillMode, TaskSelection, UpdateMode};
 use crate::app::Defaults;
 use crate::instance::instance_of;
@@ -116,7 +117,14 @@ impl Draft<'_> {
             role: enforced.as_deref().unwrap_or(self.cx.defaults.role),
             ..self.cx.defaults
         };
-        self.define(app::read(id, group, body, base, defaults)?, None)
+        let app = app::read(id, group, body, base, defaults)?;
+        // A request that changes nothing but the count would be ignored.
+        if base.is_some_and(|it| it.instances != app.instances && it.has_config_of(&app))
+            && !given.contains_key("autoscale")
+        {
+            refuse_manual_scaling(&app)?;
+        }
+        self.define(app, None)
     }
 
     pub(super) fn restart_app(&mut self, id: &PathId) -> Result<(), Error> {

@@ -4,6 +4,8 @@
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
+use regency_state::FEATURE_LEVEL_AUTOSCALING;
+
 use super::Context;
 use crate::app::App;
 use crate::id::derived_uuid;
@@ -101,6 +103,7 @@ impl<'a> Draft<'a> {
             let message = format!("is '{}', but the group /{role} has enforceRole", app.role);
             return Err(Error::invalid("/role", message));
         }
+        self.keep_count(&mut app)?;
         if !app.service_ports().is_empty() {
             let taken = self.service_ports.get_or_insert_with(|| {
                 let all = catalog.services.values().filter_map(|it| it.definition());
@@ -136,6 +139,24 @@ impl<'a> Draft<'a> {
         self.check_count()
     }
 
+    /// With `autoscale`, `instances` is only the first count, and never lowers that of an app that exists.
+    fn keep_count(&self, app: &mut App) -> Result<(), Error> {
+        let Some(policy) = &app.autoscale else {
+            return Ok(());
+        };
+        Error::require_level(
+            "'autoscale'",
+            FEATURE_LEVEL_AUTOSCALING,
+            self.catalog.feature_level,
+        )?;
+        app.instances = policy.bounded(match self.catalog.definition(&app.id).map(|it| &it.app) {
+            Some(before) if before.autoscale.is_some() => before.instances,
+            Some(before) => before.instances.max(app.instances),
+            None => app.instances,
+        });
+        Ok(())
+    }
+
     /// Returns to an earlier version, with the instances and volumes that are left of it.
     pub(super) fn restore(&mut self, earlier: &Definition) -> Result<(), Error> {
         let id = &earlier.app.id;
@@ -149,6 +170,8 @@ impl<'a> Draft<'a> {
     }
 
     pub(super) fn scale(&mut self, app: &App, instances: u32) -> Result<(), Error> {
+        self.claim(&app.id)?;
+        refuse_manual_scaling(app)?;
         self.define(
             App {
                 instances,
@@ -239,6 +262,17 @@ impl<'a> Draft<'a> {
         }
         Ok(())
     }
+}
+
+pub(super) fn refuse_manual_scaling(app: &App) -> Result<(), Error> {
+    let Some(policy) = &app.autoscale else {
+        return Ok(());
+    };
+    let message = format!(
+        "{} follows its load, from {} to {} instances; change min and max of its 'autoscale', or remove that",
+        app.id, policy.min, policy.max
+    );
+    Err(Error::invalid("/instances", message))
 }
 
 fn keeps_volumes(before: &App, after: &App) -> Result<(), Error> {

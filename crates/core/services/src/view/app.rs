@@ -20,7 +20,7 @@ pub struct Embed {
     pub last_failure: bool,
     /// `taskStats`, with the ages at this time.
     pub stats: Option<WallTime>,
-    /// `condition` at this time, which Marathon lacks.
+    /// `condition` at this time and `autoscale`, which Marathon lacks.
     pub condition: Option<WallTime>,
 }
 
@@ -84,10 +84,13 @@ pub fn list(catalog: &Catalog, rights: &dyn Rights, filter: &Filter, embed: Embe
     format!("[{}]", pieces.collect::<Vec<_>>().join(","))
 }
 
-/// One version of an app.
+/// One version of an app. `autoscale` is left out, because Marathon's Python client could not list any app with it.
 #[must_use]
 pub fn definition(definition: &Definition) -> Value {
     let mut json = json!(definition.app);
+    if let Some(fields) = json.as_object_mut() {
+        fields.remove("autoscale");
+    }
     json["version"] = json!(definition.version);
     json["versionInfo"] =
         json!({"lastScalingAt": definition.version, "lastConfigChangeAt": definition.config});
@@ -122,6 +125,9 @@ pub fn status(service: &Service, newest: &Definition, embed: Embed) -> Value {
     }
     if let Some(now) = embed.condition {
         json["condition"] = condition(service, newest, now);
+        if let Some(policy) = &newest.app.autoscale {
+            json["autoscale"] = json!(policy);
+        }
     }
     json
 }

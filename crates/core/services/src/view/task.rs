@@ -14,7 +14,21 @@ use crate::{Catalog, Definition, Deployment, Instance, PathId, Service};
 /// The tasks of an app. An instance that has volumes and no task is listed as finished, as in Marathon.
 pub fn app_tasks(service: &Service) -> impl Iterator<Item = Value> {
     let definition = service.definition().map(|it| &**it);
-    let tasks = service.instances().map(move |it| task(it, definition));
+    // Traefik reads readiness only during a deployment (`pkg/provider/marathon/readiness.go`), and neither scaling nor an
+    // evacuation starts one.
+    let hides_unready =
+        definition.is_some_and(|it| it.app.autoscale.is_some()) || service.counts().displaced > 0;
+    let tasks = service.instances().map(move |it| {
+        let mut json = task(it, definition);
+        if hides_unready
+            && it.state() == TaskState::Running
+            && !it.passes_checks()
+            && it.healthy != Some(false)
+        {
+            json["state"] = TaskState::Starting.name().into();
+        }
+        json
+    });
     tasks.chain(
         service
             .idle_volumes()

@@ -2,7 +2,7 @@
 
 use regency_types::{AgentEpoch, AgentId, BootId, ClusterTime, DurationMs};
 
-use crate::model::AgentSpec;
+use crate::model::{AgentSpec, Evacuation};
 
 /// Registers an agent that has no id. A retry with the same epoch gets the same id.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -94,4 +94,16 @@ pub struct MarkAgentGone {
 pub struct ForgetAgents {
     /// The agents.
     pub agents: Vec<AgentId>,
+}
+
+/// Begins or ends the evacuation of an agent.
+///
+/// An operator's decision outranks the leader's: scale-in leaves a deactivated agent alone, and maintenance one that is
+/// already being emptied. Such a command changes nothing.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SetEvacuation {
+    /// The agent.
+    pub agent: AgentId,
+    /// `None` ends an evacuation that a leader began. Operators end theirs with [`ReactivateAgent`].
+    pub evacuation: Option<Evacuation>,
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use imbl::{OrdMap, OrdSet};
+use imbl::OrdMap;
 use regency_resources::Resources;
 use regency_types::{AgentId, TaskKey, TaskState};
 
@@ -49,31 +49,15 @@ pub(crate) fn register(state: &mut State, command: &RegisterAgent) -> ApplyResul
     let id = cluster.agent_id(state.counters.agent);
     state.counters.agent += 1;
     state.insert_agent(Agent {
-        id: id.clone(),
-        epoch: command.epoch,
-        boot: command.boot,
-        spec: command.spec.clone(),
-        checkpointed: Resources::default(),
-        total: command.spec.total.clone(),
-        phase: AgentPhase::Registered,
-        suspect_since: None,
         // It may be an agent of a former cluster that this state never knew.
         inventory_due: !state.ancestors.is_empty(),
-        deactivated: false,
-        drain: None,
-        answers: OrdMap::new(),
         registered: state.wall,
-        reregistered: None,
-        report_seq: 0,
-        command_seq: 0,
-        confirmed_seq: 0,
-        outbox: OrdMap::new(),
-        executors: OrdMap::new(),
-        allocated: Resources::default(),
-        offered: Resources::default(),
-        tasks: OrdSet::new(),
-        offers: OrdSet::new(),
-        inverse_offers: OrdSet::new(),
+        ..Agent::new(
+            id.clone(),
+            command.epoch,
+            command.boot,
+            command.spec.clone(),
+        )
     });
     effects.push(Effect::ReofferAgent { agent: id.clone() });
     ApplyResult::ok(Outcome::AgentRegistered { agent: id }, effects)

@@ -7,11 +7,14 @@ use regency_types::{AgentId, TaskState};
 use crate::applied::ApplyResult;
 use crate::command::{
     AgentDrained, DeactivateAgent, DrainAgent, ForgetAgents, MarkAgentGone, ReactivateAgent,
+    SetEvacuation,
 };
 use crate::commands::agent::{remove, rescind_all};
 use crate::commands::task::order_kill;
 use crate::effect::Effect;
-use crate::model::{Agent, AgentCommand, AgentPhase, Drain, DrainProgress, StatusReason, Task};
+use crate::model::{
+    Agent, AgentCommand, AgentPhase, Drain, DrainProgress, Evacuation, StatusReason, Task,
+};
 use crate::outcome::{Outcome, Refusal};
 use crate::state::State;
 
@@ -51,6 +54,7 @@ pub(crate) fn drain(state: &mut State, command: &DrainAgent) -> ApplyResult {
     if let Some(agent) = state.agent_mut(&command.agent) {
         agent.deactivated = true;
         agent.drain = Some(drain);
+        agent.evacuation = None;
     }
     let which = |task: &Task| !repeated || task.kill.is_none();
     kill_all(state, &command.agent, which, &mut effects);
@@ -104,17 +108,26 @@ pub(crate) fn drain_adopted_tasks(state: &mut State, id: &AgentId, effects: &mut
     kill_all(state, id, |task| task.kill.is_none(), effects);
 }
 
-/// Records that a draining agent is empty, and marks it gone if the drain requested that.
+/// Records that a draining agent is empty, and marks it gone if the drain or its evacuation requested that.
 pub(crate) fn mark_drained(state: &mut State, command: &AgentDrained) -> ApplyResult {
     let agent = match agent_unless_down(state, &command.agent) {
         Ok(agent) => agent,
         Err(refusal) => return refusal.into(),
     };
-    let empty = agent.is_registered() && agent.is_draining() && state.is_empty_of_work(&agent);
-    let Some(drain) = agent.drain.filter(|_| empty) else {
+    let empty = agent.is_registered() && state.is_empty_of_work(&agent);
+    let mut effects = Vec::new();
+    if empty
+        && matches!(
+            agent.evacuation,
+            Some(Evacuation::Decommission | Evacuation::ScaleIn)
+        )
+    {
+        remove_as_gone(state, &command.agent, &mut effects);
+        return ApplyResult::done(effects);
+    }
+    let Some(drain) = agent.drain.filter(|_| empty && agent.is_draining()) else {
         return Refusal::AgentNotEmpty(command.agent.clone()).into();
     };
-    let mut effects = Vec::new();
     if drain.mark_gone {
         remove_as_gone(state, &command.agent, &mut effects);
     } else if let Some(agent) = state.agent_mut(&command.agent) {
@@ -124,7 +137,42 @@ pub(crate) fn mark_drained(state: &mut State, command: &AgentDrained) -> ApplyRe
     ApplyResult::done(effects)
 }
 
-/// Stops offering the agent's resources; its tasks keep running.
+/// Begins or ends an evacuation. Refused for an operator while the agent's tasks are being killed.
+pub(crate) fn set_evacuation(state: &mut State, command: &SetEvacuation) -> ApplyResult {
+    use Evacuation::{Decommission, Drain, Maintenance, ScaleIn};
+    let agent = match agent_unless_down(state, &command.agent) {
+        Ok(agent) => agent,
+        Err(refusal) => return refusal.into(),
+    };
+    let deactivated = match (agent.evacuation, command.evacuation) {
+        (_, Some(Drain | Decommission)) if agent.is_draining() => {
+            return Refusal::AgentDraining(command.agent.clone()).into();
+        }
+        (_, Some(Drain | Decommission)) => true,
+        (_, Some(ScaleIn)) if !agent.deactivated => true,
+        (Some(ScaleIn), None) => false,
+        (None, Some(Maintenance)) | (Some(Maintenance), None) if agent.drain.is_none() => {
+            agent.deactivated
+        }
+        _ => return ApplyResult::done(Vec::new()),
+    };
+    let mut effects = Vec::new();
+    match deactivated {
+        true => rescind_all(state, &command.agent, &mut effects),
+        false => effects.push(Effect::WakeAllocator),
+    }
+    if let Some(agent) = state.agent_mut(&command.agent) {
+        (agent.deactivated, agent.evacuation) = (deactivated, command.evacuation);
+        if agent.drain.take().is_some() {
+            effects.push(Effect::SyncAgent {
+                agent: agent.id.clone(),
+            });
+        }
+    }
+    ApplyResult::done(effects)
+}
+
+/// Stops offering the agent's resources; its tasks keep running. It is no longer scaled in.
 pub(crate) fn deactivate(state: &mut State, command: &DeactivateAgent) -> ApplyResult {
     if let Err(refusal) = agent_unless_down(state, &command.agent) {
         return refusal.into();
@@ -133,6 +181,7 @@ pub(crate) fn deactivate(state: &mut State, command: &DeactivateAgent) -> ApplyR
     rescind_all(state, &command.agent, &mut effects);
     if let Some(agent) = state.agent_mut(&command.agent) {
         agent.deactivated = true;
+        agent.evacuation.take_if(|it| *it == Evacuation::ScaleIn);
     }
     ApplyResult::done(effects)
 }
@@ -153,6 +202,7 @@ pub(crate) fn reactivate(state: &mut State, command: &ReactivateAgent) -> ApplyR
     if let Some(agent) = state.agent_mut(&command.agent) {
         agent.deactivated = false;
         agent.drain = None;
+        agent.evacuation = None;
     }
     ApplyResult::done(vec![
         // It shows that it is not drained any more.

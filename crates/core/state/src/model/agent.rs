@@ -119,6 +119,20 @@ pub struct Drain {
     pub since: WallTime,
 }
 
+/// The reason why an agent is emptied without kills: services move their instances away, and other tasks are awaited.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Evacuation {
+    /// An operator drains it gently.
+    Drain,
+    /// The same, and it is marked gone once it is empty.
+    Decommission,
+    /// Its group shrinks.
+    ScaleIn,
+    /// Its maintenance window is near. Unlike with the others it is not deactivated, because frameworks of Mesos expect
+    /// its offers.
+    Maintenance,
+}
+
 /// One instruction in an agent's command stream. Its number is the key it is stored under.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum AgentCommand {
@@ -255,6 +269,8 @@ pub struct Agent {
     pub deactivated: bool,
     /// Set while it is drained, and since it was; then it is deactivated, too.
     pub drain: Option<Drain>,
+    /// Set while it is evacuated, and after that until it is put to use again. Never together with `drain`.
+    pub evacuation: Option<Evacuation>,
     /// The frameworks' answers to inverse offers for the agent since its unavailability last changed.
     pub answers: OrdMap<FrameworkId, InverseAnswer>,
     /// The time of registration, for display.
@@ -284,6 +300,38 @@ pub struct Agent {
 }
 
 impl Agent {
+    /// An agent that has just registered.
+    #[must_use]
+    pub fn new(id: AgentId, epoch: AgentEpoch, boot: BootId, spec: AgentSpec) -> Self {
+        Self {
+            id,
+            epoch,
+            boot,
+            checkpointed: Resources::default(),
+            total: spec.total.clone(),
+            spec,
+            phase: AgentPhase::Registered,
+            suspect_since: None,
+            inventory_due: false,
+            deactivated: false,
+            drain: None,
+            evacuation: None,
+            answers: OrdMap::new(),
+            registered: WallTime::default(),
+            reregistered: None,
+            report_seq: 0,
+            command_seq: 0,
+            confirmed_seq: 0,
+            outbox: OrdMap::new(),
+            executors: OrdMap::new(),
+            allocated: Resources::default(),
+            offered: Resources::default(),
+            tasks: OrdSet::new(),
+            offers: OrdSet::new(),
+            inverse_offers: OrdSet::new(),
+        }
+    }
+
     /// Whether offers may be made on it as far as the replicated state knows.
     #[must_use]
     pub fn is_active(&self) -> bool {

@@ -26,8 +26,7 @@ impl fmt::Display for MachineId {
     }
 }
 
-/// The period in which a machine is unavailable. It is only announced to frameworks and operators; no rule waits for
-/// it.
+/// The period in which a machine is unavailable. No rule of the state waits for it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Unavailability {
     /// The start, in wall-clock nanoseconds since the Unix epoch.

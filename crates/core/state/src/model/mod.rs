@@ -18,7 +18,7 @@ mod task;
 mod term;
 
 pub use access::{AuditRecord, OwnedId};
-pub use agent::{Agent, AgentCommand, AgentPhase, AgentSpec, Drain, DrainProgress};
+pub use agent::{Agent, AgentCommand, AgentPhase, AgentSpec, Drain, DrainProgress, Evacuation};
 pub use ancestor::Ancestor;
 pub use claim::{Claim, ClaimPart};
 pub use document::Document;

@@ -30,13 +30,16 @@ impl Maintenance {
             let may = match command {
                 Command::DrainAgent(c) => c.agent == old.id,
                 Command::AgentDrained(c) => c.agent == old.id,
+                Command::SetEvacuation(c) => c.agent == old.id,
                 Command::DeactivateAgent(c) => c.agent == old.id,
                 Command::ReactivateAgent(c) => c.agent == old.id,
                 // What was taken over is drained, too.
                 Command::TakeInventory(c) => c.agent == old.id && new.is_draining(),
                 _ => false,
             };
-            let same = old.deactivated == new.deactivated && old.drain == new.drain;
+            let same = old.deactivated == new.deactivated
+                && old.drain == new.drain
+                && old.evacuation == new.evacuation;
             if !(same || may && accepted) {
                 return Err(format!("{command:?} changed the use of {}", old.id));
             }

@@ -2,10 +2,12 @@
 
 use regency_state::{
     AgentDrained, DeactivateAgent, DrainAgent, ForgetAgents, MarkAgentGone, ReactivateAgent,
+    SetEvacuation,
 };
 use regency_stored_field::{Stored, StoredError, id};
 use regency_types::DurationMs;
 
+use crate::agent::{load_evacuation, store_evacuation};
 use crate::proto;
 
 impl Stored<proto::DrainAgent> for DrainAgent {
@@ -94,6 +96,22 @@ impl Stored<proto::ForgetAgents> for ForgetAgents {
         let agents = agents.map(|agent| id(agent, "ForgetAgents.agents"));
         Ok(Self {
             agents: agents.collect::<Result<_, _>>()?,
+        })
+    }
+}
+
+impl Stored<proto::SetEvacuation> for SetEvacuation {
+    fn store(&self) -> proto::SetEvacuation {
+        proto::SetEvacuation {
+            agent: self.agent.to_string(),
+            evacuation: store_evacuation(self.evacuation),
+        }
+    }
+
+    fn load(message: proto::SetEvacuation) -> Result<Self, StoredError> {
+        Ok(Self {
+            agent: id(message.agent, "SetEvacuation.agent")?,
+            evacuation: load_evacuation(message.evacuation)?,
         })
     }
 }

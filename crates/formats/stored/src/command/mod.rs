@@ -24,9 +24,9 @@ use regency_state::{
     ExpireFramework, ExpireOffers, ForgetAgents, FrameworkDisconnected, IssueInverseOffers,
     IssueOffers, KillTask, MarkAgentGone, MarkAgentUnreachable, RaiseFeatureLevel, ReactivateAgent,
     RecordLeaderChange, RegisterAgent, RemoveQuota, RemoveSecrets, ReportStateHash,
-    ReregisterAgent, RescindOffers, ResyncAgent, ResyncExecutors, ReviveOffers, SetOwner, SetQuota,
-    ShutdownExecutor, StartMaintenance, StopMaintenance, SubscribeFramework, SuppressOffers,
-    SuspectAgents, TakeInventory, TeardownFramework, Transaction, UpdateFramework,
+    ReregisterAgent, RescindOffers, ResyncAgent, ResyncExecutors, ReviveOffers, SetEvacuation,
+    SetOwner, SetQuota, ShutdownExecutor, StartMaintenance, StopMaintenance, SubscribeFramework,
+    SuppressOffers, SuspectAgents, TakeInventory, TeardownFramework, Transaction, UpdateFramework,
     UpdateMaintenance, UpdatePool, UpdateQuota, UpdateWeights, WriteDocuments,
 };
 use regency_stored_field::{Stored, StoredError};
@@ -91,6 +91,7 @@ pub(crate) fn store(command: &Command) -> Choice {
         Command::Transaction(c) => Choice::Transaction(c.store()),
         Command::UpdatePool(c) => Choice::UpdatePool(c.store()),
         Command::Batch(c) => Choice::Batch(c.store()),
+        Command::SetEvacuation(c) => Choice::SetEvacuation(c.store()),
     }
 }
 
@@ -159,5 +160,6 @@ pub(crate) fn load(command: Choice) -> Result<Command, StoredError> {
         Choice::Transaction(m) => Command::Transaction(Transaction::load(m)?),
         Choice::UpdatePool(m) => Command::UpdatePool(UpdatePool::load(m)?),
         Choice::Batch(m) => Command::Batch(Batch::load(m)?),
+        Choice::SetEvacuation(m) => Command::SetEvacuation(SetEvacuation::load(m)?),
     })
 }

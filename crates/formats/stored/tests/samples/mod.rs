@@ -432,6 +432,10 @@ pub(crate) fn commands() -> Vec<Command> {
         .filter_map(|it| it.clone().try_into().ok())
         .collect();
     all.push(Command::Batch(regency_state::Batch { commands }));
+    all.push(Command::SetEvacuation(regency_state::SetEvacuation {
+        agent: "a-S1".parse().expect("a valid id"),
+        evacuation: Some(regency_state::model::Evacuation::ScaleIn),
+    }));
     all
 }
 
@@ -715,6 +719,7 @@ fn agent(n: u64) -> Agent {
         inventory_due: false,
         // As in `under_maintenance`, from here on.
         deactivated: false,
+        evacuation: None,
         drain: None,
         answers: OrdMap::new(),
         registered: WallTime(3),

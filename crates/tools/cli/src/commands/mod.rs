@@ -18,6 +18,7 @@ pub(crate) mod members;
 pub(crate) mod pools;
 pub(crate) mod raft;
 pub(crate) mod recover;
+mod request;
 pub(crate) mod roles;
 pub(crate) mod run;
 mod security;

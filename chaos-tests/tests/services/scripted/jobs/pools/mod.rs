@@ -5,6 +5,7 @@
 mod bids;
 mod day;
 mod gangs;
+mod groups;
 mod preemption;
 mod properties;
 

@@ -57,6 +57,10 @@ pub(crate) struct LocalFlags {
     #[arg(long)]
     pub(crate) no_demo: bool,
 
+    /// Let agent groups start more agents on this machine; see `regency agents group set`.
+    #[arg(long, conflicts_with = "tls")]
+    pub(crate) agent_groups: bool,
+
     /// Start a ZooKeeper facade for leader discovery on each master. The output lists its port as `zk`.
     #[arg(long)]
     pub(crate) zk_facade: bool,
@@ -90,6 +94,7 @@ impl LocalFlags {
             agent_resources: self.agent_resources.clone(),
             tls: self.tls,
             zk_facade: self.zk_facade,
+            agent_groups: self.agent_groups,
             log_format: logs.log_format,
             log_filter: logs.log_filter.clone(),
             timing_flags: self.timing.args(),

@@ -6,18 +6,14 @@ mod report;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::{Context as _, ensure};
 use http::Method;
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use regency_api::pools::{Amounts, PoolList, PoolSettings};
 use regency_api::routes;
-use serde::Serialize;
-use serde::de::DeserializeOwned;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::QueryFlags;
-use super::definitions::readable_error;
-use super::execute::{block_on, print};
+use super::execute::block_on;
+use super::request::{below, show};
 use super::roles::pair;
 
 /// Subcommands of `regency pool`.
@@ -183,33 +179,5 @@ pub(crate) fn run(command: PoolCommand) -> anyhow::Result<ExitCode> {
                 .await
             }
         }
-    })
-}
-
-fn below(route: &str, name: &str) -> anyhow::Result<String> {
-    ensure!(!name.is_empty(), "the name is empty");
-    Ok(format!(
-        "{route}/{}",
-        utf8_percent_encode(name, NON_ALPHANUMERIC)
-    ))
-}
-
-/// Sends a request, and prints its response.
-async fn show<T: Serialize + DeserializeOwned>(
-    common: &QueryFlags,
-    method: Method,
-    path: &str,
-    body: Option<Value>,
-    text: impl FnOnce(&T) -> String,
-) -> anyhow::Result<()> {
-    let client = common.masters.client()?.with_all_members().await?;
-    let answer = client.request(&method, path, body.as_ref()).await;
-    let answer = answer.map_err(|failure| readable_error(failure, &body.unwrap_or_default()))?;
-    let answer =
-        T::deserialize(answer).with_context(|| format!("unexpected response to {path}"))?;
-    print(if common.json {
-        serde_json::to_string(&answer)?
-    } else {
-        text(&answer)
     })
 }

@@ -1,6 +1,7 @@
 //! The `regency service` commands, which manage long-running apps through Marathon's API.
 
 mod api;
+mod autoscale;
 mod file;
 mod list;
 mod progress;

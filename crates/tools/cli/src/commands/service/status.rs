@@ -1,5 +1,7 @@
 //! The `regency service status` command: summary, instances, failures and version history of one app.
 
+use regency_api::routes::AUTOSCALE;
+use regency_api::scaling::AutoscaleStatus;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 
@@ -25,12 +27,19 @@ pub(super) async fn show(common: &QueryFlags, id: &str) -> anyhow::Result<()> {
         let path = format!("{}/versions/{version}", app_path(id));
         versions.push(api.get::<Value>(&path, "").await?);
     }
+    let autoscale: Option<AutoscaleStatus> = match json.get("autoscale") {
+        Some(_) => Some(api.get(&format!("{AUTOSCALE}{}", app.id), "").await?),
+        None => None,
+    };
     if common.json {
-        return print(json!({"app": json, "waiting": waiting, "versions": versions}));
+        return print(
+            json!({"app": json, "waiting": waiting, "versions": versions, "autoscale": autoscale}),
+        );
     }
     let sections = [
         Some(summary(&app, waiting)),
         (!app.tasks.is_empty()).then(|| instances(&app)),
+        autoscale.as_ref().map(super::autoscale::report),
         failures(&app),
         Some(history(&versions)),
     ];

@@ -1,6 +1,7 @@
-//! The `regency agents` commands: list, drain, deactivate, reactivate, mark gone.
-//!
-//! It uses only calls of the v1 operator API.
+//! The `regency agents` commands: list, drain, deactivate, reactivate, mark gone, and agent groups.
+
+mod gentle_drain;
+mod group;
 
 use std::collections::BTreeMap;
 use std::io::Write as _;
@@ -8,6 +9,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Subcommand;
+use regency_api::scaling::DrainStatus;
 use regency_api::targets::Target;
 use regency_operator::{CallError, OperatorClient};
 use regency_telemetry::printable;
@@ -50,8 +52,11 @@ enum Action {
         #[command(flatten)]
         common: QueryFlags,
     },
-    /// Stop offering the resources of an agent, and kill its tasks.
+    /// Stop offering the resources of an agent, and kill its tasks or move them away.
     Drain {
+        /// Kill no work: replace the instances of apps one by one, the new one first, and wait for all other tasks.
+        #[arg(long, conflicts_with = "max_grace")]
+        gently: bool,
         /// Upper limit for the kill grace period of each task, such as `30s`. Default: each task's own.
         #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
         max_grace: Option<Duration>,
@@ -74,6 +79,9 @@ enum Action {
         #[command(flatten)]
         one: AgentArgs,
     },
+    /// Manage groups of agents that grow when work waits, and shrink when they are idle.
+    #[command(subcommand)]
+    Group(group::GroupCommand),
     /// Mark an agent as permanently gone. If it returns, it is refused and kills its tasks.
     Gone {
         #[command(flatten)]
@@ -94,10 +102,23 @@ async fn run_action(action: Action) -> anyhow::Result<()> {
             if common.json {
                 print(&answer)
             } else {
-                print(table(&answer, &targets(&operator).await?))
+                print(table(
+                    &answer,
+                    &targets(&operator).await?,
+                    &gentle_drain::list(&operator).await?,
+                ))
             }
         }
+        Action::Group(command) => group::run(command).await,
         Action::Drain {
+            gently: true,
+            mark_gone,
+            wait,
+            one,
+            ..
+        } => gentle_drain::run(one, mark_gone, wait).await,
+        Action::Drain {
+            gently: false,
             max_grace,
             mark_gone,
             wait,
@@ -267,15 +288,19 @@ fn agents(answer: &Value) -> &[Value] {
     agents.map_or(&[], Vec::as_slice)
 }
 
-fn table(answer: &Value, targets: &[Target]) -> String {
+fn table(answer: &Value, targets: &[Target], drains: &[DrainStatus]) -> String {
+    let drains: BTreeMap<_, _> = drains.iter().map(|it| (&it.agent, it)).collect();
     let faults = faults_by_agent(targets);
     let attached = agents(answer).iter().map(|agent| {
         let info = &agent["agent_info"];
         let text = |value: &Value| value.as_str().unwrap_or("-").to_owned();
         let id = text(&info["id"]["value"]);
+        let state = drains
+            .get(&id)
+            .map_or_else(|| agent_state(agent), |it| gentle_drain::summary(it));
         let usage = match faults.get(id.as_str()) {
-            Some(faults) => format!("{}, no new tasks: {faults}", agent_state(agent)),
-            None => agent_state(agent),
+            Some(faults) => format!("{state}, no new tasks: {faults}"),
+            None => state,
         };
         [id, text(&info["hostname"]), usage]
     });
@@ -323,7 +348,7 @@ mod tests {
         };
         let targets = json!([state("active", "S0"), state("unreachable", "S4"), {"labels": {}}]);
         let targets: Vec<Target> = serde_json::from_value(targets).expect("targets");
-        let table = table(&answer, &targets);
+        let table = table(&answer, &targets, &[]);
         let uses: Vec<&str> = table
             .lines()
             .skip(1)

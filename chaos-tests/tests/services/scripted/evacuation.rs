@@ -1,0 +1,137 @@
+//! Scripted tests of gentle drains and of maintenance windows.
+
+use regency_leader_core::maintenance::{drained_commands, evacuation_commands};
+use regency_state::model::{Evacuation, MachineId, MaintenanceWindow, Unavailability};
+
+use super::*;
+
+/// Two agents, with all instances of `web` on the first. Returns that one.
+fn crowded(fields: Value) -> (Fixture, AgentId) {
+    let mut cluster = Fixture::new(&["a", "b"]);
+    let other = cluster.attached.pop_last().unwrap();
+    cluster.put("web", app(fields));
+    cluster.settle();
+    cluster.attached.insert(other);
+    let agent = cluster.attached.first().unwrap().clone();
+    (cluster, agent)
+}
+
+fn evacuate(cluster: &mut Fixture, agent: &AgentId, evacuation: Option<Evacuation>) {
+    cluster.commit(Command::SetEvacuation(SetEvacuation {
+        agent: agent.clone(),
+        evacuation,
+    }));
+}
+
+fn n_on(cluster: &Fixture, agent: &AgentId) -> usize {
+    cluster
+        .tasks("web")
+        .iter()
+        .filter(|it| it.agent == *agent)
+        .count()
+}
+
+#[test]
+fn instances_move_one_by_one_and_each_only_after_its_replacement_serves() {
+    let (mut cluster, agent) =
+        crowded(json!({"instances": 3, "upgradeStrategy": {"minimumHealthCapacity": 0}}));
+    evacuate(&mut cluster, &agent, Some(Evacuation::Decommission));
+    for n_left in [3, 2, 1] {
+        cluster.pass(60_000);
+        assert_eq!(
+            (n_on(&cluster, &agent), cluster.tasks("web").len()),
+            (n_left, 4)
+        );
+        assert_eq!(drained_commands(&cluster.state), []);
+        cluster.report(&cluster.tasks("web")[3], TaskState::Running, Some(true));
+    }
+    cluster.settle();
+    drained_commands(&cluster.state)
+        .into_iter()
+        .for_each(|it| cluster.commit(it));
+    assert!(cluster.state.is_gone(&agent));
+    assert_eq!(cluster.tasks("web").len(), 3);
+}
+
+#[test]
+fn a_single_instance_stops_first_but_only_when_there_is_room_for_it() {
+    let (mut cluster, agent) = crowded(json!({"labels": {"MARATHON_SINGLE_INSTANCE_APP": "true"}}));
+    let other = cluster.attached.pop_last().unwrap();
+    evacuate(&mut cluster, &agent, Some(Evacuation::Drain));
+    cluster.settle();
+    assert_eq!(n_on(&cluster, &agent), 1);
+    cluster.attached.insert(other.clone());
+    cluster.run();
+    assert_eq!(
+        (cluster.tasks("web").len(), cluster.state.tasks().count()),
+        (0, 1)
+    );
+    cluster.settle();
+    assert_eq!(n_on(&cluster, &other), 1);
+}
+
+#[test]
+fn a_maintenance_window_empties_its_agent_shortly_before_and_frees_it_afterwards() {
+    let (mut cluster, agent) = crowded(json!({"instances": 2}));
+    let window = MaintenanceWindow {
+        machines: vec![MachineId {
+            hostname: Some("a".to_owned()),
+            ip: None,
+        }],
+        unavailability: Unavailability {
+            start_ns: 1_000_000_000_000,
+            duration_ns: Some(100_000_000_000),
+        },
+    };
+    cluster.commit(Command::UpdateMaintenance(UpdateMaintenance {
+        windows: vec![window],
+    }));
+    for (seconds, instances, n_there) in [(399, 2, 2), (400, 2, 0), (1099, 3, 0), (1100, 4, 1)] {
+        for command in evacuation_commands(
+            &cluster.state,
+            WallTime(seconds * 1000),
+            Some(DurationMs::from_secs(600)),
+        ) {
+            cluster.commit(command);
+        }
+        cluster.put("web", json!({"instances": instances}));
+        cluster.settle();
+        assert_eq!(
+            (n_on(&cluster, &agent), cluster.tasks("web").len()),
+            (n_there, instances),
+            "at {seconds} s"
+        );
+        assert!(
+            cluster.state.agent(&agent).unwrap().is_active(),
+            "other frameworks get its offers"
+        );
+    }
+}
+
+#[test]
+fn late_commands_of_a_scale_in_do_not_undo_an_operators_deactivation() {
+    let (mut cluster, agent) = crowded(json!({"instances": 0}));
+    evacuate(&mut cluster, &agent, Some(Evacuation::ScaleIn));
+    cluster.commit(Command::DeactivateAgent(DeactivateAgent {
+        agent: agent.clone(),
+    }));
+    let before = cluster.state.agent(&agent).cloned();
+    for late in [None, Some(Evacuation::ScaleIn)] {
+        evacuate(&mut cluster, &agent, late);
+    }
+    let command = Command::AgentDrained(AgentDrained {
+        agent: agent.clone(),
+    });
+    assert!(
+        cluster
+            .state
+            .apply(&Proposal {
+                proposed_at: cluster.now,
+                wall: WallTime(0),
+                command
+            })
+            .verdict
+            .is_err()
+    );
+    assert_eq!(cluster.state.agent(&agent), before.as_ref());
+}

@@ -1,0 +1,70 @@
+//! The tasks of runs that wait only for resources, for which agent groups may grow.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use regency_workload::fit::PendingTasks;
+
+use super::View;
+use crate::Definition;
+use crate::engine::shape;
+use crate::pools::n_wanted;
+use crate::precondition::blocker;
+use crate::run::Run;
+
+impl<'a> View<'a> {
+    /// One entry for each priority and shape of task, the highest priority first.
+    #[must_use]
+    pub fn pending_tasks(&self) -> Vec<PendingTasks<'a>> {
+        let (catalog, mut shapes, mut all) = (self.catalog, BTreeMap::new(), BTreeMap::new());
+        for run in catalog
+            .jobs
+            .keys()
+            .flat_map(|id| catalog.unfinished_runs(id))
+        {
+            let Some(definition) = catalog
+                .definition_of(run)
+                .filter(|it| self.lacks_only_resources(run, it))
+            else {
+                continue;
+            };
+            let shape = *shapes
+                .entry((&run.key.job, run.version))
+                .or_insert_with(|| shape(definition));
+            let tasks = all
+                .entry((Reverse(run.priority), shape))
+                .or_insert_with(|| self.no_tasks(definition));
+            tasks.count += n_wanted(&definition.job.run, run, self.reader.now);
+        }
+        all.into_values().collect()
+    }
+
+    fn lacks_only_resources(&self, run: &Run, definition: &Definition) -> bool {
+        let spec = &definition.job.run;
+        run.stop.is_none()
+            && run.abort.is_none()
+            && (spec.gang.is_none() || run.active.is_empty())
+            && run.next_attempt(spec.slots(), self.reader.now).is_some()
+            && blocker(self.catalog, run).is_none()
+            && !self.catalog.is_held(run)
+            && (self.reader.authorize)(definition).is_ok()
+            && self.why_cannot_pay(run, spec).is_none()
+    }
+
+    fn no_tasks(&self, definition: &'a Definition) -> PendingTasks<'a> {
+        let spec = &definition.job.run;
+        let needs = |role: &'a String| {
+            definition
+                .requirements(role, self.reader.default_roles, self.reader.region)
+                .ok()
+        };
+        PendingTasks {
+            owner: format!("job {}", definition.job.id),
+            choices: spec.roles().iter().filter_map(needs).collect(),
+            ports: Vec::new(),
+            count: 0,
+            gang_size: spec.gang.unwrap_or(1) as usize,
+            borrows: spec.preemptible,
+        }
+    }
+}

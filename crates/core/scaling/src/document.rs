@@ -1,0 +1,84 @@
+//! The documents of agent groups in the replicated state. Keys and values are a stored format.
+//!
+//! | key | value |
+//! |---|---|
+//! | `scaling/group/NAME` | a [`Group`] |
+//! | `scaling/machine/NAME` | a [`Machine`], from before its `create` until after its `destroy` |
+
+use std::collections::BTreeMap;
+
+use regency_state::{DocumentWrite, State};
+use regency_types::{AgentId, ClusterTime};
+use regency_workload::document;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::template::Template;
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Group {
+    pub(crate) template: Template,
+    pub(crate) min: u32,
+    pub(crate) max: u32,
+    pub(crate) spare: u32,
+    pub(crate) idle_seconds: u32,
+    /// The last machine that got no agent in time, unless one has come since.
+    pub(crate) boot_failure: Option<(ClusterTime, String)>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Machine {
+    /// Empty for a stray machine.
+    pub(crate) group: String,
+    /// The revision of the template that it was requested with; `None` if it was adopted.
+    pub(crate) revision: Option<u64>,
+    pub(crate) phase: MachinePhase,
+    /// The beginning of that phase.
+    pub(crate) since: ClusterTime,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum MachinePhase {
+    Requested,
+    /// It leaves by the evacuation in the record of this agent.
+    Running(AgentId),
+    Destroying,
+}
+
+/// A kind of document.
+pub(crate) trait Record: Serialize + DeserializeOwned {
+    const PREFIX: &str;
+
+    /// All of them by name, or the reason why one cannot be read.
+    fn all(state: &State) -> Result<BTreeMap<String, Self>, String> {
+        let records = state.documents(Self::PREFIX).map(|it| {
+            let record =
+                document::decode(it).map_err(|why| format!("cannot read {}: {why}", it.key))?;
+            Ok((it.key[Self::PREFIX.len()..].to_owned(), record))
+        });
+        records.collect()
+    }
+
+    fn put(&self, state: &State, name: &str) -> DocumentWrite {
+        document::put(state, format!("{}{name}", Self::PREFIX), self, None)
+    }
+
+    fn remove(state: &State, name: &str) -> DocumentWrite {
+        document::remove(state, format!("{}{name}", Self::PREFIX))
+    }
+}
+
+impl Record for Group {
+    const PREFIX: &str = "scaling/group/";
+}
+
+impl Record for Machine {
+    const PREFIX: &str = "scaling/machine/";
+}
+
+/// Whether there is any group or machine.
+#[must_use]
+pub fn has_documents(state: &State) -> bool {
+    state.documents("scaling/").next().is_some()
+}

@@ -1,0 +1,288 @@
+//! The scaler of agent groups. It works in rounds; any part of a round may be lost, refused or committed late.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use regency_api::scaling::{GroupList, GroupStatus, MachineStatus};
+use regency_state::model::{Agent, Evacuation};
+use regency_state::{AgentDrained, Command, SetEvacuation, State, WriteDocuments};
+use regency_types::{AgentId, ClusterTime};
+use regency_workload::constraint::Hosts;
+use regency_workload::fit::PendingTasks;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use crate::document::{Group, Machine, MachinePhase, Record as _};
+use crate::fleet::{Fleet, Member};
+use crate::lifecycle::{Inventory, needed_calls};
+use crate::program::{Operation, ProgramCall, ProgramSettings, machine_name};
+use crate::sizing::{Sizer, SizingPlan, is_underused};
+
+/// The instances that need room if an agent leaves, or the reason why it must stay.
+pub type Replacements<'a> = Result<Vec<PendingTasks<'a>>, String>;
+
+/// The inputs of one round.
+#[derive(Clone, Copy)]
+pub struct Inputs<'a> {
+    /// The newest committed state.
+    pub state: &'a State,
+    /// Whether an agent is attached to this leader.
+    pub is_attached: &'a dyn Fn(&AgentId) -> bool,
+    /// The tasks that wait only for resources, the most important first.
+    pub pending: &'a [PendingTasks<'a>],
+    /// See [`Replacements`].
+    pub replacements: &'a dyn Fn(&Agent) -> Replacements<'a>,
+    /// Without a program the round changes nothing.
+    pub program: Option<ProgramSettings<'a>>,
+    /// Cluster time.
+    pub now: ClusterTime,
+}
+
+/// The result of one round.
+#[derive(Debug, Default)]
+pub struct Round {
+    /// The commands to propose, each on its own.
+    pub commands: Vec<Command>,
+    /// The calls to begin.
+    pub calls: Vec<ProgramCall>,
+    /// The report for operators.
+    pub status: GroupList,
+}
+
+/// The leader's memory between rounds. No guarantee depends on it.
+#[derive(Debug, Default)]
+pub struct Scaler {
+    seed: u128,
+    n_names: u64,
+    state: State,
+    hosts: Hosts,
+    inventory: Inventory,
+    idle_since: BTreeMap<AgentId, ClusterTime>,
+    /// The groups that lacked machines in the last round. Demand is counted a moment after the free resources, so it
+    /// must last two rounds to be believed.
+    lacking: BTreeSet<String>,
+}
+
+impl Scaler {
+    /// A scaler that derives the names of machines from `seed`, which no other may have had.
+    #[must_use]
+    pub fn new(seed: u128) -> Self {
+        Self {
+            seed,
+            ..Self::default()
+        }
+    }
+
+    /// Takes the standard output of a call, or the reason why it failed.
+    pub fn record(&mut self, operation: &Operation, result: Result<String, String>) {
+        self.inventory.calls.record(operation, result);
+    }
+
+    /// Decides one round.
+    ///
+    /// # Errors
+    /// If a document cannot be read. Its machine would look like a stray one, so nothing is decided.
+    pub fn round(&mut self, inputs: Inputs<'_>) -> Result<Round, String> {
+        let before = std::mem::replace(&mut self.state, inputs.state.clone());
+        inputs
+            .state
+            .agents_since(&before)
+            .for_each(|it| self.hosts.update(it));
+        let hosts = self.hosts.clone();
+        let replacements = |agent: &Agent| (inputs.replacements)(agent);
+        // Its lifetime is invariant, and has to become that of this round.
+        let Inputs {
+            state,
+            is_attached,
+            pending,
+            program,
+            now,
+            ..
+        } = inputs;
+        let inputs = Inputs {
+            state,
+            is_attached,
+            pending,
+            replacements: &replacements,
+            program,
+            now,
+        };
+        let (fleet, mut round) = (Fleet::new(&inputs, &hosts)?, Round::default());
+        let idle = fleet
+            .members
+            .iter()
+            .filter_map(|it| it.agent)
+            .filter(|it| it.is_active() && is_underused(it));
+        self.idle_since = idle
+            .map(|it| {
+                (
+                    it.id.clone(),
+                    self.idle_since.get(&it.id).copied().unwrap_or(now),
+                )
+            })
+            .collect();
+        if let Some(program) = program {
+            self.inventory.check_listing(&inputs, program, &fleet);
+            round.commands = self.inventory.transitions(&inputs, program, &fleet);
+            round.calls = self
+                .inventory
+                .calls
+                .begin(needed_calls(&fleet), program.calls_max, now);
+        }
+        let sizer = Sizer {
+            inputs: &inputs,
+            fleet: &fleet,
+            calls: &self.inventory.calls,
+            idle_since: &self.idle_since,
+        };
+        let plan = sizer.plan();
+        round.status = GroupList {
+            groups: fleet
+                .groups
+                .iter()
+                .map(|(name, it)| group_status(&sizer, &plan, name, it))
+                .collect(),
+            has_program: program.is_some(),
+            program_failures: sizer
+                .calls
+                .failures()
+                .map(|(operation, why)| format!("{operation}: {why}"))
+                .collect(),
+            strays: self
+                .inventory
+                .strays(&fleet)
+                .map(|(name, _)| name.clone())
+                .collect(),
+            unserved: plan.unserved.clone(),
+        };
+        if let Some(program) = program {
+            round.commands.extend(departures(&sizer, &plan));
+            round
+                .commands
+                .extend(self.requests(&inputs, program, &fleet, &plan));
+        }
+        Ok(round)
+    }
+
+    /// The records of new machines: one entry, so that a gang gets all of them or none.
+    fn requests(
+        &mut self,
+        inputs: &Inputs<'_>,
+        program: ProgramSettings<'_>,
+        fleet: &Fleet<'_>,
+        plan: &SizingPlan,
+    ) -> Option<Command> {
+        let lacked = std::mem::replace(&mut self.lacking, plan.additions.keys().cloned().collect());
+        // Machines that are about to be adopted count against the maximum.
+        let calls = &self.inventory.calls;
+        let has_listed =
+            calls.has_succeeded(&Operation::List) || calls.failure(&Operation::List).is_some();
+        if self.lacking.is_disjoint(&lacked)
+            || (!has_listed && !fleet.unrecorded.is_empty())
+            || self.inventory.adopts(fleet)
+        {
+            return None;
+        }
+        let mut writes = Vec::new();
+        for (name, n) in &plan.additions {
+            let group = &fleet.groups[name];
+            // Refused if the group has changed, or another request for it was committed.
+            writes.push(group.put(inputs.state, name));
+            let machine = Machine {
+                group: name.clone(),
+                revision: Some(group.template.revision),
+                phase: MachinePhase::Requested,
+                since: inputs.now,
+            };
+            for _ in 0..*n {
+                self.n_names += 1;
+                let random = xxh3_64_with_seed(&self.seed.to_le_bytes(), self.n_names);
+                writes.push(machine.put(inputs.state, &machine_name(program.cluster, random)));
+            }
+        }
+        self.lacking.clear();
+        Some(Command::WriteDocuments(WriteDocuments { writes }))
+    }
+}
+
+/// The commands by which agents begin to leave, return, and are marked gone. Apply checks again that one is empty.
+fn departures(sizer: &Sizer<'_, '_>, plan: &SizingPlan) -> Vec<Command> {
+    let step = |member: &Member<'_>| {
+        let agent = member.agent?;
+        let set = |evacuation| {
+            Some(Command::SetEvacuation(SetEvacuation {
+                agent: agent.id.clone(),
+                evacuation,
+            }))
+        };
+        if plan.recalled.contains(&agent.id) {
+            return set(None);
+        }
+        if plan.removable.contains(&agent.id) {
+            return set(Some(Evacuation::ScaleIn));
+        }
+        agent.evacuation.filter(|it| *it == Evacuation::ScaleIn)?;
+        if !agent.checkpointed.is_empty() {
+            return set(None);
+        }
+        let is_done = sizer.inputs.state.is_empty_of_work(agent)
+            && (sizer.inputs.is_attached)(&agent.id)
+            && sizer.freeze(&member.record.group).is_none();
+        is_done.then(|| {
+            Command::AgentDrained(AgentDrained {
+                agent: agent.id.clone(),
+            })
+        })
+    };
+    sizer.fleet.members.iter().filter_map(step).collect()
+}
+
+fn group_status(
+    sizer: &Sizer<'_, '_>,
+    plan: &SizingPlan,
+    name: &str,
+    group: &Group,
+) -> GroupStatus {
+    let machine = |member: &Member<'_>| {
+        let id = member.agent.map(|it| &it.id);
+        MachineStatus {
+            name: member.name.clone(),
+            state: member.state().to_owned(),
+            agent: id.map(ToString::to_string),
+            tasks: member.agent.map_or(0, |it| it.tasks.len()),
+            removable: id.is_some_and(|it| plan.removable.contains(it))
+                || !(member.stays() || id.is_some_and(|it| plan.recalled.contains(it))),
+            outdated: member
+                .record
+                .revision
+                .is_some_and(|it| it != group.template.revision),
+            reason: match member.is_leaving() {
+                true => Some(
+                    sizer
+                        .freeze(name)
+                        .unwrap_or("its instances move, and its other tasks are awaited")
+                        .to_owned(),
+                ),
+                false => id.and_then(|it| plan.reasons.get(it)).cloned(),
+            },
+        }
+    };
+    let machines: Vec<_> = sizer.fleet.members_in(name).map(machine).collect();
+    let boot_failure = group.boot_failure.as_ref().map(|(_, machine)| {
+        format!("no agent with the attribute regency_machine:{machine} registered within --machine-boot-timeout")
+    });
+    GroupStatus {
+        name: name.to_owned(),
+        resources: group.template.resources.clone(),
+        attributes: group.template.attributes.clone(),
+        min: group.min,
+        max: group.max,
+        spare: group.spare,
+        idle_seconds: group.idle_seconds,
+        wanted: group.min.max(
+            (machines.iter().filter(|it| !it.removable).count()
+                + plan.additions.get(name).unwrap_or(&0)) as u32,
+        ),
+        at_maximum: plan.at_maximum.contains(name),
+        failure: boot_failure.or_else(|| group.template.shortfall()),
+        machines,
+    }
+}

@@ -1,0 +1,419 @@
+//! The size of each group: the machines that waiting work needs, and the agents that nothing needs.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use regency_state::model::{Agent, Evacuation};
+use regency_types::{AgentId, ClusterTime, DurationMs};
+use regency_workload::constraint::Host;
+use regency_workload::explain::nearest_miss;
+use regency_workload::fit::PendingTasks;
+use regency_workload::framework::SERVICES;
+
+use crate::Inputs;
+use crate::document::Group;
+use crate::fleet::{Fleet, Member};
+use crate::program::{CallLog, Operation};
+use crate::trial::{Node, NodeKind, Obstacle, Trial};
+
+/// Most machines that one round adds to a group, unless a gang needs more.
+const STEP_MAX: usize = 100;
+/// Most reasons that are reported for work that gets no machine.
+const UNSERVED_MAX: usize = 20;
+
+/// The changes that one round wants.
+#[derive(Debug, Default)]
+pub(crate) struct SizingPlan {
+    /// The machines to request, by group.
+    pub(crate) additions: BTreeMap<String, usize>,
+    /// Leaving agents that are needed again.
+    pub(crate) recalled: BTreeSet<AgentId>,
+    /// Agents that may begin to leave.
+    pub(crate) removable: BTreeSet<AgentId>,
+    /// The reason why each other agent stays.
+    pub(crate) reasons: BTreeMap<AgentId, String>,
+    pub(crate) at_maximum: BTreeSet<String>,
+    pub(crate) unserved: Vec<String>,
+}
+
+/// The inputs of a plan.
+pub(crate) struct Sizer<'a, 'm> {
+    pub(crate) inputs: &'m Inputs<'a>,
+    pub(crate) fleet: &'a Fleet<'a>,
+    pub(crate) calls: &'m CallLog,
+    /// Since when each agent has been [underused](is_underused).
+    pub(crate) idle_since: &'m BTreeMap<AgentId, ClusterTime>,
+}
+
+/// Whether less than half of each main resource is allocated.
+pub(crate) fn is_underused(agent: &Agent) -> bool {
+    ["cpus", "mem", "gpus"].into_iter().all(|name| {
+        let used = agent.allocated.scalar(name);
+        used.is_zero() || used + used < agent.total.scalar(name)
+    })
+}
+
+fn n_spare(trial: &Trial<'_>, group: &str) -> usize {
+    trial
+        .nodes
+        .iter()
+        .filter(|it| it.group == Some(group) && it.is_planned && it.is_empty())
+        .count()
+}
+
+impl<'a> Sizer<'a, '_> {
+    pub(crate) fn plan(&self) -> SizingPlan {
+        let (mut plan, prospects) = (SizingPlan::default(), self.prospects());
+        let prospects = prospects
+            .iter()
+            .map(|(kind, group, (agent, host))| Node::new(*kind, agent, host, Some(group)));
+        let mut trial = Trial::new(
+            self.inputs.state,
+            self.active_nodes().into_iter().chain(prospects).collect(),
+        );
+        for tasks in self.inputs.pending {
+            if let Err(obstacle) = trial.place(tasks, |_| true)
+                && plan.unserved.len() < UNSERVED_MAX
+            {
+                let why = self.explain(tasks, obstacle, &mut plan.at_maximum);
+                plan.unserved.push(format!("{}: {why}", tasks.owner));
+            }
+        }
+        for (name, group) in &self.fleet.groups {
+            self.fill(&mut trial, name, group);
+        }
+        for node in trial.nodes.iter().filter(|it| it.is_planned) {
+            match (node.kind, node.group) {
+                (NodeKind::New, Some(group)) => {
+                    *plan.additions.entry(group.to_owned()).or_default() += 1
+                }
+                (NodeKind::Leaving, _) => drop(plan.recalled.insert(node.agent.id.clone())),
+                _ => {}
+            }
+        }
+        for (name, group) in &self.fleet.groups {
+            self.shrink(&mut trial, name, group, &mut plan);
+        }
+        plan
+    }
+
+    fn active_nodes(&self) -> Vec<Node<'a>> {
+        let members = self.fleet.members.iter();
+        let groups: BTreeMap<_, _> = members
+            .filter_map(|it| Some((&it.agent?.id, it.record.group.as_str())))
+            .collect();
+        let usable = self
+            .inputs
+            .state
+            .agents()
+            .filter(|it| it.is_active() && it.spec.faults().next().is_none());
+        usable
+            .filter_map(|it| {
+                Some(Node::new(
+                    NodeKind::Active,
+                    it,
+                    self.fleet.hosts.get(&it.id)?,
+                    groups.get(&it.id).copied(),
+                ))
+            })
+            .collect()
+    }
+
+    fn cannot_be_created(&self, member: &Member<'_>) -> bool {
+        member.is_booting()
+            && self
+                .calls
+                .failure(&Operation::Create(member.name.clone()))
+                .is_some()
+    }
+
+    /// Whether a group gets no more machines for now, because its last ones did not come.
+    fn backs_off(&self, name: &str, group: &Group) -> bool {
+        let pause = self.inputs.program.map_or(0, |it| it.boot_timeout.0 / 3);
+        group
+            .boot_failure
+            .as_ref()
+            .is_some_and(|(at, _)| self.inputs.now.since(*at).0 < pause)
+            || self
+                .fleet
+                .members_in(name)
+                .any(|it| self.cannot_be_created(it))
+    }
+
+    /// The agents that are not in use but could be. Groups without GPUs come first, then those of smaller machines.
+    fn prospects(&self) -> Vec<(NodeKind, &'a str, (Agent, Host))> {
+        let mut groups: Vec<_> = self.fleet.groups.iter().collect();
+        groups.sort_by_cached_key(|(_, it)| {
+            (
+                it.boot_failure.is_some(),
+                ["gpus", "cpus", "mem"].map(|name| it.template.expected_resources().scalar(name)),
+            )
+        });
+        let step = self
+            .inputs
+            .pending
+            .iter()
+            .map(|it| it.gang_size)
+            .fold(STEP_MAX, usize::max);
+        let mut all = Vec::new();
+        for (name, group) in groups {
+            let (members, max) = (|| self.fleet.members_in(name), group.max as usize);
+            let expected = |kind, machine: &str| {
+                (
+                    kind,
+                    name.as_str(),
+                    group.template.expected_agent(name, machine),
+                )
+            };
+            let booting = members().filter(|it| it.is_booting() && !self.cannot_be_created(it));
+            all.extend(booting.map(|it| expected(NodeKind::Booting, &it.name)));
+            let leaving = members()
+                .filter_map(|it| it.agent)
+                .filter(|it| it.is_registered() && it.evacuation == Some(Evacuation::ScaleIn));
+            for agent in leaving.take(max.saturating_sub(members().filter(|it| it.stays()).count()))
+            {
+                all.push((
+                    NodeKind::Leaving,
+                    name,
+                    (
+                        Agent {
+                            evacuation: None,
+                            ..agent.clone()
+                        },
+                        Host::from_agent(agent),
+                    ),
+                ));
+            }
+            if !self.backs_off(name, group) {
+                let n_new = max.saturating_sub(members().count()).min(step);
+                all.extend((0..n_new).map(|n| expected(NodeKind::New, &format!("new-{name}-{n}"))));
+            }
+        }
+        all
+    }
+
+    /// Adds what the minimum and the spare agents need.
+    fn fill(&self, trial: &mut Trial<'_>, name: &str, group: &Group) {
+        let is_prospect = |it: &Node<'_>| it.group == Some(name) && it.kind >= NodeKind::Leaving;
+        let mut size = self.fleet.members_in(name).filter(|it| it.stays()).count()
+            + trial
+                .nodes
+                .iter()
+                .filter(|it| is_prospect(it) && it.is_planned)
+                .count();
+        let mut n_spare = n_spare(trial, name);
+        for at in 0..trial.nodes.len() {
+            let node = &trial.nodes[at];
+            let is_needed =
+                size < group.min as usize || (n_spare < group.spare as usize && node.is_empty());
+            if is_needed && is_prospect(node) && !node.is_planned {
+                (size, n_spare) = (size + 1, n_spare + usize::from(node.is_empty()));
+                trial.plan(at, true);
+            }
+        }
+    }
+
+    /// The reason why tasks get no machine. Groups whose maximum is that reason are added to `at_maximum`.
+    fn explain(
+        &self,
+        tasks: &PendingTasks<'_>,
+        obstacle: Obstacle,
+        at_maximum: &mut BTreeSet<String>,
+    ) -> String {
+        let Some(needs) = tasks
+            .choices
+            .first()
+            .filter(|_| obstacle == Obstacle::Nodes)
+        else {
+            return "waits for the limit of its pool".to_owned();
+        };
+        let groups = self.fleet.groups.iter();
+        let samples: Vec<_> = groups
+            .map(|(name, it)| (name, it, it.template.expected_agent(name, name)))
+            .collect();
+        let (mut reasons, mut misses) = (Vec::new(), Vec::new());
+        for (name, group, (agent, host)) in &samples {
+            match Node::new(NodeKind::New, agent, host, None).fit(needs, &tasks.ports) {
+                Err(miss) => misses.push((miss, host)),
+                Ok(_) if self.backs_off(name, group) => {
+                    reasons.push(format!("the machines of {name} do not come"))
+                }
+                Ok(_) if group.max as usize > self.fleet.members_in(name).count() + STEP_MAX => {
+                    reasons.push(format!("{name} grows by {STEP_MAX} at a time"))
+                }
+                Ok(_) => {
+                    reasons.push(format!(
+                        "needs more than the maximum of {name}, {}",
+                        group.max
+                    ));
+                    at_maximum.extend((group.max > 0).then(|| (*name).clone()));
+                }
+            }
+        }
+        misses.sort_by(|a, b| b.0.cmp(&a.0));
+        match reasons.is_empty() {
+            true => format!(
+                "fits no template; with one agent of each, {}",
+                nearest_miss(&needs.demand, needs.amounts(), &misses)
+            ),
+            false => reasons.join("; "),
+        }
+    }
+
+    /// The reason why no agent of a group may leave now.
+    pub(crate) fn freeze(&self, group: &str) -> Option<&'static str> {
+        let program_fails = !self.calls.has_succeeded(&Operation::List)
+            || self.fleet.members_in(group).any(|it| {
+                self.cannot_be_created(it)
+                    || self
+                        .calls
+                        .failure(&Operation::Destroy(it.name.clone()))
+                        .is_some()
+            });
+        if self.fleet.has_outage {
+            Some("nothing leaves while a tenth of all agents are not connected")
+        } else {
+            (self.inputs.program.is_some() && program_fails)
+                .then_some("nothing leaves until the calls of the machine program succeed")
+        }
+    }
+
+    /// Tries the agents of a group, first those with the fewest tasks that would have to be awaited.
+    fn shrink<'t>(&self, trial: &mut Trial<'t>, name: &str, group: &Group, plan: &mut SizingPlan)
+    where
+        'a: 't,
+    {
+        let members = || self.fleet.members_in(name);
+        let (mut size, freeze) = (members().filter(|it| it.stays()).count(), self.freeze(name));
+        let mut is_evacuating =
+            members().any(|it| it.is_leaving() && it.agent.is_some_and(|it| !it.tasks.is_empty()));
+        let is_growing = trial
+            .nodes
+            .iter()
+            .any(|it| it.group == Some(name) && it.is_planned && it.kind != NodeKind::Active);
+        let places: BTreeMap<_, _> = trial
+            .nodes
+            .iter()
+            .enumerate()
+            .map(|(at, it)| (it.agent.id.clone(), at))
+            .collect();
+        let mut agents: Vec<_> = members()
+            .filter(|it| it.stays())
+            .filter_map(|it| Some((it.agent?, it.record.revision)))
+            .collect();
+        let n_awaited = |agent: &Agent| {
+            agent
+                .tasks
+                .iter()
+                .filter(|it| !SERVICES.has_id(it.framework.as_str()))
+                .count()
+        };
+        agents.sort_by_cached_key(|(it, revision)| (n_awaited(it), it.tasks.len(), *revision));
+        for (agent, _) in agents {
+            let (at, is_surplus) = (places.get(&agent.id).copied(), size > group.max as usize);
+            let reasons = [
+                (
+                    !(self.inputs.is_attached)(&agent.id),
+                    "its agent is not connected",
+                ),
+                (agent.deactivated, "an operator has deactivated it"),
+                (
+                    !agent.checkpointed.is_empty(),
+                    "it has volumes or reservations",
+                ),
+                (size <= group.min as usize, "the group is at its minimum"),
+                (
+                    !is_surplus && !is_underused(agent),
+                    "it is at least half used",
+                ),
+                (
+                    !is_surplus && at.is_some_and(|at| trial.nodes[at].n_placed > 0),
+                    "other work is about to use it",
+                ),
+                (!is_surplus && is_growing, "the group is growing"),
+                (
+                    is_evacuating && !agent.tasks.is_empty(),
+                    "another agent with tasks is leaving",
+                ),
+            ];
+            let reason = reasons
+                .into_iter()
+                .find_map(|(holds, why)| holds.then_some(why))
+                .or(freeze);
+            let verdict = reason
+                .map_or(Ok(()), |why| Err(why.to_owned()))
+                .and_then(|()| {
+                    trial.all_or_none(|trial| {
+                        self.vacate(trial, agent, at, is_surplus)?;
+                        if is_surplus {
+                            Ok(())
+                        } else {
+                            self.check_idle(agent, group)
+                        }
+                    })
+                });
+            match verdict {
+                Ok(()) => {
+                    (size, is_evacuating) = (size - 1, is_evacuating || !agent.tasks.is_empty());
+                    plan.removable.insert(agent.id.clone());
+                }
+                Err(why) => drop(plan.reasons.insert(agent.id.clone(), why)),
+            }
+        }
+    }
+
+    fn check_idle(&self, agent: &Agent, group: &Group) -> Result<(), String> {
+        let since = self
+            .idle_since
+            .get(&agent.id)
+            .copied()
+            .unwrap_or(self.inputs.now);
+        match (since + DurationMs::from_secs(group.idle_seconds.into()))
+            .since(self.inputs.now)
+            .0
+        {
+            0 => Ok(()),
+            ms => Err(format!("it may leave in {} s", ms.div_ceil(1000))),
+        }
+    }
+
+    /// Takes an agent out of the trial, and places its instances on the others.
+    fn vacate<'t>(
+        &self,
+        trial: &mut Trial<'t>,
+        agent: &Agent,
+        at: Option<usize>,
+        is_surplus: bool,
+    ) -> Result<(), String>
+    where
+        'a: 't,
+    {
+        let spare_groups = || self.fleet.groups.iter().filter(|(_, it)| it.spare > 0);
+        let kept = |trial: &Trial<'_>| {
+            spare_groups()
+                .map(|(name, it)| n_spare(trial, name).min(it.spare as usize))
+                .sum::<usize>()
+        };
+        let n_kept = kept(trial);
+        at.into_iter().for_each(|at| trial.plan(at, false));
+        // Above the maximum, other groups may grow for its instances.
+        let usable = |it: &Node<'_>| match it.kind {
+            NodeKind::Active => it.is_planned && (self.inputs.is_attached)(&it.agent.id),
+            _ => is_surplus,
+        };
+        for tasks in (self.inputs.replacements)(agent)? {
+            trial
+                .place(&tasks, usable)
+                .map_err(|obstacle| match obstacle {
+                    Obstacle::Limit => format!(
+                        "the limit of its pool allows {} no additional instance",
+                        tasks.owner
+                    ),
+                    Obstacle::Nodes => format!("{} fits on no other agent", tasks.owner),
+                })?;
+        }
+        match is_surplus || kept(trial) == n_kept {
+            true => Ok(()),
+            false => Err("too few spare agents would be left".to_owned()),
+        }
+    }
+}

@@ -1,0 +1,146 @@
+//! The template of a group: the agent that a new machine is expected to have.
+
+use std::collections::BTreeMap;
+
+use prost::Message as _;
+use regency_resources::{Attribute, Milli, Resources, parse, role};
+use regency_state::model::{Agent, AgentSpec};
+use regency_types::{AgentEpoch, AgentId, BootId};
+use regency_wire::abilities::{self, Ability};
+use regency_wire::resources::{attributes_from_wire, attributes_to_wire};
+use regency_wire::v1::AgentInfo;
+use regency_workload::constraint::{GROUP_ATTRIBUTE, Host};
+use serde::{Deserialize, Serialize};
+
+/// The attribute that names the machine of an agent.
+pub(crate) const MACHINE_ATTRIBUTE: &str = "regency_machine";
+/// The ports of an agent whose resources name none.
+const DEFAULT_PORTS: &str = "ports:[31000-32000]";
+
+/// Its texts were checked by the request that stored it.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Template {
+    pub(crate) resources: String,
+    pub(crate) attributes: String,
+    /// Counts the changes of those two.
+    pub(crate) revision: u64,
+    /// The newest agent of this revision. Trusting the template alone would buy machines that are too small for ever.
+    pub(crate) observed: Option<ObservedAgent>,
+}
+
+/// The differences of a real agent from its template.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct ObservedAgent {
+    abilities: Vec<String>,
+    /// The amount that it has of each resource of which it has less.
+    smaller: BTreeMap<String, f64>,
+    missing_attributes: Vec<String>,
+}
+
+impl Template {
+    fn declared_resources(&self) -> Resources {
+        let read = |text| parse::resources(text, role::DEFAULT).unwrap_or_default();
+        let declared = read(&self.resources);
+        match declared.named("ports").is_empty() {
+            true => declared + &read(DEFAULT_PORTS),
+            false => declared,
+        }
+    }
+
+    /// The resources that the agent of a new machine will have.
+    pub(crate) fn expected_resources(&self) -> Resources {
+        let smaller = self.observed.iter().flat_map(|it| &it.smaller);
+        smaller.fold(self.declared_resources(), |all, (name, amount)| {
+            all.less(&all.named(name))
+                + &Resources::from_scalar(name, Milli::from_f64(*amount).unwrap_or_default())
+        })
+    }
+
+    /// The value of `--attributes` for the agent of a machine.
+    pub(crate) fn attributes_for(&self, group: &str, machine: &str) -> String {
+        let all = format!(
+            "{GROUP_ATTRIBUTE}:{group};{MACHINE_ATTRIBUTE}:{machine};{}",
+            self.attributes
+        );
+        all.trim_end_matches(';').to_owned()
+    }
+
+    /// The agent that a machine is expected to get. Until one was observed, it has all abilities.
+    pub(crate) fn expected_agent(&self, group: &str, machine: &str) -> (Agent, Host) {
+        let mut attributes =
+            parse::attributes(&self.attributes_for(group, machine)).unwrap_or_default();
+        attributes.retain(|it| {
+            self.observed
+                .iter()
+                .all(|real| !real.missing_attributes.contains(&it.name))
+        });
+        let info = AgentInfo {
+            attributes: attributes_to_wire(&attributes),
+            ..AgentInfo::default()
+        };
+        let spec = AgentSpec {
+            info: info.encode_to_vec().into(),
+            hostname: machine.to_owned(),
+            address: String::new(),
+            total: self.expected_resources(),
+            version: String::new(),
+            abilities: self.observed.as_ref().map_or_else(
+                || abilities::to_names(&Ability::ALL.into()),
+                |it| it.abilities.clone(),
+            ),
+        };
+        let agent = Agent::new(
+            AgentId::new("template").expect("a valid id"),
+            AgentEpoch(0),
+            BootId(0),
+            spec,
+        );
+        let host = Host::from_agent(&agent);
+        (agent, host)
+    }
+
+    /// Records how a new agent differs from it.
+    pub(crate) fn observe(&mut self, agent: &Agent) {
+        // Checked when the agent registered.
+        let info = AgentInfo::decode(agent.spec.info.clone()).unwrap_or_default();
+        let real: Vec<Attribute> = attributes_from_wire(&info.attributes).unwrap_or_default();
+        let (resources, attributes) = (
+            self.declared_resources(),
+            parse::attributes(&self.attributes).unwrap_or_default(),
+        );
+        let smaller = resources
+            .names()
+            .filter(|name| agent.total.scalar(name) < resources.scalar(name));
+        self.observed = Some(ObservedAgent {
+            abilities: agent.spec.lasting_abilities().map(str::to_owned).collect(),
+            smaller: smaller
+                .map(|name| (name.to_owned(), agent.total.scalar(name).to_f64()))
+                .collect(),
+            missing_attributes: attributes
+                .into_iter()
+                .filter(|it| !real.contains(it))
+                .map(|it| it.name)
+                .collect(),
+        });
+    }
+
+    /// The ways in which real agents fall short of it, in words.
+    pub(crate) fn shortfall(&self) -> Option<String> {
+        let real = self.observed.as_ref()?;
+        let resources = real
+            .smaller
+            .iter()
+            .map(|(name, amount)| format!("only {amount} {name}"));
+        let attributes = real
+            .missing_attributes
+            .iter()
+            .map(|name| format!("not its attribute '{name}'"));
+        let all: Vec<_> = resources.chain(attributes).collect();
+        (!all.is_empty()).then(|| {
+            format!(
+                "its newest agent differs from the template: it has {}",
+                all.join(", ")
+            )
+        })
+    }
+}

@@ -1,0 +1,133 @@
+//! The field `autoscale` of an app: the bounds of its count, and the load that one instance should have.
+
+use std::fmt;
+
+use regency_workload::Violations;
+use serde::{Deserialize, Serialize};
+
+use super::{App, SINGLE_INSTANCE_LABEL};
+
+const QUERY_BYTES_MAX: usize = 4096;
+const DELAY_SECONDS_MAX: u32 = 24 * 3600;
+
+/// The policy by which the number of an app's instances follows its load.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct Autoscale {
+    /// The least number of instances.
+    #[serde(default = "number::<1>")]
+    pub min: u32,
+    /// The greatest number of instances.
+    pub max: u32,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cpu_percent: Option<f64>,
+    /// The Prometheus query for the load of all instances. Without one, the load is the cpu that they use.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub query: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    target: Option<f64>,
+    #[serde(default = "number::<10>")]
+    pub(crate) warm_up_seconds: u32,
+    #[serde(default = "number::<300>")]
+    pub(crate) scale_down_delay_seconds: u32,
+}
+
+const fn number<const N: u32>() -> u32 {
+    N
+}
+
+impl Autoscale {
+    /// The load that one instance of `app` should have.
+    pub(crate) fn target(&self, app: &App) -> f64 {
+        self.target
+            .unwrap_or_else(|| app.cpus * self.cpu_percent.unwrap_or(100.0) / 100.0)
+    }
+
+    pub(crate) fn bounded(&self, count: u32) -> u32 {
+        count.max(self.min).min(self.max)
+    }
+}
+
+impl fmt::Display for Autoscale {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} to {} instances, each at ", self.min, self.max)?;
+        match self.query.as_ref().zip(self.target) {
+            Some((query, target)) => write!(f, "{target} of {query}"),
+            None => write!(f, "{} % of its cpus", self.cpu_percent.unwrap_or_default()),
+        }
+    }
+}
+
+pub(super) fn validate(app: &App, violations: &mut Violations) {
+    let Some(it) = &app.autoscale else { return };
+    let mut add =
+        |field: &str, message: &str| violations.add(format!("/autoscale{field}"), message);
+    if it.max < it.min {
+        add(
+            "/max",
+            &format!("got {}, expected at least min, which is {}", it.max, it.min),
+        );
+    }
+    if it.max > 1
+        && app
+            .labels
+            .get(SINGLE_INSTANCE_LABEL)
+            .is_some_and(|it| it == "true")
+    {
+        add(
+            "/max",
+            &format!(
+                "got {}, expected 0 or 1 with the label {SINGLE_INSTANCE_LABEL}",
+                it.max
+            ),
+        );
+    }
+    match (it.cpu_percent, &it.query, it.target) {
+        (Some(percent), None, None) => {
+            if percent < 1.0 {
+                add(
+                    "/cpuPercent",
+                    &format!("got {percent}, expected a percentage of 1 or more, such as 60"),
+                );
+            }
+            if app.cpus < 0.001 {
+                add(
+                    "/cpuPercent",
+                    &format!("is a share of the app's cpus, which are {}", app.cpus),
+                );
+            }
+            if it.min == 0 && it.max > 0 {
+                add(
+                    "/min",
+                    "got 0, but without instances no cpu is used; only a query can scale to zero",
+                );
+            }
+        }
+        (None, Some(query), Some(target)) => {
+            if query.trim().is_empty() || query.len() > QUERY_BYTES_MAX {
+                add(
+                    "/query",
+                    &format!(
+                        "has {} bytes, expected a query of up to {QUERY_BYTES_MAX}",
+                        query.len()
+                    ),
+                );
+            }
+            if target <= 0.0 {
+                add("/target", &format!("got {target}, expected more than 0"));
+            }
+        }
+        _ => add("", "needs either cpuPercent, or query and target"),
+    }
+    for (field, seconds) in [
+        ("/warmUpSeconds", it.warm_up_seconds),
+        ("/scaleDownDelaySeconds", it.scale_down_delay_seconds),
+    ] {
+        if seconds > DELAY_SECONDS_MAX {
+            add(
+                field,
+                &format!("got {seconds}, expected {DELAY_SECONDS_MAX} or less"),
+            );
+        }
+    }
+}

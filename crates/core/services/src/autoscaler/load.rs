@@ -1,0 +1,177 @@
+//! The load of an app, from the cpu counters of its instances or from the response to its query.
+
+use std::collections::BTreeMap;
+
+use regency_types::{AgentId, ClusterTime, DurationMs, TaskId};
+use serde_json::Value;
+
+use crate::{Instance, Service};
+
+/// The cpu counter of a task, as its agent reports it.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub struct CpuReading {
+    /// The agent's clock, in seconds.
+    pub timestamp: f64,
+    /// The cpu time that the task has used, in seconds.
+    pub used: f64,
+}
+
+/// The readings of each agent by task id, or the reason why it gave none.
+pub type AgentReadings = BTreeMap<AgentId, Result<BTreeMap<String, CpuReading>, String>>;
+
+/// The measured load of an app.
+#[derive(Debug, Default)]
+pub(super) struct Load {
+    /// The sum over the instances that were measured.
+    pub(super) total: Option<f64>,
+    /// The instances that share it.
+    pub(super) n_instances: usize,
+    /// The reason why a part is missing that should be there.
+    pub(super) failure: Option<String>,
+    /// The instances that are too young to be measured.
+    pub(super) n_warming: usize,
+}
+
+/// The cpu counters of one app's instances at the last round.
+#[derive(Debug, Default)]
+pub(super) struct CpuMeter {
+    /// For each instance, since when this leader has seen it serve, and its last reading after the warm-up.
+    instances: BTreeMap<TaskId, (ClusterTime, Option<CpuReading>)>,
+}
+
+impl CpuMeter {
+    /// The cpus used since the last call.
+    pub(super) fn measure(
+        &mut self,
+        service: &Service,
+        readings: &AgentReadings,
+        warm_up: DurationMs,
+        now: ClusterTime,
+    ) -> Load {
+        let (before, mut load) = (std::mem::take(&mut self.instances), Load::default());
+        for instance in service.instances().filter(|it| it.is_active()) {
+            if !instance.is_serving() {
+                load.n_warming += 1;
+                continue;
+            }
+            let (since, last) = before.get(instance.id()).copied().unwrap_or((now, None));
+            let reading = (now.since(since) >= warm_up)
+                .then(|| reading(instance, readings))
+                .transpose();
+            match (last, &reading) {
+                (_, Err(why)) => {
+                    load.failure = Some(format!(
+                        "no cpu statistics from {}: {why}",
+                        instance.hostname()
+                    ))
+                }
+                // Without control groups, a counter falls when a process ends that no parent waits for.
+                (Some(old), Ok(Some(new)))
+                    if new.timestamp > old.timestamp && new.used >= old.used =>
+                {
+                    *load.total.get_or_insert_default() +=
+                        (new.used - old.used) / (new.timestamp - old.timestamp);
+                    load.n_instances += 1;
+                }
+                _ => load.n_warming += 1,
+            }
+            self.instances
+                .insert(instance.id().clone(), (since, reading.unwrap_or(last)));
+        }
+        load
+    }
+}
+
+fn reading<'a>(instance: &Instance, readings: &'a AgentReadings) -> Result<CpuReading, &'a str> {
+    let tasks = readings
+        .get(&instance.task.agent)
+        .ok_or("it was not queried")?
+        .as_ref()
+        .map_err(String::as_str)?;
+    tasks
+        .get(instance.id().as_str())
+        .copied()
+        .ok_or("it does not list the task")
+}
+
+/// The number in a response of Prometheus' `/api/v1/query` ("Expression query result formats" in its
+/// `docs/querying/api.md`).
+///
+/// # Errors
+/// Why the response is not one load.
+pub fn query_result(response: &Value) -> Result<f64, String> {
+    if let Some(error) = response["error"].as_str() {
+        return Err(format!("Prometheus refuses the query: {error:.300}"));
+    }
+    let data = &response["data"];
+    let value = match (
+        data["resultType"].as_str(),
+        data["result"].as_array().map(Vec::as_slice),
+    ) {
+        (Some("scalar"), Some([_, value])) => value,
+        (Some("vector"), Some([series])) => &series["value"][1],
+        (Some("vector"), Some([])) => {
+            return Err(
+                "the query has no result; if that means no load, append 'or vector(0)'".to_owned(),
+            );
+        }
+        (Some("vector"), Some(all)) => {
+            return Err(format!(
+                "the query has {} series, not one; put it in sum()",
+                all.len()
+            ));
+        }
+        (Some(kind), _) => {
+            return Err(format!(
+                "the result of the query is a {kind:.20}, not a number"
+            ));
+        }
+        (None, _) => return Err("the response is not one of Prometheus".to_owned()),
+    };
+    let text = value.as_str().unwrap_or("no number");
+    let number = text
+        .parse()
+        .ok()
+        .filter(|it: &f64| it.is_finite() && *it >= 0.0);
+    number
+        .ok_or_else(|| format!("the result of the query is {text:.40}, not a number of 0 or more"))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_one_finite_number_is_a_load() {
+        let result =
+            |kind, result| query_result(&json!({"data": {"resultType": kind, "result": result}}));
+        let vector = |values: &[&str]| {
+            result(
+                "vector",
+                values.iter().map(|it| json!({"value": [1, it]})).collect(),
+            )
+        };
+        assert_eq!(vector(&["2.5"]), Ok(2.5));
+        assert_eq!(result("scalar", json!([1, "0"])), Ok(0.0));
+        for (refused, words) in [
+            (vector(&[]), "no result"),
+            (vector(&["1", "2"]), "2 series"),
+            (vector(&["NaN"]), "is NaN"),
+            (vector(&["+Inf"]), "is +Inf"),
+            (vector(&["-1"]), "is -1"),
+            (result("matrix", json!([])), "a matrix"),
+            (
+                query_result(&json!({"error": "parse error"})),
+                "parse error",
+            ),
+            (query_result(&json!([])), "not one of Prometheus"),
+        ] {
+            assert!(
+                refused.as_ref().is_err_and(|why| why.contains(words)),
+                "{refused:?}"
+            );
+        }
+    }
+}

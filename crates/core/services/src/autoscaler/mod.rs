@@ -1,0 +1,269 @@
+//! The autoscaler of apps: from samples of their load to the number of their instances (docs/adr/0071).
+//!
+//! Only changes of a count are written. Samples are leader memory, so a new leader waits a whole delay before it lowers
+//! a count.
+
+mod load;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use regency_api::scaling::{AutoscaleStatus, LoadSample, ScalingDecision};
+use regency_state::DocumentWrite;
+use regency_types::{AgentId, ClusterTime, DurationMs, WallTime};
+
+pub use self::load::{AgentReadings, CpuReading, query_result};
+use self::load::{CpuMeter, Load};
+use crate::app::{App, Autoscale};
+use crate::document::Key;
+use crate::service::ScaledCount;
+use crate::{Catalog, Definition, PathId, Service};
+
+/// A load within this fraction of the target changes nothing.
+const TOLERANCE: f64 = 0.1;
+/// One step up may double the count, or add this many.
+const STEP_MIN: u32 = 4;
+const DECISIONS_KEPT: usize = 20;
+/// An hour at the default interval.
+const SAMPLES_KEPT: usize = 240;
+
+/// The measurements for one round.
+#[derive(Debug, Default)]
+pub struct Measurements {
+    /// The result of each query.
+    pub queries: BTreeMap<String, Result<f64, String>>,
+    /// The cpu counters of tasks.
+    pub agents: AgentReadings,
+}
+
+/// The queries and the agents whose answers the next round needs.
+#[must_use]
+pub fn sources(catalog: &Catalog) -> (BTreeSet<String>, BTreeSet<AgentId>) {
+    let (mut queries, mut agents) = (BTreeSet::new(), BTreeSet::new());
+    for service in catalog.services.values() {
+        match policy(service).map(|(_, it)| &it.query) {
+            Some(Some(query)) => drop(queries.insert(query.clone())),
+            Some(None) => agents.extend(service.instances().map(|it| it.task.agent.clone())),
+            None => {}
+        }
+    }
+    (queries, agents)
+}
+
+fn policy(service: &Service) -> Option<(&Definition, &Autoscale)> {
+    let definition = service.definition()?;
+    Some((definition, definition.app.autoscale.as_ref()?))
+}
+
+fn decisions(service: &Service, definition: &Definition) -> Vec<ScalingDecision> {
+    let stored = service
+        .scaled_count
+        .as_ref()
+        .filter(|it| it.version >= definition.created);
+    stored.map(|it| it.decisions.clone()).unwrap_or_default()
+}
+
+/// The reason why a count does not follow the load.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ScalingHold {
+    /// The load, or a part of it, cannot be measured.
+    Unmeasured(String),
+    /// The load needs this many instances, which is more than the maximum.
+    AtMaximum(u32),
+    /// Instances are too young to be measured, or do not serve.
+    WarmUp,
+    /// A deployment runs.
+    Deployment,
+    /// A higher count was needed less than the delay ago; the seconds that are left of it.
+    Delay(u64),
+}
+
+impl std::fmt::Display for ScalingHold {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Unmeasured(why) => write!(f, "its load is unknown, so it does not shrink: {why}"),
+            Self::AtMaximum(needed) => write!(
+                f,
+                "it is at its maximum, and its load needs {needed} instances"
+            ),
+            Self::WarmUp => write!(
+                f,
+                "it does not shrink until all instances serve and are measured"
+            ),
+            Self::Deployment => write!(f, "it does not shrink during a deployment"),
+            Self::Delay(seconds) => write!(f, "it shrinks in {seconds} s if the load stays low"),
+        }
+    }
+}
+
+/// The leader's memory of one app.
+#[derive(Debug, Default)]
+pub struct AppHistory {
+    /// The last samples, the oldest first.
+    pub samples: VecDeque<LoadSample>,
+    /// The reason why the count does not follow the last of them.
+    pub hold: Option<ScalingHold>,
+    /// The counts that were needed within the delay, each with the last time.
+    needed: BTreeMap<u32, ClusterTime>,
+    meter: CpuMeter,
+}
+
+impl AppHistory {
+    /// The next count.
+    fn decide(
+        &mut self,
+        app: &App,
+        policy: &Autoscale,
+        load: Load,
+        is_deploying: bool,
+        now: ClusterTime,
+    ) -> u32 {
+        let count = app.instances;
+        let needed = load.total.map_or(count, |total| {
+            needed_count(total / policy.target(app), count, load.n_instances)
+        });
+        let is_warming = load.n_warming > 0 || load.total.is_none();
+        let gap = load
+            .failure
+            .map(ScalingHold::Unmeasured)
+            .or(is_warming.then_some(ScalingHold::WarmUp));
+        let wanted = policy.bounded(needed.min(count.saturating_add(count.max(STEP_MIN))));
+        let delay = DurationMs::from_secs(policy.scale_down_delay_seconds.into());
+        self.needed.retain(|_, at| now.since(*at) < delay);
+        self.needed.insert(wanted, now);
+        if gap.is_some() || self.samples.is_empty() {
+            self.needed.insert(count, now);
+        }
+        let last_needed = self.needed.range(count..).map(|(_, at)| *at).max();
+        self.hold = match gap {
+            Some(ScalingHold::Unmeasured(_)) => gap,
+            _ if needed > policy.max && wanted == policy.max && policy.min < policy.max => {
+                Some(ScalingHold::AtMaximum(needed))
+            }
+            Some(_) => gap,
+            None if wanted >= count => None,
+            None if is_deploying => Some(ScalingHold::Deployment),
+            None => {
+                last_needed.map(|at| ScalingHold::Delay((at + delay).since(now).0.div_ceil(1000)))
+            }
+        };
+        match wanted >= count || self.hold.is_some() {
+            true => wanted.max(count),
+            false => self.needed.keys().copied().fold(wanted, u32::max),
+        }
+    }
+}
+
+/// The count for a load of `targets` times the target, which `n_sharing` instances have now.
+fn needed_count(targets: f64, count: u32, n_sharing: usize) -> u32 {
+    // The extra instances of a rolling update use something even when idle. That is no reason to grow.
+    let capacity = f64::from(count).max(n_sharing as f64);
+    match (f64::from(count) * (1.0 - TOLERANCE)..=capacity * (1.0 + TOLERANCE)).contains(&targets) {
+        true => count,
+        // In floating point, 0.07 / 0.01 is more than 7.
+        false => (targets * (1.0 - 1e-9)).ceil() as u32,
+    }
+}
+
+/// The leader's memory between rounds. No guarantee depends on it.
+#[derive(Debug, Default)]
+pub struct Autoscaler {
+    apps: BTreeMap<PathId, AppHistory>,
+}
+
+impl Autoscaler {
+    /// Decides one round. The writes are independent of each other; no request may be planned until they are committed.
+    pub fn round(
+        &mut self,
+        catalog: &Catalog,
+        measured: &Measurements,
+        now: ClusterTime,
+        wall: WallTime,
+    ) -> Vec<DocumentWrite> {
+        let (mut before, mut writes) = (std::mem::take(&mut self.apps), Vec::new());
+        for service in catalog.services.values() {
+            let key = || Key::Count(service.id.clone());
+            let Some((definition @ Definition { app, .. }, policy)) = policy(service) else {
+                writes.extend(
+                    service
+                        .scaled_count
+                        .as_ref()
+                        .map(|_| key().remove(&catalog.state)),
+                );
+                continue;
+            };
+            let history = self
+                .apps
+                .entry(service.id.clone())
+                .or_insert(before.remove(&service.id).unwrap_or_default());
+            let load = match policy
+                .query
+                .as_ref()
+                .map(|query| measured.queries.get(query))
+            {
+                None => history.meter.measure(
+                    service,
+                    &measured.agents,
+                    DurationMs::from_secs(policy.warm_up_seconds.into()),
+                    now,
+                ),
+                Some(Some(result)) => Load {
+                    total: result.clone().ok(),
+                    failure: result.clone().err(),
+                    n_instances: service.counts().serving,
+                    n_warming: 0,
+                },
+                // The query was changed during the measurement.
+                Some(None) => continue,
+            };
+            let sample = LoadSample {
+                at_ms: wall.0,
+                load: load.total,
+                count: app.instances,
+            };
+            let count = history.decide(app, policy, load, service.deployment.is_some(), now);
+            history.samples.push_back(sample);
+            history
+                .samples
+                .drain(..history.samples.len().saturating_sub(SAMPLES_KEPT));
+            if let Some(load) = sample.load.filter(|_| count != app.instances) {
+                let mut decisions = decisions(service, definition);
+                decisions.push(ScalingDecision {
+                    at_ms: wall.0,
+                    from: app.instances,
+                    to: count,
+                    load,
+                    target: policy.target(app),
+                });
+                decisions.drain(..decisions.len().saturating_sub(DECISIONS_KEPT));
+                let scaled = ScaledCount {
+                    version: definition.version,
+                    count,
+                    decisions,
+                };
+                writes.push(key().put(&catalog.state, &scaled, None));
+            }
+        }
+        writes
+    }
+
+    /// The apps of the last round.
+    pub fn apps(&self) -> impl Iterator<Item = (&PathId, &AppHistory)> {
+        self.apps.iter()
+    }
+
+    /// The status of an app; `None` if it has no `autoscale`.
+    #[must_use]
+    pub fn status(&self, service: &Service) -> Option<AutoscaleStatus> {
+        let ((definition, policy), history) = (policy(service)?, self.apps.get(&service.id));
+        Some(AutoscaleStatus {
+            policy: policy.to_string(),
+            target: policy.target(&definition.app),
+            count: definition.app.instances,
+            hold: history
+                .and_then(|it| it.hold.as_ref())
+                .map(ToString::to_string),
+            decisions: decisions(service, definition),
+            samples: history.iter().flat_map(|it| &it.samples).copied().collect(),
+        })
+    }
+}

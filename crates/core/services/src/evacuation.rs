@@ -1,0 +1,115 @@
+//! The instances on an agent that is to be emptied: whether they can move, and what a gentle drain still waits for.
+
+use std::collections::BTreeMap;
+
+use regency_state::State;
+use regency_state::model::Agent;
+use regency_types::AgentId;
+use regency_workload::fit::PendingTasks;
+use regency_workload::framework::{JOBS, SERVICES};
+
+use crate::fit::AppRequirements;
+use crate::{AcceptedRoles, Catalog, Definition, PathId, Rights};
+
+/// The apps with instances on an agent, and their number.
+fn apps_on<'a>(catalog: &'a Catalog, agent: &Agent) -> BTreeMap<&'a PathId, usize> {
+    let mut apps = BTreeMap::new();
+    for key in &agent.tasks {
+        if let Some(instance) = catalog
+            .instances
+            .get(&key.task)
+            .filter(|it| it.task.key == *key)
+        {
+            *apps.entry(instance.app()).or_default() += 1;
+        }
+    }
+    apps
+}
+
+/// The instances that need room elsewhere if an agent leaves.
+///
+/// # Errors
+/// The reason why one of them cannot move now without harm.
+pub fn replacements<'a>(
+    catalog: &'a Catalog,
+    agent: &Agent,
+    default_roles: AcceptedRoles,
+    region: Option<&'a str>,
+) -> Result<Vec<PendingTasks<'a>>, String> {
+    let mut all = Vec::new();
+    for (id, count) in apps_on(catalog, agent) {
+        let Some(definition) = catalog
+            .definition(id)
+            .filter(|_| catalog.services[id].is_steady())
+        else {
+            return Err(format!("app {id} is changing, or lacks serving instances"));
+        };
+        if !definition.app.may_overlap() {
+            return Err(format!(
+                "app {id} allows no additional instance, so moving it would interrupt it"
+            ));
+        }
+        let needs = AppRequirements::beside(catalog, definition, default_roles, region, |it| {
+            it.task.agent != agent.id
+        });
+        all.push(needs.into_pending(count));
+    }
+    Ok(all)
+}
+
+/// Whether an agent in use has room for one more instance.
+pub(crate) fn has_room(
+    catalog: &Catalog,
+    definition: &Definition,
+    default_roles: AcceptedRoles,
+    region: Option<&str>,
+    is_attached: &dyn Fn(&AgentId) -> bool,
+) -> bool {
+    let needs = AppRequirements::beside(catalog, definition, default_roles, region, |_| true);
+    let mut usable = catalog
+        .state
+        .agents()
+        .filter(|it| it.is_active() && it.spec.faults().next().is_none() && is_attached(&it.id));
+    usable.any(|agent| {
+        let free = agent.total.less(&agent.allocated);
+        catalog
+            .hosts
+            .get(&agent.id)
+            .is_some_and(|host| needs.fit(agent, host, &free, 0).is_ok())
+    })
+}
+
+/// The work that is left on an evacuated agent, in words. Only apps that the reader may see are named.
+#[must_use]
+pub fn remaining_work(
+    catalog: &Catalog,
+    state: &State,
+    agent: &Agent,
+    rights: &dyn Rights,
+) -> Vec<String> {
+    let mut all = Vec::new();
+    if !agent.is_registered() && !agent.tasks.is_empty() {
+        all.push("the agent, which is unreachable".to_owned());
+    }
+    for (id, n) in apps_on(catalog, agent) {
+        all.push(match catalog.app(id, rights).map(|(_, it)| &it.app) {
+            Err(_) => format!("{n} of an app to end"),
+            Ok(app) if app.is_resident() => format!("{n} of {id}, which cannot leave its persistent volumes; drain without --gently to stop it"),
+            Ok(app) if app.may_overlap() => format!("{n} of {id} to be replaced; see 'regency service status {id}'"),
+            Ok(_) => format!("{n} of {id} to be stopped, once another agent has room for it"),
+        });
+    }
+    let others = agent
+        .tasks
+        .iter()
+        .map(|it| it.framework.as_str())
+        .filter(|it| !SERVICES.has_id(it));
+    let (attempts, tasks): (Vec<_>, Vec<_>) = others.partition(|it| JOBS.has_id(it));
+    for (n, owners) in [(attempts.len(), "jobs"), (tasks.len(), "other frameworks")] {
+        all.extend((n > 0).then(|| format!("{n} task(s) of {owners} to end")));
+    }
+    if all.is_empty() && !state.is_empty_of_work(agent) {
+        all.push("acknowledgements of frameworks, or the agent's inventory".to_owned());
+    }
+    all
+}

@@ -1,0 +1,170 @@
+//! The `regency agents group` commands, which manage agent groups through `/regency/agent-groups`.
+
+use http::Method;
+use regency_api::routes::AGENT_GROUPS;
+use regency_api::scaling::{GroupList, GroupSettings};
+use serde_json::json;
+
+use crate::commands::QueryFlags;
+use crate::commands::request::{below, show};
+use crate::commands::table::table;
+
+#[derive(Debug, Clone, clap::Subcommand)]
+pub(super) enum GroupCommand {
+    /// Create or change a group. Settings that are left out stay; a new group needs --resources and --max.
+    Set {
+        /// Name of the group.
+        name: String,
+        /// Resources of one agent, such as `cpus:8;mem:16384;disk:50000`.
+        #[arg(long, value_name = "RESOURCES")]
+        resources: Option<String>,
+        /// Attributes of its agents, such as `zone:a;ssd:true`.
+        #[arg(long, value_name = "ATTRIBUTES")]
+        attributes: Option<String>,
+        /// Least number of machines [default: 0].
+        #[arg(long, value_name = "N")]
+        min: Option<u32>,
+        /// Greatest number of machines.
+        #[arg(long, value_name = "N")]
+        max: Option<u32>,
+        /// Number of agents that are kept empty, for other frameworks and for quick starts [default: 0].
+        #[arg(long, value_name = "N")]
+        spare: Option<u32>,
+        /// An agent leaves when it was less than half used for this long [default: 10m].
+        #[arg(long, value_name = "TIME", value_parser = seconds)]
+        idle: Option<u32>,
+        #[command(flatten)]
+        common: QueryFlags,
+    },
+    /// List groups with their machines, why each stays, and the work that gets none.
+    List(QueryFlags),
+    /// Remove a group that has no machines.
+    Remove {
+        /// Name of the group.
+        name: String,
+        #[command(flatten)]
+        common: QueryFlags,
+    },
+}
+
+fn seconds(text: &str) -> anyhow::Result<u32> {
+    Ok(humantime::parse_duration(text)?
+        .as_millis()
+        .div_ceil(1000)
+        .try_into()?)
+}
+
+pub(super) async fn run(command: GroupCommand) -> anyhow::Result<()> {
+    match command {
+        GroupCommand::Set {
+            name,
+            resources,
+            attributes,
+            min,
+            max,
+            spare,
+            idle,
+            common,
+        } => {
+            let body = json!(GroupSettings {
+                resources,
+                attributes,
+                min,
+                max,
+                spare,
+                idle_seconds: idle
+            });
+            show(
+                &common,
+                Method::PUT,
+                &below(AGENT_GROUPS, &name)?,
+                Some(body),
+                report,
+            )
+            .await
+        }
+        GroupCommand::List(common) => show(&common, Method::GET, AGENT_GROUPS, None, report).await,
+        GroupCommand::Remove { name, common } => {
+            show(
+                &common,
+                Method::DELETE,
+                &below(AGENT_GROUPS, &name)?,
+                None,
+                |_: &GroupList| format!("removed agent group {name}"),
+            )
+            .await
+        }
+    }
+}
+
+fn report(list: &GroupList) -> String {
+    let groups = list.groups.iter().map(|it| {
+        let [wanted, min, max, spare] =
+            [it.wanted, it.min, it.max, it.spare].map(|n| n.to_string());
+        [
+            it.name.clone(),
+            it.machines.len().to_string(),
+            wanted,
+            min,
+            max,
+            spare,
+            format!("{} s", it.idle_seconds),
+            format!("{} {}", it.resources, it.attributes),
+        ]
+    });
+    let mut sections = vec![match list.groups.is_empty() {
+        true => "no agent groups; create one with 'regency agents group set'".to_owned(),
+        false => table(
+            [
+                "group", "machines", "wanted", "min", "max", "spare", "idle", "template",
+            ],
+            groups,
+        ),
+    }];
+    let (mut machines, mut notes) = (Vec::new(), Vec::new());
+    for group in &list.groups {
+        for it in &group.machines {
+            let remarks = [
+                it.reason
+                    .as_deref()
+                    .or(it.removable.then_some("not needed")),
+                it.outdated.then_some("of an older template"),
+            ];
+            machines.push([
+                it.name.clone(),
+                group.name.clone(),
+                it.state.clone(),
+                it.tasks.to_string(),
+                remarks.into_iter().flatten().collect::<Vec<_>>().join("; "),
+            ]);
+        }
+        notes.extend(
+            group
+                .failure
+                .iter()
+                .map(|why| format!("group {}: {why}", group.name)),
+        );
+    }
+    notes.extend(
+        list.program_failures
+            .iter()
+            .map(|why| format!("the machine program fails: {why}")),
+    );
+    notes.extend(
+        list.strays
+            .iter()
+            .map(|name| format!("{name} has no agent, and is destroyed after the boot timeout")),
+    );
+    notes.extend(list.unserved.iter().cloned());
+    notes.extend(
+        (!list.has_program)
+            .then(|| "the leader has no --machine-program, so groups only report".to_owned()),
+    );
+    sections.extend(
+        (!machines.is_empty())
+            .then(|| table(["machine", "group", "state", "tasks", "remark"], machines)),
+    );
+    sections
+        .extend((!notes.is_empty()).then(|| table(["notes"], notes.into_iter().map(|it| [it]))));
+    sections.join("\n\n")
+}

@@ -1,0 +1,34 @@
+//! The machine program of a local cluster: the example in `deploy/`, with the cluster's directory and binary.
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::{PermissionsExt as _, symlink};
+use std::path::Path;
+
+use anyhow::Context as _;
+
+const EXAMPLE: &str = include_str!("../../../../deploy/local-machines");
+const SETTINGS: &str = r#"#!/bin/sh
+MACHINES_DIR=$(dirname "$0")/machines
+MACHINES_REGENCY=$(readlink "$(dirname "$0")/regency")
+"#;
+
+/// Writes the program into the directory of a cluster. Returns the flags with which masters use it, without those that
+/// are `given`.
+pub(crate) fn install(dir: &Path, regency: &Path, given: &[String]) -> anyhow::Result<Vec<String>> {
+    let path = dir.join("machine-program");
+    symlink(regency, dir.join("regency"))
+        .and_then(|()| fs::write(&path, [SETTINGS, EXAMPLE].concat()))
+        .and_then(|()| fs::set_permissions(&path, Permissions::from_mode(0o755)))
+        .with_context(|| format!("cannot write {}", path.display()))?;
+    let flags = [
+        ("--machine-program", &*path.to_string_lossy()),
+        ("--cluster", "local"),
+        ("--agent-group-interval", "1s"),
+    ];
+    let missing = flags
+        .into_iter()
+        .filter(|(flag, _)| given.iter().all(|it| it.split('=').next() != Some(flag)));
+    Ok(missing
+        .map(|(flag, value)| format!("{flag}={value}"))
+        .collect())
+}

@@ -1,0 +1,66 @@
+//! The metrics of autoscaled apps and agent groups.
+
+use regency_api::scaling::{AutoscaleStatus, GroupList, GroupStatus, MACHINE_STATES};
+use regency_telemetry::Gauges;
+
+const APP: &str = "app";
+const GROUP: &str = "group";
+/// Most apps with series of their own, by id.
+pub(crate) const APPS_MAX: usize = 200;
+
+regency_telemetry::catalogue! {
+    /// Those of scaling.
+    pub(crate) const METRICS;
+
+    /// The number of instances that an app with `autoscale` should have; for the first 200 such apps.
+    COUNT = "regency_master_autoscale_instances", Gauge, Leader, [APP];
+    /// Its load divided by its target: the instances that the load needs. Absent while the load is unknown.
+    LOAD = "regency_master_autoscale_instances_needed", Gauge, Leader, [APP];
+    /// The machines of an agent group.
+    MACHINES = "regency_master_agent_group_machines", Gauge, Leader, [GROUP], ["state" => MACHINE_STATES];
+    /// The machines that an agent group should have.
+    WANTED = "regency_master_agent_group_machines_wanted", Gauge, Leader, [GROUP];
+    /// The machines that an agent group does not need.
+    REMOVABLE = "regency_master_agent_group_machines_removable", Gauge, Leader, [GROUP];
+    /// The maximum of an agent group. Their sum is limited by `--machines-max`.
+    MAX = "regency_master_agent_group_machines_max", Gauge, Leader, [GROUP];
+    /// Calls of the machine program that have ended.
+    PROGRAM_CALLS = "regency_master_machine_program_calls_total", Counter, Process, ["call" => ["create", "destroy", "list"]], ["result" => ["ok", "failed"]];
+    /// Restarts of the autoscaler or of the scaler of agent groups after a failure.
+    RESTARTS = "regency_master_scaler_restarts_total", Counter, Process;
+}
+
+/// The gauges, in Prometheus' text format.
+pub(crate) fn text(
+    apps: &[(&str, AutoscaleStatus)],
+    GroupList { groups, .. }: &GroupList,
+) -> String {
+    let mut text = Gauges::new(METRICS);
+    text.write(
+        COUNT,
+        apps.iter().map(|(id, it)| ([*id], f64::from(it.count))),
+    );
+    text.write(
+        LOAD,
+        apps.iter()
+            .filter_map(|(id, it)| Some(([*id], it.samples.last()?.load? / it.target))),
+    );
+    let by_state = groups.iter().flat_map(|group| {
+        MACHINE_STATES.map(|state| {
+            (
+                [&*group.name, state],
+                group.machines.iter().filter(|it| it.state == state).count() as f64,
+            )
+        })
+    });
+    text.write(MACHINES, by_state);
+    let each =
+        |value: fn(&GroupStatus) -> f64| groups.iter().map(move |it| ([&*it.name], value(it)));
+    text.write(WANTED, each(|it| it.wanted.into()));
+    text.write(
+        REMOVABLE,
+        each(|it| it.machines.iter().filter(|it| it.removable).count() as f64),
+    );
+    text.write(MAX, each(|it| it.max.into()));
+    text.into_text()
+}

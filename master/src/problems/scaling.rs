@@ -1,0 +1,63 @@
+//! Problems of scaling for the problem list: unknown load, maxima that are reached, and machines that do not come.
+
+use regency_api::problems::{Problem, ProblemArea};
+use regency_services::autoscaler::ScalingHold;
+
+use super::{Observations, problem};
+
+pub(super) fn problems(seen: &Observations<'_>) -> Vec<Problem> {
+    let mut all = Vec::new();
+    for (id, hold) in seen
+        .scaling_holds
+        .iter()
+        .filter(|(id, _)| seen.catalog.app(id, seen.rights).is_ok())
+    {
+        let runbook = match hold {
+            ScalingHold::Unmeasured(_) => "load-unknown",
+            ScalingHold::AtMaximum(_) => "scaling-at-maximum",
+            _ => continue,
+        };
+        all.push(problem(
+            ProblemArea::Services,
+            runbook,
+            id,
+            format!("app {id}: {hold}"),
+        ));
+    }
+    let mut add = |runbook, subject: &str, text: String| {
+        all.push(problem(ProblemArea::Agents, runbook, subject, text))
+    };
+    for group in &seen.groups.groups {
+        let name = &group.name;
+        if group.at_maximum {
+            add(
+                "scaling-at-maximum",
+                name,
+                format!(
+                    "agent group {name}: waiting work needs more than its maximum of {}",
+                    group.max
+                ),
+            );
+        }
+        if let Some(why) = &group.failure {
+            add(
+                "machines-missing",
+                name,
+                format!("agent group {name}: {why}"),
+            );
+        }
+    }
+    if let Some(first) = seen.groups.program_failures.first() {
+        let cause = if seen.rights.may_view(None) {
+            first
+        } else {
+            "an administrator can see why"
+        };
+        add(
+            "machine-program-fails",
+            "cluster",
+            format!("the machine program fails: {cause}"),
+        );
+    }
+    all
+}

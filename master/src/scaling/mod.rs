@@ -1,0 +1,85 @@
+//! The host of the autoscaler of apps and of the scaler of agent groups. Both run at the leader, and are restarted after
+//! a failure.
+//!
+//! | file | job |
+//! |---|---|
+//! | `apps` | the rounds of [`regency_services::autoscaler`] |
+//! | `prometheus`, `statistics` | its two sources of load |
+//! | `groups` | the rounds of [`regency_scaling`] |
+//! | `program` | the processes of the operator's machine program |
+
+mod apps;
+mod groups;
+mod program;
+mod prometheus;
+pub(crate) mod statistics;
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use regency_api::scaling::GroupList;
+use regency_services::autoscaler::Autoscaler;
+use tokio::sync::{Notify, watch};
+
+pub(crate) use self::apps::AutoscaleDriver;
+pub(crate) use self::groups::GroupDriver;
+use self::program::MachineProgram;
+use self::prometheus::Prometheus;
+use crate::flags::{MasterFlags, ScalingFlags};
+
+/// The state that handlers and the two drivers share.
+#[derive(Debug)]
+pub(crate) struct Scaling {
+    pub(crate) flags: ScalingFlags,
+    prometheus: Option<Prometheus>,
+    program: Option<MachineProgram>,
+    autoscaler: Mutex<Autoscaler>,
+    /// `None` before the first round of a term.
+    pub(crate) last_round: watch::Sender<Option<Arc<GroupReport>>>,
+    /// Wakes the driver of groups after a request.
+    pub(crate) groups_changed: Notify,
+}
+
+/// The status of the agent groups after a round.
+#[derive(Debug, Default)]
+pub(crate) struct GroupReport {
+    /// The round saw at least this log entry.
+    pub(crate) index: u64,
+    pub(crate) status: GroupList,
+}
+
+impl Scaling {
+    /// # Errors
+    /// If a flag names a file that cannot be used.
+    pub(crate) fn new(flags: &MasterFlags) -> anyhow::Result<Arc<Self>> {
+        Ok(Arc::new(Self {
+            prometheus: Prometheus::new(&flags.scaling)?,
+            program: MachineProgram::new(flags)?,
+            flags: flags.scaling.clone(),
+            autoscaler: Mutex::default(),
+            last_round: watch::Sender::new(None),
+            groups_changed: Notify::new(),
+        }))
+    }
+
+    /// It knows no apps unless this master leads.
+    pub(crate) fn autoscaler(&self) -> MutexGuard<'_, Autoscaler> {
+        self.autoscaler
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// It has no groups unless this master leads.
+    pub(crate) fn group_report(&self) -> Arc<GroupReport> {
+        self.last_round.borrow().clone().unwrap_or_default()
+    }
+}
+
+/// Clears the memory of a term when it ends.
+struct TermGuard(Arc<Scaling>);
+
+impl Drop for TermGuard {
+    fn drop(&mut self) {
+        *self.0.autoscaler() = Autoscaler::default();
+        self.0.last_round.send_replace(None);
+    }
+}

@@ -1,0 +1,148 @@
+//! The processes of the operator's machine program, with limits on their time and output.
+
+use std::path::PathBuf;
+use std::process::Stdio;
+use std::time::Duration;
+
+use anyhow::{Context as _, anyhow, ensure};
+use regency_scaling::program::{Operation, ProgramCall, ProgramSettings};
+use regency_types::DurationMs;
+use rustix::process::{Pid, Signal, kill_process_group};
+use tokio::io::{AsyncRead, AsyncReadExt as _};
+use tokio::process::Command;
+use tokio::time::{sleep, timeout};
+
+use crate::flags::{MasterFlags, ScalingFlags};
+use crate::metrics::scaling::PROGRAM_CALLS;
+
+/// Several times the names of as many machines as `--machines-max` allows.
+const OUTPUT_BYTES_MAX: usize = 1 << 20;
+/// The end of standard error that is reported.
+const ERROR_BYTES_MAX: usize = 400;
+/// The wait for the pipes after the exit. A process that the program left running may hold them open.
+const PIPE_WAIT: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Clone)]
+pub(super) struct MachineProgram {
+    path: PathBuf,
+    cluster: String,
+    flags: ScalingFlags,
+}
+
+impl MachineProgram {
+    pub(super) fn new(flags: &MasterFlags) -> anyhow::Result<Option<Self>> {
+        let Some(path) = &flags.scaling.machine_program else {
+            return Ok(None);
+        };
+        let cluster = flags.cluster.clone().unwrap_or_default();
+        regency_scaling::request::check_name(&cluster)
+            .map_err(|why| anyhow!("--cluster begins the names of machines: {why}"))?;
+        rustix::fs::access(path, rustix::fs::Access::EXEC_OK)
+            .with_context(|| format!("cannot run --machine-program {}", path.display()))?;
+        Ok(Some(Self {
+            path: std::path::absolute(path)?,
+            cluster,
+            flags: flags.scaling.clone(),
+        }))
+    }
+
+    pub(super) fn settings(&self) -> ProgramSettings<'_> {
+        ProgramSettings {
+            cluster: &self.cluster,
+            boot_timeout: DurationMs(
+                u64::try_from(self.flags.machine_boot_timeout.as_millis()).unwrap_or(u64::MAX),
+            ),
+            calls_max: self.flags.machine_program_calls_max.into(),
+        }
+    }
+
+    /// Returns the standard output of a call, or the reason why it failed.
+    pub(super) async fn call(&self, call: &ProgramCall) -> Result<String, String> {
+        let (result, operation) = (
+            self.run(call).await.map_err(|error| format!("{error:#}")),
+            &call.operation,
+        );
+        match &result {
+            Err(error) => tracing::warn!(%operation, error, "machine program failed"),
+            Ok(_) if *operation == Operation::List => {}
+            Ok(_) => tracing::info!(%operation, "machine program succeeded"),
+        }
+        let outcome = if result.is_ok() { "ok" } else { "failed" };
+        ::metrics::counter!(PROGRAM_CALLS, "call" => operation.verb(), "result" => outcome)
+            .increment(1);
+        result
+    }
+
+    async fn run(
+        &self,
+        ProgramCall {
+            operation,
+            environment,
+        }: &ProgramCall,
+    ) -> anyhow::Result<String> {
+        let mut child = Command::new(&self.path)
+            .arg(operation.verb())
+            .args(operation.machine())
+            .envs(environment)
+            .env("MACHINE_CLUSTER", &self.cluster)
+            .env_remove("NOTIFY_SOCKET")
+            .stdin(Stdio::null())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .process_group(0)
+            .spawn()
+            .with_context(|| format!("cannot start {}", self.path.display()))?;
+        let (stdout, stderr) = child
+            .stdout
+            .take()
+            .zip(child.stderr.take())
+            .context("no pipes")?;
+        let (mut output, mut errors, limit) =
+            (Vec::new(), Vec::new(), self.flags.machine_program_timeout);
+        let ended = timeout(limit, async {
+            tokio::select! {
+                biased;
+                read = async { tokio::try_join!(read_end(stdout, &mut output, OUTPUT_BYTES_MAX), read_end(stderr, &mut errors, ERROR_BYTES_MAX)) } => drop(read?),
+                // Its result is read again below.
+                () = async { drop(child.wait().await); sleep(PIPE_WAIT).await } => {}
+            }
+            child.wait().await
+        });
+        let Ok(status) = ended.await else {
+            if let Some(group) = child.id().and_then(|id| Pid::from_raw(id.cast_signed())) {
+                kill_process_group(group, Signal::KILL)
+                    .context("it hangs, and cannot be killed")?;
+            }
+            anyhow::bail!(
+                "killed after {}, the --machine-program-timeout",
+                humantime::format_duration(limit)
+            );
+        };
+        let (status, errors) = (status?, String::from_utf8_lossy(&errors));
+        ensure!(
+            status.success(),
+            "{status}; {}",
+            errors.split_whitespace().collect::<Vec<_>>().join(" ")
+        );
+        ensure!(
+            *operation != Operation::List || output.len() < OUTPUT_BYTES_MAX,
+            "it printed {OUTPUT_BYTES_MAX} bytes or more"
+        );
+        Ok(String::from_utf8_lossy(&output).into_owned())
+    }
+}
+
+/// Reads a pipe to its end, and keeps the last `bytes_max` of it.
+async fn read_end(
+    mut pipe: impl AsyncRead + Unpin,
+    kept: &mut Vec<u8>,
+    bytes_max: usize,
+) -> std::io::Result<()> {
+    loop {
+        kept.reserve(64 << 10);
+        if pipe.read_buf(kept).await? == 0 {
+            return Ok(());
+        }
+        kept.drain(..kept.len().saturating_sub(bytes_max));
+    }
+}
