@@ -47,6 +47,10 @@ pub(crate) struct Flags {
     #[arg(long, default_value = "posix/cpu,posix/mem", value_name = "NAMES")]
     without: String,
 
+    /// The `regency` binary of the baseline, to compare two builds. Defaults to the one that is measured.
+    #[arg(long, value_name = "FILE")]
+    baseline: Option<PathBuf>,
+
     /// The `regency` binary to measure. Defaults to the one built next to this program.
     #[arg(long, value_name = "FILE")]
     regency: Option<PathBuf>,
@@ -58,7 +62,8 @@ pub(crate) async fn run(flags: Flags) -> anyhow::Result<()> {
         None => std::env::current_exe()?.with_file_name("regency"),
     };
     let mut with = Setup::start(&binary, &flags.isolation).await?;
-    let mut without = Setup::start(&binary, &flags.without).await?;
+    let mut without =
+        Setup::start(flags.baseline.as_ref().unwrap_or(&binary), &flags.without).await?;
     let result = measure(&mut with, &mut without, &flags).await;
     with.cluster.stop().await?;
     without.cluster.stop().await?;

@@ -15,14 +15,13 @@ use regency_agent::attach::{Event, Leave, keep_attached};
 use regency_agent_core::StreamNo;
 use regency_client::v1::AgentInfo;
 use regency_client::{ports, scalar};
-use regency_rpc::AddressError;
 use regency_rpc::proto::regency::agent::v1 as rpc;
+use regency_rpc::{AddressError, AgentChannel};
 use rpc::agent_message::Message as ToMaster;
 use rpc::master_message::Message as ToAgent;
 use rpc::refused::Reason;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
-use tonic::transport::Channel;
 
 use self::tasks::{Tasks, uuid};
 
@@ -91,7 +90,7 @@ impl SimulatedAgent {
     pub(crate) async fn run(
         mut self,
         masters: Vec<String>,
-        dial: impl Fn(&str) -> Result<Channel, AddressError>,
+        dial: impl Fn(&str) -> Result<AgentChannel, AddressError>,
     ) -> anyhow::Result<()> {
         let (events, happened) = mpsc::channel(4);
         let (leaves, left) = mpsc::channel(4);

@@ -4,6 +4,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use futures::{Stream, StreamExt as _};
 use regency_leader_core::pacing::retry_after;
 use regency_leader_core::session::message::{AttachRefusal, Reason};
@@ -19,7 +20,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::authorize::AgentAuthorizer;
 use super::pings::{Pinger, ms};
-use super::session::SessionDriver;
+use super::session::{Admission, SessionDriver};
 use super::{convert, outgoing};
 use crate::leader::{Leader, LeaderWatch};
 use crate::metrics;
@@ -56,14 +57,14 @@ impl AgentAttachment for AttachService {
             Some(Identity::Agent(name)) => Some(name.clone()),
             _ => None,
         };
-        let service = self.clone();
+        let (service, incoming) = (Box::new(self.clone()), Box::new(request.into_inner()));
         tokio::spawn(async move {
             let caller = outgoing.clone();
             tokio::select! {
                 biased;
                 // Nothing more is done for an agent that has gone.
                 () = caller.closed() => {}
-                () = service.serve(name.as_deref(), request.into_inner(), outgoing) => {}
+                () = service.serve(name.as_deref(), incoming, outgoing) => {}
             }
         });
         Ok(Response::new(Box::pin(
@@ -151,13 +152,32 @@ impl AttachService {
         tokio::time::timeout(LEADER_WAIT, decided).await.ok()?
     }
 
+    /// Every agent has one of these futures at all times. So all that it needs only for a moment is boxed.
     async fn serve(
-        self,
+        &self,
         name: Option<&str>,
-        mut incoming: Streaming<wire::AgentMessage>,
+        mut incoming: Box<Streaming<wire::AgentMessage>>,
         messages: mpsc::Sender<Box<wire::MasterMessage>>,
     ) {
-        let leader = self.leader().await;
+        let leader = Box::pin(self.leader()).await;
+        let outbox = self.outbox(leader.as_deref(), messages);
+        let admitted = Box::pin(self.admit(leader.as_deref(), name, &mut incoming, &outbox)).await;
+        let (Some(leader), Some((admission, withdrawn))) = (&leader, admitted) else {
+            return;
+        };
+        tokio::select! {
+            // Dropping the stream is enough notice for the agent: another master is or will be the leader.
+            () = leader.term_ended() => {}
+            () = withdrawn => {}
+            _ = SessionDriver::run(leader, &outbox, name, admission, &mut incoming) => {}
+        }
+    }
+
+    fn outbox(
+        &self,
+        leader: Option<&Leader>,
+        messages: mpsc::Sender<Box<wire::MasterMessage>>,
+    ) -> Outbox {
         let header = wire::MasterMessage {
             cluster_id: leader
                 .as_ref()
@@ -170,17 +190,28 @@ impl AttachService {
             leader: self.consensus.node().0,
             message: None,
         };
-        let outbox = Outbox {
+        Outbox {
             header,
             messages,
             gate: self.consensus.gate(),
-        };
+        }
+    }
+
+    /// Reads and checks an agent's request, or sends it a refusal. The future completes when its right is withdrawn.
+    async fn admit<'a>(
+        &'a self,
+        leader: Option<&'a Leader>,
+        name: Option<&'a str>,
+        incoming: &mut Streaming<wire::AgentMessage>,
+        outbox: &Outbox,
+    ) -> Option<(Box<Admission<'a>>, BoxFuture<'a, ()>)> {
         let Ok(Some(wire::AgentMessage {
             message: Some(FromAgent::Attach(attach)),
         })) = incoming.message().await
         else {
             let refused = AttachRefusal::new(Reason::BadInfo, "the first message must be Attach");
-            return outbox.refuse(refused).await;
+            outbox.refuse(refused).await;
+            return None;
         };
         let Some(leader) = leader else {
             let known = self
@@ -195,31 +226,37 @@ impl AttachService {
                 leader: known,
                 ..AttachRefusal::new(Reason::NotLeader, "this master does not lead")
             };
-            return outbox.refuse(refused).await;
+            outbox.refuse(refused).await;
+            return None;
         };
         let Ok(turn) = tokio::time::timeout(TURN_WAIT, leader.load.attaching.acquire()).await
         else {
-            return outbox.defer(&leader).await;
+            outbox.defer(leader).await;
+            return None;
         };
         let pings = Pinger::new(leader.ping_schedule(), attach.follows_ping_schedule);
         let attach = match convert::attach(attach) {
             Ok(attach) => attach,
             Err(error) => {
                 let refused = AttachRefusal::new(Reason::BadInfo, error);
-                return outbox.refuse(refused).await;
+                outbox.refuse(refused).await;
+                return None;
             }
         };
         let withdrawn = self.access.withdrawn(name, &attach);
         let allowed = self.access.check(&leader.state().state, name, &attach);
         if let Err(why) = allowed {
             // It keeps its tasks, and gets in once certificate or ACLs are corrected.
-            return outbox.refuse(AttachRefusal::new(Reason::Retry, why)).await;
+            outbox.refuse(AttachRefusal::new(Reason::Retry, why)).await;
+            return None;
         }
-        tokio::select! {
-            // Dropping the stream is enough notice for the agent: another master is or will be the leader.
-            () = leader.term_ended() => {}
-            () = withdrawn => {}
-            _ = SessionDriver::run(&leader, &outbox, name, (attach, pings, turn), incoming) => {}
-        }
+        Some((
+            Box::new(Admission {
+                attach,
+                pings,
+                turn,
+            }),
+            Box::pin(withdrawn),
+        ))
     }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use futures::FutureExt as _;
 use prost::Message as _;
 use regency_leader_core::reports;
 use regency_leader_core::session::message::{
@@ -39,6 +40,14 @@ const MESSAGES_MAX: usize = 64;
 /// Commands in one message.
 const COMMANDS_MAX: BatchLimit = BatchLimit::for_items(256);
 
+/// The request of an agent that may attach now.
+pub(super) struct Admission<'a> {
+    pub(super) attach: AttachRequest,
+    pub(super) pings: Pinger,
+    /// It ends when the agent has its answer.
+    pub(super) turn: SemaphorePermit<'a>,
+}
+
 /// A session with one leader, and the handles to carry out its actions.
 pub(super) struct SessionDriver<'a> {
     leader: &'a Leader,
@@ -53,6 +62,7 @@ pub(super) struct SessionDriver<'a> {
         mpsc::Sender<Box<FrameworkMessage>>,
     )>,
     registered: Option<RegistrationGuard<'a>>,
+    parts: ResyncParts,
 }
 
 /// Removes the session from the leader's attachments however it ends.
@@ -83,13 +93,13 @@ impl Drop for RegistrationGuard<'_> {
 }
 
 impl<'a> SessionDriver<'a> {
-    /// Serves an agent that asked to attach, until that is over. Its turn ends when it has its answer.
+    /// Serves an agent that asked to attach, until that is over. Each step is boxed, so that an idle session is small.
     pub(super) async fn run(
         leader: &'a Leader,
         outbox: &'a Outbox,
         name: Option<&'a str>,
-        (attach, pings, turn): (AttachRequest, Pinger, SemaphorePermit<'_>),
-        mut incoming: Streaming<wire::AgentMessage>,
+        admission: Box<Admission<'_>>,
+        incoming: &mut Streaming<wire::AgentMessage>,
     ) -> Result<(), SessionEnded> {
         let host = LeaderContext {
             cluster: leader.cluster,
@@ -99,35 +109,33 @@ impl<'a> SessionDriver<'a> {
         };
         let (signals, mut signalled) = mpsc::channel(SIGNALS_MAX);
         let (messages, mut spoken) = mpsc::channel(MESSAGES_MAX);
-        let (session, actions) = Session::begin(host, attach, &leader.state().state);
-        let mut driver = Self {
-            leader,
-            outbox,
-            name,
-            session,
-            pings,
-            senders: Some((signals, messages)),
-            registered: None,
-        };
-        Box::pin(driver.carry_out(actions)).await?;
-        drop(turn);
-        let mut parts = ResyncParts::default();
+        let beginning = Box::pin(async {
+            let Admission {
+                attach,
+                pings,
+                turn,
+            } = *{ admission };
+            let (session, actions) = Session::begin(host, attach, &leader.state().state);
+            let mut driver = Box::new(Self {
+                leader,
+                outbox,
+                name,
+                session,
+                pings,
+                senders: Some((signals, messages)),
+                registered: None,
+                parts: ResyncParts::default(),
+            });
+            driver.carry_out(actions).await?;
+            drop(turn);
+            Ok(driver)
+        });
+        let mut driver = beginning.await?;
         loop {
-            tokio::select! {
+            let step = tokio::select! {
                 message = incoming.message() => {
                     let Ok(Some(message)) = message else { return Ok(()) };
-                    driver.record_contact();
-                    driver.note_faults(&message).await?;
-                    driver.input(Input::Contact).await?;
-                    let joined = message.message.map_or(Ok(None), |message| parts.join(message));
-                    let joined = joined.map_err(|error| {
-                        tracing::warn!(agent_id = ?driver.session.agent(), %error, "invalid message from agent");
-                        SessionEnded
-                    });
-                    if let Some(message) = joined? {
-                        let _taken = mesos::MESSAGES.enter();
-                        driver.receive(message).await?;
-                    }
+                    driver.read(message).boxed()
                 }
                 signal = signalled.recv() => {
                     let input = match signal {
@@ -136,7 +144,7 @@ impl<'a> SessionDriver<'a> {
                         Some(AttachmentSignal::Removed) => Input::Removed,
                         Some(AttachmentSignal::TermEnded) => return Ok(()),
                     };
-                    driver.input(input).await?;
+                    driver.input(input).boxed()
                 }
                 Some(message) = spoken.recv() => {
                     let message = wire::ExecutorMessage {
@@ -144,16 +152,36 @@ impl<'a> SessionDriver<'a> {
                         executor_id: message.executor.executor.to_string(),
                         data: message.data,
                     };
-                    outbox.send(ToAgent::ExecutorMessage(message)).await?;
+                    outbox.send(ToAgent::ExecutorMessage(message)).boxed()
                 }
                 () = sleep_until(driver.pings.next()) => {
                     if driver.is_silent() {
                         return Ok(());
                     }
-                    driver.pings.send(leader, outbox).await?;
+                    driver.pings.send(leader, outbox).boxed()
                 }
-            }
+            };
+            step.await?;
         }
+    }
+
+    /// Handles a message of the agent, which may be a part of a resync.
+    async fn read(&mut self, message: wire::AgentMessage) -> Result<(), SessionEnded> {
+        self.record_contact();
+        self.note_faults(&message).await?;
+        self.input(Input::Contact).await?;
+        let joined = message
+            .message
+            .map_or(Ok(None), |message| self.parts.join(message));
+        let joined = joined.map_err(|error| {
+            tracing::warn!(agent_id = ?self.session.agent(), %error, "invalid message from agent");
+            SessionEnded
+        });
+        if let Some(message) = joined? {
+            let _taken = mesos::MESSAGES.enter();
+            self.receive(message).await?;
+        }
+        Ok(())
     }
 
     /// Takes over the faults and notices that a message reports.

@@ -17,13 +17,12 @@ use regency_rpc::proto::regency::agent::v1 as rpc;
 use regency_rpc::proto::regency::agent::v1::agent_attachment_client::AgentAttachmentClient;
 use regency_rpc::proto::regency::agent::v1::master_message::Message;
 use regency_rpc::proto::regency::agent::v1::refused::Reason;
-use regency_rpc::{AddressError, ChannelSettings};
+use regency_rpc::{AddressError, AgentChannel, ChannelSettings};
 use regency_runtime::Backoff;
 use regency_runtime::backoff::jitter;
 use regency_tls::Connector;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::transport::Channel;
 
 use search::{Failure, LeaderSearch};
 
@@ -111,19 +110,19 @@ impl Attempt {
 
 /// Returns a function that creates channels to masters. They have no HTTP/2 pings: the leader's own pings show that it
 /// is alive.
-pub fn dial(connector: Connector) -> impl Fn(&str) -> Result<Channel, AddressError> + Clone {
+pub fn dial(connector: Connector) -> impl Fn(&str) -> Result<AgentChannel, AddressError> + Clone {
     let settings = ChannelSettings {
         connector,
         keepalive_interval: None,
         ..ChannelSettings::default()
     };
-    move |address| regency_rpc::channel(address, &settings)
+    move |address| regency_rpc::agent_channel(address, &settings)
 }
 
 /// Maintains a stream to the leader until the receiver of `events` is dropped.
 pub async fn keep_attached(
     masters: Vec<String>,
-    dial: impl Fn(&str) -> Result<Channel, AddressError>,
+    dial: impl Fn(&str) -> Result<AgentChannel, AddressError>,
     backoff_max: Duration,
     events: mpsc::Sender<Event>,
     mut leaves: mpsc::Receiver<Leave>,
@@ -204,7 +203,7 @@ fn order_after(masters: &[String], leader: &str) -> VecDeque<String> {
 /// The target of an attempt.
 struct Master<'a> {
     address: &'a str,
-    channel: Result<Channel, AddressError>,
+    channel: Result<AgentChannel, AddressError>,
     answer_timeout: Duration,
 }
 

@@ -5,11 +5,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use anyhow::Context as _;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use regency_agent::attach::dial;
-use regency_rpc::AddressError;
+use regency_rpc::{AddressError, AgentChannel, ChannelSettings};
 use regency_tls::Connector;
 use tokio::runtime::Runtime;
 use tokio::task::{AbortHandle, JoinSet};
-use tonic::transport::Channel;
 
 use crate::simulated_agent::{AttachCounts, SimulatedAgent};
 
@@ -86,9 +85,9 @@ impl Drop for Fleet {
 }
 
 /// The master that a group of agents asked last, and the channel to it.
-type SharedChannel = Arc<Mutex<Option<(String, Channel)>>>;
+type SharedChannel = Arc<Mutex<Option<(String, AgentChannel)>>>;
 
-fn sharing(shared: Option<SharedChannel>) -> impl Fn(&str) -> Result<Channel, AddressError> {
+fn sharing(shared: Option<SharedChannel>) -> impl Fn(&str) -> Result<AgentChannel, AddressError> {
     let dial = dial(Connector::default());
     move |address| {
         let Some(shared) = &shared else {
@@ -98,7 +97,11 @@ fn sharing(shared: Option<SharedChannel>) -> impl Fn(&str) -> Result<Channel, Ad
         if let Some((_, channel)) = last.as_ref().filter(|(to, _)| to == address) {
             return Ok(channel.clone());
         }
-        let channel = dial(address)?;
+        let settings = ChannelSettings {
+            keepalive_interval: None,
+            ..ChannelSettings::default()
+        };
+        let channel = regency_rpc::http2_channel(address, &settings)?;
         *last = Some((address.to_owned(), channel.clone()));
         Ok(channel)
     }

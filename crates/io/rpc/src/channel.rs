@@ -58,12 +58,7 @@ const CONNECTION_WINDOW_BYTES: u32 = 8 * 1024 * 1024;
 /// # Errors
 /// When `address` has not that form.
 pub fn channel(address: &str, settings: &ChannelSettings) -> Result<Channel, AddressError> {
-    check_address(address)?;
-    let endpoint =
-        Endpoint::from_shared(format!("http://{address}")).map_err(|source| AddressError {
-            address: address.to_owned(),
-            source: Some(source),
-        })?;
+    let endpoint = endpoint(address)?;
     let endpoint = match settings.keepalive_interval {
         Some(interval) => endpoint.http2_keep_alive_interval(interval),
         None => endpoint,
@@ -92,8 +87,16 @@ pub fn channel(address: &str, settings: &ChannelSettings) -> Result<Channel, Add
     Ok(endpoint.connect_lazy())
 }
 
+pub(crate) fn endpoint(address: &str) -> Result<Endpoint, AddressError> {
+    check_address(address)?;
+    Endpoint::from_shared(format!("http://{address}")).map_err(|source| AddressError {
+        address: address.to_owned(),
+        source: Some(source),
+    })
+}
+
 /// The handshake has its own timeout: a master to which all agents reconnect at the same time is busy, not down.
-async fn connect(uri: Uri, settings: ChannelSettings) -> io::Result<TokioIo<Stream>> {
+pub(crate) async fn connect(uri: Uri, settings: ChannelSettings) -> io::Result<TokioIo<Stream>> {
     let mut tcp = HttpConnector::new();
     tcp.set_nodelay(true);
     tcp.set_connect_timeout(Some(settings.connect_timeout));

@@ -5,6 +5,7 @@
 mod admission;
 pub mod channel;
 mod codec;
+mod direct;
 mod incoming;
 mod message_budget;
 pub mod metrics;
@@ -17,6 +18,7 @@ pub mod status;
 
 pub use admission::AgentPort;
 pub use channel::{AddressError, ChannelSettings, channel, probe_port};
+pub use direct::{AgentChannel, agent_channel, http2_channel};
 pub use server::{BindError, HANDSHAKES_MAX, Listener, serve, transport};
 
 /// Largest message either side accepts, in bytes. Senders stay far below it: this bound only keeps

@@ -9,7 +9,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use regency_tls::{Stream, Transport};
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf};
 use tokio::time::{Sleep, sleep};
 use tonic::transport::server::Connected;
 
@@ -25,6 +25,8 @@ const PREFACE_BYTES: usize = 24;
 pub(crate) struct PrefaceStream<S> {
     stream: S,
     awaited: Option<PendingPreface>,
+    /// A byte that the next read returns again.
+    peeked: Option<u8>,
     _slot: Option<Slot>,
 }
 
@@ -51,7 +53,16 @@ impl<S> PrefaceStream<S> {
             stream,
             awaited,
             _slot: None,
+            peeked: None,
         }
+    }
+}
+
+impl<S: AsyncRead + Unpin> PrefaceStream<S> {
+    /// The next byte, which stays to be read.
+    pub(crate) async fn peek(&mut self) -> io::Result<u8> {
+        let byte = self.read_u8().await?;
+        Ok(*self.peeked.insert(byte))
     }
 }
 
@@ -70,6 +81,10 @@ impl<S: AsyncRead + Unpin> AsyncRead for PrefaceStream<S> {
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let this = &mut *self;
+        if let Some(byte) = this.peeked.take_if(|_| buf.remaining() > 0) {
+            buf.put_slice(&[byte]);
+            return Poll::Ready(Ok(()));
+        }
         let before = buf.filled().len();
         let polled = Pin::new(&mut this.stream).poll_read(cx, buf);
         let Some(awaited) = &mut this.awaited else {

@@ -6,18 +6,21 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::{StreamExt as _, TryStreamExt as _};
 use metrics::gauge;
 use regency_runtime::memory::{BUDGET_BYTES, MemoryBudget};
 use regency_tls::{Acceptor, Tls, Transport};
 use socket2::SockRef;
 use tonic::service::Routes;
 use tonic::transport::Server;
+use tonic::transport::server::Connected as _;
+use tower::Layer as _;
 use tower::util::MapRequestLayer;
 
 use crate::admission::AgentPort;
 use crate::incoming::incoming;
-use crate::message_budget;
 use crate::metrics::MESSAGE_MEMORY;
+use crate::{direct, message_budget};
 
 /// The default for the handshakes of an [`AgentPort`].
 pub const HANDSHAKES_MAX: usize = 1024;
@@ -113,8 +116,8 @@ impl Listener {
         }
     }
 
-    /// Applies the connection limits of `port`. These connections get no HTTP/2 pings: agents have their own pings,
-    /// whose timeouts account for delays of this master.
+    /// Applies the connection limits of `port`, and accepts the direct transport too. These connections get no HTTP/2
+    /// pings: agents have their own pings, whose timeouts account for delays of this master.
     #[must_use]
     pub fn for_agents(self, port: Arc<AgentPort>) -> Self {
         Self {
@@ -193,6 +196,10 @@ pub async fn serve(
     let budget = MemoryBudget::new(listener.memory_bytes_max, report);
     let bounded =
         MapRequestLayer::new(move |request| message_budget::with_memory_budget(request, &budget));
+    let direct_service = listener
+        .agent_port
+        .as_ref()
+        .map(|_| bounded.layer(routes.clone().prepare()));
     let server = Server::builder()
         .http2_keepalive_interval(listener.agent_port.is_none().then_some(KEEPALIVE_INTERVAL))
         .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
@@ -210,11 +217,41 @@ pub async fn serve(
     }
     let (acceptor, agent_port) = (listener.acceptor.clone(), listener.agent_port.clone());
     let listener = listener.into_net().await.map_err(ServeError::Listener)?;
-    let incoming = incoming(listener, acceptor, agent_port);
+    // Each direct call holds a receiver.
+    let direct_calls = tokio::sync::watch::Sender::new(());
+    let sorted = incoming(listener, acceptor, agent_port).map_ok(|mut stream| {
+        let (service, in_progress) = (direct_service.clone(), direct_calls.subscribe());
+        async move {
+            match service {
+                Some(service) if stream.peek().await? == direct::PREFACE[0] => {
+                    let (transport, stream) = (stream.connect_info(), Box::new(stream));
+                    tokio::spawn(async move {
+                        if let Err(error) = direct::serve(stream, transport, service).await {
+                            tracing::debug!(%error, "connection of agent failed");
+                        }
+                        drop(in_progress);
+                    });
+                    Ok(None)
+                }
+                _ => Ok(Some(stream)),
+            }
+        }
+    });
+    // The port limits the number of connections.
+    let http2 = sorted
+        .try_buffer_unordered(usize::MAX)
+        .filter_map(|sorted| {
+            let stream = sorted.inspect_err(
+                |error| tracing::debug!(%error, "connection ended before its preface"),
+            );
+            std::future::ready(stream.ok().flatten().map(io::Result::Ok))
+        });
     server
-        .serve_with_incoming_shutdown(incoming, stop)
+        .serve_with_incoming_shutdown(http2, stop)
         .await
-        .map_err(ServeError::Server)
+        .map_err(ServeError::Server)?;
+    direct_calls.closed().await;
+    Ok(())
 }
 
 /// Returns the transport of a call, with the peer's identity.

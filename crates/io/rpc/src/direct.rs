@@ -1,0 +1,211 @@
+//! The direct transport: an agent's one gRPC call on a connection of its own, without HTTP/2 (docs/adr/0070).
+//!
+//! The agent sends [`PREFACE`], and the master returns it. After that each direction carries the body of the call: gRPC
+//! messages with their length prefixes. The call ends with the connection, and has no status. An idle connection holds
+//! no buffer here, whereas h2 allocates 28 KiB for each (`src/codec` of h2 0.4).
+
+use std::convert::Infallible;
+use std::future::poll_fn;
+use std::io;
+use std::mem::MaybeUninit;
+use std::pin::Pin;
+use std::task::{Poll, ready};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::channel::mpsc;
+use futures::{SinkExt as _, StreamExt as _, TryStreamExt as _, stream};
+use http::header::CONTENT_TYPE;
+use http::{HeaderMap, HeaderValue, Request, Response};
+use http_body_util::{BodyExt as _, StreamBody};
+use hyper::body::Frame;
+use regency_tls::{Stream, Transport};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, ReadBuf};
+use tokio::task::JoinSet;
+use tonic::Status;
+use tonic::body::Body;
+use tower::util::BoxCloneService;
+use tower::{BoxError, Service, ServiceExt as _};
+
+use crate::channel::{self, AddressError, ChannelSettings};
+
+/// As long as the preface of HTTP/2, and a whole request for HTTP/1, so that servers of both refuse it immediately.
+pub(crate) const PREFACE: &[u8; 24] = b"REGENCY * DIRECT/1.0\r\n\r\n";
+const METHOD: &str = "/regency.agent.v1.AgentAttachment/Attach";
+const READ_BYTES: usize = 16 << 10;
+/// After its last message the master waits this long for the agent to close. Closing with unread data would reset the
+/// connection, which can discard that message (RFC 9112, section 9.6).
+const LINGER: Duration = Duration::from_secs(2);
+
+/// A channel for an agent's attachment.
+pub type AgentChannel = BoxCloneService<Request<Body>, Response<Body>, Status>;
+
+/// A channel that uses HTTP/2, and whose calls share one connection.
+///
+/// # Errors
+/// When `address` is not of the form `host:port`.
+pub fn http2_channel(
+    address: &str,
+    settings: &ChannelSettings,
+) -> Result<AgentChannel, AddressError> {
+    Ok(BoxCloneService::new(
+        channel::channel(address, settings)?.map_err(|error| Status::from_error(error.into())),
+    ))
+}
+
+/// A channel that uses the direct transport, and HTTP/2 if the server does not know that.
+///
+/// # Errors
+/// When `address` is not of the form `host:port`.
+pub fn agent_channel(
+    address: &str,
+    settings: &ChannelSettings,
+) -> Result<AgentChannel, AddressError> {
+    if regency_runtime::simulated() {
+        return http2_channel(address, settings);
+    }
+    let (uri, address, settings) = (
+        channel::endpoint(address)?.uri().clone(),
+        address.to_owned(),
+        settings.clone(),
+    );
+    let call = tower::service_fn(move |request: Request<Body>| {
+        let (uri, address, settings) = (uri.clone(), address.clone(), settings.clone());
+        async move {
+            let mut stream = channel::connect(uri, settings.clone()).await?.into_inner();
+            if is_understood(&mut stream).await? {
+                return Ok(call(stream, request.into_body()));
+            }
+            drop(stream);
+            Ok::<_, BoxError>(
+                channel::channel(&address, &settings)?
+                    .oneshot(request)
+                    .await?,
+            )
+        }
+    });
+    Ok(BoxCloneService::new(call.map_err(Status::from_error)))
+}
+
+async fn is_understood(stream: &mut Stream) -> io::Result<bool> {
+    stream.write_all(PREFACE).await?;
+    stream.flush().await?;
+    let (mut answer, mut n_read) = ([0; PREFACE.len()], 0);
+    while n_read < answer.len() && PREFACE.starts_with(&answer[..n_read]) {
+        match stream.read(&mut answer[n_read..]).await {
+            Ok(0) => break,
+            Ok(n) => n_read += n,
+            Err(error)
+                if matches!(
+                    error.kind(),
+                    io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset
+                ) =>
+            {
+                break;
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(answer == *PREFACE)
+}
+
+/// The client's side of a call. Dropping the response closes the connection.
+fn call(stream: Stream, request: Body) -> Response<Body> {
+    let ((reader, writer), mut sending) = (tokio::io::split(stream), JoinSet::new());
+    // The reader reports a connection that fails.
+    sending.spawn(write_body(writer, request));
+    let data = stream::try_unfold((reader, sending), |(mut reader, sending)| async {
+        Ok::<_, io::Error>(
+            read_chunk(&mut reader)
+                .await?
+                .map(|it| (Frame::data(it), (reader, sending))),
+        )
+    });
+    let ok = HeaderMap::from_iter([(Status::GRPC_STATUS, HeaderValue::from_static("0"))]);
+    let frames = data
+        .map_err(|error| Status::from_error(error.into()))
+        .chain(stream::iter([Ok(Frame::trailers(ok))]));
+    let mut response = Response::new(Body::new(StreamBody::new(frames)));
+    response
+        .headers_mut()
+        .insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
+    response
+}
+
+/// The server's side of a call, from its preface on. The response is dropped as soon as the client has left.
+pub(crate) async fn serve<S>(
+    stream: Box<impl AsyncRead + AsyncWrite + Unpin>,
+    transport: Transport,
+    service: S,
+) -> io::Result<()>
+where
+    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>,
+{
+    let ((mut reader, mut writer), mut preface) = (tokio::io::split(stream), [0; PREFACE.len()]);
+    reader.read_exact(&mut preface).await?;
+    if preface != *PREFACE {
+        return Err(io::Error::new(
+            io::ErrorKind::InvalidData,
+            "unknown preface",
+        ));
+    }
+    writer.write_all(PREFACE).await?;
+    writer.flush().await?;
+    let (mut chunks, received) = mpsc::channel(0);
+    let receiving = async {
+        while let Some(chunk) = read_chunk(&mut reader).await? {
+            // Once the service has stopped reading, the rest is discarded.
+            let _ = chunks.feed(Ok::<_, Status>(Frame::data(chunk))).await;
+        }
+        Ok(())
+    };
+    // Boxed, so that an idle connection does not hold its memory.
+    let responding = Box::pin(async {
+        let request = Request::post(METHOD)
+            .extension(transport)
+            .body(Body::new(StreamBody::new(received)));
+        let Ok(response) = service
+            .oneshot(request.expect("the method is a path"))
+            .await;
+        response.into_body()
+    });
+    let sending = async {
+        let response = responding.await;
+        write_body(writer, response).await?;
+        tokio::time::sleep(LINGER).await;
+        Ok(())
+    };
+    tokio::select! {
+        biased;
+        ended = receiving => ended,
+        ended = sending => ended,
+    }
+}
+
+async fn write_body(mut writer: impl AsyncWrite + Unpin, mut body: Body) -> io::Result<()> {
+    while let Some(frame) = body.frame().await.map(|it| {
+        it.map(|it| it.into_data().unwrap_or_default())
+            .map_err(io::Error::other)
+    }) {
+        writer.write_all(&frame?).await?;
+        writer.flush().await?;
+    }
+    writer.shutdown().await
+}
+
+/// The bytes that have arrived, read through the stack; `None` at the end.
+fn read_chunk(
+    reader: &mut (impl AsyncRead + Unpin),
+) -> impl Future<Output = io::Result<Option<Bytes>>> {
+    poll_fn(move |cx| {
+        let mut space = [const { MaybeUninit::uninit() }; READ_BYTES];
+        let mut buffer = ReadBuf::uninit(&mut space);
+        ready!(Pin::new(&mut *reader).poll_read(cx, &mut buffer))?;
+        Poll::Ready(Ok(Some(buffer.filled())
+            .filter(|it| !it.is_empty())
+            .map(Bytes::copy_from_slice)))
+    })
+}
+
+#[cfg(test)]
+mod tests;
