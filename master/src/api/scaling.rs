@@ -38,7 +38,16 @@ pub(super) fn routes() -> Router<MasterContext> {
         .route(&format!("{DRAINS}/{{agent}}"), put(drain))
 }
 
-async fn autoscale(request: RequestContext, Path(app): Path<String>) -> Reply<AutoscaleStatus> {
+/// By name, because a request of a web page also has the parameters of that page's route.
+#[derive(serde::Deserialize)]
+struct AppPath {
+    app: String,
+}
+
+async fn autoscale(
+    request: RequestContext,
+    Path(AppPath { app }): Path<AppPath>,
+) -> Reply<AutoscaleStatus> {
     request.leader().await?;
     let (cx, id) = (
         &request.cx,
