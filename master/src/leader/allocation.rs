@@ -12,7 +12,9 @@ use regency_leader_core::pacing::OVERLOAD_OFFERS_MAX;
 use regency_leader_core::view_tracker::ViewTracker;
 use regency_resources::Resources;
 use regency_state::model::{Agent, Capabilities};
-use regency_state::{Command, OfferPlan, Outcome, Proposal, ReviveOffers, State};
+use regency_state::{
+    Command, OfferPlan, Outcome, Proposal, ReviveOffers, State, SubscribeFramework,
+};
 use regency_types::{AgentId, ClusterTime, DurationMs, FrameworkId};
 use regency_wire::v1::DomainInfo;
 use regency_workload::pool::PreemptibleUse;
@@ -148,6 +150,13 @@ pub(crate) async fn run(leader: Arc<Leader>) {
 }
 
 impl Leader {
+    /// Plans the first offers of a new framework without waiting for the commit of its SUBSCRIBE, in a small cluster.
+    pub(crate) fn allocate_for_subscription(&self) {
+        if self.state().state.n_agents() <= INLINE_AGENTS_MAX {
+            self.allocate.notify_one();
+        }
+    }
+
     /// Plans offers without waiting for the commit of a REVIVE, so that both entries are replicated together. In a large
     /// cluster that would gain little, and cost a second long round after the commit. The caller drops `call` before
     /// it answers the framework, whose next DECLINE must not be lifted by a round that is late.
@@ -169,6 +178,28 @@ fn revived(mut state: State, calls: &[Weak<ReviveOffers>]) -> State {
         });
     }
     state
+}
+
+/// Applies a first subscription to a state that only serves to plan, unless it has it. Returns the framework.
+fn subscribed(state: &mut State, call: &SubscribeFramework) -> Option<FrameworkId> {
+    if let Some(known) = state
+        .frameworks()
+        .find(|it| it.stream() == Some(call.stream))
+    {
+        return Some(known.id.clone());
+    }
+    let command = Command::SubscribeFramework(call.clone());
+    match state
+        .apply(&Proposal {
+            proposed_at: state.now(),
+            wall: state.wall(),
+            command,
+        })
+        .verdict
+    {
+        Ok(Outcome::Subscribed { framework }) => Some(framework),
+        _ => None,
+    }
 }
 
 /// Whether the round may take too long for a thread that others wait for.
@@ -197,11 +228,17 @@ impl Planner {
         let waited = started.saturating_duration_since(due.since);
         mesos::ALLOCATION_RUN_LATENCY.record(waited);
         record_stage("wait", waited);
-        let state = revived(leader.state().state.clone(), &due.revives);
+        // Before the state is read, which then has every earlier subscription.
+        let subscription = leader.allocate.sole_subscription();
+        let mut state = revived(leader.state().state.clone(), &due.revives);
+        let newcomer = subscription.and_then(|call| subscribed(&mut state, &call));
         self.tracker
             .follow(&state, leader.attachments.take_changes());
         let streams = leader.streams.all().into_iter();
-        let connected: BTreeSet<FrameworkId> = streams.map(|s| s.framework.clone()).collect();
+        let connected: BTreeSet<FrameworkId> = streams
+            .map(|s| s.framework.clone())
+            .chain(newcomer)
+            .collect();
         if leader.attachments.n_attached() == 0 || connected.is_empty() {
             // Mesos counts it as well: who watches the count sees that the allocator lives.
             record_allocation(started);
@@ -523,6 +560,30 @@ mod tests {
         assert_eq!(n_filters(), 0);
         drop(call);
         assert_eq!(n_filters(), 1);
+    }
+
+    #[test]
+    fn a_subscription_is_planned_for_under_the_id_that_it_gets_and_only_once() {
+        let mut cluster = Cluster::new();
+        let first = cluster.subscribe("eng", Capabilities::default());
+        let spec = cluster.state.framework(&first).expect("known").spec.clone();
+        let call = SubscribeFramework {
+            framework: None,
+            spec,
+            suppressed: Vec::new(),
+            stream: regency_types::StreamId(u128::MAX),
+            kept: None,
+        };
+        let framework = subscribed(&mut cluster.state.clone(), &call).expect("it is valid");
+        let outcome = cluster.ok(Command::SubscribeFramework(call.clone()));
+        assert_eq!(
+            subscribed(&mut cluster.state, &call).as_ref(),
+            Some(&framework)
+        );
+        assert_eq!(
+            (outcome, cluster.state.frameworks().count()),
+            (Outcome::Subscribed { framework }, 2)
+        );
     }
 
     #[test]

@@ -1,10 +1,10 @@
 //! Requests for an allocation round before the allocation interval has passed.
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Instant;
 
-use regency_state::ReviveOffers;
+use regency_state::{ReviveOffers, SubscribeFramework};
 use regency_types::AgentId;
 use tokio::sync::Notify;
 
@@ -14,6 +14,8 @@ pub(crate) struct AllocationRequests {
     full: Notify,
     partial: Notify,
     pending: Mutex<PendingRequests>,
+    /// The first subscriptions of frameworks that are being committed.
+    subscriptions: Mutex<Vec<Weak<SubscribeFramework>>>,
 }
 
 #[derive(Debug, Default)]
@@ -46,6 +48,28 @@ impl AllocationRequests {
     pub(super) fn notify_revive(&self, call: Weak<ReviveOffers>) {
         self.pending().revives.push(call);
         self.notify_one();
+    }
+
+    /// Lets rounds plan for a new framework until `call` is dropped. To be called before it is proposed.
+    pub(crate) fn expect_subscription(&self, call: &Arc<SubscribeFramework>) {
+        self.subscriptions().push(Arc::downgrade(call));
+    }
+
+    /// The subscription that is being committed, if it is the only one. Of several, the ids cannot be foreseen.
+    pub(super) fn sole_subscription(&self) -> Option<Arc<SubscribeFramework>> {
+        match &self.subscriptions()[..] {
+            [only] => only.upgrade(),
+            _ => None,
+        }
+    }
+
+    fn subscriptions(&self) -> MutexGuard<'_, Vec<Weak<SubscribeFramework>>> {
+        let mut all = self
+            .subscriptions
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        all.retain(|it| it.strong_count() > 0);
+        all
     }
 
     /// Requests a round over agents with resources that became free.

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
-use regency_state::{Command, Outcome, SubscribeFramework};
+use regency_raft_store::ProposeError;
+use regency_state::{Command, Outcome, SubscribeFramework, Verdict};
 use regency_types::{FrameworkId, StreamId};
 use regency_wire::ContentType;
 use regency_wire::v1::scheduler::call::Type as CallType;
@@ -74,7 +75,7 @@ pub(crate) async fn subscribe(
         claim(id).await?;
     }
     let command = command(leader, parsed, subscribe.suppressed_roles, stream);
-    let verdict = leader.consensus.propose(command).await.map_err(failed)?;
+    let verdict = propose(leader, command).await.map_err(failed)?;
     let framework = match verdict.map_err(refused)? {
         Outcome::Subscribed { framework } => framework,
         other => {
@@ -99,6 +100,16 @@ pub(crate) async fn subscribe(
     });
     // Without an ERROR event, on which drivers abort: the framework may have a new secret to subscribe with.
     Ok(body.take_until(authorize::withdrawn(cx, framework)))
+}
+
+/// The first offers of a new framework follow its subscription into the log.
+async fn propose(leader: &Leader, command: Command) -> Result<Verdict, ProposeError> {
+    let call = match &command {
+        Command::SubscribeFramework(call) if call.framework.is_none() => Arc::new(call.clone()),
+        _ => return leader.consensus.propose(command).await,
+    };
+    leader.allocate.expect_subscription(&call);
+    tokio::join!(biased; leader.consensus.propose(command), async { leader.allocate_for_subscription() }).0
 }
 
 pub(super) fn command(
