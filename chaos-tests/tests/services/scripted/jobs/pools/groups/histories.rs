@@ -118,7 +118,7 @@ fn day(hours: u64, settings: Value) -> (f64, usize, Vec<u64>) {
 #[test]
 #[allow(
     clippy::print_stdout,
-    reason = "the measurements of docs/benchmarks-workloads.md"
+    reason = "the measurements of docs/benchmarks-cluster.md"
 )]
 fn a_day_takes_fewer_machine_hours_than_a_fixed_cluster_and_no_run_waits_much_longer_than_a_boot() {
     let hours = setting("REGENCY_DAY_HOURS", 2);
