@@ -79,6 +79,13 @@ async fn groups(request: RequestContext, index: u64) -> Reply<GroupList> {
     // These texts name apps and jobs, and quote the program.
     if !request.rights.may_view(None) {
         status.unserved.clear();
+        for failure in status
+            .groups
+            .iter_mut()
+            .filter_map(|it| it.failure.as_mut())
+        {
+            "an administrator can see why its machines do not come".clone_into(failure);
+        }
         status
             .program_failures
             .fill("an administrator can see why".to_owned());

@@ -40,6 +40,11 @@ pub(super) fn problems(seen: &Observations<'_>) -> Vec<Problem> {
             );
         }
         if let Some(why) = &group.failure {
+            let why = if seen.rights.may_view(None) {
+                why
+            } else {
+                "its machines do not come"
+            };
             add(
                 "machines-missing",
                 name,

@@ -22,7 +22,7 @@ pub(crate) struct Group {
     pub(crate) max: u32,
     pub(crate) spare: u32,
     pub(crate) idle_seconds: u32,
-    /// The last machine that got no agent in time, unless one has come since.
+    /// The time and cause of the last boot timeout of a machine, unless one has come since.
     pub(crate) boot_failure: Option<(ClusterTime, String)>,
 }
 

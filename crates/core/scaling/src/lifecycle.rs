@@ -149,9 +149,15 @@ impl Inventory {
                     if inputs.now.since(record.since) >= program.boot_timeout =>
                 {
                     writes.push(enter(MachinePhase::Destroying));
-                    group
-                        .into_iter()
-                        .for_each(|it| it.boot_failure = Some((inputs.now, name.clone())));
+                    let why = match self.calls.failure(&Operation::Create(name.clone())) {
+                        Some(error) => format!("{name} could not be created: {error}"),
+                        None => format!(
+                            "no agent with the attribute regency_machine:{name} registered within --machine-boot-timeout"
+                        ),
+                    };
+                    if let Some(group) = group {
+                        group.boot_failure = Some((inputs.now, why));
+                    }
                 }
                 // A machine that cannot be created must not keep a group from being emptied.
                 (MachinePhase::Requested, None) if group.is_none_or(|it| it.max == 0) => {

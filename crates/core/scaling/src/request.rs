@@ -177,7 +177,7 @@ pub fn remove(state: &State, name: &str) -> Result<DocumentWrite, Error> {
     {
         0 => Ok(write),
         n => Err(Error::Conflict(format!(
-            "agent group '{name}' has {n} machine(s); empty it first with 'regency agents group set {name} --min 0 --max 0 --spare 0'"
+            "agent group '{name}' has {n} machine(s); they leave with --min 0 --max 0 --spare 0, and 'regency agents group list' says why one stays"
         ))),
     }
 }

@@ -266,9 +266,7 @@ fn group_status(
         }
     };
     let machines: Vec<_> = sizer.fleet.members_in(name).map(machine).collect();
-    let boot_failure = group.boot_failure.as_ref().map(|(_, machine)| {
-        format!("no agent with the attribute regency_machine:{machine} registered within --machine-boot-timeout")
-    });
+    let boot_failure = group.boot_failure.as_ref().map(|(_, why)| why.clone());
     GroupStatus {
         name: name.to_owned(),
         resources: group.template.resources.clone(),

@@ -397,6 +397,8 @@ impl<'a> Sizer<'a, '_> {
         at.into_iter().for_each(|at| trial.plan(at, false));
         // Above the maximum, other groups may grow for its instances.
         let usable = |it: &Node<'_>| match it.kind {
+            // Filling an empty machine to empty this one would restart instances, and gain nothing.
+            NodeKind::Active if !is_surplus && it.group.is_some() && it.is_empty() => false,
             NodeKind::Active => it.is_planned && (self.inputs.is_attached)(&it.agent.id),
             _ => is_surplus,
         };
@@ -408,7 +410,7 @@ impl<'a> Sizer<'a, '_> {
                         "the limit of its pool allows {} no additional instance",
                         tasks.owner
                     ),
-                    Obstacle::Nodes => format!("{} fits on no other agent", tasks.owner),
+                    Obstacle::Nodes => format!("{} fits on no other agent in use", tasks.owner),
                 })?;
         }
         match is_surplus || kept(trial) == n_kept {

@@ -80,7 +80,10 @@ pub enum ScalingHold {
 impl std::fmt::Display for ScalingHold {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Unmeasured(why) => write!(f, "its load is unknown, so it does not shrink: {why}"),
+            Self::Unmeasured(why) => write!(
+                f,
+                "its load is unknown, so it does not shrink and may not grow: {why}"
+            ),
             Self::AtMaximum(needed) => write!(
                 f,
                 "it is at its maximum, and its load needs {needed} instances"

@@ -267,3 +267,23 @@ fn documents_of_feature_level_11_are_read() {
         .collect();
     assert_eq!(calls, ["create a", "destroy c", "list"]);
 }
+
+#[test]
+fn an_empty_machine_leaves_instead_of_an_occupied_one_that_was_idle_for_longer() {
+    let mut cloud = Cloud::new(json!({"idleSeconds": 100}));
+    cloud.pools.jobs.cluster.put("web", app(json!({})));
+    cloud.pass(200);
+    cloud.set("g", json!({"min": 2}));
+    assert_eq!(cloud.pass(90), 2);
+    cloud.set("g", json!({"min": 0}));
+    assert_eq!((cloud.pass(200), cloud.pools.killed()), (1, json!({})));
+}
+
+#[test]
+fn the_error_of_a_failed_creation_outlasts_the_boot_timeout() {
+    let mut cloud = Cloud::new(json!({"min": 1}));
+    cloud.fault =
+        |call| matches!(call.operation, Operation::Create(_)).then(|| Err("sold out".to_owned()));
+    cloud.pass(1000);
+    cloud.assert_reports("could not be created: sold out");
+}
