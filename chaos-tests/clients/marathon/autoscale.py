@@ -15,7 +15,6 @@ from typing import Any
 from urllib.request import Request, urlopen
 
 from cluster import PATIENCE_SECONDS, Cluster
-
 from discovery import free_address, get, running
 from scene import Scene, until
 
