@@ -86,6 +86,7 @@ async fn run(flags: Flags) -> anyhow::Result<ExitCode> {
         rows.push(row);
     };
     drill.run(&faults, done).await?;
+    drill.exercise_scaling(&program).await?;
     let empty = match flags.only.as_str() {
         "" => drill.empty_panels().await?,
         _ => None,

@@ -112,6 +112,41 @@ impl Drill {
         Ok(())
     }
 
+    /// Defines an autoscaled app and an agent group, and waits until the scaling dashboard has data.
+    ///
+    /// # Errors
+    /// When one is refused, or a panel stays empty.
+    pub async fn exercise_scaling(&self, program: &Path) -> anyhow::Result<()> {
+        let script = r#"
+            echo '{id: scaled, cmd: sleep 600, cpus: 0.01, mem: 32,
+                   autoscale: {max: 2, cpuPercent: 60, warmUpSeconds: 1}}' | "$0" service apply -
+            "$0" agents group set workers --resources 'cpus:1;mem:512' --max 1
+        "#;
+        let output = tokio::process::Command::new("sh")
+            .args(["-ec", script])
+            .arg(program)
+            .env("REGENCY_MASTERS", self.scene.targets().masters.join(","))
+            .output()
+            .await?;
+        let errors = String::from_utf8_lossy(&output.stderr);
+        anyhow::ensure!(output.status.success(), "cannot set up scaling: {errors}");
+        let dashboard = checkout().join("grafana/regency-scaling.json");
+        let flags = [
+            OsStr::new("--check"),
+            OsStr::new("--strict"),
+            dashboard.as_os_str(),
+        ];
+        let start = std::time::Instant::now();
+        while let Some(empty) = self.draw(flags).await? {
+            anyhow::ensure!(
+                start.elapsed().as_secs() < 180,
+                "panels without data: {empty}"
+            );
+            tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+        }
+        Ok(())
+    }
+
     /// Checks that each query of each panel had data in this run. Returns the problems, if any.
     ///
     /// # Errors
@@ -132,7 +167,7 @@ impl Drill {
     }
 
     /// Runs `grafana/draw` over the time of this run. Gives what it printed, if it failed.
-    async fn draw(&self, flags: [&OsStr; 2]) -> anyhow::Result<Option<String>> {
+    async fn draw<const N: usize>(&self, flags: [&OsStr; N]) -> anyhow::Result<Option<String>> {
         let seconds = self.begun.elapsed().as_secs().max(1);
         let output = tokio::process::Command::new(checkout().join("grafana/draw"))
             .args(flags)
