@@ -1,6 +1,7 @@
 //! Tokens that expire. Their documents, `tokens/ID`, hold only digests, and are a stored format.
 
 use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
 
 use regency_api::tokens::{TokenRequest, TokenStatus};
 use regency_auth::{IssuedTokens, SecretDigest};
@@ -32,6 +33,7 @@ impl StoredToken {
         request: TokenRequest,
         digest: &SecretDigest,
         author: &str,
+        ttl_max: Duration,
         now: WallTime,
     ) -> Result<Self, Error> {
         let (
@@ -63,8 +65,12 @@ impl StoredToken {
         {
             wrong.add("/principal", "must be a name, without blanks around it");
         }
-        if ttl_seconds == 0 {
-            wrong.add("/ttl_seconds", "got 0, expected 1 or more");
+        let max = ttl_max.as_secs();
+        if !(1..=max).contains(&ttl_seconds.into()) {
+            wrong.add(
+                "/ttl_seconds",
+                format!("got {ttl_seconds}, expected 1 to {max} (--token-ttl-max)"),
+            );
         }
         wrong.into_result()?;
         Ok(Self {
@@ -139,10 +145,14 @@ pub(crate) fn verify(
     presented: &SecretDigest,
     now: WallTime,
 ) -> Option<StoredToken> {
+    lookup(state, presented).filter(|it| now.0 < it.expires_ms)
+}
+
+fn lookup(state: &State, presented: &SecretDigest) -> Option<StoredToken> {
     let digest = presented.to_hex();
     let token: StoredToken =
         document::decode(state.document(&format!("{PREFIX}{}", &digest[..ID_CHARS]))?).ok()?;
-    (token.digest == digest && now.0 < token.expires_ms).then_some(token)
+    (token.digest == digest).then_some(token)
 }
 
 /// The only token whose id begins with `prefix`.
@@ -174,5 +184,18 @@ impl IssuedTokens for ReplicatedTokens {
         )
         .filter(|it| !it.join)?
         .principal
+    }
+
+    fn rejection(&self, presented: &SecretDigest) -> String {
+        match lookup(&self.consensus.state().get().state, presented) {
+            None => "is unknown, revoked or expired".to_owned(),
+            Some(token) if token.join => "is only for agents that join".to_owned(),
+            Some(token) => format!(
+                "expired at {}",
+                humantime::format_rfc3339_seconds(
+                    UNIX_EPOCH + Duration::from_millis(token.expires_ms)
+                )
+            ),
+        }
     }
 }

@@ -50,6 +50,16 @@ module.exports = (test, cluster) => test('services appear, and say why they wait
   await shows(tab, 'code', 'cpus: 64.0 → 0.1');
   await confirm('Roll back');
   assert.equal((await deployed(1)).cpus, 0.1);
+  await open(tab, master, `/ui/tasks/regency-services-1/${restarted.tasks[0].id}`);
+  await click(tab, 'Run a command…');
+  for (const [command, end] of [['yes', 'Killed after 256 KiB'], ['cat; echo "<b>$MARATHON_APP_ID" >&2; exit 3', 'Exit status 3']]) {
+    await tab.getByLabel('Command').fill(command);
+    await tab.getByRole('button', { name: 'Run' }).click();
+    await shows(tab, '.note', end);
+  }
+  await shows(tab, 'pre', '<b>/site/web');
+  await audit(tab, 'task-command');
+  assert.doesNotMatch(await (await tab.request.get(`${tab.url()}?command=hostname`)).text(), /Exit status|hostname/);
   await open(tab, master, `/ui/agents/${restarted.tasks[0].slaveId}`);
   await shows(tab, '#usage', 'Memory in use');
   await audit(tab, 'agent-usage');

@@ -64,17 +64,24 @@ def assert_starts_with_value(shell: Shell) -> None:
 
 def tokens(shell: Shell) -> None:
     """a token ends by expiry or revocation, with its streams, and is stored as a digest"""
-    shell.ok("regency token create admin --ttl 1s >short.token")
     created = shell.json("regency token create admin --description deploys")
+    shell.ok("regency token create admin --ttl 1s >short.token")
+    shell.fails("regency token create admin --ttl 2years", "--token-ttl-max")
     (shell.dir / "ci.token").write_text(created["token"])
     session = shell.start("regency exec --token-file ci.token web -- sh -c 'echo inside; sleep 1000' >session 2>&1")
     shell.until_prints("cat session", "inside")
     assert "deploys" in shell.ok("regency token list")
     assert created["token"].encode() not in stored_bytes(shell)
+    tls = shell.cluster.tls_file
+    as_demo = f"regency token self --tls-cert {tls('client-demo.pem')} --tls-key {tls('client-demo.key')}"
+    assert shell.json(as_demo) == {"principal": "demo", "token": None}
+    identity = shell.json(f"{as_demo} --token-file ci.token")
+    assert (identity["principal"], identity["token"]["id"]) == ("admin", created["id"])
     shell.ok(f"regency token revoke {created['id'][:8]}")
     assert session.wait(PATIENCE_SECONDS) != 0
-    for file in ("ci.token", "short.token"):
-        shell.until_prints(f"regency ps --token-file {file} 2>&1", "401")
+    for file, reason in [("ci.token", "is unknown, revoked"), ("short.token", "expired at 20")]:
+        for command in ("regency ps", as_demo):
+            shell.until_prints(f"{command} --token-file {file} 2>&1", f"401 Unauthorized: the token {reason}")
     shell.fails("regency token create admin --token-file demo.token", "administer_cluster")
 
 
@@ -107,6 +114,7 @@ def joining(shell: Shell) -> None:
 
 def secrets(shell: Shell) -> None:
     """apps and jobs wait for a secret, and get it as a variable and a file; only where the ACLs allow"""
+    shell.fails("regency service plan -", "secret 'shop/db' does not exist", json.dumps(DB))
     deployment = shell.start("regency service apply - >deployment 2>&1")
     deployment.stdin.write(json.dumps(DB).encode())
     deployment.stdin.close()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import re
 
 from operator_shell import Shell, until
@@ -10,6 +11,8 @@ from operator_shell import Shell, until
 WEB = {
     "id": "web",
     "cmd": "seq 5; exec sleep 1000",
+    # Root could use pipes and directories that belong to the agent.
+    **({"user": "nobody"} if os.getuid() == 0 else {}),
     "cpus": 0.1,
     "mem": 32,
     "env": {"COLOUR": "blue"},
@@ -27,6 +30,10 @@ def exec_in_pipes(shell: Shell) -> None:
     assert shell.ok("regency exec web -- sh -c 'cat /dev/stdin >/dev/stdout'", "by name") == "by name"
     shell.fails("regency exec we true", "did you mean 'web'")
     shell.fails("regency exec web no-such-program", "no-such-program")
+    session = shell.start("regency exec web -- sh -c 'echo inside; sleep 1000' >stopped 2>&1")
+    shell.until_prints("cat stopped", "inside")
+    session.terminate()
+    assert session.wait() == 143
     assert re.search(r"admin +exec +web\.", shell.ok("regency audit"))
 
 
@@ -78,6 +85,8 @@ def plans_and_versions(shell: Shell) -> None:
     assert changed == 'update /web\n  ~ env.COLOUR: "blue" -> "red"\n  restarts 1 instance(s); fits\n', changed
     shell.fails(plan, "DOES NOT FIT: 0 of 1 fit", json.dumps({**WEB, "cpus": 64}))
     shell.fails("regency job plan -", "DOES NOT FIT", "{id: big, run: {cmd: 'true', cpus: 64}}")
+    shell.fails(plan, "-:6: /(1)/mem (in b): ", "id: a\ncmd: x\n---\nid: b\ncmd: x\nmem: lots")
+    shell.fails("regency job plan -", "-:4: /run/cpus: ", "id: a\nrun:\n  cmd: x\n  cpus: -1")
     assert shell.json("regency job list")["jobs"] == []
     shell.ok("regency service scale web 2")
     newest, _ = shell.json("regency service versions web --diff")["versions"]
@@ -85,6 +94,7 @@ def plans_and_versions(shell: Shell) -> None:
     broken = {**WEB, "instances": 2, "cmd": "false", "healthChecks": []}
     shell.ok("regency service apply --detach -", json.dumps(broken))
     shell.until_prints("regency service versions web --diff | grep current", "CRASHED")
+    assert "apply needs --force" in shell.run(plan, json.dumps(WEB)).stderr
     shell.ok("regency service rollback web --to 1 --force")
     assert "current, 2 serving\n" in shell.ok("regency service versions web --diff")
 

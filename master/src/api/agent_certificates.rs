@@ -6,12 +6,11 @@ use axum::body::Bytes;
 use regency_api::tokens::{CertificateRequest, IssuedCertificate};
 use regency_auth::{Action, SecretDigest};
 use regency_runtime::spawn_blocking;
-use regency_state::{Audited, Command};
 use regency_tls::issue::{AgentSigner, SigningRequest};
 use regency_tls::{Identity, Transport};
 use regency_workload::Error;
 
-use super::workload::{RequestContext, WorkloadError, typed_body};
+use super::workload::{RequestContext, WorkloadError, commit_audit_record, typed_body};
 use crate::tokens;
 
 pub(super) async fn issue(
@@ -56,18 +55,13 @@ pub(super) async fn issue(
         .clone()
         .ok_or_else(|| Error::Conflict("this master has no --agent-ca-dir".to_owned()))?;
     if let Some((leader, token)) = joining {
-        let record = Audited {
-            principal: Some(name.clone()),
-            action: "join_agent".to_owned(),
-            object: format!("token {} {hosts}", token.id()),
-            command: None,
-        };
-        leader
-            .consensus
-            .propose(Command::Audited(record))
-            .await
-            .map_err(WorkloadError::unavailable)?
-            .map_err(WorkloadError::unavailable)?;
+        commit_audit_record(
+            &leader,
+            Some(&name),
+            "join_agent",
+            format!("token {} {hosts}", token.id()),
+        )
+        .await?;
     }
     tracing::info!(name, hosts, "signing certificate of agent");
     let lifetime = cx.credentials.agent_certificate_validity;

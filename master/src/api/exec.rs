@@ -15,14 +15,13 @@ use prost::Message as _;
 use regency_api::exec::{ExecExit, ExecInput, ExecRequest, Session};
 use regency_api::routes;
 use regency_auth::{Action, Caller};
-use regency_state::{Audited, Command};
 use regency_types::{TaskKey, TaskState};
 use regency_wire::recordio;
 use regency_wire::v1::TaskStatus;
 use regency_workload::{Error, Rights as _, RunAs};
 use serde_json::{Value, json};
 
-use super::workload::{RequestContext, WorkloadError, typed_body};
+use super::workload::{RequestContext, WorkloadError, commit_audit_record, typed_body};
 use crate::context::MasterContext;
 use crate::workload::{WorkloadRights, run_as};
 
@@ -66,14 +65,14 @@ fn authorize(caller: &Caller, task: &RunAs) -> Result<(), WorkloadError> {
 }
 
 /// The container of a session that the caller may use.
-struct Target<'a> {
+struct SessionContainer<'a> {
     request: &'a RequestContext,
     agent_address: String,
     container_id: Value,
     run_as: RunAs,
 }
 
-impl<'a> Target<'a> {
+impl<'a> SessionContainer<'a> {
     fn find(request: &'a RequestContext, session: &Session) -> Result<Self, WorkloadError> {
         if !(1..=ID_BYTES_MAX).contains(&session.id.len())
             || !session.id.bytes().all(|it| it.is_ascii_alphanumeric())
@@ -198,24 +197,14 @@ async fn start(request: RequestContext, body: Bytes) -> Result<Response, Workloa
         .first()
         .ok_or_else(|| Error::invalid("/command", "is empty"))?;
     let leader = request.leader().await?;
-    let target = Target::find(&request, &session)?;
+    let target = SessionContainer::find(&request, &session)?;
     let permit = Arc::clone(&request.cx.agent_files.sessions).try_acquire_owned();
     let permit = permit.map_err(|_| {
         WorkloadError::unavailable("as many commands as --exec-sessions-max allows are running")
     })?;
     // Without the arguments, which may hold passwords.
-    let record = Audited {
-        principal: request.rights.principal().map(str::to_owned),
-        action: "exec".to_owned(),
-        object: format!("{} {program:.200}", session.task),
-        command: None,
-    };
-    leader
-        .consensus
-        .propose(Command::Audited(record))
-        .await
-        .map_err(WorkloadError::unavailable)?
-        .map_err(WorkloadError::unavailable)?;
+    let object = format!("{} {program:.200}", session.task);
+    commit_audit_record(&leader, request.rights.principal(), "exec", object).await?;
     let variables = Vec::from_iter(term.map(|it| json!({"name": "TERM", "value": it})));
     let mut fields = json!({"command": {"shell": false, "value": program, "arguments": command, "environment": {"variables": variables}}});
     if let Some(size) = window {
@@ -250,7 +239,7 @@ async fn input(request: RequestContext, body: Bytes) -> Result<Json<Value>, Work
         data,
         window,
     } = typed_body(&body)?;
-    let target = Target::find(&request, &session)?;
+    let target = SessionContainer::find(&request, &session)?;
     let messages = [
         window.map(|size| json!({"type": "CONTROL", "control": {"type": "TTY_INFO", "tty_info": {"window_size": size}}})),
         data.map(|data| json!({"type": "DATA", "data": {"type": "STDIN", "data": data}})),
@@ -274,7 +263,7 @@ async fn input(request: RequestContext, body: Bytes) -> Result<Json<Value>, Work
 }
 
 async fn wait(request: RequestContext, body: Bytes) -> Result<Json<ExecExit>, WorkloadError> {
-    let target = Target::find(&request, &typed_body(&body)?)?;
+    let target = SessionContainer::find(&request, &typed_body(&body)?)?;
     let text = read_text(
         target
             .send(

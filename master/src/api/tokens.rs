@@ -4,8 +4,8 @@ use axum::body::Bytes;
 use axum::extract::Path;
 use axum::routing::{delete, get};
 use axum::{Json, Router};
-use regency_api::routes::TOKENS;
-use regency_api::tokens::{CreatedToken, TokenList, TokenStatus};
+use regency_api::routes::{IDENTITY, TOKENS};
+use regency_api::tokens::{CallerIdentity, CreatedToken, TokenList, TokenStatus};
 use regency_auth::{Action, ISSUED_TOKEN_PREFIX, SecretDigest, operation};
 use regency_state::{Command, WriteDocuments};
 use regency_workload::Error;
@@ -16,6 +16,7 @@ use crate::tokens::{self, StoredToken};
 
 pub(super) fn routes() -> Router<MasterContext> {
     Router::new()
+        .route(IDENTITY, get(identity))
         .route(TOKENS, get(list).post(create))
         .route(&format!("{TOKENS}/{{id}}"), delete(revoke))
 }
@@ -26,6 +27,17 @@ fn administrator(request: &RequestContext) -> Result<&str, WorkloadError> {
     let principal = caller.principal().ok_or_else(|| Error::Forbidden("only an authenticated principal manages tokens; use a client certificate, or an entry of the masters' --credentials or --tokens".to_owned()))?;
     caller.authorize_strictly(Action::AdministerCluster, Some(operation::TOKENS))?;
     Ok(principal)
+}
+
+async fn identity(request: RequestContext) -> Json<CallerIdentity> {
+    let (caller, applied) = (&request.rights.0, request.cx.consensus.state().get());
+    let token = caller
+        .issued_token()
+        .and_then(|it| tokens::verify(&applied.state, it, request.cx.clock.wall()));
+    Json(CallerIdentity {
+        principal: caller.principal().map(str::to_owned),
+        token: token.map(StoredToken::status),
+    })
 }
 
 async fn list(request: RequestContext) -> Result<Json<TokenList>, WorkloadError> {
@@ -52,6 +64,7 @@ async fn create(request: RequestContext, body: Bytes) -> Result<Json<CreatedToke
         typed_body(&body)?,
         &SecretDigest::new(token.as_bytes()),
         author,
+        cx.credentials.token_ttl_max,
         cx.clock.wall(),
     )?;
     if stored.join && cx.credentials.agent_ca_dir.is_none() {

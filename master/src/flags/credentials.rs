@@ -34,6 +34,10 @@ pub struct CredentialFlags {
     #[arg(long, default_value_t = 1000, value_name = "N", value_parser = up_to(10_000))]
     pub tokens_max: usize,
 
+    /// Maximum lifetime of a new token.
+    #[arg(long, default_value = "366days", value_name = "TIME", value_parser = validity)]
+    pub token_ttl_max: Duration,
+
     /// Directory with agent-ca.pem and agent-ca.key from `regency tls ca`. With it, agents can join by a token and renew
     /// their certificates.
     #[arg(long, value_name = "DIR")]

@@ -13,6 +13,8 @@ use super::Leader;
 
 /// Interval between checks of draining agents. Inverse offers are made once per allocation interval.
 const PERIOD: Duration = Duration::from_millis(250);
+/// A check reads all agents, so in a large cluster the interval is this for each of them.
+const PERIOD_PER_AGENT: Duration = Duration::from_micros(50);
 
 /// Until the term ends.
 pub(crate) async fn run(leader: Arc<Leader>) {
@@ -28,6 +30,7 @@ pub(crate) async fn run(leader: Arc<Leader>) {
             continue;
         };
         let applied = leader.state();
+        period.reset_after(PERIOD.max(PERIOD_PER_AGENT.mul_f64(applied.state.n_agents() as f64)));
         let mut commands = drained_commands(&applied.state);
         let is_scheduled = applied.state.machines().next().is_some();
         let is_due = asked.is_none_or(|at| at.elapsed() >= config.allocation_interval);

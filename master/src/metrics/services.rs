@@ -22,7 +22,7 @@ regency_telemetry::catalogue! {
     /// Apps of which all wanted instances serve (`ok`), some (`degraded`) or none (`down`), and apps that are
     /// scaled to 0 (`suspended`).
     APPS = "regency_cluster_services", Gauge, Cluster, [STATE => HEALTH];
-    /// Instances of all apps. `serving` ones pass their checks, or have none and have run for 5 s; they and `unhealthy` are part of `running`.
+    /// Instances of all apps. `serving` ones pass their checks and have run for their minimum uptime; they and `unhealthy` are part of `running`.
     INSTANCES = "regency_cluster_service_instances", Gauge, Cluster, [STATE => CONDITIONS];
     /// Running deployments; see `--max-running-deployments`.
     DEPLOYMENTS = "regency_cluster_deployments", Gauge, Cluster;

@@ -15,6 +15,9 @@ use super::workload_action::{ActionForm, WorkloadAction};
 use super::{WebState, layout, leader_query, sandbox};
 use crate::api::respond_on_read_pool;
 
+pub(super) const READ_ONLY: &str =
+    "The pages of this master are read-only. Start it with --ui=full to allow actions.";
+
 /// Serves a page, or the confirmation of an action.
 pub(super) async fn show(
     State(pages): State<WebState>,
@@ -119,9 +122,6 @@ fn action(look: &PageContext, path: &str) -> Result<PageAction, (StatusCode, &'s
     match PageAction::from_path(path) {
         None => Err((StatusCode::NOT_FOUND, "There is no such page.")),
         Some(action) if look.actions => Ok(action),
-        Some(_) => Err((
-            StatusCode::FORBIDDEN,
-            "The pages of this master are read-only. Start it with --ui=full to allow actions.",
-        )),
+        Some(_) => Err((StatusCode::FORBIDDEN, READ_ONLY)),
     }
 }

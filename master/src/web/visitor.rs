@@ -55,19 +55,19 @@ impl<S: Sync> FromRequestParts<S> for Visitor {
 }
 
 impl Visitor {
-    /// Sends JSON to a route for operators.
+    /// Sends JSON to a route for operators, and returns a successful response unread.
     pub(super) async fn call(
         &self,
         operator: &Router,
         (method, target, call): (Method, String, serde_json::Value),
-    ) -> Result<(), ApiFailure> {
+    ) -> Result<Response<Body>, ApiFailure> {
         let mut head = self.head(&target)?;
         head.method = method;
         head.headers
             .insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
         let request = Request::from_parts(head, Body::from(call.to_string()));
         let Ok(response) = operator.clone().oneshot(request).await;
-        body(response).await.map(drop)
+        successful(response).await
     }
 
     /// Reads JSON from a route for operators.
@@ -105,8 +105,8 @@ impl Visitor {
     }
 }
 
-async fn json<T: DeserializeOwned>(response: Response<Body>) -> Result<T, ApiFailure> {
-    serde_json::from_slice(&body(response).await?).map_err(|error| {
+pub(super) async fn json<T: DeserializeOwned>(response: Response<Body>) -> Result<T, ApiFailure> {
+    serde_json::from_slice(&body(successful(response).await?).await?).map_err(|error| {
         ApiFailure::new(
             StatusCode::BAD_GATEWAY,
             format!("invalid response: {error}"),
@@ -115,14 +115,18 @@ async fn json<T: DeserializeOwned>(response: Response<Body>) -> Result<T, ApiFai
 }
 
 async fn body(response: Response<Body>) -> Result<Bytes, ApiFailure> {
-    let code = response.status();
     let body = response.into_body().collect().await;
-    let body = body
+    Ok(body
         .map_err(|error| ApiFailure::new(StatusCode::BAD_GATEWAY, error))?
-        .to_bytes();
+        .to_bytes())
+}
+
+async fn successful(response: Response<Body>) -> Result<Response<Body>, ApiFailure> {
+    let code = response.status();
     if code.is_success() {
-        return Ok(body);
+        return Ok(response);
     }
+    let body = body(response).await?;
     let error: serde_json::Value = serde_json::from_slice(&body).unwrap_or_default();
     if let Some(why) = error["details"][0]["errors"][0]
         .as_str()

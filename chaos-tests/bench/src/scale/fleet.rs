@@ -1,5 +1,6 @@
 //! A fleet of simulated agents for the scale benchmark, on a runtime of its own.
 
+use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use anyhow::Context as _;
@@ -16,7 +17,12 @@ use crate::simulated_agent::{AttachCounts, SimulatedAgent};
 pub(super) fn agents_per_connection(n_agents: u32) -> anyhow::Result<u32> {
     let (_, files) = getrlimit(Resource::RLIMIT_NOFILE)?;
     setrlimit(Resource::RLIMIT_NOFILE, files, files)?;
-    let per_connection = u64::from(n_agents).div_ceil(files / 4 * 3);
+    let (n_agents, connections_max) = (u64::from(n_agents), files / 4 * 3);
+    if n_agents <= connections_max {
+        return Ok(1);
+    }
+    // Agents that share keep a connection to each of the three masters.
+    let per_connection = (3 * n_agents).div_ceil(connections_max);
     Ok(u32::try_from(per_connection)?)
 }
 
@@ -84,17 +90,17 @@ impl Drop for Fleet {
     }
 }
 
-/// The master that a group of agents asked last, and the channel to it.
-type SharedChannel = Arc<Mutex<Option<(String, AgentChannel)>>>;
+/// The channels of a group of agents, by the address of the master.
+type SharedChannels = Arc<Mutex<HashMap<String, AgentChannel>>>;
 
-fn sharing(shared: Option<SharedChannel>) -> impl Fn(&str) -> Result<AgentChannel, AddressError> {
+fn sharing(shared: Option<SharedChannels>) -> impl Fn(&str) -> Result<AgentChannel, AddressError> {
     let dial = dial(Connector::default());
     move |address| {
         let Some(shared) = &shared else {
             return dial(address);
         };
-        let mut last = shared.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((_, channel)) = last.as_ref().filter(|(to, _)| to == address) {
+        let mut channels = shared.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(channel) = channels.get(address) {
             return Ok(channel.clone());
         }
         let settings = ChannelSettings {
@@ -102,7 +108,7 @@ fn sharing(shared: Option<SharedChannel>) -> impl Fn(&str) -> Result<AgentChanne
             ..ChannelSettings::default()
         };
         let channel = regency_rpc::http2_channel(address, &settings)?;
-        *last = Some((address.to_owned(), channel.clone()));
+        channels.insert(address.to_owned(), channel.clone());
         Ok(channel)
     }
 }

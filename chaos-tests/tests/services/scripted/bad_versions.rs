@@ -29,6 +29,39 @@ fn an_instance_without_checks_serves_after_five_seconds() {
 }
 
 #[test]
+fn a_label_sets_the_uptime_after_which_an_instance_serves_with_or_without_checks() {
+    for first in [unchecked(1), app(json!({}))] {
+        let mut scene = Fixture::new(&["a"]);
+        scene.put("web", first);
+        scene.settle();
+        scene.pass(5_000);
+        scene.put(
+            "web",
+            json!({"labels": {"REGENCY_MIN_UPTIME_SECONDS": "60"}}),
+        );
+        scene.settle();
+        scene.pass(59_999);
+        assert_eq!(scene.tasks("web").len(), 2);
+        scene.pass(1);
+        assert_eq!(scene.tasks("web").len(), 1);
+    }
+}
+
+#[test]
+fn a_rollback_to_an_equal_definition_restarts_nothing() {
+    let mut scene = Fixture::new(&["a"]);
+    let versions = ["a", "b", "a"].map(|cmd| {
+        let version = scene.put("web", app(json!({"cmd": cmd}))).version;
+        scene.settle();
+        version
+    });
+    let running = scene.tasks("web");
+    scene.put("web", json!({"version": versions[0]}));
+    scene.settle();
+    assert_eq!(scene.tasks("web"), running);
+}
+
+#[test]
 fn a_version_that_fails_replaces_nothing_and_is_reported_until_it_is_corrected() {
     let mut scene = Fixture::new(&["a"]);
     let first = scene.put("web", unchecked(3));
@@ -39,7 +72,7 @@ fn a_version_that_fails_replaces_nothing_and_is_reported_until_it_is_corrected()
     for expected in [Status::Deploying, Status::Deploying, Status::Failing] {
         scene.pass(2_000);
         scene.settle();
-        scene.pass(4_999);
+        scene.pass(9_999);
         let tasks = scene.tasks("web");
         assert_eq!((&tasks[..3], tasks.len()), (&good[..], 6));
         tasks[3..]
@@ -88,7 +121,7 @@ fn a_new_leader_whose_clock_is_ahead_takes_no_young_instance_for_warm() {
     scene.engine = Engine::new(1);
     scene.pass(900_000);
     assert_eq!(scene.tasks("web").len(), 2);
-    scene.pass(5_000);
+    scene.pass(10_000);
     assert_eq!(scene.tasks("web").len(), 1);
 }
 

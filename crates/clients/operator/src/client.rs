@@ -176,7 +176,9 @@ impl OperatorClient {
                     timeout = RETRY_TIMEOUT;
                 }
                 match (
-                    denial.map(|denial| Denied::new(&address, denial)),
+                    denial.map(|denial| {
+                        Denied::new(&address, denial).with_response(delivery.result.as_ref().ok())
+                    }),
                     delivery.result,
                 ) {
                     // While a cluster is switched to TLS, another master may fit.

@@ -1,13 +1,14 @@
 //! The error for requests that fail on TLS, authentication, ACLs or a rate limit.
 
-use regency_http::Denial;
+use regency_http::{Answer, Denial};
 
 /// A request that a master did not admit. The message names the flags that help.
 #[derive(Debug, thiserror::Error)]
-#[error("{address}: {denial}{}", advice(.denial))]
+#[error("{address}: {message}")]
 pub struct Denied {
     address: String,
     denial: Denial,
+    message: String,
 }
 
 impl Denied {
@@ -15,15 +16,26 @@ impl Denied {
     #[must_use]
     pub fn new(address: &str, mut denial: Denial) -> Self {
         if let Denial::Forbidden(reason) = &mut denial
-            && let Ok(body) = serde_json::from_str::<serde_json::Value>(reason)
-            && let Some(message) = body["message"].as_str()
+            && let Some(message) = json_message(reason.as_bytes())
         {
-            *reason = message.replace(char::is_control, " ");
+            *reason = message;
         }
         Self {
             address: address.to_owned(),
+            message: format!("{denial}{}", advice(&denial)),
             denial,
         }
+    }
+
+    /// Adds the master's reason, if it has rejected an issued token.
+    pub(crate) fn with_response(mut self, response: Option<&Answer>) -> Self {
+        if self.denial == Denial::Unauthenticated
+            && let Some(why) = response.and_then(|it| json_message(&it.body))
+        {
+            self.message =
+                format!("401 Unauthorized: {why}; 'regency token create' makes a new one");
+        }
+        self
     }
 
     pub(crate) const fn is_about_tls(&self) -> bool {
@@ -40,6 +52,11 @@ impl Denied {
             Some(denial) => Err(Self::new(address, denial)),
         }
     }
+}
+
+fn json_message(body: &[u8]) -> Option<String> {
+    let body: serde_json::Value = serde_json::from_slice(body).ok()?;
+    Some(body["message"].as_str()?.replace(char::is_control, " "))
 }
 
 const fn advice(denial: &Denial) -> &'static str {

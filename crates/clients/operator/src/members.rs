@@ -109,7 +109,9 @@ impl OperatorClient {
         for address in leader.iter().chain(&self.masters) {
             if let Ok(answer) = request.send(&self.http, address).await {
                 if let Some(denial) = answer.denial() {
-                    return Err(Denied::new(address, denial).into());
+                    return Err(Denied::new(address, denial)
+                        .with_response(Some(&answer))
+                        .into());
                 }
                 return parse(success_body(address, routes::MEMBERS, &answer)?);
             }

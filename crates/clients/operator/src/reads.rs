@@ -66,7 +66,9 @@ impl OperatorClient {
             let result =
                 retry_rate_limited(|| self.http.get(master, routes::STATUS, STATUS_TIMEOUT)).await;
             match (Denial::of(&result), result) {
-                (Some(denial), _) => denied = Some(Denied::new(master, denial)),
+                (Some(denial), result) => {
+                    denied = Some(Denied::new(master, denial).with_response(result.as_ref().ok()))
+                }
                 (None, Ok(answer)) => return Parsed::from_response(master, &answer.body),
                 (None, Err(error)) => reason = error.to_string(),
             }

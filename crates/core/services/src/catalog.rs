@@ -61,7 +61,7 @@ pub struct Catalog {
     pub(crate) hosts: Hosts,
     /// Tasks of the framework that have an update to acknowledge.
     pub(crate) unacknowledged: OrdSet<TaskKey>,
-    /// Instances without checks that do not serve yet, by when they began to run.
+    /// Instances in their warm-up, by its end.
     pub(crate) warming: OrdSet<(WallTime, TaskId)>,
     unreadable: OrdMap<String, String>,
     store_used: StoreSize,

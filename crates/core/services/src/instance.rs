@@ -11,9 +11,6 @@ use regency_workload::constraint::Host;
 use crate::task_info::InstanceLabels;
 use crate::{PathId, Version};
 
-/// How long an instance without checks runs before it serves.
-pub(crate) const WARM_UP_MS: u64 = 5_000;
-
 /// A task of an app.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Instance {
@@ -33,7 +30,7 @@ pub struct Instance {
     pub(crate) reported_state: v1::TaskState,
     /// The time of its newest status.
     pub(crate) reported: WallTime,
-    /// Whether the instance has checks, or has run for [`WARM_UP_MS`]; the catalog records the latter.
+    /// Whether it has run for [`InstanceLabels::warm_up_ms`]; the catalog records it.
     pub(crate) is_warm: bool,
     /// Whether its agent is evacuated; the catalog records it.
     pub(crate) is_displaced: bool,
@@ -77,7 +74,7 @@ impl Instance {
                 .collect(),
             reported_state,
             reported: WallTime((status.timestamp.unwrap_or(0.0) * 1000.0) as u64),
-            is_warm: marks.has_checks(),
+            is_warm: marks.warm_up_ms() == 0,
             is_displaced: false,
             marks,
             host,
@@ -145,10 +142,14 @@ impl Instance {
         last.map(|it| it.wall).unwrap_or_default()
     }
 
-    /// Since when it runs, if it does and has no checks and is not warm yet.
-    pub(crate) fn warming_since(&self) -> Option<WallTime> {
+    /// The end of its warm-up, if it runs and is not warm yet.
+    pub(crate) fn warm_up_end(&self) -> Option<WallTime> {
         let is_warming = !self.is_warm && self.task.state == TaskState::Running;
-        is_warming.then(|| self.reached(TaskState::Running).unwrap_or_default())
+        is_warming.then(|| {
+            WallTime(
+                self.reached(TaskState::Running).unwrap_or_default().0 + self.marks.warm_up_ms(),
+            )
+        })
     }
 
     /// Returns a human-readable cause of the instance's termination.
@@ -166,7 +167,7 @@ impl Instance {
         }
     }
 
-    /// Whether it passes its checks; without any, whether it has run for five seconds.
+    /// Whether it passes its checks, and its warm-up is over.
     #[must_use]
     pub fn is_serving(&self) -> bool {
         self.is_warm && self.passes_checks()

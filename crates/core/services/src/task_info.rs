@@ -10,7 +10,7 @@ use regency_wire::v1::container_info::docker_info;
 use regency_wire::v1::{self, TaskInfo, discovery_info};
 use regency_workload::template::{ContainerTemplate, kill_policy, labels};
 
-pub(crate) use self::instance_labels::{InstanceLabels, LABEL_PREFIX};
+pub(crate) use self::instance_labels::{InstanceLabels, LABEL_PREFIX, UPGRADE_WARM_UP_SECONDS};
 use crate::Definition;
 use crate::app::{App, Container, NetworkMode, ResourceLimit};
 

@@ -30,7 +30,7 @@ pub struct ChangePlan {
     pub starts: usize,
     /// The instances that would be stopped.
     pub stops: usize,
-    /// The reason why it would not fit on the agents as they are used now.
+    /// The reason why it would not start now, such as a lack of room or a missing secret.
     pub obstacle: Option<String>,
 }
 

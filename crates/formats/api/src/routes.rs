@@ -64,6 +64,8 @@ pub const REENCRYPT_SECRETS: &str = "/regency/reencrypt-secrets";
 /// `GET`: a [`TokenList`](crate::tokens::TokenList). `POST`: a [`TokenRequest`](crate::tokens::TokenRequest). With an id
 /// appended, `DELETE`.
 pub const TOKENS: &str = "/regency/tokens";
+/// `GET`: the [`CallerIdentity`](crate::tokens::CallerIdentity).
+pub const IDENTITY: &str = "/regency/identity";
 /// `POST`: a [`CertificateRequest`](crate::tokens::CertificateRequest).
 pub const AGENT_CERTIFICATES: &str = "/regency/agent-certificates";
 

@@ -37,6 +37,16 @@ pub struct TokenStatus {
     pub author: Option<String>,
 }
 
+/// The sender of a request, as the masters see it.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct CallerIdentity {
+    /// Absent without valid credentials.
+    pub principal: Option<String>,
+    /// Absent with a certificate, a password, or a token from a file of the masters.
+    pub token: Option<TokenStatus>,
+}
+
 /// A new token.
 #[derive(Clone, Serialize, Deserialize, JsonSchema)]
 pub struct CreatedToken {

@@ -199,15 +199,21 @@ impl Access {
             head.extensions.get(),
             Some(Transport::Tls(Some(Identity::Master(_))))
         );
-        // A follower may not know yet that a token was revoked.
-        let checks_again = caller.is_forwarded && self.0.issued.get().is_some();
+        // An issued token counts beside a certificate too. A client may have that only because the port requires one,
+        // and a follower may not know yet that the token was revoked.
+        let mut rejected = None;
         if let Some(credential) = Credential::from_headers(&head.headers, &caller.policy)
             && (caller.principal.is_none()
-                || (checks_again && matches!(credential, Credential::Issued(_))))
+                || (self.0.issued.get().is_some() && matches!(credential, Credential::Issued(_))))
         {
             let owner = self.owner(&credential, &caller.policy).await;
+            if let (None, Credential::Issued(digest), Some(store)) =
+                (&owner, &credential, self.0.issued.get())
+            {
+                rejected = Some(store.rejection(digest));
+            }
             caller.credential = owner.as_ref().map(|_| Arc::new(credential));
-            caller.principal = owner.map(|it| caller.principal.take().unwrap_or(it));
+            caller.principal = owner;
         }
         if cross_site::is_forged(head, caller.principal.is_some()) {
             count_refusal("cross_site");
@@ -226,9 +232,11 @@ impl Access {
             count_refusal("unauthenticated");
             let address = address.map(|ip| ip.to_string()).unwrap_or_default();
             self.0.refusals.record(None, "authenticate", &address, true);
-            return Err(AccessDenied::Unauthenticated {
-                realm: realm.name(self.0.program),
-            });
+            let realm = realm.name(self.0.program);
+            return Err(rejected.map_or(
+                AccessDenied::Unauthenticated { realm },
+                AccessDenied::TokenRejected,
+            ));
         }
         Ok(caller)
     }

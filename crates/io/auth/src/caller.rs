@@ -36,6 +36,15 @@ impl Caller {
         self.principal.as_deref()
     }
 
+    /// The issued token that proved the principal, if one did.
+    #[must_use]
+    pub fn issued_token(&self) -> Option<&crate::SecretDigest> {
+        match self.credential.as_deref()? {
+            Credential::Issued(digest) => Some(digest),
+            Credential::Token(_) | Credential::Password(_) => None,
+        }
+    }
+
     /// Whether the request came with a master's certificate.
     #[must_use]
     pub const fn is_forwarded(&self) -> bool {

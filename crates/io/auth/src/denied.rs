@@ -1,7 +1,7 @@
 //! Errors of authentication, authorization and rate limiting, and their HTTP responses (401, 403, 429).
 
 use axum::http::StatusCode;
-use axum::http::header::{RETRY_AFTER, WWW_AUTHENTICATE};
+use axum::http::header::{CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
 use axum::response::{IntoResponse, Response};
 use regency_acl::Action;
 
@@ -16,6 +16,9 @@ pub enum AccessDenied {
         /// For `WWW-Authenticate`.
         realm: String,
     },
+    /// 401 for an issued token. Only its holder learns the reason.
+    #[error("the token {0}")]
+    TokenRejected(String),
     /// 403.
     #[error("Not authorized: the ACL {action} does not allow {}{}", describe_principal(.principal.as_deref()), describe_object(*.action, .object.as_deref()))]
     Unauthorized {
@@ -58,6 +61,19 @@ impl IntoResponse for AccessDenied {
             Self::Unauthenticated { realm } => {
                 let challenge = [(WWW_AUTHENTICATE, format!("Basic realm=\"{realm}\""))];
                 (StatusCode::UNAUTHORIZED, challenge, text).into_response()
+            }
+            Self::TokenRejected(_) => {
+                // RFC 6750, 3.1.
+                let headers = [
+                    (WWW_AUTHENTICATE, "Bearer error=\"invalid_token\""),
+                    (CONTENT_TYPE, "application/json"),
+                ];
+                (
+                    StatusCode::UNAUTHORIZED,
+                    headers,
+                    serde_json::json!({"message": text}).to_string(),
+                )
+                    .into_response()
             }
             Self::Unauthorized { .. } | Self::CrossSite => {
                 (StatusCode::FORBIDDEN, text).into_response()

@@ -16,6 +16,9 @@ const EXPIRY_POLL: Duration = Duration::from_secs(1);
 pub trait IssuedTokens: std::fmt::Debug + Send + Sync + 'static {
     /// The principal that a token proves now.
     fn principal(&self, presented: &SecretDigest) -> Option<String>;
+
+    /// The reason why a token proves none, as the end of a sentence about it.
+    fn rejection(&self, presented: &SecretDigest) -> String;
 }
 
 impl dyn IssuedTokens {

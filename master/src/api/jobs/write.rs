@@ -152,12 +152,15 @@ impl PendingWrite {
         mut result: Applied,
         after: State,
     ) -> Result<Subject, WorkloadError> {
-        let request = Arc::clone(&self.asked);
+        let (request, leader) = (Arc::clone(&self.asked), self.asked.leader().await?);
         Ok(spawn_on_read_pool(move || {
-            result.plan = request
-                .cx
-                .jobs
-                .view(&request.rights, None, |view| view.changes(&result, &after));
+            result.plan = request.cx.jobs.view(&request.rights, None, |view| {
+                view.changes(&result, &after, &|job| {
+                    request
+                        .rights
+                        .check_launch(job, &after, &leader.config.secret_keys)
+                })
+            });
             Subject::Jobs(result)
         })
         .await?)

@@ -80,6 +80,7 @@ impl PendingWrite {
                         rights,
                         default_roles,
                         crate::workload::region(&leader),
+                        &|app| rights.check_launch(app, &state, &leader.config.secret_keys),
                     )
                 });
                 body["plan"] = json!(changes.await?);

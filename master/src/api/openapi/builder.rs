@@ -12,7 +12,7 @@ const SCHEMAS: &str = "#/components/schemas/";
 /// a field with a default is always present.
 const INPUTS: &str = "#/inputs/";
 
-pub(super) struct Description {
+pub(super) struct OpenApiBuilder {
     inputs: SchemaGenerator,
     outputs: SchemaGenerator,
     paths: Value,
@@ -26,7 +26,7 @@ pub(super) struct Operation<'a> {
     value: &'a mut Value,
 }
 
-impl Description {
+impl OpenApiBuilder {
     pub(super) fn new() -> Self {
         let settings = |path: &'static str| {
             SchemaSettings::draft2020_12()

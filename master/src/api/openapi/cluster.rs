@@ -12,23 +12,24 @@ use regency_api::secrets::{SecretList, SecretValue};
 use regency_api::status::Status;
 use regency_api::targets::Target;
 use regency_api::tokens::{
-    CertificateRequest, CreatedToken, IssuedCertificate, TokenList, TokenRequest, TokenStatus,
+    CallerIdentity, CertificateRequest, CreatedToken, IssuedCertificate, TokenList, TokenRequest,
+    TokenStatus,
 };
 use regency_api::usage::Usage;
 use serde_json::{Map, Value};
 
-use super::builder::Description;
+use super::builder::OpenApiBuilder;
 
 const BYTES: &str = "application/octet-stream";
 const FILE: &str = "The path on the agent.";
 
-pub(super) fn describe(api: &mut Description) {
+pub(super) fn describe(api: &mut OpenApiBuilder) {
     masters(api);
     agents(api);
     credentials(api);
 }
 
-fn masters(api: &mut Description) {
+fn masters(api: &mut OpenApiBuilder) {
     api.tag("masters", "Health, membership and backups.");
     api.add(
         "GET /regency/status",
@@ -119,7 +120,7 @@ fn masters(api: &mut Description) {
     .returns::<Membership>(200);
 }
 
-fn agents(api: &mut Description) {
+fn agents(api: &mut OpenApiBuilder) {
     api.tag("agents", "Agents, and the tasks on them.");
     api.add("GET /regency/usage", "get_usage", "Measure cpu and memory")
         .query::<String>("agent", "An id or host name.")
@@ -199,7 +200,7 @@ fn agents(api: &mut Description) {
     .returns::<GroupList>(200);
 }
 
-fn credentials(api: &mut Description) {
+fn credentials(api: &mut OpenApiBuilder) {
     api.tag("credentials", "Secrets, tokens and certificates.");
     api.add(
         "GET /regency/secrets",
@@ -227,6 +228,12 @@ fn credentials(api: &mut Description) {
         "Encrypt all secrets with the first key",
     )
     .returns::<SecretList>(200);
+    api.add(
+        "GET /regency/identity",
+        "get_identity",
+        "Show the caller's principal and token",
+    )
+    .returns::<CallerIdentity>(200);
     api.add("GET /regency/tokens", "list_tokens", "List tokens")
         .returns::<TokenList>(200);
     api.add("POST /regency/tokens", "create_token", "Create a token")

@@ -5,20 +5,20 @@ use regency_api::pools::{BudgetList, BudgetSettings, Pool, PoolList, PoolSetting
 use regency_jobs::spec::{JobSpec, Schedule};
 use regency_jobs::view::bodies::{MetronomeJob, MetronomeRun, MetronomeSchedule};
 
-use super::builder::Description;
+use super::builder::OpenApiBuilder;
 
 const DRY_RUN: &str = "Change nothing.";
 const STOP_RUNS: &str = "Stop its unfinished runs instead of refusing.";
 const EMBED: &str = "activeRuns, schedules, history or historySummary.";
 const FORCE: &str = "Override the checks against present use.";
 
-pub(super) fn describe(api: &mut Description) {
+pub(super) fn describe(api: &mut OpenApiBuilder) {
     native(api);
     metronome(api);
     pools(api);
 }
 
-fn native(api: &mut Description) {
+fn native(api: &mut OpenApiBuilder) {
     api.tag(
         "jobs",
         "Batch jobs and their runs. A run may be named `latest`.",
@@ -85,7 +85,7 @@ fn native(api: &mut Description) {
     }
 }
 
-fn metronome(api: &mut Description) {
+fn metronome(api: &mut OpenApiBuilder) {
     api.tag("metronome", "The same jobs, with the API of Metronome.");
     api.add("GET /v1/jobs", "v1_list_jobs", "List jobs")
         .query::<Vec<String>>("embed", EMBED)
@@ -152,7 +152,7 @@ fn metronome(api: &mut Description) {
     .returns::<MetronomeRun<'_>>(200);
 }
 
-fn pools(api: &mut Description) {
+fn pools(api: &mut OpenApiBuilder) {
     api.tag("pools", "Shares of the cluster. PATCH is the same as PUT.");
     api.add("GET /regency/pools", "list_pools", "List pools")
         .returns::<PoolList>(200);

@@ -12,13 +12,13 @@ use axum::Json;
 use axum::response::{IntoResponse as _, Response};
 use serde_json::Value;
 
-use self::builder::Description;
+use self::builder::OpenApiBuilder;
 use super::respond_on_read_pool;
 
 pub(crate) const PATH: &str = "/openapi.json";
 
 pub(crate) static DOCUMENT: LazyLock<Value> = LazyLock::new(|| {
-    let mut api = Description::new();
+    let mut api = OpenApiBuilder::new();
     services::describe(&mut api);
     jobs::describe(&mut api);
     cluster::describe(&mut api);

@@ -10,7 +10,7 @@ use regency_services::view::bodies::{
 };
 use schemars::JsonSchema;
 
-use super::builder::{Description, Operation, TEXT};
+use super::builder::{OpenApiBuilder, Operation, TEXT};
 
 /// The definition of a group, or a change of it.
 #[derive(JsonSchema)]
@@ -90,13 +90,13 @@ impl Operation<'_> {
     }
 }
 
-pub(super) fn describe(api: &mut Description) {
+pub(super) fn describe(api: &mut OpenApiBuilder) {
     apps(api);
     groups(api);
     deployments(api);
 }
 
-fn apps(api: &mut Description) {
+fn apps(api: &mut OpenApiBuilder) {
     api.tag(
         "apps",
         "Services, with the API of Marathon. An id may contain slashes.",
@@ -197,7 +197,7 @@ fn apps(api: &mut Description) {
     .returns_field::<Option<AppTask<'_>>>("task");
 }
 
-fn groups(api: &mut Description) {
+fn groups(api: &mut OpenApiBuilder) {
     api.tag("groups", "Trees of apps.");
     for (path, name) in [
         ("/v2/groups", "root_group"),
@@ -252,7 +252,7 @@ fn groups(api: &mut Description) {
     }
 }
 
-fn deployments(api: &mut Description) {
+fn deployments(api: &mut OpenApiBuilder) {
     api.tag(
         "deployments",
         "The progress of changes, and the rest of Marathon's API.",

@@ -34,6 +34,26 @@ pub(super) fn typed_body<T: DeserializeOwned>(body: &[u8]) -> Result<T, Error> {
     deserialize_with_path(&regency_workload::json::object(&json_body(body)?)?.into())
 }
 
+/// Commits the audit record of an action that does not change the state.
+pub(super) async fn commit_audit_record(
+    leader: &Leader,
+    principal: Option<&str>,
+    action: &str,
+    object: String,
+) -> Result<(), WorkloadError> {
+    let record = Audited {
+        principal: principal.map(str::to_owned),
+        action: action.to_owned(),
+        object,
+        command: None,
+    };
+    let verdict = leader.consensus.propose(Command::Audited(record)).await;
+    verdict
+        .map_err(WorkloadError::unavailable)?
+        .map(drop)
+        .map_err(WorkloadError::unavailable)
+}
+
 /// A request without its body, with the caller's rights and the master's context.
 #[derive(Debug)]
 pub(super) struct RequestContext {

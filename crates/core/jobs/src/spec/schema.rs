@@ -147,6 +147,3 @@ pub static JOB: Kind = Object(&[
     ("history", Any),
     ("historySummary", Any),
 ]);
-
-/// A list of jobs.
-pub static JOBS: Kind = List(&JOB);

@@ -3,6 +3,7 @@
 use regency_api::jobs::Applied;
 use regency_api::plan::ChangePlan;
 use regency_state::State;
+use regency_workload::RunAs;
 use regency_workload::preview::{FitPreview, field_changes};
 use serde_json::json;
 
@@ -12,7 +13,12 @@ use crate::JobId;
 impl View<'_> {
     /// The effect of a request with the result `applied`, which leads to the state `after`.
     #[must_use]
-    pub fn changes(&self, applied: &Applied, after: &State) -> Vec<ChangePlan> {
+    pub fn changes(
+        &self,
+        applied: &Applied,
+        after: &State,
+        check_launch: &dyn Fn(&RunAs) -> Result<(), String>,
+    ) -> Vec<ChangePlan> {
         let mut catalog = self.catalog.clone();
         catalog.advance(after);
         let (view, mut preview) = (
@@ -35,7 +41,9 @@ impl View<'_> {
                     fields: visible
                         .map(|old| field_changes(&json!(old.job), &json!(new.job)))
                         .unwrap_or_default(),
-                    obstacle: preview.probe(&tasks),
+                    obstacle: check_launch(&new.run_as())
+                        .err()
+                        .or_else(|| preview.probe(&tasks)),
                     ..ChangePlan::default()
                 })
             });

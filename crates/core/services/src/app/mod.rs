@@ -33,6 +33,8 @@ use crate::{PathId, RunAs};
 
 /// Marks an app of which only one instance may run (`Apps.LabelSingleInstanceApp` of Marathon).
 const SINGLE_INSTANCE_LABEL: &str = "MARATHON_SINGLE_INSTANCE_APP";
+/// The time for which an instance must have run before it serves. As a label it is valid for Marathon's clients too.
+const MIN_UPTIME_LABEL: &str = "REGENCY_MIN_UPTIME_SECONDS";
 
 /// The definition of an app: what to run, how many instances, and where.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -175,6 +177,10 @@ impl App {
                 autoscale: self.autoscale.clone(),
                 ..other.clone()
             }
+    }
+
+    pub(crate) fn min_uptime_seconds(&self) -> Option<u16> {
+        self.labels.get(MIN_UPTIME_LABEL)?.parse().ok()
     }
 
     /// Whether two of its instances must never run together.

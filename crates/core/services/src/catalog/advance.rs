@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use imbl::OrdSet;
 use regency_state::model::{Agent, Document, Task};
 use regency_state::{Difference, State};
 use regency_types::{TaskId, WallTime};
@@ -12,7 +11,6 @@ use serde::de::DeserializeOwned;
 
 use super::{Catalog, EditToken, Group};
 use crate::document::Key;
-use crate::instance::WARM_UP_MS;
 use crate::service::{Cache, Revision};
 use crate::volume::VolumeSet;
 use crate::{Definition, Deployment, Instance, PathId, Service};
@@ -49,16 +47,8 @@ impl Catalog {
 
     /// By the clock in the newest entry, so that all masters agree. That of a new leader may be behind.
     fn end_warm_ups(&mut self) {
-        let now = self.state.wall();
-        let is_due = |it: &&(WallTime, TaskId)| now.0.abs_diff(it.0.0) >= WARM_UP_MS;
-        let next = |all: &OrdSet<_>| {
-            all.get_min()
-                .filter(is_due)
-                .or(all.get_max().filter(is_due))
-                .cloned()
-        };
-        while let Some((since, id)) = next(&self.warming) {
-            self.warming.remove(&(since, id.clone()));
+        while let Some((end, id)) = self.due_warm_up() {
+            self.warming.remove(&(end, id.clone()));
             if let Some(instance) = self.instances.get(&id) {
                 self.put_instance(Arc::new(Instance {
                     is_warm: true,
@@ -68,10 +58,24 @@ impl Catalog {
         }
     }
 
+    /// One that has ended, or that seems to begin a whole warm-up from now.
+    fn due_warm_up(&self) -> Option<(WallTime, TaskId)> {
+        let now = self.state.wall().0;
+        let length = |id| self.instances.get(id).map_or(0, |it| it.marks.warm_up_ms());
+        let ends = self
+            .warming
+            .get_min()
+            .into_iter()
+            .chain(self.warming.get_max());
+        ends.into_iter()
+            .find(|(end, id)| end.0 <= now || end.0 >= now + 2 * length(id))
+            .cloned()
+    }
+
     fn put_instance(&mut self, instance: Arc<Instance>) {
         let id = instance.id().clone();
         self.warming
-            .extend(instance.warming_since().map(|since| (since, id.clone())));
+            .extend(instance.warm_up_end().map(|end| (end, id.clone())));
         self.edit(instance.app(), |service| {
             drop(service.instances.insert(id.clone(), Arc::clone(&instance)))
         });
@@ -224,8 +228,8 @@ impl Catalog {
             false => self.unacknowledged.remove(key),
         };
         let id = &key.task;
-        if let Some(since) = self.instances.get(id).and_then(|it| it.warming_since()) {
-            self.warming.remove(&(since, id.clone()));
+        if let Some(end) = self.instances.get(id).and_then(|it| it.warm_up_end()) {
+            self.warming.remove(&(end, id.clone()));
         }
         if let Some(instance) = after.and_then(|task| self.instance_of(task)) {
             self.put_instance(instance);

@@ -27,7 +27,7 @@ use self::cleanup::Retention;
 use self::demand::DeploymentDirectives;
 pub use self::demand::{Demand, LaunchHold};
 use self::placement::Placement;
-use crate::instance::WARM_UP_MS;
+use crate::task_info::UPGRADE_WARM_UP_SECONDS;
 use crate::{AcceptedRoles, Catalog, Definition, Instance, PathId, Service};
 
 /// Most launches, kills and acknowledgements in one round, each. It bounds the proposals in flight, and so how long
@@ -156,7 +156,7 @@ impl Engine {
         Round {
             calls,
             writes,
-            needs_entry: oldest.is_some_and(|(since, _)| since.0 + WARM_UP_MS <= inputs.wall.0),
+            needs_entry: oldest.is_some_and(|(end, _)| *end <= inputs.wall),
         }
     }
 
@@ -173,7 +173,11 @@ impl Engine {
         // ahead of its predecessor's takes young instances for warm.
         let led_ms = self.first_round.map_or(0, |it| inputs.now.since(it).0);
         let is_confirmed = |it: &Instance| {
-            (inputs.is_attached)(&it.task.agent) && (it.marks.has_checks() || led_ms >= WARM_UP_MS)
+            let doubt_ms = it
+                .marks
+                .warm_up_ms()
+                .min(1000 * u64::from(UPGRADE_WARM_UP_SECONDS));
+            (inputs.is_attached)(&it.task.agent) && led_ms >= doubt_ms
         };
         let (kills, demand) = demand::reconcile_app(inputs, orders, service, &is_confirmed);
         if let Some(mut demand) = demand {

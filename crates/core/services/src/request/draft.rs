@@ -163,7 +163,22 @@ impl<'a> Draft<'a> {
     /// Returns to an earlier version, with the instances and volumes that are left of it.
     pub(super) fn restore(&mut self, earlier: &Definition) -> Result<(), Error> {
         let id = &earlier.app.id;
-        self.define(earlier.app.clone(), Some(earlier.config))?;
+        let mut instances = self
+            .catalog
+            .services
+            .get(id)
+            .into_iter()
+            .flat_map(|it| it.instances());
+        let is_left = instances.any(|it| it.is_active() && it.marks.config == earlier.config);
+        // Instances of an equal definition need no restart.
+        let equal = self
+            .catalog
+            .definition(id)
+            .filter(|it| !is_left && it.app.has_config_of(&earlier.app));
+        self.define(
+            earlier.app.clone(),
+            Some(equal.map_or(earlier.config, |it| it.config)),
+        )?;
         if self.catalog.definition(id).is_none()
             && let Some(Some(restored)) = self.apps.get_mut(id)
         {

@@ -8,6 +8,12 @@ use crate::{PathId, Version};
 /// The prefix of the names of these labels.
 pub(crate) const LABEL_PREFIX: &str = "regency.service.";
 
+/// How long an instance without checks runs before it serves, unless its labels name a time.
+const WARM_UP_SECONDS: u16 = 5;
+/// The same after the first configuration of an app, when a crash can cost good instances. It is the default of Nomad's
+/// `min_healthy_time` (documentation of its `update` block).
+pub(crate) const UPGRADE_WARM_UP_SECONDS: u16 = 10;
+
 /// The parts of its definition that an instance carries, since the definition may be removed while it runs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct InstanceLabels {
@@ -18,13 +24,25 @@ pub(crate) struct InstanceLabels {
     /// The HTTP status codes that mean ready; none without a readiness check.
     pub(crate) ready_codes: Vec<u16>,
     pub(crate) has_health_check: bool,
+    warm_up_seconds: Option<u16>,
 }
 
 impl InstanceLabels {
     pub(super) fn labels(launch: &Launch<'_>) -> impl Iterator<Item = (String, String)> {
         let definition = launch.definition;
         let checks = definition.app.readiness_checks.iter();
+        let app = &definition.app;
+        let is_unchecked_upgrade = definition.config != definition.created
+            && app.health_checks.is_empty()
+            && app.readiness_checks.is_empty();
+        let warm_up = app
+            .min_uptime_seconds()
+            .or(is_unchecked_upgrade.then_some(UPGRADE_WARM_UP_SECONDS));
         let labels = [
+            (
+                "uptime",
+                warm_up.map(|it| it.to_string()).unwrap_or_default(),
+            ),
             ("app", definition.app.id.to_string()),
             ("version", definition.version.to_string()),
             ("config", definition.config.to_string()),
@@ -38,8 +56,18 @@ impl InstanceLabels {
         set.map(|(name, value)| (format!("{LABEL_PREFIX}{name}"), value))
     }
 
-    pub(crate) fn has_checks(&self) -> bool {
+    fn has_checks(&self) -> bool {
         self.has_health_check || !self.ready_codes.is_empty()
+    }
+
+    /// How long the instance runs before it can serve.
+    pub(crate) fn warm_up_ms(&self) -> u64 {
+        let default = if self.has_checks() {
+            0
+        } else {
+            WARM_UP_SECONDS
+        };
+        1000 * u64::from(self.warm_up_seconds.unwrap_or(default))
     }
 
     pub(crate) fn from_task_info(task: &TaskInfo) -> Option<Self> {
@@ -63,6 +91,7 @@ impl InstanceLabels {
             ports: numbers("ports")?,
             ready_codes: numbers("ready")?,
             has_health_check: task.health_check.is_some(),
+            warm_up_seconds: numbers("uptime")?.first().copied(),
         })
     }
 }

@@ -6,7 +6,7 @@ use regency_workload::preview::{FitPreview, field_changes};
 use serde_json::json;
 
 use crate::fit::AppRequirements;
-use crate::{AcceptedRoles, Catalog, Definition, Deployment, Instance, Rights, Service};
+use crate::{AcceptedRoles, Catalog, Definition, Deployment, Instance, Rights, RunAs, Service};
 
 fn differences(before: &Definition, after: &Definition) -> Vec<FieldChange> {
     field_changes(&json!(before.app), &json!(after.app))
@@ -53,6 +53,7 @@ pub fn changes(
     rights: &dyn Rights,
     default_roles: AcceptedRoles,
     region: Option<&str>,
+    check_launch: &dyn Fn(&RunAs) -> Result<(), String>,
 ) -> Vec<ChangePlan> {
     let (mut preview, mut all) = (FitPreview::new(&after.state, &after.hosts), Vec::new());
     for service in deployment
@@ -95,7 +96,10 @@ pub fn changes(
             .filter(|_| plan.starts > 0 && plan.stops > 0 && stops_none_first)
             .and_then(|it| preview.probe(&it));
         stopped.iter().for_each(|it| preview.release(&it.task));
-        plan.obstacle = new.and_then(|it| it.app.unsupported()).map(str::to_owned).or_else(|| preview.place(&pending(plan.starts)?)).or_else(|| {
+        let unsupported = new.and_then(|it| it.app.unsupported()).map(str::to_owned);
+        let refusal = unsupported
+            .or_else(|| check_launch(&new.filter(|_| plan.starts > 0)?.app.run_as()).err());
+        plan.obstacle = refusal.or_else(|| preview.place(&pending(plan.starts)?)).or_else(|| {
             Some(format!("no new instance fits beside the old ones, which minimumHealthCapacity keeps: {}", first_step?))
         });
         all.push(plan);

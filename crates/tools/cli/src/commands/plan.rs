@@ -18,7 +18,7 @@ pub(super) fn show(common: &QueryFlags, plans: &[ChangePlan]) -> anyhow::Result<
     let n_blocked = plans.iter().filter(|it| it.obstacle.is_some()).count();
     ensure!(
         n_blocked == 0,
-        "{n_blocked} of {} definition(s) would wait, unless agents are added or other tasks end",
+        "{n_blocked} of {} definition(s) could not start now, and would wait",
         plans.len()
     );
     Ok(())

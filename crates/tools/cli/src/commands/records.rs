@@ -33,14 +33,14 @@ pub(super) fn error_message(body: &[u8]) -> String {
         .map_or_else(|| String::from_utf8_lossy(body).into_owned(), str::to_owned)
 }
 
-pub(super) struct Records {
+pub(super) struct RecordStream {
     /// The master that sends them.
     pub(super) master: String,
     body: BoxStream<'static, anyhow::Result<Bytes>>,
     decoder: Decoder,
 }
 
-impl Records {
+impl RecordStream {
     /// Posts a request to the first master that takes it.
     pub(super) async fn open(
         client: &OperatorClient,

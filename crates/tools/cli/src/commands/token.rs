@@ -4,8 +4,8 @@ use std::io::Write as _;
 use std::process::ExitCode;
 
 use http::Method;
-use regency_api::routes::TOKENS;
-use regency_api::tokens::{CreatedToken, TokenList, TokenRequest, TokenStatus};
+use regency_api::routes::{IDENTITY, TOKENS};
+use regency_api::tokens::{CallerIdentity, CreatedToken, TokenList, TokenRequest, TokenStatus};
 use serde_json::json;
 
 use super::execute::{block_on, print};
@@ -35,6 +35,9 @@ pub(crate) enum TokenCommand {
     },
     /// List the tokens that have not expired.
     List(QueryFlags),
+    /// Show your principal, and when your token expires.
+    #[command(name = "self")]
+    Identity(QueryFlags),
     /// Withdraw a token, and close the streams that were opened with it.
     Revoke {
         /// Its id in the list, or a unique prefix of that.
@@ -79,6 +82,9 @@ pub(crate) fn run(command: TokenCommand) -> anyhow::Result<ExitCode> {
                 print(created.token)
             }
             TokenCommand::List(common) => show(&common, Method::GET, TOKENS, None, report).await,
+            TokenCommand::Identity(common) => {
+                show(&common, Method::GET, IDENTITY, None, identity).await
+            }
             TokenCommand::Revoke { id, common } => {
                 show(
                     &common,
@@ -91,6 +97,19 @@ pub(crate) fn run(command: TokenCommand) -> anyhow::Result<ExitCode> {
             }
         }
     })
+}
+
+fn identity(caller: &CallerIdentity) -> String {
+    match (&caller.principal, &caller.token) {
+        (_, Some(token)) => report(&TokenList {
+            tokens: vec![token.clone()],
+        }),
+        (Some(principal), None) => format!(
+            "{}, by a certificate or an entry of the masters' --credentials or --tokens",
+            regency_telemetry::printable(principal)
+        ),
+        (None, None) => "anonymous: the request had no valid credentials".to_owned(),
+    }
 }
 
 fn report(list: &TokenList) -> String {

@@ -11,7 +11,7 @@ use anyhow::{Context as _, ensure};
 use regency_telemetry::printable;
 
 use self::fields::FieldWarning;
-pub(crate) use self::refusal::readable_error;
+pub(crate) use self::refusal::{RequestSource, readable_error};
 
 /// Maximum number of warnings that are printed; the others are counted.
 const WARNINGS_MAX: usize = 50;

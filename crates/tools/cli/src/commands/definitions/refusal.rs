@@ -1,49 +1,108 @@
-//! Readable errors from the refusals of the APIs of services and jobs.
+//! Readable errors from the refusals of the APIs of services and jobs, with the lines of the file that caused them.
 
-use anyhow::anyhow;
+use std::fmt;
+use std::path::PathBuf;
+
 use regency_operator::CallError;
 use serde::Deserialize;
 use serde_json::Value;
 
-/// Converts a refusal to a readable error, with one line for each invalid field of `request`.
-pub(crate) fn readable_error(failure: CallError, request: &Value) -> anyhow::Error {
-    #[derive(Deserialize)]
-    struct Body {
-        message: String,
-        #[serde(default)]
-        details: Vec<Detail>,
-    }
-    #[derive(Deserialize)]
-    struct Detail {
-        path: String,
-        errors: Vec<String>,
-    }
-    let Ok(body) = serde_json::from_str::<Body>(&failure.to_string()) else {
-        return failure.into();
-    };
-    let details = body.details.iter().map(|it| {
-        format!(
-            "\n  {}{}: {}",
-            it.path,
-            member_at(request, &it.path),
-            it.errors.join("; ")
-        )
-    });
-    // The file was JSON or YAML, or it would not have been sent.
-    let message = body
-        .message
-        .replace("Invalid JSON", "a field has the wrong type");
-    anyhow!("{message}{}", details.collect::<String>())
+use super::syntax::Node;
+
+#[derive(Debug, Deserialize)]
+struct ApiRefusal {
+    message: String,
+    #[serde(default)]
+    details: Vec<InvalidField>,
 }
 
-/// The id of the innermost listed app, group or job on a path such as `/groups(1)/apps(0)/mem`, between parentheses.
-fn member_at(request: &Value, path: &str) -> String {
+#[derive(Debug, Deserialize)]
+struct InvalidField {
+    /// Such as `/groups(1)/apps(0)/mem`.
+    path: String,
+    errors: Vec<String>,
+    /// The id of the innermost listed app, group or job on the path.
+    #[serde(skip)]
+    owner: Option<String>,
+    /// File and line.
+    #[serde(skip)]
+    location: Option<String>,
+}
+
+impl std::error::Error for ApiRefusal {}
+
+impl fmt::Display for ApiRefusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // The file was JSON or YAML, or it would not have been sent.
+        f.write_str(
+            &self
+                .message
+                .replace("Invalid JSON", "a field has the wrong type"),
+        )?;
+        for field in &self.details {
+            let location = field
+                .location
+                .as_ref()
+                .map(|it| format!("{it}: "))
+                .unwrap_or_default();
+            let owner = field
+                .owner
+                .as_ref()
+                .map(|it| format!(" (in {it})"))
+                .unwrap_or_default();
+            write!(
+                f,
+                "\n  {location}{}{owner}: {}",
+                field.path,
+                field.errors.join("; ")
+            )?;
+        }
+        Ok(())
+    }
+}
+
+/// Converts a refusal to a readable error, with one line for each invalid field of `request`.
+pub(crate) fn readable_error(failure: CallError, request: &Value) -> anyhow::Error {
+    let Ok(mut refusal) = serde_json::from_str::<ApiRefusal>(&failure.to_string()) else {
+        return failure.into();
+    };
+    for field in &mut refusal.details {
+        field.owner = owner(request, &field.path).map(str::to_owned);
+    }
+    refusal.into()
+}
+
+fn steps(path: &str) -> impl Iterator<Item = &str> {
+    path.split(['/', '(', ')']).filter(|it| !it.is_empty())
+}
+
+fn owner<'a>(request: &'a Value, path: &str) -> Option<&'a str> {
     let (mut at, mut id) = (request, None);
-    let steps = path.split(['/', '(', ')']).filter(|it| !it.is_empty());
     // The schedules and dependencies of a job have ids too.
-    for step in steps.take_while(|it| !matches!(*it, "schedules" | "dependencies")) {
+    for step in steps(path).take_while(|it| !matches!(*it, "schedules" | "dependencies")) {
         at = step.parse::<usize>().map_or(&at[step], |n| &at[n]);
         id = at["id"].as_str().or(id);
     }
-    id.map(|id| format!(" (in {id})")).unwrap_or_default()
+    id
+}
+
+/// The part of a file from which the body of a request was made.
+#[derive(Debug, PartialEq)]
+pub(crate) struct RequestSource {
+    pub(crate) file: PathBuf,
+    pub(crate) root: Node,
+}
+
+impl RequestSource {
+    /// Adds file and line to the fields in an error of [`readable_error`].
+    pub(crate) fn locate(&self, mut error: anyhow::Error) -> anyhow::Error {
+        let refusal = error.downcast_mut::<ApiRefusal>();
+        for field in refusal.into_iter().flat_map(|it| &mut it.details) {
+            field.location = self
+                .root
+                .line_of(steps(&field.path))
+                .map(|line| format!("{}:{line}", self.file.display()));
+        }
+        error
+    }
 }

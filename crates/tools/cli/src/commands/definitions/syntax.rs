@@ -9,7 +9,7 @@ use serde_saphyr::Spanned;
 use serde_saphyr::options::NonFiniteFloatPolicy;
 
 /// A JSON or YAML value.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Node {
     /// With its text as typed, if it is a number or a boolean: `1.50`, `01234`.
     Scalar(Value, Option<String>),
@@ -17,7 +17,7 @@ pub(crate) enum Node {
     Object(Vec<Member>),
 }
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Member {
     pub(crate) key: String,
     /// From 1; 0 if it is not known.
@@ -93,6 +93,19 @@ impl Node {
             }
             _ => false,
         }
+    }
+
+    /// The line of the field at a path of keys and indexes; for a missing one, that of the object which lacks it.
+    pub(crate) fn line_of<'a>(&self, mut path: impl Iterator<Item = &'a str>) -> Option<u64> {
+        let line = match (self, path.next()?) {
+            (Self::Scalar(..), _) => return None,
+            (Self::List(items), index) => items.get(index.parse::<usize>().ok()?)?.line_of(path)?,
+            (Self::Object(members), key) => match members.iter().find(|it| it.key == key) {
+                Some(member) => member.value.line_of(path).unwrap_or(member.line),
+                None => members.first()?.line,
+            },
+        };
+        (line != 0).then_some(line)
     }
 
     pub(crate) fn get(&self, key: &str) -> Option<&Self> {

@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 
 use super::QueryFlags;
 use super::execute::{block_on, print};
-use super::records::{Records, StreamRefused};
+use super::records::{RecordStream, StreamRefused};
 
 const RECONNECT_PAUSE: Duration = Duration::from_millis(500);
 /// Beyond so many ended tasks in its memory the command subscribes again, and keeps only those that the masters keep.
@@ -231,6 +231,13 @@ impl Timeline {
             _ => return None,
         };
         if let Some(known) = self.0.get(&event.key()) {
+            // The state of a task is ahead of its updates while one of those waits for its acknowledgement.
+            if event.state == "starting"
+                && part["state"] != "TASK_STARTING"
+                && known.state != "staging"
+            {
+                return None;
+            }
             event.name.clone_from(&known.name);
         }
         self.0
@@ -269,8 +276,8 @@ impl Flags {
 async fn subscribe(
     client: &OperatorClient,
     timeline: &mut Timeline,
-) -> anyhow::Result<(Records, Vec<Event>)> {
-    let mut records = Records::open(client, "/api/v1", &json!({"type": "SUBSCRIBE"})).await?;
+) -> anyhow::Result<(RecordStream, Vec<Event>)> {
+    let mut records = RecordStream::open(client, "/api/v1", &json!({"type": "SUBSCRIBE"})).await?;
     let first = records.next().await?.context("the stream ended")?;
     Ok((
         records,
@@ -302,7 +309,7 @@ async fn follow(
     client: &OperatorClient,
     flags: &Flags,
     mut timeline: Timeline,
-    mut records: Records,
+    mut records: RecordStream,
 ) -> anyhow::Result<()> {
     let mut events;
     loop {
@@ -325,5 +332,23 @@ async fn follow(
             }
         };
         flags.print(events, usize::MAX)?;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_late_update_does_not_take_a_task_back_to_starting() {
+        let id = json!({"value": "t"});
+        let update = json!({"type": "TASK_UPDATED", "task_updated": {"state": "TASK_RUNNING", "status": {"task_id": id, "state": "TASK_STARTING"}}});
+        for (known, is_shown) in [("TASK_STAGING", true), ("TASK_RUNNING", false)] {
+            let mut timeline = Timeline::default();
+            timeline.catch_up(
+                &json!({"get_tasks": {"tasks": [{"task_id": id, "statuses": [{"state": known}]}]}}),
+            );
+            assert_eq!(timeline.follow(&update).is_some(), is_shown);
+        }
     }
 }

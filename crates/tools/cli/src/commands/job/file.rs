@@ -1,48 +1,57 @@
 //! The input file of `regency job apply`: one job or several, as YAML documents or lists.
 
-use std::path::Path;
+use std::path::PathBuf;
 
 use anyhow::ensure;
-use regency_jobs::spec::schema::{JOB, JOBS};
+use regency_jobs::spec::schema::JOB;
 use serde_json::Value;
 
-use crate::commands::definitions;
 use crate::commands::definitions::fields::{FieldWarning, convert};
 use crate::commands::definitions::syntax::{self, Member, Node};
+use crate::commands::definitions::{self, RequestSource};
+
+/// The file of `apply` and `plan`.
+#[derive(Debug, Clone, clap::Args)]
+pub(crate) struct JobFileFlags {
+    /// Definition file in JSON or YAML, with one job or several, or `-` for standard input.
+    file: PathBuf,
+    /// Leave out unknown fields with a warning, instead of refusing the file.
+    #[arg(long)]
+    ignore_unknown_fields: bool,
+}
 
 /// Returns the body of the request. Unknown fields are errors in JSON too, as in Metronome.
-pub(super) fn read(file: &Path, ignore_unknown_fields: bool) -> anyhow::Result<Value> {
-    let (mut jobs, remarks) = definitions::read(file, parse)?;
-    definitions::report(file, &remarks, ignore_unknown_fields)?;
+pub(super) fn read(flags: &JobFileFlags) -> anyhow::Result<(Value, RequestSource)> {
+    let file = flags.file.clone();
+    let (mut nodes, mut jobs, remarks) = definitions::read(&file, parse)?;
+    definitions::report(&file, &remarks, flags.ignore_unknown_fields)?;
     ensure!(
         !jobs.is_empty(),
         "{} defines no job; expected a job with \"id\" and \"run\", or a list of them",
         file.display()
     );
     // Errors then name the fields of the file, without an index in front.
-    Ok(if jobs.len() == 1 {
-        jobs.remove(0)
-    } else {
-        jobs.into()
-    })
+    let (body, root) = match jobs.len() {
+        1 => (jobs.remove(0), nodes.remove(0)),
+        _ => (jobs.into(), Node::List(nodes)),
+    };
+    Ok((body, RequestSource { file, root }))
 }
 
-fn parse(text: &str) -> anyhow::Result<(Vec<Value>, Vec<FieldWarning>)> {
-    let (mut jobs, mut remarks) = (Vec::new(), Vec::new());
+fn parse(text: &str) -> anyhow::Result<(Vec<Node>, Vec<Value>, Vec<FieldWarning>)> {
+    let (mut nodes, mut remarks) = (Vec::new(), Vec::new());
     for document in syntax::parse(text)?.all {
-        match &document {
+        match document {
             Node::Scalar(Value::Null, _) => {}
-            Node::List(_) => jobs.extend(
-                convert(&document, &JOBS, "", &mut remarks)
-                    .as_array()
-                    .into_iter()
-                    .flatten()
-                    .cloned(),
-            ),
-            _ => jobs.push(convert(&unwrap_form(document), &JOB, "", &mut remarks)),
+            Node::List(items) => nodes.extend(items),
+            _ => nodes.push(unwrap_form(document)),
         }
     }
-    Ok((jobs, remarks))
+    let jobs = nodes
+        .iter()
+        .map(|it| convert(it, &JOB, "", &mut remarks))
+        .collect();
+    Ok((nodes, jobs, remarks))
 }
 
 /// The form of the DC/OS web interface saves `{"job": …, "schedule": …}`.
@@ -74,7 +83,7 @@ mod tests {
     #[test]
     fn documents_and_lists_become_one_list_with_values_as_they_were_typed() {
         let text = "id: a\nrun: {cmd: 'true', mem: 1Gi, env: {VERSION: 1.10}}\n---\n---\n- id: 7\n  dependencies: [a]\n";
-        let (jobs, remarks) = parse(text).unwrap();
+        let (_, jobs, remarks) = parse(text).unwrap();
         let first =
             json!({"id": "a", "run": {"cmd": "true", "mem": 1024.0, "env": {"VERSION": "1.10"}}});
         assert_eq!(
@@ -88,7 +97,7 @@ mod tests {
 
     #[test]
     fn an_unknown_field_gets_its_line_and_a_suggestion() {
-        let (_, remarks) = parse("id: a\ncmd: x\nrun:\n  timeout: 5\n").unwrap();
+        let (.., remarks) = parse("id: a\ncmd: x\nrun:\n  timeout: 5\n").unwrap();
         let texts: Vec<_> = remarks
             .iter()
             .map(|it| format!("{} {}", it.line, it.text))

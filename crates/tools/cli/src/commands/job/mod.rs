@@ -6,7 +6,6 @@ mod follow;
 mod logs;
 mod report;
 
-use std::path::PathBuf;
 use std::process::ExitCode;
 
 use regency_api::jobs::{LATEST, Submission, Workflow};
@@ -22,24 +21,18 @@ use super::{ClusterFlags, QueryFlags};
 pub(crate) enum JobCommand {
     /// Create or replace the jobs that a file defines, all or none. It starts no run.
     Apply {
-        /// Definition file in JSON or YAML, with one job or several, or `-` for standard input.
-        file: PathBuf,
         /// Check the file and show what would change, without storing it.
         #[arg(long)]
         dry_run: bool,
-        /// Leave out unknown fields with a warning, instead of refusing the file.
-        #[arg(long)]
-        ignore_unknown_fields: bool,
+        #[command(flatten)]
+        file: file::JobFileFlags,
         #[command(flatten)]
         common: QueryFlags,
     },
     /// Show the fields that `apply` would change, and whether a run would fit now. Exits with 1 if it would not.
     Plan {
-        /// Definition file, as for `apply`.
-        file: PathBuf,
-        /// Leave out unknown fields with a warning, instead of refusing the file.
-        #[arg(long)]
-        ignore_unknown_fields: bool,
+        #[command(flatten)]
+        file: file::JobFileFlags,
         #[command(flatten)]
         common: QueryFlags,
     },
@@ -215,20 +208,23 @@ async fn answer(command: JobCommand) -> anyhow::Result<()> {
         JobCommand::Apply {
             file,
             dry_run,
-            ignore_unknown_fields,
             common,
         } => {
-            let jobs = file::read(&file, ignore_unknown_fields)?;
-            let applied = connect(&common).await?.apply(&jobs, dry_run).await?;
+            let (jobs, source) = file::read(&file)?;
+            let applied = connect(&common)
+                .await?
+                .apply(&jobs, dry_run)
+                .await
+                .map_err(|error| source.locate(error))?;
             show(&common, &applied, || report::applied(&applied, dry_run))
         }
-        JobCommand::Plan {
-            file,
-            ignore_unknown_fields,
-            common,
-        } => {
-            let jobs = file::read(&file, ignore_unknown_fields)?;
-            let applied = connect(&common).await?.plan(&jobs).await?;
+        JobCommand::Plan { file, common } => {
+            let (jobs, source) = file::read(&file)?;
+            let applied = connect(&common)
+                .await?
+                .plan(&jobs)
+                .await
+                .map_err(|error| source.locate(error))?;
             anyhow::ensure!(
                 !applied.plan.is_empty() || applied.jobs.iter().all(|it| it.change == "unchanged"),
                 "the leader makes no plans; upgrade the masters"

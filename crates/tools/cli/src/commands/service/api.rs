@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::commands::ClusterFlags;
-use crate::commands::definitions::readable_error;
+use crate::commands::definitions::{RequestSource, readable_error};
 
 const ID_ESCAPES: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'.');
 
@@ -23,11 +23,17 @@ pub(super) struct DeploymentRequest {
     method: Method,
     path: String,
     body: Value,
+    pub(super) source: Option<RequestSource>,
 }
 
 impl DeploymentRequest {
     pub(super) fn new(method: Method, path: String, body: Value) -> Self {
-        Self { method, path, body }
+        Self {
+            method,
+            path,
+            body,
+            source: None,
+        }
     }
 
     /// Whether it replaces a group, which deletes the apps that it leaves out.
@@ -265,7 +271,11 @@ impl MarathonClient {
         let body = Some(&change.body).filter(|body| !body.is_null());
         let answer = self.0.request(&change.method, &path, body).await;
         let Some(id) = answer.as_ref().err().and_then(locking_deployment) else {
-            return answer.map_err(|failure| readable_error(failure, &change.body));
+            let answer = answer.map_err(|failure| readable_error(failure, &change.body));
+            return match &change.source {
+                Some(source) => answer.map_err(|error| source.locate(error)),
+                None => answer,
+            };
         };
         let running = self.deployments().await?.into_iter().find(|it| it.id == id);
         let app = running

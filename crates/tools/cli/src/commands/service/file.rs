@@ -1,6 +1,6 @@
 //! The input file of `regency service apply`: app and group definitions, converted to `/v2` requests.
 
-use std::path::Path;
+use std::path::PathBuf;
 
 use anyhow::{bail, ensure};
 use http::Method;
@@ -8,36 +8,51 @@ use regency_services::app::schema::{APP, APPS, GROUP};
 use serde_json::Value;
 
 use super::api::{DeploymentRequest, path};
-use crate::commands::definitions;
 use crate::commands::definitions::fields::{FieldWarning, convert};
 use crate::commands::definitions::syntax::{self, Node};
+use crate::commands::definitions::{self, RequestSource};
+
+/// The file of `apply` and `plan`.
+#[derive(Debug, Clone, clap::Args)]
+pub(crate) struct ServiceFileFlags {
+    /// Definition file in Marathon's JSON format or the equivalent YAML, or `-` for standard input. The output of
+    /// Marathon's `/v2/apps` and `/v2/groups` is also accepted.
+    file: PathBuf,
+    /// Treat unknown fields in YAML as warnings instead of errors. In JSON they are always warnings.
+    #[arg(long)]
+    ignore_unknown_fields: bool,
+}
 
 #[derive(Debug, Default)]
 struct DefinitionFile {
-    /// One for all apps, and one for each group.
-    changes: Vec<DeploymentRequest>,
+    /// One for all apps, and one for each group; with the node of its body.
+    changes: Vec<(DeploymentRequest, Node)>,
     remarks: Vec<FieldWarning>,
     is_json: bool,
 }
 
 /// Unknown fields are errors in YAML, unless they are to be ignored. In JSON they are warnings: that is written for
 /// Marathon, which ignores them, and has no other place for comments.
-pub(super) fn read(
-    file: &Path,
-    ignore_unknown_fields: bool,
-) -> anyhow::Result<Vec<DeploymentRequest>> {
-    let name = file.display();
+pub(super) fn read(flags: &ServiceFileFlags) -> anyhow::Result<Vec<DeploymentRequest>> {
+    let (file, name) = (&flags.file, flags.file.display());
     let contents = definitions::read(file, parse)?;
     definitions::report(
         file,
         &contents.remarks,
-        contents.is_json || ignore_unknown_fields,
+        contents.is_json || flags.ignore_unknown_fields,
     )?;
     ensure!(
         !contents.changes.is_empty(),
         "{name}: \"id\" is missing; expected an app, a list of apps, or a group"
     );
-    Ok(contents.changes)
+    let located = contents.changes.into_iter().map(|(mut change, root)| {
+        change.source = Some(RequestSource {
+            file: file.clone(),
+            root,
+        });
+        change
+    });
+    Ok(located.collect())
 }
 
 fn parse(text: &str) -> anyhow::Result<DefinitionFile> {
@@ -54,10 +69,12 @@ fn parse(text: &str) -> anyhow::Result<DefinitionFile> {
             _ => None,
         };
         let document = exported.unwrap_or(document);
-        if let Node::List(_) = document {
-            if let Value::Array(listed) = convert(document, &APPS, "", remarks) {
-                apps.extend(listed);
-            }
+        if let Node::List(items) = document {
+            apps.extend(
+                items
+                    .iter()
+                    .map(|it| (convert(it, APPS.element(), "", remarks), it.clone())),
+            );
             is_list = true;
         } else if document.get("apps").or(document.get("groups")).is_some() {
             // Without an id it is not the root group, which would delete all other apps.
@@ -66,21 +83,21 @@ fn parse(text: &str) -> anyhow::Result<DefinitionFile> {
                 "\"id\" is missing; expected an app, a list of apps, or a group"
             );
             let group = convert(document, &GROUP, "", remarks);
-            contents.changes.push(put("groups", group)?);
+            contents
+                .changes
+                .push((put("groups", group)?, document.clone()));
         } else if !matches!(document, Node::Scalar(Value::Null, _)) {
-            apps.push(convert(document, &APP, "", remarks));
+            apps.push((convert(document, &APP, "", remarks), document.clone()));
         }
     }
     if is_list || apps.len() > 1 {
-        contents.changes.push(DeploymentRequest::new(
-            Method::PUT,
-            "/v2/apps".to_owned(),
-            apps.into(),
-        ));
-    } else if let Some(app) = apps.pop() {
+        let (apps, nodes) = apps.into_iter().unzip();
+        let change = DeploymentRequest::new(Method::PUT, "/v2/apps".to_owned(), Value::Array(apps));
+        contents.changes.push((change, Node::List(nodes)));
+    } else if let Some((app, node)) = apps.pop() {
         // Reporting an unknown `name` is more helpful than reporting a missing `id`.
         match put("apps", app) {
-            Ok(change) => contents.changes.push(change),
+            Ok(change) => contents.changes.push((change, node)),
             Err(error) if contents.remarks.is_empty() || !contents.changes.is_empty() => {
                 return Err(error);
             }
@@ -110,7 +127,7 @@ mod tests {
     fn changes(text: &str) -> Vec<DeploymentRequest> {
         let contents = parse(text).unwrap();
         assert_eq!(contents.remarks, []);
-        contents.changes
+        contents.changes.into_iter().map(|it| it.0).collect()
     }
 
     fn request(path: &str, body: Value) -> DeploymentRequest {

@@ -7,8 +7,8 @@ mod list;
 mod progress;
 mod status;
 
+use std::collections::BTreeSet;
 use std::io::Write as _;
-use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -30,12 +30,8 @@ pub(crate) enum ServiceCommand {
     /// Create or replace the app, list of apps or group that a file defines.
     #[command(visible_alias = "deploy")]
     Apply {
-        /// Definition file in Marathon's JSON format or the equivalent YAML, or `-` for standard input. The output of
-        /// Marathon's `/v2/apps` and `/v2/groups` is also accepted.
-        file: PathBuf,
-        /// Treat unknown fields in YAML as warnings instead of errors. In JSON they are always warnings.
-        #[arg(long)]
-        ignore_unknown_fields: bool,
+        #[command(flatten)]
+        file: file::ServiceFileFlags,
         #[command(flatten)]
         flags: DeployFlags,
     },
@@ -43,11 +39,8 @@ pub(crate) enum ServiceCommand {
     ///
     /// Each document that is a group is planned without the other documents.
     Plan {
-        /// Definition file, as for `apply`.
-        file: PathBuf,
-        /// Treat unknown fields in YAML as warnings instead of errors.
-        #[arg(long)]
-        ignore_unknown_fields: bool,
+        #[command(flatten)]
+        file: file::ServiceFileFlags,
         #[command(flatten)]
         common: QueryFlags,
     },
@@ -195,18 +188,8 @@ pub(crate) fn run(command: ServiceCommand) -> anyhow::Result<ExitCode> {
                 })
                 .await;
             }
-            ServiceCommand::Plan {
-                file,
-                ignore_unknown_fields,
-                common,
-            } => {
-                let changes = file::read(&file, ignore_unknown_fields)?;
-                let (api, mut plans) =
-                    (MarathonClient::connect(&common.masters).await?, Vec::new());
-                for change in &changes {
-                    plans.extend(api.plan(change).await?);
-                }
-                return plan::show(&common, &plans);
+            ServiceCommand::Plan { file, common } => {
+                return show_plan(&file::read(&file)?, &common).await;
             }
             ServiceCommand::Versions { app, diff, common } => {
                 if diff || (!common.json && std::io::IsTerminal::is_terminal(&std::io::stdout())) {
@@ -227,17 +210,8 @@ pub(crate) fn run(command: ServiceCommand) -> anyhow::Result<ExitCode> {
                     versions.join("\n")
                 });
             }
-            ServiceCommand::Apply {
-                file,
-                ignore_unknown_fields,
-                flags,
-            } => {
-                return deploy(
-                    &file::read(&file, ignore_unknown_fields)?,
-                    &flags,
-                    "deployed",
-                )
-                .await;
+            ServiceCommand::Apply { file, flags } => {
+                return deploy(&file::read(&file)?, &flags, "deployed").await;
             }
             ServiceCommand::Scale {
                 app,
@@ -268,6 +242,27 @@ pub(crate) fn run(command: ServiceCommand) -> anyhow::Result<ExitCode> {
         };
         deploy(&[change], &flags, "deployed").await
     })
+}
+
+async fn show_plan(changes: &[DeploymentRequest], common: &QueryFlags) -> anyhow::Result<()> {
+    let (api, mut plans) = (MarathonClient::connect(&common.masters).await?, Vec::new());
+    for change in changes {
+        plans.extend(api.plan(change).await?);
+    }
+    let locked: BTreeSet<_> = api
+        .deployments()
+        .await?
+        .into_iter()
+        .flat_map(|it| it.affected_apps)
+        .collect();
+    for plan in plans.iter().filter(|it| locked.contains(&it.id)) {
+        writeln!(
+            std::io::stderr(),
+            "a deployment of {} is in progress; until it ends, apply needs --force",
+            plan.id
+        )?;
+    }
+    plan::show(common, &plans)
 }
 
 async fn rollback(

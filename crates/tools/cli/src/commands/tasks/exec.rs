@@ -1,10 +1,11 @@
 //! The `regency exec` command, which runs a command inside a task.
 
-use std::io::{self, IsTerminal as _};
+use std::io::{self, IsTerminal as _, Write as _};
 use std::process::ExitCode;
 
 use anyhow::{Context as _, bail};
 use regency_operator::OperatorClient;
+use regency_runtime::{StopSignal, stop_signal};
 use regency_workload::framework::SERVICES;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -12,6 +13,9 @@ use super::session::{self, InputMode};
 use super::{Task, all_tasks, choose, find};
 use crate::commands::ClusterFlags;
 use crate::commands::execute::block_on_status;
+
+/// The exit status after SIGKILL.
+const KILLED: u8 = 128 + 9;
 
 /// Flags of the command.
 #[derive(Debug, Clone, clap::Args)]
@@ -52,12 +56,25 @@ pub(crate) fn run(flags: Flags) -> anyhow::Result<ExitCode> {
         let mut hangups = (mode == InputMode::Terminal)
             .then(|| signal(SignalKind::hangup()))
             .transpose()?;
-        tokio::select! {
+        let (name, kind) = tokio::select! {
             // Ending by the signal itself would leave the terminal in raw mode.
-            Some(()) = async { hangups.as_mut()?.recv().await } => bail!("stopped by SIGHUP; the command is killed"),
-            status = session::run(&client, &task.framework_id.value, &task.task_id.value, flags.command, mode) => Ok(status?.into()),
-            name = regency_runtime::stop_signal() => bail!("stopped by {}; the command is killed", name?),
-        }
+            Some(()) = async { hangups.as_mut()?.recv().await } => ("SIGHUP", SignalKind::hangup()),
+            status = session::run(&client, &task.framework_id.value, &task.task_id.value, flags.command, mode) => {
+                if matches!(status, Ok(KILLED)) {
+                    writeln!(io::stderr(), "regency: the command was killed, as it is when its task ends or runs out of memory")?;
+                }
+                return Ok(status?.into());
+            }
+            signal = stop_signal() => match signal? {
+                StopSignal::Interrupt => ("SIGINT", SignalKind::interrupt()),
+                StopSignal::Terminate => ("SIGTERM", SignalKind::terminate()),
+            },
+        };
+        writeln!(
+            io::stderr(),
+            "regency: stopped by {name}; the command is killed"
+        )?;
+        Ok(u8::try_from(128 + kind.as_raw_value())?.into())
     })
 }
 

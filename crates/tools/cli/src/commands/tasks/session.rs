@@ -16,7 +16,7 @@ use tokio::io::{AsyncWrite, AsyncWriteExt as _};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc;
 
-use crate::commands::records::{JSON_HEADERS, Records, error_message};
+use crate::commands::records::{JSON_HEADERS, RecordStream, error_message};
 use crate::commands::request::send;
 use crate::commands::terminal::TerminalMode;
 
@@ -56,7 +56,7 @@ pub(crate) async fn run(
         window: has_terminal.then(window_size).transpose()?,
         term: std::env::var("TERM").ok().filter(|_| has_terminal),
     };
-    let output = Records::open(client, routes::EXEC, &json!(request)).await?;
+    let output = RecordStream::open(client, routes::EXEC, &json!(request)).await?;
     let (master, raw_mode) = (
         output.master.clone(),
         has_terminal.then(TerminalMode::raw).transpose()?,
@@ -153,7 +153,7 @@ async fn copy_input(
     std::future::pending().await
 }
 
-async fn copy_output(mut records: Records) -> anyhow::Result<()> {
+async fn copy_output(mut records: RecordStream) -> anyhow::Result<()> {
     let (mut stdout, mut stderr) = (tokio::io::stdout(), tokio::io::stderr());
     while let Some(record) = records
         .next()
