@@ -34,11 +34,24 @@ struct StraysError {
 /// is gone. Gives how many processes there were.
 pub(crate) fn kill_other_epochs(context: &LaunchContext) -> usize {
     let address = context.address.to_string();
-    let killed = kill_all(|it| it.is_of_another(context.epoch, &context.work_dir_id, &address));
+    let killed = kill_all(|pid, it| {
+        // Each network namespace has its own loopback addresses (network_namespaces(7)), which another agent may use.
+        let is_elsewhere = || {
+            context.address.ip().is_loopback()
+                && it.get(WORK_DIR_ID) != Some(&context.work_dir_id)
+                && is_in_other_network(pid)
+        };
+        it.is_of_another(context.epoch, &context.work_dir_id, &address) && !is_elsewhere()
+    });
     killed.unwrap_or_else(|error| {
         tracing::error!(%error, "cannot end the tasks of an earlier agent");
         error.n_left
     })
+}
+
+fn is_in_other_network(pid: i32) -> bool {
+    let namespace = |process: &str| std::fs::read_link(format!("/proc/{process}/ns/net"));
+    matches!((namespace("self"), namespace(&pid.to_string())), (Ok(own), Ok(its)) if own != its)
 }
 
 /// Kills what has a variable with this value, children before their parents: the first process of a container may
@@ -60,7 +73,7 @@ pub(crate) fn kill_children_first(name: &str, value: &str) {
         }
         std::thread::sleep(POLL_INTERVAL);
     }
-    if let Err(error) = kill_all(is_marked) {
+    if let Err(error) = kill_all(|_, process| is_marked(process)) {
         tracing::warn!(name, value, %error, "cannot kill marked processes");
     }
 }
@@ -68,13 +81,13 @@ pub(crate) fn kill_children_first(name: &str, value: &str) {
 /// Kills everything that has these marks and whose shim is gone, and waits until it is gone itself.
 pub(crate) fn kill_marked(marks: &EnvMarkers) {
     let (name, value) = marks.own();
-    if let Err(error) = kill_all(|process| process.get(name) == Some(value)) {
+    if let Err(error) = kill_all(|_, process| process.get(name) == Some(value)) {
         let kind = marks.kind();
         tracing::error!(container_id = value, %error, "cannot kill leftover {kind} processes");
     }
 }
 
-fn kill_all(wanted: impl Fn(&Environment) -> bool) -> Result<usize, StraysError> {
+fn kill_all(wanted: impl Fn(i32, &Environment) -> bool) -> Result<usize, StraysError> {
     let begun = Instant::now();
     let mut n_killed = None;
     loop {
@@ -83,7 +96,7 @@ fn kill_all(wanted: impl Fn(&Environment) -> bool) -> Result<usize, StraysError>
             .filter_map(|pid| {
                 let environment = Environment::read(pid)?;
                 let is_shim = environment.get(SHIM_MARK).is_some();
-                wanted(&environment).then_some((pid, is_shim))
+                wanted(pid, &environment).then_some((pid, is_shim))
             })
             .collect();
         let n_killed = *n_killed.get_or_insert(found.len());
