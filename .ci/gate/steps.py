@@ -17,6 +17,8 @@ CAPACITY = {
     "clusters": 4,
     # The tasks of all local clusters get the same ports.
     "task ports": 1,
+    # Long computations that fill the time in which tests of clusters wait.
+    "background": 1,
     # apt and micromamba lock their caches.
     "package cache": 1,
 }
@@ -64,14 +66,14 @@ def environment(root: Path, seed: int) -> dict[str, str]:
 
 
 def all_steps(root: Path) -> list[Step]:
-    return [*_builds(), *_downloads(), *_rust_tests(root), *_analysis(), *_black_box_tests()]
+    return [*_builds(), *_downloads(), *_rust_tests(root), *_analysis(), *_black_box_tests(), *_unit_tests()]
 
 
 def _builds() -> list[Step]:
-    build_tests = "\n".join(TEST_BUILDS)
+    build_tests = "cargo build --profile test --workspace --locked --bins --examples --test '*'"
     if shutil.which("cargo-nextest"):
         build_tests += f"""
-cargo nextest list --workspace --locked --list-type binaries-only --message-format json >{TEST_BINARIES}
+cargo nextest list --workspace --locked --test '*' --list-type binaries-only --message-format json >{TEST_BINARIES}
 cargo metadata --locked --format-version 1 >{CARGO_METADATA}"""
     return [
         Step("format", "rustfmt", "cargo fmt --all --check", Kind.COMPUTE, 60),
@@ -86,7 +88,7 @@ cargo metadata --locked --format-version 1 >{CARGO_METADATA}"""
             600,
             resources=CARGO,
         ),
-        Step("build-tests", "all test programs", build_tests, Kind.COMPUTE, 900, resources=CARGO),
+        Step("build-tests", "integration tests and their tools", build_tests, Kind.COMPUTE, 900, resources=CARGO),
     ]
 
 
@@ -132,17 +134,31 @@ def _downloads() -> list[Step]:
     ]
 
 
-def _rust_tests(root: Path) -> list[Step]:
-    built = ("build-tests", "build-shipped")
+def _unit_tests() -> list[Step]:
+    """They are built last, because no test that waits needs them."""
+    build = Step(
+        "build-units",
+        "unit tests and benchmarks",
+        "\n".join(TEST_BUILDS),
+        Kind.COMPUTE,
+        900,
+        after=("build-tests",),
+        resources={**CARGO, "background": 1},
+    )
     unit = Step(
         "unit-tests",
         "unit tests",
         "cargo test --workspace --locked --no-fail-fast --lib --bins",
         Kind.REALTIME,
         240,
-        after=("build-tests",),
+        after=("build-units",),
         resources={**CARGO, "clusters": 3},
     )
+    return [build, unit]
+
+
+def _rust_tests(root: Path) -> list[Step]:
+    built = ("build-tests", "build-shipped")
     # Without nginx its test reports that it was not checked.
     get_nginx = () if has.installed_or(has.programs("apt-get"), "nginx") else ("get-nginx",)
     nginx = "PATH=$PATH:$PWD/target/tools/nginx/usr/sbin\n"
@@ -179,7 +195,7 @@ def _rust_tests(root: Path) -> list[Step]:
     )
     if not shutil.which("cargo-nextest"):
         serial = [replace(step, resources={**step.resources, **CARGO}) for step in (cluster, privileged)]
-        return [unit, drill, *serial]
+        return [drill, *serial]
 
     def with_nextest(step: Step, profile: str, flags: str = "", before: str = "") -> Step:
         command = (
@@ -190,11 +206,10 @@ def _rust_tests(root: Path) -> list[Step]:
 
     pure = Step("pure-tests", "integration tests that only compute", "", Kind.COMPUTE, 1020, after=("build-tests",))
     return [
-        unit,
         drill,
         with_nextest(cluster, "cluster", before=nginx),
         with_nextest(privileged, "root", "--run-ignored only"),
-        with_nextest(pure, "pure"),
+        with_nextest(replace(pure, resources={"background": 1}), "pure"),
     ]
 
 
@@ -248,7 +263,7 @@ def _analysis() -> list[Step]:
             + "".join(f"{build} --message-format json\n" for build in TEST_BUILDS)
             + "} | python3 -B .ci/gate/diagnostics.py",
             60,
-            "build-tests",
+            "build-units",
             cargo=True,
         ),
         compute(
