@@ -45,21 +45,26 @@ module.exports = (test, cluster) => test('services appear, and say why they wait
   await confirm('Restart');
   const restarted = await deployed(1);
   assert.notEqual(restarted.tasks[0].id, scaled.tasks[0].id);
-  await tab.request.patch(new URL('/v2/apps/site/web', tab.url()).href, { data: { cpus: 64 } });
+  await click(tab, 'Edit…');
+  const definition = tab.getByLabel('Definition');
+  await definition.fill((await definition.inputValue()).replace('"cpus": 0.1', '"cpus": 64'));
+  await confirm('Deploy');
   await click(tab, 'Roll back…');
   await shows(tab, 'code', 'cpus: 64.0 → 0.1');
   await confirm('Roll back');
   assert.equal((await deployed(1)).cpus, 0.1);
   await open(tab, master, `/ui/tasks/regency-services-1/${restarted.tasks[0].id}`);
-  await click(tab, 'Run a command…');
-  for (const [command, end] of [['yes', 'Killed after 256 KiB'], ['cat; echo "<b>$MARATHON_APP_ID" >&2; exit 3', 'Exit status 3']]) {
-    await tab.getByLabel('Command').fill(command);
-    await tab.getByRole('button', { name: 'Run' }).click();
-    await shows(tab, '.note', end);
-  }
-  await shows(tab, 'pre', '<b>/site/web');
-  await audit(tab, 'task-command');
-  assert.doesNotMatch(await (await tab.request.get(`${tab.url()}?command=hostname`)).text(), /Exit status|hostname/);
+  await click(tab, 'Terminal…');
+  await tab.getByRole('button', { name: 'Start a shell' }).click();
+  await shows(tab, '#screen', /[#$]/);
+  await tab.keyboard.type('(echo "<b>ü$MARATHON_APP_ID"; exec sleep 900)\n');
+  await shows(tab, '#screen', '<b>ü/site/web');
+  await tab.keyboard.press('Control+c');
+  await shows(tab, '#screen', /\^C[^]*[#$]/);
+  await audit(tab, 'task-terminal');
+  await tab.locator('#screen').click();
+  await tab.keyboard.type('exit\n');
+  await shows(tab, '#outcome', 'Exit status 130');
   await open(tab, master, `/ui/agents/${restarted.tasks[0].slaveId}`);
   await shows(tab, '#usage', 'Memory in use');
   await audit(tab, 'agent-usage');

@@ -129,6 +129,7 @@ def secrets(shell: Shell) -> None:
     until("only the app has a file", lambda: len(list(Path(shell.cluster.dir).glob("**/secrets/*/*"))) == 1)
     assert shell.json("regency secret list")["secrets"][0]["used_by"] == ["/db", "dump"]
     shell.fails("regency secret remove shop/db", "2 app(s) or job(s) use")
+    shell.ok("regency secret set '/vault/db@user#1' && regency secret remove 'vault/db@user#1'", "x")
     shell.fails("regency secret set large", "--secret-bytes-max", "x" * 70_000)
 
     demo = "--token-file demo.token"

@@ -99,6 +99,36 @@ def plans_and_versions(shell: Shell) -> None:
     assert "current, 2 serving\n" in shell.ok("regency service versions web --diff")
 
 
+def failing_checks(shell: Shell) -> None:
+    """a failing check is explained, and its deployment is rolled back on request"""
+    check = {**WEB["healthChecks"][0], "command": {"value": "exit 3"}, "intervalSeconds": 1}
+    sick = {**WEB, "instances": 2, "healthChecks": [check]}
+    shell.ok("regency service apply --detach -", json.dumps(sick))
+    shell.until_prints("regency service status web", "exit status 3")
+    crashing = json.dumps({**sick, "cmd": "false", "backoffSeconds": 0})
+    shell.fails("regency service apply --force --rollback-on-failure -", "was rolled back", crashing)
+    assert shell.ok("regency service plan -", json.dumps({**WEB, "instances": 2})) == "no changes\n"
+
+
+def agent_in_another_network(shell: Shell) -> None:
+    """an agent with the same loopback address in another network namespace leaves the tasks alone"""
+    if shell.run("unshare -n ip link set lo up").returncode != 0:
+        print("NOT CHECKED: needs root and iproute2")
+        return
+    session = shell.start("regency exec web -- sh -c 'echo inside; cat' >neighbour.session")
+    shell.until_prints("cat neighbour.session", "inside")
+    port = shell.cluster.agents[0]["http"].split(":")[1]
+    agent = f"regency agent --master 127.0.0.1:1 --port {port} --work-dir neighbour"
+    other = shell.start(f"env -u REGENCY_TLS_CA unshare -n sh -c 'ip link set lo up; exec {agent}' 2>neighbour.log")
+    try:
+        shell.until_prints("cat neighbour.log", "refused")
+    finally:
+        other.terminate()
+        other.wait()
+        session.stdin.close()
+    assert session.wait() == 0
+
+
 def use_and_events(shell: Shell) -> None:
     """top measures tasks, short ids name them, and events go on across a change of the leader"""
     tasks = [task for agent in shell.json("regency top")["agents"] for task in agent["tasks"]]
@@ -108,7 +138,9 @@ def use_and_events(shell: Shell) -> None:
     assert re.search(r"marathon +connected +2 ", shell.ok("regency frameworks"))
     short = re.search(r"web\.[0-9a-f]{8}", shell.ok("regency top"))[0]
     assert shell.ok(f"regency service logs web {short} --tail 2") == "4\n5\n"
-    follower = shell.start("regency events -f web >events")
+    assert shell.ok(f"regency service logs web {short[4:10]} --tail 1") == "5\n"
+    assert short[4:] in shell.ok(f"regency explain task {short}")
+    follower = shell.start("regency events -f -n 1000 web >events")
     try:
         shell.until_prints("cat events", short)
         leader = shell.cluster.leader()
@@ -129,5 +161,7 @@ SCENARIOS = [
     exec_is_refused,
     run_with_input_and_ports,
     plans_and_versions,
+    failing_checks,
+    agent_in_another_network,
     use_and_events,
 ]

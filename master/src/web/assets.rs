@@ -29,6 +29,13 @@ pub(super) static SCRIPT: LazyLock<Asset> = LazyLock::new(|| {
     );
     Asset::new("page.js", JAVASCRIPT, parts)
 });
+pub(super) static TERMINAL: LazyLock<Asset> = LazyLock::new(|| {
+    Asset::new(
+        "terminal.js",
+        JAVASCRIPT,
+        include_str!("assets/terminal.js"),
+    )
+});
 /// The worker that all tabs share.
 pub(super) static WORKER: LazyLock<Asset> =
     LazyLock::new(|| Asset::new("stream.js", JAVASCRIPT, include_str!("assets/stream.js")));
@@ -59,7 +66,7 @@ impl Asset {
 
 /// Browsers may keep it for ever: another content has another name.
 pub(super) async fn asset(Path(name): Path<String>) -> Response<Body> {
-    let mut all = [&STYLE, &ICON, &SCRIPT, &WORKER].into_iter();
+    let mut all = [&STYLE, &ICON, &SCRIPT, &TERMINAL, &WORKER].into_iter();
     let Some(asset) = all.find(|asset| asset.name == name) else {
         return StatusCode::NOT_FOUND.into_response();
     };

@@ -16,7 +16,7 @@
 //! | `/ui/roles`, `/ui/offers`, `/ui/maintenance` | | [`roles`], [`offers`], [`maintenance`] |
 //! | `/ui/agents/ID/files?path=…` | files of an agent | [`files`] |
 //! | `…/kill`, `…/teardown`, `…/drain`, `…/reactivate` | what will happen (GET), and the call (POST) | [`action`] |
-//! | `/ui/actions/…` | the same for apps and jobs; a command in a task | [`workload_action`], [`exec`] |
+//! | `/ui/actions/…` | the same for apps and jobs; a shell in a task | [`workload_action`], [`terminal`] |
 //! | `/ui/live?page=…` | updates of pages | [`live`], [`live_pages`] |
 //!
 //! A page is a function of a [`page_context::PageContext`]. [`handlers`] create one, and query the leader and agents on
@@ -31,7 +31,6 @@ mod assets;
 mod autoscale;
 mod bars;
 mod column;
-mod exec;
 mod failovers;
 mod files;
 mod fragments;
@@ -56,6 +55,8 @@ mod services;
 mod table;
 mod task;
 mod tasks;
+mod terminal;
+mod terminal_screen;
 mod visitor;
 mod workflow;
 mod workload_action;
@@ -99,7 +100,7 @@ pub(crate) fn routes(pages: WebState) -> Router {
     Router::new()
         .route("/ui", get(handlers::show))
         .route("/ui/api", get(api_reference::show))
-        .route(exec::ROUTE, get(exec::respond).post(exec::respond))
+        .route(terminal::ROUTE, get(terminal::page).post(terminal::start))
         .route("/ui/live", get(live::live))
         .route("/ui/assets/{name}", get(assets::asset))
         .route("/ui/agents/{agent}/files", get(files::files))

@@ -153,6 +153,7 @@ pub(super) fn detail_page(look: &PageContext, id: &str, listing: &TableQuery) ->
         .collect();
     let buttons = html! {
         @if app.autoscale.is_none() { (WorkloadVerb::Scale.button(look, id)) }
+        (WorkloadVerb::Edit.button(look, id))
         (WorkloadVerb::Restart.button(look, id))
         (WorkloadVerb::Remove.button(look, id))
         @if service.rollback_version().is_some() { (WorkloadVerb::RollBack.button(look, id)) }

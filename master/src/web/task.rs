@@ -11,7 +11,7 @@ use super::fragments::{
 use super::page_context::PageContext;
 use super::sandbox::SandboxPath;
 use super::tasks::TaskRow;
-use super::{exec, services};
+use super::{services, terminal};
 use crate::query::task::{info, last_agent_status};
 
 pub(super) fn page(look: &PageContext, framework: &str, id: &str) -> Option<Markup> {
@@ -28,7 +28,7 @@ pub(super) fn page(look: &PageContext, framework: &str, id: &str) -> Option<Mark
     };
     let buttons = html! {
         a.button href=(SandboxPath::for_task(task).page()) { "Sandbox" }
-        @if !task.is_terminal() { (exec::button(look, framework, id)) (kill.button(look)) }
+        @if !task.is_terminal() { (terminal::button(look, framework, id)) (kill.button(look)) }
     };
     let docker = info
         .container

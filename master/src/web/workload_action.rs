@@ -1,5 +1,5 @@
-//! Actions of the web UI on apps and jobs: create, scale, restart, roll back, remove and run now. Each is one request
-//! of their APIs, after a confirmation page.
+//! Actions of the web UI on apps and jobs: create, edit, scale, restart, roll back, remove and run now. Each is one
+//! request of their APIs, after a confirmation page.
 
 use axum::http::Method;
 use maud::{Markup, html};
@@ -18,6 +18,7 @@ const DEFINITION_BYTES_MAX: usize = 64 << 10;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum WorkloadVerb {
+    Edit,
     Scale,
     Restart,
     RollBack,
@@ -31,6 +32,7 @@ impl WorkloadVerb {
     /// Its word in paths, and its label.
     const fn names(self) -> (&'static str, &'static str) {
         match self {
+            Self::Edit => ("edit", "Edit"),
             Self::Scale => ("scale", "Scale"),
             Self::Restart => ("restart", "Restart"),
             Self::RollBack => ("roll-back", "Roll back"),
@@ -55,6 +57,19 @@ pub(super) struct ActionForm {
     definition: Option<String>,
 }
 
+impl ActionForm {
+    fn definition(self) -> Result<Value, String> {
+        let options = serde_saphyr::options! { strict_booleans: true };
+        let text = self
+            .definition
+            .filter(|it| it.len() <= DEFINITION_BYTES_MAX)
+            .ok_or("The form takes a definition of up to 64 KiB.")?;
+        serde_json::from_str(&text)
+            .or_else(|_| serde_saphyr::from_str_with_options(&text, options))
+            .map_err(|error| error.to_string())
+    }
+}
+
 /// An action on an app or job.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct WorkloadAction {
@@ -65,9 +80,9 @@ pub(super) struct WorkloadAction {
 
 impl WorkloadAction {
     pub(super) fn from_path(path: &str) -> Option<Self> {
-        use WorkloadVerb::{Create, Remove, Restart, RollBack, Run, Scale};
+        use WorkloadVerb::{Create, Edit, Remove, Restart, RollBack, Run, Scale};
         let (word, id) = path.strip_prefix(PREFIX)?.split_once('/')?;
-        let verb = [Scale, Restart, RollBack, Run, Remove, Create]
+        let verb = [Edit, Scale, Restart, RollBack, Run, Remove, Create]
             .into_iter()
             .find(|it| it.names().0 == word)?;
         let id = match verb {
@@ -98,19 +113,12 @@ impl WorkloadAction {
         let app = format!("/v2/apps/{}", self.id);
         Ok(match self.verb {
             WorkloadVerb::Remove => (Method::DELETE, app, Value::Null),
-            WorkloadVerb::Create => {
-                let options = serde_saphyr::options! { strict_booleans: true };
-                let text = form
-                    .definition
-                    .filter(|it| it.len() <= DEFINITION_BYTES_MAX)
-                    .ok_or("The form takes a definition of up to 64 KiB.")?;
-                (
-                    Method::POST,
-                    "/v2/apps".to_owned(),
-                    serde_saphyr::from_str_with_options(&text, options)
-                        .map_err(|error| error.to_string())?,
-                )
-            }
+            WorkloadVerb::Create => (Method::POST, "/v2/apps".to_owned(), form.definition()?),
+            WorkloadVerb::Edit => (
+                Method::PUT,
+                app + "?partialUpdate=false&force=true",
+                form.definition()?,
+            ),
             WorkloadVerb::Scale => (
                 Method::PATCH,
                 app,
@@ -144,6 +152,10 @@ impl WorkloadAction {
             WorkloadVerb::Create => {
                 html! { p { label { "One app in YAML or JSON, as /v2/apps takes it" textarea name="definition" rows="16" required {} } } }
             }
+            WorkloadVerb::Edit => html! {
+                p { label { "Definition" textarea name="definition" rows="24" spellcheck="false" required { (format!("{:#}", json!(app()?.1.app))) } } }
+                p { "This ends a deployment in progress. A change of more than the number of instances replaces them." }
+            },
             WorkloadVerb::Run => {
                 html! { p { "This starts a run of the job, and of all jobs that depend on it." } }
             }
@@ -174,7 +186,7 @@ impl WorkloadAction {
             h1 { (self.label()) ": " (clipped(&self.id)) }
             form.card method="post" {
                 (effect)
-                p.buttons { button { (self.label()) } a.button href=(self.page().path()) { "Cancel" } }
+                p.buttons { button { @if self.verb == WorkloadVerb::Edit { "Deploy" } @else { (self.label()) } } a.button href=(self.page().path()) { "Cancel" } }
             }
         })
     }

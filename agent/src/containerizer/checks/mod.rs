@@ -22,6 +22,7 @@ use bytes::Bytes;
 use prost::Message;
 use regency_agent_core::{CheckResult, CheckStatus, ContainerId, Input, Launch, LaunchId};
 use regency_types::AgentId;
+use regency_wire::check_options::CheckOptions;
 use regency_wire::v1::TaskInfo;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -56,6 +57,7 @@ struct CheckedTask {
     launch: Launch,
     framework_info: Bytes,
     health: Arc<CombinedHealth>,
+    explains_failures: bool,
 }
 
 /// The purpose of a check: health, or a general check.
@@ -105,6 +107,9 @@ impl Checks {
             return;
         }
         let task = TaskInfo::decode(launch.task_info.clone());
+        let explains_failures = task
+            .as_ref()
+            .is_ok_and(|it| CheckOptions::from_task(it).is_ok_and(|it| it.explain_failures));
         let plans = match task.map(|task| CheckPlans::for_task(&task)) {
             Ok(Ok(plans)) => plans,
             // A launch whose checks cannot be read is never started.
@@ -127,6 +132,7 @@ impl Checks {
             launch,
             framework_info,
             health: Arc::new(CombinedHealth::new(health.len())),
+            explains_failures,
         };
         let mut set = JoinSet::new();
         for (plan, kind) in health.into_iter().chain(check) {
@@ -158,7 +164,7 @@ async fn run_check_loop(
     let id = target.launch.id.clone();
     let container: ContainerId = target.launch.container;
     tokio::time::sleep(plan.delay.saturating_sub(age)).await;
-    let health = Arc::clone(&target.health);
+    let (health, explains_failures) = (Arc::clone(&target.health), target.explains_failures);
     let mut mark = format!("{}-{}", kind.name(), container_name(container));
     if let CheckKind::Health(number @ 1..) = kind {
         mark = format!("{number}-{mark}");
@@ -199,16 +205,16 @@ async fn run_check_loop(
     };
     loop {
         let probing = probe::probe(&plan.probe, &route, &context, container, spec.as_ref());
-        let found = match tokio::time::timeout(plan.timeout, probing).await {
-            Ok(Ok(found)) => Some(found),
+        let (found, why) = match tokio::time::timeout(plan.timeout, probing).await {
+            Ok(Ok(found)) => (Some(found), found.to_string()),
             Ok(Err(error)) => {
                 tracing::info!(launch = %id, error = format!("{error:#}"), "check failed");
                 // An absent listener is a normal result for such a check.
-                None
+                (None, error.root_cause().to_string())
             }
             Err(_) => {
                 tracing::info!(launch = %id, timeout = ?plan.timeout, "check timed out");
-                None
+                (None, format!("no result within {:?}", plan.timeout))
             }
         };
         if let Some(docker) = in_docker
@@ -228,7 +234,13 @@ async fn run_check_loop(
         }
         count(kind, found);
         if let Some(finding) = finding(kind, found, &health) {
-            let input = Input::CheckCompleted(id.clone(), finding);
+            let input = match finding {
+                CheckResult::Health(false) if explains_failures => Input::HealthCheckFailed(
+                    id.clone(),
+                    format!("{}{why:.200}", CheckOptions::FAILURE_PREFIX),
+                ),
+                _ => Input::CheckCompleted(id.clone(), finding),
+            };
             if events.send(TaskEvent::Input(input)).await.is_err() {
                 return;
             }

@@ -30,6 +30,16 @@ pub(super) enum ProbeResult {
     Connected,
 }
 
+impl std::fmt::Display for ProbeResult {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Exited(status) => write!(f, "exit status {status}"),
+            Self::Answered(status) => write!(f, "HTTP status {status}"),
+            Self::Connected => f.write_str("connected"),
+        }
+    }
+}
+
 impl ProbeResult {
     /// Whether a health check passes.
     pub(super) fn is_healthy(self) -> bool {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use prost::Message as _;
 use regency_state::model::Task;
 use regency_types::{TaskId, TaskState, WallTime};
+use regency_wire::check_options::CheckOptions;
 use regency_wire::v1::{self, TaskInfo, TaskStatus};
 use regency_workload::constraint::Host;
 
@@ -150,6 +151,11 @@ impl Instance {
                 self.reached(TaskState::Running).unwrap_or_default().0 + self.marks.warm_up_ms(),
             )
         })
+    }
+
+    /// The reason why its health check fails, if its agent has reported one.
+    pub(crate) fn health_failure(&self) -> Option<&str> {
+        self.message.strip_prefix(CheckOptions::FAILURE_PREFIX)
     }
 
     /// Returns a human-readable cause of the instance's termination.

@@ -257,7 +257,17 @@ impl Service {
         };
         let unreachable = on(&|it| !it.is_present())
             .map(|host| format!("waits for the unreachable agent {host}; if that is lost, run 'regency agents gone {host}'"));
+        let explained = || {
+            self.instances().filter(|it| is_new(it)).find_map(|it| {
+                Some(format!(
+                    "its health check fails on {}: {}",
+                    it.hostname(),
+                    it.health_failure()?
+                ))
+            })
+        };
         unreachable
+            .or_else(explained)
             .or_else(|| {
                 Some(format!(
                     "its health check fails on {}",

@@ -25,9 +25,15 @@ pub struct CheckOptions {
     /// Whether the task's `check` uses TLS.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub https_check: bool,
+    /// Whether status updates say why a health check fails, also in its grace period.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub explain_failures: bool,
 }
 
 impl CheckOptions {
+    /// The beginning of the messages that `explain_failures` asks for.
+    pub const FAILURE_PREFIX: &str = "Health check failed: ";
+
     /// Reads the options of a task.
     ///
     /// # Errors

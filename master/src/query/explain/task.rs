@@ -37,6 +37,9 @@ pub(super) fn explain(
     let mut found = with(&|task| task == id);
     if found.is_empty() {
         found = with(&|task| task.starts_with(id));
+        if found.is_empty() {
+            found = with(&|task| regency_api::short_id::abbreviates_task(id, task));
+        }
         let ids: BTreeSet<&str> = found.iter().map(|((_, task), _)| *task).collect();
         if ids.len() > 1 {
             let names = ids

@@ -19,6 +19,9 @@ use crate::step::{Action, Cx};
 /// differs is reported once there is room.
 pub(super) const UPDATES_WAITING_MAX: usize = 64;
 
+/// Most tasks fail a health check before they listen. In the grace period, failures are explained only from this age on.
+const EXPLAIN_AFTER_MS: u64 = 5_000;
+
 /// Returns how long a task has run, by the wall clock.
 fn age_ms(task: &Task, cx: &Cx<'_>) -> u64 {
     task.started
@@ -45,6 +48,7 @@ pub(super) fn begin(core: &mut Core, id: &LaunchId, cx: &mut Cx<'_>) {
         core.healths.entry(id.clone()).or_insert(HealthCheckState {
             grace_until_ms: cx.now_ms.saturating_add(grace_ms),
             failures: 0,
+            explained: None,
         });
     }
     if launch.health.is_some() || launch.check.is_some() {
@@ -61,6 +65,7 @@ pub(super) fn on_check_result(
     core: &mut Core,
     id: &LaunchId,
     finding: CheckResult,
+    message: Option<String>,
     cx: &mut Cx<'_>,
 ) {
     let checked = core.durable.tasks.get(id).filter(|task| is_checked(task));
@@ -70,7 +75,7 @@ pub(super) fn on_check_result(
     }
     match finding {
         CheckResult::Health(true) => on_health_check_passed(core, id, cx),
-        CheckResult::Health(false) => on_health_check_failed(core, id, cx),
+        CheckResult::Health(false) => on_health_check_failed(core, id, message, cx),
         CheckResult::Check(status) => check_status(core, id, status, cx),
     }
 }
@@ -85,11 +90,16 @@ fn on_health_check_passed(core: &mut Core, id: &LaunchId, cx: &mut Cx<'_>) {
         .get(id)
         .is_some_and(|task| task.healthy != Some(true));
     if is_news {
-        report_health(core, id, true, cx);
+        report_health(core, id, Some(true), None, cx);
     }
 }
 
-fn on_health_check_failed(core: &mut Core, id: &LaunchId, cx: &mut Cx<'_>) {
+fn on_health_check_failed(
+    core: &mut Core,
+    id: &LaunchId,
+    message: Option<String>,
+    cx: &mut Cx<'_>,
+) {
     let (Some(task), Some(health)) = (core.durable.tasks.get(id), core.healths.get_mut(id)) else {
         return;
     };
@@ -97,19 +107,31 @@ fn on_health_check_failed(core: &mut Core, id: &LaunchId, cx: &mut Cx<'_>) {
         return;
     };
     if !task.was_healthy && cx.now_ms < health.grace_until_ms {
+        if message != health.explained && age_ms(task, cx) >= EXPLAIN_AFTER_MS {
+            health.explained.clone_from(&message);
+            let message =
+                message.map(|it| format!("{it}; in its grace period of {} s", rule.grace.0 / 1000));
+            report_health(core, id, None, message, cx);
+        }
         return;
     }
     health.failures = health.failures.saturating_add(1);
     let is_over = health.failures >= rule.consecutive_failures;
     let grace = task.launch.kill_grace;
     // Each one that counts is reported, not only the first (Mesos, checks/health_checker.cpp).
-    report_health(core, id, false, cx);
+    report_health(core, id, Some(false), message, cx);
     if is_over {
         kill_started(core, id, grace, KillCause::Unhealthy, cx);
     }
 }
 
-fn report_health(core: &mut Core, id: &LaunchId, healthy: bool, cx: &mut Cx<'_>) {
+fn report_health(
+    core: &mut Core,
+    id: &LaunchId,
+    healthy: Option<bool>,
+    message: Option<String>,
+    cx: &mut Cx<'_>,
+) {
     let has_room = core
         .durable
         .tasks
@@ -117,7 +139,8 @@ fn report_health(core: &mut Core, id: &LaunchId, healthy: bool, cx: &mut Cx<'_>)
         .is_some_and(|task| task.updates.len() < UPDATES_WAITING_MAX);
     if has_room {
         let news = UpdateDraft {
-            healthy: Some(healthy),
+            healthy,
+            message,
             reason: Some(Reason::TaskHealthCheckStatusUpdated),
             ..UpdateDraft::from_executor(TaskState::Running)
         };

@@ -32,6 +32,8 @@ pub enum Input {
     Running(LaunchId),
     /// A check of the command was made.
     CheckCompleted(LaunchId, CheckResult),
+    /// As a failed health check, with a message for a framework that has asked for the reasons.
+    HealthCheckFailed(LaunchId, String),
     /// The command's process is gone; with the limit that it was killed for, if any.
     Ended(LaunchId, Exit, Option<Limitation>),
     /// The container of the task or executor exceeded a limit that the agent itself watches: it is to be

@@ -72,7 +72,16 @@ impl Core {
                 processes::on_described(self, &id, description, cx);
             }
             Input::Running(id) => processes::on_running(self, &id, cx),
-            Input::CheckCompleted(id, finding) => checks::on_check_result(self, &id, finding, cx),
+            Input::CheckCompleted(id, finding) => {
+                checks::on_check_result(self, &id, finding, None, cx)
+            }
+            Input::HealthCheckFailed(id, message) => checks::on_check_result(
+                self,
+                &id,
+                crate::CheckResult::Health(false),
+                Some(message),
+                cx,
+            ),
             Input::Ended(id, exit, limitation) => {
                 processes::on_exit(self, &id, exit, limitation, cx);
             }

@@ -57,10 +57,12 @@ impl KillTimer {
 }
 
 /// The in-memory state of a running health check.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub(super) struct HealthCheckState {
     /// Until then failures do not count, if the task was never healthy.
     pub(super) grace_until_ms: u64,
     /// Failures in a row.
     pub(super) failures: u32,
+    /// The message that was last reported in the grace period.
+    pub(super) explained: Option<String>,
 }

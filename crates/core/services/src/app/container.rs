@@ -100,7 +100,7 @@ pub(super) fn validate(app: &App, wrong: &mut Violations) {
     };
     match (container.r#type, app.image()) {
         (Containerizer::Docker, None | Some("")) => {
-            wrong.add("/container/docker/image", "is required for the type DOCKER");
+            wrong.add("/container/docker/image", "is required for the type DOCKER, the default; without an image, set the type MESOS");
         }
         // As in Marathon's `AppValidation.scala`: a `DockerInfo` has no field for it.
         (Containerizer::Docker, _)

@@ -47,6 +47,7 @@ impl Launch<'_> {
                 .filter_map(|(n, it)| it.is_external().then_some(n))
                 .collect(),
             external_check: readiness.is_some(),
+            explain_failures: !app.health_checks.is_empty(),
             https_check: scheme.is_some_and(|it| it == "HTTPS"),
         }
     }

@@ -27,16 +27,18 @@ pub fn versions(catalog: &Catalog, service: &Service, rights: &dyn Rights) -> Ve
         .versions()
         .filter(|it| rights.may_view(Some(&it.app.run_as())))
         .collect();
+    // Instances count for the newest of the versions that share their configuration.
+    let position = |one: &Instance| all.iter().position(|it| it.config == one.marks.config);
     let versions = all.iter().enumerate().map(|(n, it)| AppVersion {
         version: it.version.to_string(),
         author: it.author.clone(),
         serving: service
             .instances()
-            .filter(|one| one.is_serving() && one.marks.config == it.config)
+            .filter(|one| one.is_serving() && position(one) == Some(n))
             .count(),
         crashed: crashed
             .iter()
-            .filter(|one| one.marks.config == it.config)
+            .filter(|one| position(one) == Some(n))
             .count(),
         fields: all.get(n + 1).map(|before| differences(before, it)),
     });

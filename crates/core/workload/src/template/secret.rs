@@ -20,12 +20,12 @@ pub fn secret_name(given: &str) -> Result<&str, String> {
         !matches!(part, "" | "." | "..")
             && part
                 .bytes()
-                .all(|it| it.is_ascii_alphanumeric() || b"-_.".contains(&it))
+                .all(|it| it.is_ascii_alphanumeric() || b"-_.@:#+=".contains(&it))
     };
     match name.len() <= NAME_BYTES_MAX && name.split('/').all(is_plain) {
         true => Ok(name),
         false => Err(format!(
-            "got '{given:.80}', expected up to {NAME_BYTES_MAX} letters, digits, '-', '_' and '.', in parts separated by '/'"
+            "got '{given:.80}', expected up to {NAME_BYTES_MAX} letters, digits and any of -_.@:#+=, in parts separated by '/'"
         )),
     }
 }

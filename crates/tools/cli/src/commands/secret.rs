@@ -68,6 +68,12 @@ pub(crate) fn run(command: SecretCommand) -> anyhow::Result<ExitCode> {
                     raw || !value.is_empty(),
                     "standard input is empty; add --raw to store an empty value"
                 );
+                if name.contains("__dcos_base64__") {
+                    writeln!(
+                        io::stderr(),
+                        "warning: unlike DC/OS, Regency does not decode a secret of this name; if the value is base64, set it again through 'base64 -d'"
+                    )?;
+                }
                 let body = json!(SecretValue {
                     data: BASE64_STANDARD.encode(value)
                 });

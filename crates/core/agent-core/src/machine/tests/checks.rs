@@ -132,6 +132,36 @@ fn two_failures_in_a_row_kill_and_the_terminal_update_is_unhealthy() {
 }
 
 #[test]
+fn each_reason_is_reported_once_in_the_grace_period_and_is_no_verdict() {
+    let mut bench = Fixture::attached();
+    let id = bench.running_as("c", |id| {
+        let mut command = checked(id);
+        if let Command::Launch {
+            health: Some(rule), ..
+        } = &mut command
+        {
+            rule.grace = DurationMs(9_000);
+        }
+        command
+    });
+    for (wait_ms, why) in [(0, "early"), (5_000, "404"), (0, "404"), (4_000, "404")] {
+        bench.wait(wait_ms);
+        bench.input(Input::HealthCheckFailed(id.clone(), why.to_owned()));
+    }
+    let updates = bench.core.durable().tasks[&id].updates.iter().skip(2);
+    let reported: Vec<_> = updates
+        .map(|it| (it.healthy, it.message.as_deref()))
+        .collect();
+    assert_eq!(
+        reported,
+        [
+            (None, Some("404; in its grace period of 9 s")),
+            (Some(false), Some("404"))
+        ]
+    );
+}
+
+#[test]
 fn failures_in_the_grace_period_do_not_count_until_the_first_success() {
     let mut bench = Fixture::attached();
     let id = bench.running_as("c", checked);

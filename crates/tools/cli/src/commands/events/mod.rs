@@ -242,7 +242,9 @@ impl Timeline {
         }
         self.0
             .insert(event.key(), event.clone())
-            .is_none_or(|it| it.state != event.state)
+            .is_none_or(|it| {
+                it.state != event.state || (it.state == "running" && it.message != event.message)
+            })
             .then_some(event)
     }
 }
@@ -252,6 +254,13 @@ impl Flags {
     fn print(&self, mut events: Vec<Event>, limit: usize) -> anyhow::Result<()> {
         let filter = self.filter.trim_matches('/').replace('/', "_");
         events.retain(|it| it.id.contains(&filter) || it.name.contains(&self.filter));
+        if events.len() > limit && limit > 0 {
+            writeln!(
+                std::io::stderr(),
+                "regency: the last {limit} of {} events; -n shows more",
+                events.len()
+            )?;
+        }
         events[events.len().saturating_sub(limit)..]
             .iter()
             .try_for_each(|it| {

@@ -183,7 +183,11 @@ impl App {
     /// The task whose id, or the beginning of whose UUID, this is.
     pub(super) fn task(&self, name: &str) -> anyhow::Result<&Task> {
         let mut found = self.tasks.iter().filter(|it| {
-            it.id == name || it.short_id() == name || regency_api::short_id::task(&it.id) == name
+            let digits = name.rsplit('.').next().unwrap_or(name);
+            let is_prefix = !digits.is_empty() && it.short_id().starts_with(digits);
+            it.id == name
+                || (is_prefix
+                    && (digits == name || regency_api::short_id::abbreviates_task(name, &it.id)))
         });
         match (found.next(), found.next()) {
             (Some(task), None) => Ok(task),

@@ -2,6 +2,7 @@
 
 mod api;
 mod autoscale;
+mod deploy;
 mod file;
 mod list;
 mod progress;
@@ -10,19 +11,16 @@ mod status;
 use std::collections::BTreeSet;
 use std::io::Write as _;
 use std::process::ExitCode;
-use std::time::Duration;
 
 use anyhow::Context as _;
 use http::Method;
 use serde_json::{Value, json};
 
 use self::api::{DeploymentRequest, MarathonClient, app_path};
-use self::progress::FailingVersion;
+use self::deploy::{DeployFlags, deploy, deploy_or_undo, rollback};
 use super::execute::{block_on, print};
 use super::tasks::logs;
 use super::{ClusterFlags, QueryFlags, plan, request};
-
-const DELETIONS_LISTED_MAX: usize = 20;
 
 /// Subcommands of `regency service`.
 #[derive(Debug, Clone, clap::Subcommand)]
@@ -32,6 +30,9 @@ pub(crate) enum ServiceCommand {
     Apply {
         #[command(flatten)]
         file: file::ServiceFileFlags,
+        /// Undo the deployment if its new version keeps failing, or at --timeout. An app that it has created is removed.
+        #[arg(long, conflicts_with = "detach")]
+        rollback_on_failure: bool,
         #[command(flatten)]
         flags: DeployFlags,
     },
@@ -122,25 +123,6 @@ pub(crate) enum ServiceCommand {
     },
 }
 
-/// Flags of the commands that start a deployment.
-#[derive(Debug, Clone, clap::Args)]
-pub(crate) struct DeployFlags {
-    /// Cancel a deployment of the same app that is in progress. `remove` always does.
-    #[arg(long)]
-    force: bool,
-
-    /// Return once the deployment has started, without waiting for it to finish.
-    #[arg(long)]
-    detach: bool,
-
-    /// Maximum time to wait for the deployment. After it the command fails, but the deployment continues.
-    #[arg(long, value_parser = humantime::parse_duration, default_value = "10m", value_name = "TIME")]
-    timeout: Duration,
-
-    #[command(flatten)]
-    common: QueryFlags,
-}
-
 pub(crate) fn run(command: ServiceCommand) -> anyhow::Result<ExitCode> {
     block_on(async {
         let (change, flags) = match command {
@@ -210,7 +192,12 @@ pub(crate) fn run(command: ServiceCommand) -> anyhow::Result<ExitCode> {
                     versions.join("\n")
                 });
             }
-            ServiceCommand::Apply { file, flags } => {
+            ServiceCommand::Apply {
+                file,
+                rollback_on_failure: true,
+                flags,
+            } => return deploy_or_undo(&file::read(&file)?, &flags).await,
+            ServiceCommand::Apply { file, flags, .. } => {
                 return deploy(&file::read(&file)?, &flags, "deployed").await;
             }
             ServiceCommand::Scale {
@@ -263,133 +250,4 @@ async fn show_plan(changes: &[DeploymentRequest], common: &QueryFlags) -> anyhow
         )?;
     }
     plan::show(common, &plans)
-}
-
-async fn rollback(
-    api: &MarathonClient,
-    app: &str,
-    to: Option<String>,
-    force: &mut bool,
-) -> anyhow::Result<DeploymentRequest> {
-    // Not from the app, which is gone while its removal is in progress.
-    let id = format!("/{}", app.trim_matches('/'));
-    let running = api
-        .deployments()
-        .await?
-        .into_iter()
-        .find(|it| it.affected_apps.contains(&id));
-    let version = match (to, running) {
-        (Some(version), _) => match version.parse() {
-            Ok(n) => api
-                .versions(app)
-                .await?
-                .into_iter()
-                .nth(n)
-                .with_context(|| {
-                    format!("{app} has no version {n}; see 'regency service versions {app} --diff'")
-                })?,
-            Err(_) => version,
-        },
-        (None, Some(running)) => {
-            // Undoing it would return to the version before, which may be as broken.
-            let alone = if running.affected_apps.len() == 1 {
-                api.app(app).await.ok()
-            } else {
-                None
-            };
-            let condition = alone
-                .map(|it| it.condition)
-                .filter(|it| it.serving > 0 && it.up_to_date == 0);
-            let serving = condition.and_then(|it| it.rollback_version);
-            // On a deployment, `force` would cancel it and leave the app as it is.
-            *force = serving.is_some();
-            let Some(version) = serving else {
-                return Ok(DeploymentRequest::new(
-                    Method::DELETE,
-                    format!("/v2/deployments/{}", running.id),
-                    Value::Null,
-                ));
-            };
-            version
-        }
-        (None, None) => {
-            // Masters of earlier releases name none.
-            let previous = api.versions(app).await?.into_iter().nth(1);
-            let named = api.app(app).await?.condition.rollback_version;
-            named
-                .or(previous)
-                .with_context(|| format!("{app} has no earlier version"))?
-        }
-    };
-    writeln!(std::io::stderr(), "returning to version {version}")?;
-    Ok(DeploymentRequest::new(
-        Method::PUT,
-        app_path(app),
-        json!({"version": version}),
-    ))
-}
-
-/// Starts the changes, unless one would be refused, and waits for them. `outcome` is the word for their success.
-async fn deploy(
-    changes: &[DeploymentRequest],
-    flags: &DeployFlags,
-    outcome: &str,
-) -> anyhow::Result<()> {
-    let api = MarathonClient::connect(&flags.common.masters).await?;
-    for change in changes
-        .iter()
-        .filter(|it| it.replaces_group() || changes.len() > 1)
-    {
-        let deleted = api.dry_run(change, flags.force).await?;
-        if !deleted.is_empty() {
-            let more = if deleted.len() > DELETIONS_LISTED_MAX {
-                ", …"
-            } else {
-                ""
-            };
-            let named = deleted[..deleted.len().min(DELETIONS_LISTED_MAX)].join(", ");
-            let n = deleted.len();
-            writeln!(
-                std::io::stderr(),
-                "deleting {n} app(s) that the group leaves out, with their volumes: {named}{more}"
-            )?;
-        }
-    }
-    let mut started = Vec::new();
-    for change in changes {
-        started.push((change, api.change(change, flags.force).await?));
-    }
-    let deadline = tokio::time::Instant::now().checked_add(flags.timeout);
-    for (change, begun) in started {
-        if !flags.detach {
-            let left = deadline.map_or(flags.timeout, |it| {
-                it.duration_since(tokio::time::Instant::now())
-            });
-            let followed =
-                tokio::time::timeout(left, progress::wait_for_completion(&api, change, &begun))
-                    .await;
-            let followed = followed.ok().with_context(|| {
-                let waited = humantime::format_duration(flags.timeout);
-                format!("the deployment is still in progress after {waited}; 'regency service status APP' says why, and 'regency service rollback APP' undoes it")
-            })?;
-            if let Some(FailingVersion { task, .. }) =
-                followed.as_ref().err().and_then(|it| it.downcast_ref())
-            {
-                logs::show_end_of_stderr(&flags.common.masters, task).await?;
-            }
-            followed?;
-            if outcome == "deployed"
-                && let Some(remark) = api.remark(&begun.deployment_id).await
-            {
-                writeln!(std::io::stderr(), "{remark}")?;
-            }
-        }
-        let (id, version) = (&begun.deployment_id, &begun.version);
-        match (flags.common.json, flags.detach) {
-            (true, _) => print(serde_json::to_string(&begun)?),
-            (false, true) => print(format!("deployment {id} started, version {version}")),
-            (false, false) => print(format!("{outcome}, version {version}")),
-        }?;
-    }
-    Ok(())
 }

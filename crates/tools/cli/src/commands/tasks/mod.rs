@@ -150,12 +150,7 @@ fn choose(all: Vec<Task>, id: &str) -> anyhow::Result<Task> {
     let fits = |task: &Task| match &task.task_id.value {
         whole if is_exact => whole == id,
         whole if is_prefix => whole.starts_with(id),
-        whole => {
-            short_id::task(whole).starts_with(id)
-                || whole
-                    .rsplit_once(".instance-")
-                    .is_some_and(|it| id.len() >= 8 && it.1.starts_with(id))
-        }
+        whole => short_id::abbreviates_task(id, whole),
     };
     let mut found: Vec<Task> = all.into_iter().filter(fits).collect();
     if found.iter().any(|task| !task.has_ended()) {

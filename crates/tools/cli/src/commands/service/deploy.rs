@@ -1,0 +1,224 @@
+//! Deployments of `regency service`: starting them, waiting for their end, and undoing them.
+
+use std::io::Write as _;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use http::Method;
+use serde_json::{Value, json};
+
+use super::api::{DeploymentRequest, MarathonClient, StartedDeployment, app_path};
+use super::progress::{self, FailingVersion};
+use crate::commands::QueryFlags;
+use crate::commands::execute::print;
+use crate::commands::tasks::logs;
+
+const DELETIONS_LISTED_MAX: usize = 20;
+
+/// Flags of the commands that start a deployment.
+#[derive(Debug, Clone, clap::Args)]
+pub(crate) struct DeployFlags {
+    /// Cancel a deployment of the same app that is in progress. `remove` always does.
+    #[arg(long)]
+    pub(super) force: bool,
+
+    /// Return once the deployment has started, without waiting for it to finish.
+    #[arg(long)]
+    detach: bool,
+
+    /// Maximum time to wait for the deployment. After it the command fails, but the deployment continues.
+    #[arg(long, value_parser = humantime::parse_duration, default_value = "10m", value_name = "TIME")]
+    timeout: Duration,
+
+    #[command(flatten)]
+    pub(super) common: QueryFlags,
+}
+
+pub(super) async fn rollback(
+    api: &MarathonClient,
+    app: &str,
+    to: Option<String>,
+    force: &mut bool,
+) -> anyhow::Result<DeploymentRequest> {
+    // Not from the app, which is gone while its removal is in progress.
+    let id = format!("/{}", app.trim_matches('/'));
+    let running = api
+        .deployments()
+        .await?
+        .into_iter()
+        .find(|it| it.affected_apps.contains(&id));
+    let version = match (to, running) {
+        (Some(version), _) => match version.parse() {
+            Ok(n) => api
+                .versions(app)
+                .await?
+                .into_iter()
+                .nth(n)
+                .with_context(|| {
+                    format!("{app} has no version {n}; see 'regency service versions {app} --diff'")
+                })?,
+            Err(_) => version,
+        },
+        (None, Some(running)) => {
+            // Undoing it would return to the version before, which may be as broken.
+            let alone = if running.affected_apps.len() == 1 {
+                api.app(app).await.ok()
+            } else {
+                None
+            };
+            let condition = alone
+                .map(|it| it.condition)
+                .filter(|it| it.serving > 0 && it.up_to_date == 0);
+            let serving = condition.and_then(|it| it.rollback_version);
+            // On a deployment, `force` would cancel it and leave the app as it is.
+            *force = serving.is_some();
+            let Some(version) = serving else {
+                return Ok(DeploymentRequest::new(
+                    Method::DELETE,
+                    format!("/v2/deployments/{}", running.id),
+                    Value::Null,
+                ));
+            };
+            version
+        }
+        (None, None) => {
+            // Masters of earlier releases name none.
+            let previous = api.versions(app).await?.into_iter().nth(1);
+            let named = api.app(app).await?.condition.rollback_version;
+            named
+                .or(previous)
+                .with_context(|| format!("{app} has no earlier version"))?
+        }
+    };
+    writeln!(std::io::stderr(), "returning to version {version}")?;
+    Ok(DeploymentRequest::new(
+        Method::PUT,
+        app_path(app),
+        json!({"version": version}),
+    ))
+}
+
+/// Starts the changes, unless one would be refused, and waits for them. `outcome` is the word for their success.
+pub(super) async fn deploy(
+    changes: &[DeploymentRequest],
+    flags: &DeployFlags,
+    outcome: &str,
+) -> anyhow::Result<()> {
+    let api = MarathonClient::connect(&flags.common.masters).await?;
+    await_all(
+        &api,
+        &start_all(&api, changes, flags).await?,
+        flags,
+        outcome,
+    )
+    .await
+}
+
+/// As [`deploy`], but a failure undoes those of its deployments that still run.
+pub(super) async fn deploy_or_undo(
+    changes: &[DeploymentRequest],
+    flags: &DeployFlags,
+) -> anyhow::Result<()> {
+    let api = MarathonClient::connect(&flags.common.masters).await?;
+    let started = start_all(&api, changes, flags).await?;
+    let Err(failure) = await_all(&api, &started, flags, "deployed").await else {
+        return Ok(());
+    };
+    let mut running = api
+        .deployments()
+        .await
+        .with_context(|| format!("{failure:#}; cannot roll back"))?;
+    running.retain(|it| started.iter().any(|(_, own)| own.deployment_id == it.id));
+    if running.is_empty() {
+        return Err(failure);
+    }
+    // Without the advice after it, which is to roll back.
+    let cause = failure
+        .to_string()
+        .split("; ")
+        .next()
+        .unwrap_or_default()
+        .to_owned();
+    writeln!(
+        std::io::stderr(),
+        "{}; rolling back",
+        regency_telemetry::printable(&cause)
+    )?;
+    for app in running.iter().filter_map(|it| it.affected_apps.first()) {
+        let mut flags = flags.clone();
+        let undo = rollback(&api, app, None, &mut flags.force).await?;
+        deploy(&[undo], &flags, "rolled back").await?;
+    }
+    anyhow::bail!("the deployment has failed, and was rolled back")
+}
+
+async fn start_all<'a>(
+    api: &MarathonClient,
+    changes: &'a [DeploymentRequest],
+    flags: &DeployFlags,
+) -> anyhow::Result<Vec<(&'a DeploymentRequest, StartedDeployment)>> {
+    for change in changes
+        .iter()
+        .filter(|it| it.replaces_group() || changes.len() > 1)
+    {
+        let deleted = api.dry_run(change, flags.force).await?;
+        if !deleted.is_empty() {
+            let more = if deleted.len() > DELETIONS_LISTED_MAX {
+                ", …"
+            } else {
+                ""
+            };
+            let named = deleted[..deleted.len().min(DELETIONS_LISTED_MAX)].join(", ");
+            let n = deleted.len();
+            writeln!(
+                std::io::stderr(),
+                "deleting {n} app(s) that the group leaves out, with their volumes: {named}{more}"
+            )?;
+        }
+    }
+    let mut started = Vec::new();
+    for change in changes {
+        started.push((change, api.change(change, flags.force).await?));
+    }
+    Ok(started)
+}
+
+async fn await_all(
+    api: &MarathonClient,
+    started: &[(&DeploymentRequest, StartedDeployment)],
+    flags: &DeployFlags,
+    outcome: &str,
+) -> anyhow::Result<()> {
+    let deadline = tokio::time::Instant::now().checked_add(flags.timeout);
+    for (change, begun) in started {
+        if !flags.detach {
+            let left = deadline.map_or(flags.timeout, |it| {
+                it.duration_since(tokio::time::Instant::now())
+            });
+            let followed =
+                tokio::time::timeout(left, progress::wait_for_completion(api, change, begun)).await;
+            let followed = followed.ok().with_context(|| {
+                let waited = humantime::format_duration(flags.timeout);
+                format!("the deployment is still in progress after {waited}; 'regency service status APP' says why, and 'regency service rollback APP' undoes it")
+            })?;
+            if let Some(FailingVersion { task, .. }) =
+                followed.as_ref().err().and_then(|it| it.downcast_ref())
+            {
+                logs::show_end_of_stderr(&flags.common.masters, task).await?;
+            }
+            followed?;
+            if outcome == "deployed"
+                && let Some(remark) = api.remark(&begun.deployment_id).await
+            {
+                writeln!(std::io::stderr(), "{remark}")?;
+            }
+        }
+        let (id, version) = (&begun.deployment_id, &begun.version);
+        match (flags.common.json, flags.detach) {
+            (true, _) => print(serde_json::to_string(&begun)?),
+            (false, true) => print(format!("deployment {id} started, version {version}")),
+            (false, false) => print(format!("{outcome}, version {version}")),
+        }?;
+    }
+    Ok(())
+}

@@ -1,0 +1,171 @@
+//! The web page with a shell inside a task: a session of `/regency/exec` with the visitor's rights.
+//!
+//! Its script sends keys to `/regency/exec/input`, and reads frames of the [`TerminalScreen`] as lines of JSON.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use axum::Json;
+use axum::body::{Body, BodyDataStream};
+use axum::extract::{Path, State};
+use axum::http::{Method, Response, StatusCode};
+use axum::response::IntoResponse as _;
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use futures::StreamExt as _;
+use futures::stream::{self, ReadyChunks};
+use maud::{Markup, html};
+use regency_api::exec::{ExecRequest, Session, WindowSize};
+use regency_api::{routes, short_id};
+use regency_wire::recordio::Decoder;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::assets::TERMINAL;
+use super::fragments::heading;
+use super::handlers::READ_ONLY;
+use super::page::{Page, percent_encoded};
+use super::page_context::PageContext;
+use super::tasks::TaskRow;
+use super::terminal_screen::TerminalScreen;
+use super::visitor::Visitor;
+use super::{WebState, layout};
+use crate::flags::UiMode;
+
+pub(super) const ROUTE: &str = "/ui/actions/exec/{framework}/{task}";
+const SHELL: [&str; 3] = [
+    "sh",
+    "-c",
+    "command -v bash >/dev/null && exec bash --norc; exec sh",
+];
+const ROWS: u16 = 30;
+const COLUMNS_MAX: u16 = 240;
+const RECORD_BYTES_MAX: usize = 4 << 20;
+/// Output that comes within this time shares a frame, up to a number of pieces.
+const FRAME_INTERVAL: Duration = Duration::from_millis(20);
+const FRAME_PIECES_MAX: usize = 16;
+
+#[derive(Debug, Deserialize)]
+pub(super) struct ShellRequest {
+    id: String,
+    columns: u16,
+}
+
+/// The link to the page; nothing on read-only pages.
+pub(super) fn button(look: &PageContext, framework: &str, task: &str) -> Markup {
+    let path = format!(
+        "/ui/actions/exec/{}/{}",
+        percent_encoded(framework),
+        percent_encoded(task)
+    );
+    html! { @if look.actions { a.button href=(path) { "Terminal…" } } }
+}
+
+pub(super) async fn page(
+    State(pages): State<WebState>,
+    visitor: Visitor,
+    Path((framework, task)): Path<(String, String)>,
+) -> Response<Body> {
+    let look = PageContext::now(&pages.cx, &visitor).await;
+    if !look.actions {
+        return layout::error(&look, StatusCode::FORBIDDEN, READ_ONLY);
+    }
+    if TaskRow::find(look.state(), &framework, &task).is_none() {
+        return layout::error(&look, StatusCode::NOT_FOUND, layout::UNKNOWN);
+    }
+    let back = Page::Task {
+        framework: framework.clone(),
+        task: task.clone(),
+    }
+    .path();
+    // A link from another site must not start a shell, so that takes a click.
+    let buttons =
+        html! { button #shell hidden { "Start a shell" } a.button href=(back) { "Back" } };
+    let main = html! {
+        (heading("Terminal", &short_id::task(&task), &html! {}, &buttons))
+        noscript { p.note { "This page needs JavaScript. Without it, use " code { "regency exec" } "." } }
+        p #outcome .note hidden role="status" {}
+        pre #screen .card tabindex="0" data-framework=(framework) data-task=(task) {}
+        textarea #keys aria-label="Input of the terminal" autocapitalize="off" spellcheck="false" {}
+        p.dim { "The shell has the task's user and environment, and ends when you leave this page. Shift+Tab moves the focus out." }
+        script type="module" src=(TERMINAL.path()) {}
+    };
+    layout::static_page(&look, StatusCode::OK, "Terminal", &main)
+}
+
+/// Starts the shell. Closing the response kills it.
+pub(super) async fn start(
+    State(pages): State<WebState>,
+    visitor: Visitor,
+    Path((framework, task)): Path<(String, String)>,
+    Json(ShellRequest { id, columns }): Json<ShellRequest>,
+) -> Result<Response<Body>, (StatusCode, String)> {
+    if pages.cx.ui.ui != UiMode::Full {
+        return Err((StatusCode::FORBIDDEN, READ_ONLY.to_owned()));
+    }
+    let size = WindowSize {
+        rows: ROWS,
+        columns: columns.min(COLUMNS_MAX),
+    };
+    let screen =
+        TerminalScreen::new(size).map_err(|error| (StatusCode::BAD_REQUEST, error.to_string()))?;
+    let request = ExecRequest {
+        session: Session {
+            framework,
+            task,
+            id,
+        },
+        command: SHELL.map(str::to_owned).into(),
+        window: Some(size),
+        term: Some("xterm".to_owned()),
+    };
+    let response = visitor
+        .call(
+            &pages.operator,
+            (Method::POST, routes::EXEC.to_owned(), json!(request)),
+        )
+        .await;
+    let body = response.map_err(|it| (it.code, it.why))?.into_body();
+    let output = ShellOutput {
+        pieces: body.into_data_stream().ready_chunks(FRAME_PIECES_MAX),
+        decoder: Decoder::new(RECORD_BYTES_MAX),
+        screen,
+    };
+    let lines = stream::try_unfold(output, ShellOutput::next_frame).map(|frame| {
+        let frame = frame.unwrap_or_else(|error| json!({"error": error.to_string()}));
+        Ok::<_, Infallible>(format!("{frame}\n"))
+    });
+    Ok((
+        [("content-type", "application/x-ndjson")],
+        Body::from_stream(lines),
+    )
+        .into_response())
+}
+
+struct ShellOutput {
+    pieces: ReadyChunks<BodyDataStream>,
+    decoder: Decoder,
+    screen: TerminalScreen,
+}
+
+impl ShellOutput {
+    async fn next_frame(mut self) -> anyhow::Result<Option<(Value, Self)>> {
+        tokio::time::sleep(FRAME_INTERVAL).await;
+        let Some(pieces) = self.pieces.next().await else {
+            return Ok(None);
+        };
+        regency_runtime::spawn_blocking(move || {
+            for piece in pieces {
+                self.decoder.feed(&piece?);
+            }
+            while let Some(record) = self.decoder.next_record()? {
+                if let Some(data) =
+                    serde_json::from_slice::<Value>(&record)?["data"]["data"].as_str()
+                {
+                    self.screen.write(&BASE64_STANDARD.decode(data)?);
+                }
+            }
+            Ok(Some((self.screen.frame(), self)))
+        })
+        .await?
+    }
+}

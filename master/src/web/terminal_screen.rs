@@ -1,0 +1,121 @@
+//! The screen of a terminal on a web page. It is emulated here, so that a task's output reaches the browser only as text.
+
+use avt::{Color, Pen, Terminal};
+use regency_api::exec::WindowSize;
+use serde_json::{Value, json};
+
+const SCROLLBACK_ROWS: usize = 300;
+/// A few characters can write thousands of rows, and avt trims them only after each call (`Terminal::with_scrollback`).
+const FEED_CHARS: usize = 32;
+
+pub(super) struct TerminalScreen {
+    terminal: Terminal,
+    /// The beginning of a character whose end is still to come.
+    pending: Vec<u8>,
+}
+
+impl TerminalScreen {
+    pub(super) fn new(size: WindowSize) -> Result<Self, avt::InvalidSize> {
+        Ok(Self {
+            terminal: Terminal::with_scrollback(
+                size.columns.into(),
+                size.rows.into(),
+                Some(SCROLLBACK_ROWS),
+            )?,
+            pending: Vec::new(),
+        })
+    }
+
+    pub(super) fn write(&mut self, output: &[u8]) {
+        let mut bytes = [&self.pending, output].concat();
+        let n_pending = bytes
+            .utf8_chunks()
+            .last()
+            .map_or(0, |it| it.invalid().len());
+        self.pending = bytes.split_off(bytes.len() - n_pending);
+        let chars: Vec<char> = String::from_utf8_lossy(&bytes).chars().collect();
+        chars
+            .chunks(FEED_CHARS)
+            .for_each(|piece| self.terminal.feed(String::from_iter(piece)));
+    }
+
+    /// All rows, as pairs of CSS classes and text.
+    pub(super) fn frame(&self) -> Value {
+        let (screen, cursor) = (self.terminal.screen(), self.terminal.cursor());
+        let cursor_row = screen.all_rows().count() - screen.visible_rows().len() + cursor.row;
+        let mut spans: Vec<([&str; 3], String)> = Vec::new();
+        for (y, row) in screen.all_rows().enumerate() {
+            let cells = row
+                .cells()
+                .iter()
+                .enumerate()
+                .filter(|(_, it)| it.width() > 0);
+            let mut cells: Vec<_> = cells
+                .map(|(x, it)| {
+                    (
+                        classes(
+                            it.pen(),
+                            cursor.visible && (x, y) == (cursor.col, cursor_row),
+                        ),
+                        it.char(),
+                    )
+                })
+                .collect();
+            while cells.pop_if(|it| *it == ([""; 3], ' ')).is_some() {}
+            for (style, letter) in cells.into_iter().chain([([""; 3], '\n')]) {
+                match spans.last_mut().filter(|it| it.0 == style) {
+                    Some((_, text)) => text.push(letter),
+                    None => spans.push((style, letter.into())),
+                }
+            }
+        }
+        json!({"spans": spans, "applicationKeys": self.terminal.cursor_key_app_mode(), "bracketedPaste": self.terminal.bracketed_paste_mode()})
+    }
+}
+
+/// Colours are those of the pages, which are legible in both of their themes.
+fn classes(pen: &Pen, is_cursor: bool) -> [&'static str; 3] {
+    let colour = match pen.foreground() {
+        Some(Color::Indexed(n @ 0..16)) => {
+            ["", "red", "green", "yellow", "blue", "red", "blue", ""][usize::from(n % 8)]
+        }
+        _ => "",
+    };
+    [
+        colour,
+        if pen.is_bold() { "bold" } else { "" },
+        if pen.is_inverse() != is_cursor {
+            "inverse"
+        } else {
+            ""
+        },
+    ]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_screen_is_the_same_in_whatever_pieces_the_output_comes() {
+        let output = "old\x1b[2J\x1b[H\x1b]0;title\x07\x1b[31m§界\x1b[m\r\n$";
+        let expected = json!([
+            [["red", "", ""], "§界"],
+            [["", "", ""], "\n$"],
+            [["", "", "inverse"], " "],
+            [["", "", ""], "\n"]
+        ]);
+        for size in 1..=output.len() {
+            let mut screen = TerminalScreen::new(WindowSize {
+                rows: 2,
+                columns: 10,
+            })
+            .expect("a size");
+            output
+                .as_bytes()
+                .chunks(size)
+                .for_each(|it| screen.write(it));
+            assert_eq!(screen.frame()["spans"], expected, "{size}");
+        }
+    }
+}
