@@ -48,7 +48,18 @@ module.exports = (test, cluster) => test('services appear, and say why they wait
   await click(tab, 'Edit…');
   const definition = tab.getByLabel('Definition');
   await definition.fill((await definition.inputValue()).replace('"cpus": 0.1', '"cpus": 64'));
+  await tab.getByRole('button', { name: 'Preview' }).click();
+  await shows(tab, '.note', 'It would wait');
+  await audit(tab, 'service-edit');
+  assert.equal((await deployed(1)).cpus, 0.1);
+  const refused = await tab.request.post(tab.url(), { form: { definition: 'cpus: plenty' } });
+  assert.match(await refused.text(), /expected a number.*cpus: plenty<\/textarea>/);
   await confirm('Deploy');
+  await shows(tab, '#versions', 'cpus: 0.1 → 64.0');
+  await audit(tab, 'service-versions');
+  await tab.getByText('Return to it…').last().click();
+  await shows(tab, 'form', 'instances: 1 → 2');
+  await click(tab, 'Cancel');
   await click(tab, 'Roll back…');
   await shows(tab, 'code', 'cpus: 64.0 → 0.1');
   await confirm('Roll back');

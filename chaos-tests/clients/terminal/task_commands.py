@@ -100,14 +100,16 @@ def plans_and_versions(shell: Shell) -> None:
 
 
 def failing_checks(shell: Shell) -> None:
-    """a failing check is explained, and its deployment is rolled back on request"""
+    """a failing check is explained, and the masters roll a failing version back"""
     check = {**WEB["healthChecks"][0], "command": {"value": "exit 3"}, "intervalSeconds": 1}
     sick = {**WEB, "instances": 2, "healthChecks": [check]}
     shell.ok("regency service apply --detach -", json.dumps(sick))
     shell.until_prints("regency service status web", "exit status 3")
-    crashing = json.dumps({**sick, "cmd": "false", "backoffSeconds": 0})
-    shell.fails("regency service apply --force --rollback-on-failure -", "was rolled back", crashing)
+    crashing = {**sick, "cmd": "false", "backoffSeconds": 0.2, "labels": {"REGENCY_ROLLBACK_AFTER_SECONDS": "600"}}
+    shell.ok("regency service apply --force --detach -", json.dumps(crashing))
+    shell.until_prints("regency audit", "auto_roll_back")
     assert shell.ok("regency service plan -", json.dumps({**WEB, "instances": 2})) == "no changes\n"
+    shell.until_prints("regency service list", "deployed")
 
 
 def agent_in_another_network(shell: Shell) -> None:

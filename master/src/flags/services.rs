@@ -3,6 +3,7 @@
 use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use regency_resources::role;
 use regency_services::AcceptedRoles;
+use regency_services::app::Defaults;
 
 /// Flags of services.
 #[derive(Debug, Clone, clap::Args)]
@@ -34,6 +35,15 @@ pub struct ServiceFlags {
     /// Size of the /v2/events history kept for clients that reconnect or read slowly.
     #[arg(long, default_value_t = 16 * 1024 * 1024, value_name = "BYTES")]
     pub service_events_kept_bytes: usize,
+}
+
+impl ServiceFlags {
+    pub(crate) fn defaults(&self) -> Defaults<'_> {
+        Defaults {
+            role: &self.service_role,
+            network: self.default_network_name.as_deref(),
+        }
+    }
 }
 
 pub(super) fn valid_role(text: &str) -> Result<String, role::Error> {

@@ -60,7 +60,11 @@ impl Restartable for EngineDriver {
     }
 
     async fn run(&self, leader: &Arc<Leader>) -> Result<Infallible, EngineError> {
-        serve(self, leader).await
+        tokio::select! {
+            biased;
+            failed = serve(self, leader) => failed,
+            failed = super::auto_rollback::run(self, leader) => failed,
+        }
     }
 
     async fn recover(&self) {

@@ -5,6 +5,7 @@
 //! | `feed` | every master | the catalog, and the events of each applied entry |
 //! | `driver` | the leader | the rounds of the engine |
 
+mod auto_rollback;
 mod driver;
 mod feed;
 

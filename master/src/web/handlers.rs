@@ -10,8 +10,8 @@ use super::action::PageAction;
 use super::listing::TableQuery;
 use super::page::Page;
 use super::page_context::PageContext;
-use super::visitor::Visitor;
-use super::workload_action::{ActionForm, WorkloadAction};
+use super::visitor::{self, ApiFailure, Visitor};
+use super::workload_action::{ActionForm, Preview, WorkloadAction};
 use super::{WebState, layout, leader_query, sandbox};
 use crate::api::respond_on_read_pool;
 
@@ -27,7 +27,7 @@ pub(super) async fn show(
     let cx = &pages.cx;
     let mut look = PageContext::now(cx, &visitor).await;
     let Some(page) = Page::from_path(uri.path()) else {
-        return respond_on_read_pool(move || confirm(&look, uri.path())).await;
+        return respond_on_read_pool(move || confirm(&look, &uri)).await;
     };
     if let Some(question) = leader_query::query_for_page(&look, &page).filter(|it| !it.is_slow()) {
         look.why = leader_query::render_result(&pages, &visitor, &question).await;
@@ -53,12 +53,16 @@ async fn respond(
     .await
 }
 
-fn confirm(look: &PageContext, path: &str) -> Response<Body> {
+fn confirm(look: &PageContext, uri: &Uri) -> Response<Body> {
+    let path = uri.path();
     let (label, main) = match (
         WorkloadAction::from_path(path).filter(|_| look.actions),
         action(look, path),
     ) {
-        (Some(it), _) => (it.label(), it.confirmation(look)),
+        (Some(it), _) => (
+            it.label(),
+            it.confirmation(look, &ActionForm::from_link(uri), &html! {}),
+        ),
         (None, Ok(it)) => (it.label(), it.confirmation(look)),
         (None, Err((code, why))) => return layout::error(look, code, why),
     };
@@ -80,6 +84,10 @@ pub(super) async fn act(
         WorkloadAction::from_path(uri.path()).filter(|_| look.actions),
         action(&look, uri.path()),
     ) {
+        (Some(it), _) if it.has_editor() && form.is_ok() => {
+            let form = form.map(|it| it.0).unwrap_or_default();
+            return submit_definition(&pages, &visitor, &look, &it, &form).await;
+        }
         (Some(it), _) => (
             it.label(),
             it.page().path(),
@@ -111,11 +119,40 @@ pub(super) async fn act(
         };
         return layout::static_page(&look, failure.code, label, &main);
     }
+    show_changed(&pages, &page).await
+}
+
+/// After a preview or an error, the editor is shown again with its text.
+async fn submit_definition(
+    pages: &WebState,
+    visitor: &Visitor,
+    look: &PageContext,
+    action: &WorkloadAction,
+    form: &ActionForm,
+) -> Response<Body> {
+    let response = match action.request(form.clone()) {
+        Ok(request) => visitor.call(&pages.operator, request).await,
+        Err(why) => Err(ApiFailure::new(StatusCode::BAD_REQUEST, why)),
+    };
+    let preview = match response {
+        Ok(response) if action.is_preview(form) => visitor::json::<Preview>(response).await,
+        Ok(_) => return show_changed(pages, &action.page().path()).await,
+        Err(failure) => Err(failure),
+    };
+    let (code, result) = match preview {
+        Ok(preview) => (StatusCode::OK, preview.render()),
+        Err(failure) => (failure.code, html! { p.note.bad { (failure.why) } }),
+    };
+    let main = action.confirmation(look, form, &result).unwrap_or(result);
+    layout::static_page(look, code, action.label(), &main)
+}
+
+async fn show_changed(pages: &WebState, page: &str) -> Response<Body> {
     // A follower may not have applied the change yet, and without script the next page would stay without it.
     if let Err(error) = pages.cx.consensus.read_barrier().await {
         tracing::debug!(%error, "the page after an action may not show it yet");
     }
-    Redirect::to(&page).into_response()
+    Redirect::to(page).into_response()
 }
 
 fn action(look: &PageContext, path: &str) -> Result<PageAction, (StatusCode, &'static str)> {

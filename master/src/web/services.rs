@@ -2,6 +2,8 @@
 //! it waits.
 
 use maud::{Markup, html};
+use regency_api::plan::AppVersion;
+use regency_services::view;
 use regency_services::{Catalog, Definition, Deployment, Instance, PathId, Service, Status};
 use regency_types::TaskState;
 
@@ -15,7 +17,7 @@ use super::listing::TableQuery;
 use super::page::Page;
 use super::page_context::PageContext;
 use super::table::{paginated, short_table};
-use super::workload_action::WorkloadVerb;
+use super::workload_action::{WorkloadVerb, change_list};
 
 /// Deployments that are shown, the oldest first, and apps of each.
 const DEPLOYMENTS_MAX: usize = 10;
@@ -185,7 +187,7 @@ pub(super) fn detail_page(look: &PageContext, id: &str, listing: &TableQuery) ->
         h2 { "Instances" }
         (instances(service, listing))
         (failures(service))
-        section #versions { (versions(service)) }
+        section #versions { (versions(look, service)) }
     })
 }
 
@@ -249,17 +251,28 @@ fn failures(service: &Service) -> Markup {
     }
 }
 
-fn versions(service: &Service) -> Markup {
+fn versions(look: &PageContext, service: &Service) -> Markup {
+    /// With the link that returns to it, if there is one.
+    type Row<'a> = (&'a PathId, AppVersion, Option<String>);
     let columns = [
-        Column::text("Version", |it: &&Definition| it.version.to_string())
-            .rendered_by(|it| html! { a href={ "/v2/apps" (it.app.id) "/versions/" (it.version) } { (it.version) } }),
-        Column::number("Instances", |it: &&Definition| it.app.instances.into()),
-        Column::text("Author", |it: &&Definition| it.author.clone().unwrap_or_default()).optional(),
-        Column::text("Command", |it: &&Definition| command(it)).optional(),
+        Column::text("Version", |it: &Row<'_>| it.1.version.clone())
+            .rendered_by(|it| html! { a href={ "/v2/apps" (it.0) "/versions/" (it.1.version) } { (it.1.version) } }),
+        Column::text("Author", |it: &Row<'_>| it.1.author.clone().unwrap_or_default()).optional(),
+        Column::number("Serving", |it: &Row<'_>| it.1.serving as f64),
+        Column::number("Crashed", |it: &Row<'_>| it.1.crashed as f64),
+        Column::text("Changes", |_: &Row<'_>| String::new()).rendered_by(|it| change_list(it.1.fields.as_deref().unwrap_or_default())),
+        Column::text("Action", |it: &Row<'_>| it.2.clone().unwrap_or_default())
+            .rendered_by(|it| html! { @if let Some(path) = &it.2 { a href=(path) { "Return to it…" } } })
+            .optional(),
     ];
-    short_table(
-        "versions",
-        &columns,
-        &service.versions().map(|it| &**it).collect::<Vec<_>>(),
-    )
+    let all = view::plan::versions(&look.catalog, service, &look.rights).versions;
+    let rows = all.into_iter().enumerate().map(|(n, it)| {
+        let path = format!(
+            "{}?version={}",
+            WorkloadVerb::RollBack.path(service.id.as_str()),
+            it.version
+        );
+        (&service.id, it, (look.actions && n > 0).then_some(path))
+    });
+    short_table("versions", &columns, &rows.collect::<Vec<_>>())
 }

@@ -35,7 +35,7 @@ pub(super) const ROUTE: &str = "/ui/actions/exec/{framework}/{task}";
 const SHELL: [&str; 3] = [
     "sh",
     "-c",
-    "command -v bash >/dev/null && exec bash --norc; exec sh",
+    "command -v bash >/dev/null && HISTFILE= LANG=${LANG:-C.UTF-8} exec bash --norc; exec sh",
 ];
 const ROWS: u16 = 30;
 const COLUMNS_MAX: u16 = 240;

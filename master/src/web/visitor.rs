@@ -105,7 +105,7 @@ impl Visitor {
     }
 }
 
-async fn json<T: DeserializeOwned>(response: Response<Body>) -> Result<T, ApiFailure> {
+pub(super) async fn json<T: DeserializeOwned>(response: Response<Body>) -> Result<T, ApiFailure> {
     serde_json::from_slice(&body(successful(response).await?).await?).map_err(|error| {
         ApiFailure::new(
             StatusCode::BAD_GATEWAY,

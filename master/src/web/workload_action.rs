@@ -3,8 +3,9 @@
 
 use axum::http::Method;
 use maud::{Markup, html};
+use regency_api::plan::{ChangePlan, FieldChange};
 use regency_api::routes;
-use regency_services::PathId;
+use regency_services::{PathId, view};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -44,20 +45,37 @@ impl WorkloadVerb {
 
     /// The link to its confirmation; nothing on read-only pages.
     pub(super) fn button(self, look: &PageContext, id: &str) -> Markup {
-        let (word, label) = self.names();
-        html! { @if look.actions { a.button href={ (PREFIX) (word) "/" (id.trim_start_matches('/')) } { (label) "…" } } }
+        html! { @if look.actions { a.button href=(self.path(id)) { (self.names().1) "…" } } }
+    }
+
+    pub(super) fn path(self, id: &str) -> String {
+        format!("{PREFIX}{}/{}", self.names().0, id.trim_start_matches('/'))
     }
 }
 
 /// The fields of a confirmation.
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Clone, Default, Deserialize)]
 pub(super) struct ActionForm {
     instances: Option<u32>,
     version: Option<String>,
     definition: Option<String>,
+    /// Whether only the effect of the definition is to be shown.
+    #[serde(default)]
+    preview: bool,
 }
 
 impl ActionForm {
+    /// A link may choose a version, but must not suggest a definition.
+    pub(super) fn from_link(uri: &axum::http::Uri) -> Self {
+        let version = axum::extract::Query::<Self>::try_from_uri(uri)
+            .ok()
+            .and_then(|it| it.0.version);
+        Self {
+            version,
+            ..Self::default()
+        }
+    }
+
     fn definition(self) -> Result<Value, String> {
         let options = serde_saphyr::options! { strict_booleans: true };
         let text = self
@@ -111,12 +129,17 @@ impl WorkloadAction {
     /// Method, path and body of its request, or what is wrong with the form.
     pub(super) fn request(&self, form: ActionForm) -> Result<(Method, String, Value), String> {
         let app = format!("/v2/apps/{}", self.id);
+        let preview = format!("dryRun={0}&plan={0}", form.preview);
         Ok(match self.verb {
             WorkloadVerb::Remove => (Method::DELETE, app, Value::Null),
-            WorkloadVerb::Create => (Method::POST, "/v2/apps".to_owned(), form.definition()?),
+            WorkloadVerb::Create => (
+                Method::POST,
+                format!("/v2/apps?{preview}"),
+                form.definition()?,
+            ),
             WorkloadVerb::Edit => (
                 Method::PUT,
-                app + "?partialUpdate=false&force=true",
+                format!("{app}?partialUpdate=false&force=true&{preview}"),
                 form.definition()?,
             ),
             WorkloadVerb::Scale => (
@@ -138,8 +161,22 @@ impl WorkloadAction {
         })
     }
 
-    /// Renders its effect and the button that confirms it; `None` if its target is unknown.
-    pub(super) fn confirmation(&self, look: &PageContext) -> Option<Markup> {
+    /// Whether its form has a definition, which is shown again after a preview or an error.
+    pub(super) fn has_editor(&self) -> bool {
+        matches!(self.verb, WorkloadVerb::Create | WorkloadVerb::Edit)
+    }
+
+    pub(super) fn is_preview(&self, form: &ActionForm) -> bool {
+        self.has_editor() && form.preview
+    }
+
+    /// Renders its effect and the button that confirms it, below `result`; `None` if its target is unknown.
+    pub(super) fn confirmation(
+        &self,
+        look: &PageContext,
+        form: &ActionForm,
+        result: &Markup,
+    ) -> Option<Markup> {
         let app = || {
             look.catalog
                 .app(&PathId::new(&self.id).ok()?, &look.rights)
@@ -150,10 +187,12 @@ impl WorkloadAction {
                 html! { p { "This stops all " (app()?.1.app.instances) " instances, and deletes the app with its persistent volumes." } }
             }
             WorkloadVerb::Create => {
-                html! { p { label { "One app in YAML or JSON, as /v2/apps takes it" textarea name="definition" rows="16" required {} } } }
+                html! { p { label { "One app in YAML or JSON, as /v2/apps takes it" textarea name="definition" rows="16" required { (form.definition.as_deref().unwrap_or_default()) } } } }
             }
             WorkloadVerb::Edit => html! {
-                p { label { "Definition" textarea name="definition" rows="24" spellcheck="false" required { (format!("{:#}", json!(app()?.1.app))) } } }
+                p { label { "Definition" textarea name="definition" rows="24" spellcheck="false" required {
+                    @if let Some(text) = &form.definition { (text) } @else { (format!("{:#}", json!(app()?.1.app))) }
+                } } }
                 p { "This ends a deployment in progress. A change of more than the number of instances replaces them." }
             },
             WorkloadVerb::Run => {
@@ -167,9 +206,17 @@ impl WorkloadAction {
             },
             WorkloadVerb::RollBack => {
                 let (service, newest) = app()?;
+                let version = match &form.version {
+                    Some(text) => text.parse().ok()?,
+                    None => service.rollback_version()?,
+                };
+                let history = view::plan::versions(&look.catalog, service, &look.rights).versions;
+                let has_crashed = history
+                    .iter()
+                    .any(|it| it.version == version.to_string() && it.crashed > 0);
                 let earlier = look
                     .catalog
-                    .app_version(&service.id, service.rollback_version()?, &look.rights)
+                    .app_version(&service.id, version, &look.rights)
                     .ok()?;
                 let changes = regency_workload::preview::field_changes(
                     &json!(newest.app),
@@ -178,16 +225,44 @@ impl WorkloadAction {
                 html! {
                     input type="hidden" name="version" value=(earlier.version);
                     p { "This returns to the version " (earlier.version) ", and ends a deployment in progress." }
-                    @for it in changes { p { code { (paragraph(&format!("{}: {} → {}", it.path, it.before, it.after))) } } }
+                    @if has_crashed { p.note.bad { "Instances of that version have crashed. The page of the app lists other versions." } }
+                    (change_list(&changes))
                 }
             }
         };
         Some(html! {
             h1 { (self.label()) ": " (clipped(&self.id)) }
+            (result)
             form.card method="post" {
                 (effect)
-                p.buttons { button { @if self.verb == WorkloadVerb::Edit { "Deploy" } @else { (self.label()) } } a.button href=(self.page().path()) { "Cancel" } }
+                p.buttons {
+                    @if self.has_editor() { button name="preview" value="true" { "Preview" } }
+                    button { @if self.verb == WorkloadVerb::Edit { "Deploy" } @else { (self.label()) } }
+                    a.button href=(self.page().path()) { "Cancel" }
+                }
             }
         })
+    }
+}
+
+pub(super) fn change_list(changes: &[FieldChange]) -> Markup {
+    html! { @for it in changes { div { code { (paragraph(&format!("{}: {} → {}", it.path, it.before, it.after))) } } } }
+}
+
+/// The response to the request of a preview.
+#[derive(Debug, Deserialize)]
+pub(super) struct Preview {
+    plan: Vec<ChangePlan>,
+}
+
+impl Preview {
+    pub(super) fn render(&self) -> Markup {
+        html! {
+            @if self.plan.is_empty() { p.note { "This changes nothing." } }
+            @for it in &self.plan {
+                div.note { "This starts " (it.starts) " and stops " (it.stops) " instance(s)." (change_list(&it.fields)) }
+                @if let Some(why) = &it.obstacle { p.note.bad { "It would wait: " (paragraph(why)) } }
+            }
+        }
     }
 }

@@ -48,6 +48,37 @@ fn a_label_sets_the_uptime_after_which_an_instance_serves_with_or_without_checks
 }
 
 #[test]
+fn only_a_late_upgrade_is_rolled_back_and_to_the_version_that_serves() {
+    let due = |scene: &Fixture| {
+        regency_services::auto_rollback::due(&scene.catalog, scene.now, WallTime(scene.now.0))
+            .map(|it| it.1)
+            .next()
+    };
+    for commands in [&["hangs"][..], &["hangs", "hangs too"]] {
+        let mut scene = Fixture::new(&["a"]);
+        scene.put(
+            "web",
+            app(json!({"labels": {"REGENCY_ROLLBACK_AFTER_SECONDS": "60"}})),
+        );
+        scene.pass(60_000);
+        assert_eq!(due(&scene), None);
+        scene.settle();
+        let good = scene.tasks("web");
+        for cmd in commands {
+            scene.put("web", json!({"cmd": cmd}));
+        }
+        scene.pass(59_999);
+        assert_eq!(due(&scene), None);
+        scene.pass(1);
+        scene.submit(&due(&scene).unwrap(), true).unwrap();
+        scene.pass(60_000);
+        assert_eq!(due(&scene), None);
+        scene.settle();
+        assert_eq!((scene.tasks("web"), scene.is_deploying()), (good, false));
+    }
+}
+
+#[test]
 fn a_rollback_to_an_equal_definition_restarts_nothing() {
     let mut scene = Fixture::new(&["a"]);
     let versions = ["a", "b", "a"].map(|cmd| {

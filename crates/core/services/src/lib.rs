@@ -14,6 +14,7 @@
 //! This crate knows no clock, no randomness and no socket.
 
 pub mod app;
+pub mod auto_rollback;
 pub mod autoscaler;
 mod catalog;
 mod deployment;

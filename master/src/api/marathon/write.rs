@@ -7,7 +7,6 @@ use axum::http::header::LOCATION;
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use regency_runtime::spawn_blocking;
-use regency_services::app::Defaults;
 use regency_services::request::{Context, KillMode, Plan, Request, TaskSelection};
 use regency_services::{Action, Catalog, Deployment, Error, Rights as _, view};
 use regency_state::{Audited, Command, Refusal, WriteDocuments};
@@ -122,10 +121,7 @@ impl PendingWrite {
             force: parameters.flag("force", matches!(self.request, Request::DeleteApp(_)))?,
             idempotency_key: self.asked.header("idempotency-key"),
             request_id: self.asked.header(REQUEST_ID.as_str()),
-            defaults: Defaults {
-                role: &cx.services.flags.service_role,
-                network: cx.services.flags.default_network_name.as_deref(),
-            },
+            defaults: cx.services.flags.defaults(),
             entry_bytes_max: cx.consensus.proposal_bytes_max(),
             deployments_max: cx.services.flags.max_running_deployments.into(),
             now,

@@ -35,6 +35,8 @@ use crate::{PathId, RunAs};
 const SINGLE_INSTANCE_LABEL: &str = "MARATHON_SINGLE_INSTANCE_APP";
 /// The time for which an instance must have run before it serves. As a label it is valid for Marathon's clients too.
 const MIN_UPTIME_LABEL: &str = "REGENCY_MIN_UPTIME_SECONDS";
+/// The deadline of an upgrade; see [`crate::auto_rollback`].
+pub const ROLLBACK_AFTER_LABEL: &str = "REGENCY_ROLLBACK_AFTER_SECONDS";
 
 /// The definition of an app: what to run, how many instances, and where.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -177,6 +179,10 @@ impl App {
                 autoscale: self.autoscale.clone(),
                 ..other.clone()
             }
+    }
+
+    pub(crate) fn rollback_after_seconds(&self) -> Option<u16> {
+        self.labels.get(ROLLBACK_AFTER_LABEL)?.parse().ok()
     }
 
     pub(crate) fn min_uptime_seconds(&self) -> Option<u16> {

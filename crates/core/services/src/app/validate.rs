@@ -7,8 +7,8 @@ use regency_workload::constraint::Constraint;
 use regency_workload::template;
 
 use super::{
-    App, MIN_UPTIME_LABEL, ResourceLimit, SINGLE_INSTANCE_LABEL, UnreachableStrategy, autoscale,
-    check, container, port,
+    App, MIN_UPTIME_LABEL, ROLLBACK_AFTER_LABEL, ResourceLimit, SINGLE_INSTANCE_LABEL,
+    UnreachableStrategy, autoscale, check, container, port,
 };
 use crate::{Error, task_info};
 
@@ -73,14 +73,18 @@ fn numbers(app: &App, wrong: &mut Violations) {
             wrong.add(path, format!("got {value}, expected {max} or less"));
         }
     }
-    if let (Some(text), None) = (app.labels.get(MIN_UPTIME_LABEL), app.min_uptime_seconds()) {
-        wrong.add(
-            format!("/labels/{MIN_UPTIME_LABEL}"),
-            format!(
-                "got '{text}', expected a whole number from 0 to {}",
-                u16::MAX
-            ),
-        );
+    for (label, min) in [(MIN_UPTIME_LABEL, 0), (ROLLBACK_AFTER_LABEL, 1)] {
+        if let Some(text) = app.labels.get(label)
+            && !text.parse::<u16>().is_ok_and(|it| it >= min)
+        {
+            wrong.add(
+                format!("/labels/{label}"),
+                format!(
+                    "got '{text}', expected a whole number from {min} to {}",
+                    u16::MAX
+                ),
+            );
+        }
     }
     if app.cpus < 0.001 && app.mem < 0.001 {
         wrong.add("/cpus", "an instance needs some cpus or some mem");

@@ -86,6 +86,8 @@ pub(super) struct App {
     pub(super) id: String,
     pub(super) version: String,
     pub(super) instances: u32,
+    #[serde(default)]
+    pub(super) labels: BTreeMap<String, String>,
     pub(super) tasks_running: u32,
     pub(super) tasks_healthy: u32,
     #[serde(default)]

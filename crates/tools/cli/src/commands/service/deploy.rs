@@ -114,44 +114,6 @@ pub(super) async fn deploy(
     .await
 }
 
-/// As [`deploy`], but a failure undoes those of its deployments that still run.
-pub(super) async fn deploy_or_undo(
-    changes: &[DeploymentRequest],
-    flags: &DeployFlags,
-) -> anyhow::Result<()> {
-    let api = MarathonClient::connect(&flags.common.masters).await?;
-    let started = start_all(&api, changes, flags).await?;
-    let Err(failure) = await_all(&api, &started, flags, "deployed").await else {
-        return Ok(());
-    };
-    let mut running = api
-        .deployments()
-        .await
-        .with_context(|| format!("{failure:#}; cannot roll back"))?;
-    running.retain(|it| started.iter().any(|(_, own)| own.deployment_id == it.id));
-    if running.is_empty() {
-        return Err(failure);
-    }
-    // Without the advice after it, which is to roll back.
-    let cause = failure
-        .to_string()
-        .split("; ")
-        .next()
-        .unwrap_or_default()
-        .to_owned();
-    writeln!(
-        std::io::stderr(),
-        "{}; rolling back",
-        regency_telemetry::printable(&cause)
-    )?;
-    for app in running.iter().filter_map(|it| it.affected_apps.first()) {
-        let mut flags = flags.clone();
-        let undo = rollback(&api, app, None, &mut flags.force).await?;
-        deploy(&[undo], &flags, "rolled back").await?;
-    }
-    anyhow::bail!("the deployment has failed, and was rolled back")
-}
-
 async fn start_all<'a>(
     api: &MarathonClient,
     changes: &'a [DeploymentRequest],

@@ -17,7 +17,7 @@ use http::Method;
 use serde_json::{Value, json};
 
 use self::api::{DeploymentRequest, MarathonClient, app_path};
-use self::deploy::{DeployFlags, deploy, deploy_or_undo, rollback};
+use self::deploy::{DeployFlags, deploy, rollback};
 use super::execute::{block_on, print};
 use super::tasks::logs;
 use super::{ClusterFlags, QueryFlags, plan, request};
@@ -30,9 +30,6 @@ pub(crate) enum ServiceCommand {
     Apply {
         #[command(flatten)]
         file: file::ServiceFileFlags,
-        /// Undo the deployment if its new version keeps failing, or at --timeout. An app that it has created is removed.
-        #[arg(long, conflicts_with = "detach")]
-        rollback_on_failure: bool,
         #[command(flatten)]
         flags: DeployFlags,
     },
@@ -192,12 +189,7 @@ pub(crate) fn run(command: ServiceCommand) -> anyhow::Result<ExitCode> {
                     versions.join("\n")
                 });
             }
-            ServiceCommand::Apply {
-                file,
-                rollback_on_failure: true,
-                flags,
-            } => return deploy_or_undo(&file::read(&file)?, &flags).await,
-            ServiceCommand::Apply { file, flags, .. } => {
+            ServiceCommand::Apply { file, flags } => {
                 return deploy(&file::read(&file)?, &flags, "deployed").await;
             }
             ServiceCommand::Scale {

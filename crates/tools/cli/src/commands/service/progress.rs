@@ -136,6 +136,15 @@ fn check_not_failing(app: &App, begun: &StartedDeployment) -> anyhow::Result<()>
         Some(last) if app.is_failing() && condition.up_to_date == 0 => {
             let next = match condition.serving {
                 0 => "correct it and apply it with --force, or remove it".to_owned(),
+                _ if app
+                    .labels
+                    .contains_key(regency_services::app::ROLLBACK_AFTER_LABEL) =>
+                {
+                    format!(
+                        "the masters roll it back; see 'regency service status {}'",
+                        app.id
+                    )
+                }
                 n => format!(
                     "{n} old instance(s) still serve; correct it and apply it with --force, or undo it with 'regency service rollback {}'",
                     app.id
