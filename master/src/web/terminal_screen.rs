@@ -99,7 +99,9 @@ mod tests {
     #[test]
     fn the_screen_is_the_same_in_whatever_pieces_the_output_comes() {
         let output = "old\x1b[2J\x1b[H\x1b]0;title\x07\x1b[31m§界\x1b[m\r\n$";
+        // A cleared screen moves into the scrollback.
         let expected = json!([
+            [["", "", ""], "old\n"],
             [["red", "", ""], "§界"],
             [["", "", ""], "\n$"],
             [["", "", "inverse"], " "],
