@@ -11,7 +11,7 @@ use super::listing::TableQuery;
 use super::page::Page;
 use super::page_context::PageContext;
 use super::visitor::{self, ApiFailure, Visitor};
-use super::workload_action::{ActionForm, Preview, WorkloadAction};
+use super::workload_action::{ActionForm, DeploymentPreview, WorkloadAction};
 use super::{WebState, layout, leader_query, sandbox};
 use crate::api::respond_on_read_pool;
 
@@ -135,7 +135,9 @@ async fn submit_definition(
         Err(why) => Err(ApiFailure::new(StatusCode::BAD_REQUEST, why)),
     };
     let preview = match response {
-        Ok(response) if action.is_preview(form) => visitor::json::<Preview>(response).await,
+        Ok(response) if action.is_preview(form) => {
+            visitor::json::<DeploymentPreview>(response).await
+        }
         Ok(_) => return show_changed(pages, &action.page().path()).await,
         Err(failure) => Err(failure),
     };

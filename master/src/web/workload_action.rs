@@ -251,11 +251,11 @@ pub(super) fn change_list(changes: &[FieldChange]) -> Markup {
 
 /// The response to the request of a preview.
 #[derive(Debug, Deserialize)]
-pub(super) struct Preview {
+pub(super) struct DeploymentPreview {
     plan: Vec<ChangePlan>,
 }
 
-impl Preview {
+impl DeploymentPreview {
     pub(super) fn render(&self) -> Markup {
         html! {
             @if self.plan.is_empty() { p.note { "This changes nothing." } }

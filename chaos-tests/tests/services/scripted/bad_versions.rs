@@ -79,6 +79,29 @@ fn only_a_late_upgrade_is_rolled_back_and_to_the_version_that_serves() {
 }
 
 #[test]
+fn no_automatic_rollback_deletes_an_app_with_persistent_volumes() {
+    let volume = json!({"containerPath": "data", "mode": "RW", "persistent": {"size": 1}});
+    for (volumes, n_due) in [(json!([]), 1), (json!([volume]), 0)] {
+        let mut scene = Fixture::new(&["a"]);
+        scene.put("web", app(json!({})));
+        scene.settle();
+        let web = json!({"id": "web", "labels": {"REGENCY_ROLLBACK_AFTER_SECONDS": "60"}});
+        let db = app(
+            json!({"id": "db", "role": "db", "container": {"type": "MESOS", "volumes": volumes}}),
+        );
+        scene
+            .submit(
+                &Request::UpdateApps(json!([web, db]), UpdateMode::Merge),
+                false,
+            )
+            .unwrap();
+        let late = scene.now + DurationMs(60_000);
+        let due = regency_services::auto_rollback::due(&scene.catalog, late, WallTime(late.0));
+        assert_eq!(due.count(), n_due);
+    }
+}
+
+#[test]
 fn a_rollback_to_an_equal_definition_restarts_nothing() {
     let mut scene = Fixture::new(&["a"]);
     let versions = ["a", "b", "a"].map(|cmd| {

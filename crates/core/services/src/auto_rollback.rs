@@ -35,6 +35,14 @@ fn rollback(
             service.status(wall) == Status::Failing && service.counts().up_to_date == 0;
         (is_late || is_failing).then_some((service, service.version(change.before?)?))
     })?;
+    // Undoing the creation of an app destroys its volumes, which only a person may decide.
+    let created = deployment.changes.iter().filter(|it| it.before.is_none());
+    if created
+        .filter_map(|it| catalog.definition(&it.app))
+        .any(|it| it.app.is_resident())
+    {
+        return None;
+    }
     // The version before may be a broken one that this deployment was meant to correct.
     let mut earlier = service.versions().filter(|it| it.version <= before.version);
     let serving = earlier.find(|it| {

@@ -141,7 +141,7 @@ fn check_not_failing(app: &App, begun: &StartedDeployment) -> anyhow::Result<()>
                     .contains_key(regency_services::app::ROLLBACK_AFTER_LABEL) =>
                 {
                     format!(
-                        "the masters roll it back; see 'regency service status {}'",
+                        "its label asks the masters for a rollback; see 'regency service status {}'",
                         app.id
                     )
                 }
