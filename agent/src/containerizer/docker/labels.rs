@@ -7,6 +7,8 @@ use crate::containerizer::launcher::LaunchContext;
 pub(super) const EPOCH: &str = "regency.agent-epoch";
 /// The agent's HTTP address.
 pub(super) const ADDRESS: &str = "regency.agent-address";
+/// The network namespace of an agent with a loopback address.
+pub(super) const NETWORK: &str = "regency.agent-network";
 /// The agent's work directory.
 const WORK_DIR: &str = "regency.agent-work-dir";
 /// The work directory as identified by [`crate::os::mountinfo::location`]; releases before 0.3.0 do not set this label.
@@ -21,9 +23,20 @@ pub(crate) fn labels(context: &LaunchContext, name: String) -> Vec<(&'static str
         WORK_DIR,
         context.paths.root().to_string_lossy().into_owned(),
     ));
+    labels.extend(loopback_network(context).map(|it| (NETWORK, it)));
     labels.push((EPOCH, context.epoch.to_string()));
     labels.push((CONTAINER, name));
     labels
+}
+
+/// The value of [`NETWORK`]. Each network namespace has its own loopback addresses (`network_namespaces(7)`).
+pub(super) fn loopback_network(context: &LaunchContext) -> Option<String> {
+    let namespace = std::fs::read_link("/proc/self/ns/net").ok()?;
+    context
+        .address
+        .ip()
+        .is_loopback()
+        .then(|| namespace.display().to_string())
 }
 
 /// The labels that an earlier agent with the same address or work directory shares with this one.

@@ -7,7 +7,7 @@ use regency_agent_core::{DurableState, ExecutorPhase, TaskPhase};
 use tokio::sync::{mpsc, oneshot};
 
 use super::Docker;
-use super::labels::{CONTAINER, EPOCH, location_labels};
+use super::labels::{ADDRESS, CONTAINER, EPOCH, NETWORK, location_labels, loopback_network};
 use crate::containerizer::launcher::LaunchContext;
 use crate::metrics;
 use crate::shim::docker::client::CallError;
@@ -48,13 +48,18 @@ pub(super) async fn remove_predecessors(
     let (client, own) = (&docker.client, context.epoch.to_string());
     let ours = list(client, EPOCH, &own).await?;
     for (label, value) in location_labels(context) {
+        let network = loopback_network(context).filter(|_| label == ADDRESS);
         let others = list(client, label, &value).await?;
         let others: Vec<&String> = others
             .difference(&ours)
             .filter(|_| docker.removes_orphans)
             .collect();
         for container in inspect_all(client, &others).await? {
-            let is_other = container.labels.get(EPOCH) != Some(&own);
+            let is_elsewhere = network
+                .as_ref()
+                .zip(container.labels.get(NETWORK))
+                .is_some_and(|(own, its)| own != its);
+            let is_other = container.labels.get(EPOCH) != Some(&own) && !is_elsewhere;
             if is_other && let Err(error) = remove(client, &container.id).await {
                 if container.phase == inspect::Phase::Running {
                     return Err(error);

@@ -4,6 +4,7 @@
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use regency_chaos_tests::cluster::Member;
+use regency_chaos_tests::docker::IMAGE;
 use regency_chaos_tests::scheduler::Scheduler;
 use regency_client::v1::{ContainerInfo, Offer, TaskInfo, TaskState};
 use serde_json::json;
@@ -55,6 +56,44 @@ async fn containers_that_end_with_their_daemon_have_failed() {
         .world
         .assert_ended_once(&["ends"], TaskState::TaskFailed);
     assert_eq!(docker.n_running(), 0);
+}
+
+#[tokio::test]
+#[ignore = "needs root and a Docker engine"]
+async fn an_agent_removes_containers_of_its_loopback_address_only_in_its_own_network() {
+    let mut docker = DockerFixture::start().await;
+    docker.run(&["own"]).await;
+    let label = |name: &str| {
+        let format = format!(r#"{name}={{{{.Label "{name}"}}}}"#);
+        docker
+            .engine
+            .stdout_of(&["ps", "--format", &format])
+            .trim()
+            .to_owned()
+    };
+    let (address, network) = (
+        label("regency.agent-address"),
+        label("regency.agent-network"),
+    );
+    for (name, network) in [
+        ("predecessor", &*network),
+        ("neighbour", "regency.agent-network=net:[1]"),
+    ] {
+        docker.engine.stdout_of(&[
+            "create", "--name", name, "--label", &address, "--label", network, IMAGE, "true",
+        ]);
+    }
+    docker.world.cluster.kill(Member::Agent(1)).await;
+    docker.world.cluster.restart(Member::Agent(1));
+    // An agent attaches only after the removal.
+    docker.finishes("own").await;
+    let names = docker
+        .engine
+        .stdout_of(&["ps", "--all", "--format", "{{.Names}}"]);
+    assert!(
+        names.contains("neighbour") && !names.contains("predecessor"),
+        "{names}"
+    );
 }
 
 /// The agent dies before, while and after containers are created.
