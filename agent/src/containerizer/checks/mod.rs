@@ -107,9 +107,7 @@ impl Checks {
             return;
         }
         let task = TaskInfo::decode(launch.task_info.clone());
-        let explains_failures = task
-            .as_ref()
-            .is_ok_and(|it| CheckOptions::from_task(it).is_ok_and(|it| it.explain_failures));
+
         let plans = match task.map(|task| CheckPlans::for_task(&task)) {
             Ok(Ok(plans)) => plans,
             // A launch whose checks cannot be read is never started.
@@ -132,7 +130,7 @@ impl Checks {
             launch,
             framework_info,
             health: Arc::new(CombinedHealth::new(health.len())),
-            explains_failures,
+            explains_failures: plans.explains_failures,
         };
         let mut set = JoinSet::new();
         for (plan, kind) in health.into_iter().chain(check) {

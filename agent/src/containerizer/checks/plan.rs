@@ -52,6 +52,8 @@ pub(crate) struct CheckPlans {
     pub(crate) more_health: Vec<CheckPlan>,
     /// With its status before the first result.
     pub(crate) check: Option<(CheckPlan, CheckStatus)>,
+    /// See [`CheckOptions`].
+    pub(crate) explains_failures: bool,
 }
 
 impl CheckPlans {
@@ -82,6 +84,7 @@ impl CheckPlans {
                 .as_deref()
                 .map(|it| check(it, &options))
                 .transpose()?,
+            explains_failures: options.explain_failures,
         })
     }
 }
