@@ -54,6 +54,12 @@ module.exports = (test, cluster) => test('services appear, and say why they wait
   assert.equal((await deployed(1)).cpus, 0.1);
   const refused = await tab.request.post(tab.url(), { form: { definition: 'cpus: plenty' } });
   assert.match(await refused.text(), /expected a number.*cpus: plenty<\/textarea>/);
+  for (const [form, message] of [
+    [{ definition: 'id: other' }, /this page edits \/site\/web/],
+    [{ definition: 'cmd: stale', version: scaled.version }, /while you edited it/],
+  ]) {
+    assert.match(await (await tab.request.post(tab.url(), { form })).text(), message);
+  }
   await confirm('Deploy');
   await shows(tab, '#versions', 'cpus: 0.1 → 64.0');
   await audit(tab, 'service-versions');

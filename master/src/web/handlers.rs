@@ -130,7 +130,10 @@ async fn submit_definition(
     action: &WorkloadAction,
     form: &ActionForm,
 ) -> Response<Body> {
-    let response = match action.request(form.clone()) {
+    let response = match action
+        .check_edit(look, form)
+        .and_then(|()| action.request(form.clone()))
+    {
         Ok(request) => visitor.call(&pages.operator, request).await,
         Err(why) => Err(ApiFailure::new(StatusCode::BAD_REQUEST, why)),
     };

@@ -5,7 +5,7 @@ use axum::http::Method;
 use maud::{Markup, html};
 use regency_api::plan::{ChangePlan, FieldChange};
 use regency_api::routes;
-use regency_services::{PathId, view};
+use regency_services::{Definition, PathId, Version, view};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -57,6 +57,7 @@ impl WorkloadVerb {
 #[derive(Debug, Clone, Default, Deserialize)]
 pub(super) struct ActionForm {
     instances: Option<u32>,
+    /// The target of a rollback, or the [`edited_version`].
     version: Option<String>,
     definition: Option<String>,
     /// Whether only the effect of the definition is to be shown.
@@ -161,6 +162,33 @@ impl WorkloadAction {
         })
     }
 
+    /// Refuses an edit that renames the app, or that began before its last change.
+    pub(super) fn check_edit(&self, look: &PageContext, form: &ActionForm) -> Result<(), String> {
+        if self.verb != WorkloadVerb::Edit {
+            return Ok(());
+        }
+        if let Some(id) = form.clone().definition()?["id"]
+            .as_str()
+            .filter(|it| it.trim_matches('/') != self.id)
+        {
+            return Err(format!(
+                "The id is '{id:.100}', but this page edits /{}. Create another app instead.",
+                self.id
+            ));
+        }
+        let app = PathId::new(&self.id)
+            .ok()
+            .and_then(|id| look.catalog.app(&id, &look.rights).ok());
+        let (_, newest) = app.ok_or("The app has been removed.")?;
+        match &form.version {
+            Some(seen) if *seen != edited_version(newest).to_string() => Err(format!(
+                "The app was changed at {} while you edited it. Preview shows what Deploy would overwrite.",
+                newest.version
+            )),
+            _ => Ok(()),
+        }
+    }
+
     /// Whether its form has a definition, which is shown again after a preview or an error.
     pub(super) fn has_editor(&self) -> bool {
         matches!(self.verb, WorkloadVerb::Create | WorkloadVerb::Edit)
@@ -190,6 +218,7 @@ impl WorkloadAction {
                 html! { p { label { "One app in YAML or JSON, as /v2/apps takes it" textarea name="definition" rows="16" required { (form.definition.as_deref().unwrap_or_default()) } } } }
             }
             WorkloadVerb::Edit => html! {
+                @if let Some((_, newest)) = app() { input type="hidden" name="version" value=(edited_version(newest)); }
                 p { label { "Definition" textarea name="definition" rows="24" spellcheck="false" required {
                     @if let Some(text) = &form.definition { (text) } @else { (format!("{:#}", json!(app()?.1.app))) }
                 } } }
@@ -242,6 +271,15 @@ impl WorkloadAction {
                 }
             }
         })
+    }
+}
+
+/// The version that an edit is based on. An edit keeps the autoscaler's count, so that is no conflict.
+fn edited_version(definition: &Definition) -> Version {
+    if definition.app.autoscale.is_some() {
+        definition.config
+    } else {
+        definition.version
     }
 }
 
