@@ -5,6 +5,9 @@ from __future__ import annotations
 import json
 import os
 import re
+import ssl
+from urllib.error import HTTPError
+from urllib.request import Request, urlopen
 
 from operator_shell import Shell, until
 
@@ -68,6 +71,28 @@ def exec_is_refused(shell: Shell) -> None:
     shell.ok("regency exec web test ! -e entered")
 
 
+def web_terminal_is_refused(shell: Shell) -> None:
+    """the pages start no shell for that principal, for a stranger, or for another site"""
+    task = shell.json("regency service status web")["app"]["tasks"][0]["id"]
+    url = f"https://{shell.cluster.followers()[0]['http']}/ui/actions/exec/regency-services-1/{task}"
+    context = ssl.create_default_context(cafile=shell.cluster.tls_file("ca.pem"))
+
+    def status(token_file: str | None, site: str) -> int:
+        headers = {"Content-Type": "application/json", "Sec-Fetch-Site": site}
+        if token_file:
+            headers["Authorization"] = "Bearer " + shell.ok(f"cat {token_file}").strip()
+        try:
+            with urlopen(Request(url, b'{"id": "page", "columns": 80}', headers), context=context) as response:
+                return response.status
+        except HTTPError as error:
+            return error.code
+
+    assert status("demo.token", "same-origin") == 403
+    assert status(None, "same-origin") == 401
+    assert status("$REGENCY_TOKEN_FILE", "cross-site") == 403
+    assert status("$REGENCY_TOKEN_FILE", "same-origin") == 200
+
+
 def run_with_input_and_ports(shell: Shell) -> None:
     """run passes its input on, and publishes ports"""
     shell.ok("regency run --cpus 0.1 -i -- cat <bytes | cmp - bytes")
@@ -110,6 +135,21 @@ def failing_checks(shell: Shell) -> None:
     shell.until_prints("regency audit", "auto_roll_back")
     assert shell.ok("regency service plan -", json.dumps({**WEB, "instances": 2})) == "no changes\n"
     shell.until_prints("regency service list", "deployed")
+    for command in ("service status web", "service versions web --diff", "events -n 1000 web"):
+        assert "rolled back automatically, because /web kept failing" in shell.ok(f"regency {command}"), command
+
+
+def rollback_after_failover(shell: Shell) -> None:
+    """a new leader rolls back an upgrade that began under its predecessor"""
+    before = shell.json("regency service status web")["app"]["condition"]["servingTasks"]
+    unplaceable = {**WEB, "instances": 2, "cpus": 64, "labels": {"REGENCY_ROLLBACK_AFTER_SECONDS": "3"}}
+    leader = shell.cluster.leader()
+    shell.ok("regency service apply --detach -", json.dumps(unplaceable))
+    shell.cluster.kill(leader)
+    shell.until_prints("regency service status web", "was not deployed within 3 s")
+    shell.cluster.restart(leader)
+    shell.until_prints("regency service list", "deployed")
+    assert shell.json("regency service status web")["app"]["condition"]["servingTasks"] == before
 
 
 def agent_in_another_network(shell: Shell) -> None:
@@ -161,9 +201,11 @@ SCENARIOS = [
     exec_in_pipes,
     exec_in_a_terminal,
     exec_is_refused,
+    web_terminal_is_refused,
     run_with_input_and_ports,
     plans_and_versions,
     failing_checks,
+    rollback_after_failover,
     agent_in_another_network,
     use_and_events,
 ]

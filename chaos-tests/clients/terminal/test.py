@@ -14,7 +14,8 @@ from cluster import Cluster
 from operator_shell import Shell
 
 FEATURE_LEVEL = 12
-FLAGS = ["--tls", "--timing=wan", "--agents=1", "--master-flag=--agent-certificate-validity=30s"]
+MASTER_FLAGS = ["--agent-certificate-validity=30s", "--ui=full"]
+FLAGS = ["--tls", "--timing=wan", "--agents=1", *(f"--master-flag={it}" for it in MASTER_FLAGS)]
 
 with tempfile.TemporaryDirectory() as directory, Cluster(sys.argv[1], *FLAGS) as cluster:
     cluster.await_level(FEATURE_LEVEL)

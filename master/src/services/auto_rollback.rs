@@ -27,12 +27,13 @@ pub(super) async fn run(cx: &EngineDriver, leader: &Leader) -> Result<Infallible
             continue;
         };
         let (catalog, wall) = (cx.services.catalog(&cx.consensus), leader.clock.wall());
-        let Some((failed, request)) =
-            auto_rollback::due(&catalog, now, wall).find(|it| !refused.contains(&it.0.id))
+        let Some(rollback) =
+            auto_rollback::due(&catalog, now, wall).find(|it| !refused.contains(&it.failed.id))
         else {
             continue;
         };
-        let plan = request.plan(
+        let failed = rollback.failed;
+        let plan = rollback.plan(
             &catalog,
             Context {
                 rights: &WorkloadRights(cx.access.caller(failed.author.as_deref())),

@@ -165,6 +165,7 @@ pub(super) fn detail_page(look: &PageContext, id: &str, listing: &TableQuery) ->
         (heading("Service", service.id.as_str(), &badge(status.name()), &buttons))
         @if let Some(why) = &look.why { div #why { (why) } }
         @if let Some(why) = service.obstacle() { p #obstacle .note.warn { (why) } }
+        @if let Some(why) = &definition.rollback_reason { p #rollback .note.warn { "The last upgrade was " (paragraph(why)) } }
         @if let Some(failed) = &service.last_failure {
             p #failure .note.bad[status != Status::Running] {
                 "Last failure" @if let Some(when) = failed.reached(failed.state()) { ", " (time_element(when)) } ": "
@@ -260,7 +261,10 @@ fn versions(look: &PageContext, service: &Service) -> Markup {
         Column::text("Author", |it: &Row<'_>| it.1.author.clone().unwrap_or_default()).optional(),
         Column::number("Serving", |it: &Row<'_>| it.1.serving as f64),
         Column::number("Crashed", |it: &Row<'_>| it.1.crashed as f64),
-        Column::text("Changes", |_: &Row<'_>| String::new()).rendered_by(|it| change_list(it.1.fields.as_deref().unwrap_or_default())),
+        Column::text("Changes", |_: &Row<'_>| String::new()).rendered_by(|it| html! {
+            @if let Some(why) = &it.1.rollback_reason { div { (paragraph(why)) } }
+            (change_list(it.1.fields.as_deref().unwrap_or_default()))
+        }),
         Column::text("Action", |it: &Row<'_>| it.2.clone().unwrap_or_default())
             .rendered_by(|it| html! { @if let Some(path) = &it.2 { a href=(path) { "Return to it…" } } })
             .optional(),

@@ -51,7 +51,13 @@ fn a_label_sets_the_uptime_after_which_an_instance_serves_with_or_without_checks
 fn only_a_late_upgrade_is_rolled_back_and_to_the_version_that_serves() {
     let due = |scene: &Fixture| {
         regency_services::auto_rollback::due(&scene.catalog, scene.now, WallTime(scene.now.0))
-            .map(|it| it.1)
+            .inspect(|it| {
+                assert!(
+                    it.reason.contains("/web was not deployed within 60 s"),
+                    "{it:?}"
+                )
+            })
+            .map(|it| it.request)
             .next()
     };
     for commands in [&["hangs"][..], &["hangs", "hangs too"]] {

@@ -3,37 +3,73 @@
 use regency_types::{ClusterTime, DurationMs, WallTime};
 use serde_json::json;
 
-use crate::request::{Request, UpdateMode};
-use crate::{Catalog, Deployment, Status};
+use crate::request::{Context, Plan, Request, UpdateMode};
+use crate::{Catalog, Deployment, Error, Status};
 
-/// The deployments that have failed, each with the request that undoes it. That needs `force`.
+/// Of the cause in a reason, which must fit into the room for the end of a deployment.
+const CAUSE_CHARS_MAX: usize = 120;
+
+/// The rollback of a failed deployment.
+#[derive(Debug)]
+pub struct Rollback<'a> {
+    /// The deployment that has failed.
+    pub failed: &'a Deployment,
+    /// The request that undoes it, with `force`.
+    pub request: Request,
+    /// The text that is stored with the restored versions, and as the result of the deployment.
+    pub reason: String,
+}
+
+impl Rollback<'_> {
+    /// Decides its request.
+    ///
+    /// # Errors
+    /// Why it is refused.
+    pub fn plan(&self, catalog: &Catalog, cx: Context<'_>) -> Result<Plan, Error> {
+        self.request
+            .plan_with_reason(catalog, cx, Some(&self.reason))
+    }
+}
+
+/// The rollbacks that are due.
 pub fn due(
     catalog: &Catalog,
     now: ClusterTime,
     wall: WallTime,
-) -> impl Iterator<Item = (&Deployment, Request)> {
+) -> impl Iterator<Item = Rollback<'_>> {
     catalog
         .running()
-        .filter_map(move |it| Some((it, rollback(catalog, it, now, wall)?)))
+        .filter_map(move |it| rollback(catalog, it, now, wall))
 }
 
-fn rollback(
+fn rollback<'a>(
     catalog: &Catalog,
-    deployment: &Deployment,
+    deployment: &'a Deployment,
     now: ClusterTime,
     wall: WallTime,
-) -> Option<Request> {
-    let (service, before) = deployment.changes.iter().find_map(|change| {
+) -> Option<Rollback<'a>> {
+    let (service, before, cause) = deployment.changes.iter().find_map(|change| {
         let service = catalog.services.get(&change.app)?;
         // A rollback has an earlier configuration, and so is never rolled back itself.
         let newest = service
             .definition()
             .filter(|it| it.config == deployment.version)?;
-        let deadline = DurationMs::from_secs(newest.app.rollback_after_seconds()?.into());
+        let seconds = newest.app.rollback_after_seconds()?;
+        let deadline = DurationMs::from_secs(seconds.into());
         let is_late = now.since(deployment.began) >= deadline && !change.is_done(catalog);
         let is_failing =
             service.status(wall) == Status::Failing && service.counts().up_to_date == 0;
-        (is_late || is_failing).then_some((service, service.version(change.before?)?))
+        let last_failure = || Some(service.failures()?.attempts.front()?.cause_of_end());
+        let (mut cause, detail) = match (is_failing, is_late) {
+            (true, _) => ("kept failing".to_owned(), last_failure()),
+            (_, true) => (
+                format!("was not deployed within {seconds} s"),
+                service.obstacle().or_else(last_failure),
+            ),
+            _ => return None,
+        };
+        cause.extend(detail.map(|it| format!(": {it:.CAUSE_CHARS_MAX$}")));
+        Some((service, service.version(change.before?)?, cause))
     })?;
     // Undoing the creation of an app destroys its volumes, which only a person may decide.
     let created = deployment.changes.iter().filter(|it| it.before.is_none());
@@ -50,8 +86,15 @@ fn rollback(
             .instances()
             .any(|one| one.is_serving() && one.marks.config == it.config)
     });
-    Some(
-        match serving.filter(|it| it.config != before.config && deployment.changes.len() == 1) {
+    Some(Rollback {
+        failed: deployment,
+        reason: format!(
+            "rolled back automatically, because {:.100} {cause}",
+            service.id.as_str()
+        ),
+        request: match serving
+            .filter(|it| it.config != before.config && deployment.changes.len() == 1)
+        {
             Some(it) => Request::UpdateApp(
                 service.id.clone(),
                 json!({"version": it.version}),
@@ -59,5 +102,5 @@ fn rollback(
             ),
             None => Request::RollBack(deployment.id.clone()),
         },
-    )
+    })
 }

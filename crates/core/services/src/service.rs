@@ -27,6 +27,9 @@ pub struct Definition {
     pub config: Version,
     /// The version that created the app.
     pub created: Version,
+    /// Set if an automatic rollback wrote it. Earlier releases ignore the field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rollback_reason: Option<String>,
     /// The principal that wrote it.
     #[serde(skip)]
     pub author: Option<String>,

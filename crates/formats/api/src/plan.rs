@@ -50,6 +50,8 @@ pub struct AppVersion {
     pub version: String,
     /// The principal that wrote it.
     pub author: Option<String>,
+    /// Set if an automatic rollback wrote it.
+    pub rollback_reason: Option<String>,
     /// The instances of its configuration that serve now.
     pub serving: usize,
     /// Those that have crashed, among the ended tasks that the masters keep.

@@ -24,6 +24,8 @@ pub(super) struct Draft<'a> {
     pub(super) enforced: BTreeMap<PathId, bool>,
     /// Deployments that are given up, and why.
     pub(super) ended: BTreeMap<&'a str, (&'a Deployment, String)>,
+    /// Set if the request is an automatic rollback.
+    pub(super) rollback_reason: Option<&'a str>,
     /// Whether the caller was allowed anything.
     pub(super) is_authorized: Cell<bool>,
     /// The service ports in use, computed on first need.
@@ -52,6 +54,7 @@ impl<'a> Draft<'a> {
             groups: BTreeMap::new(),
             enforced: BTreeMap::new(),
             ended: BTreeMap::new(),
+            rollback_reason: None,
             is_authorized: Cell::new(false),
             service_ports: None,
         }
@@ -136,6 +139,7 @@ impl<'a> Draft<'a> {
                 version,
                 config,
                 created,
+                rollback_reason: self.rollback_reason.map(str::to_owned),
                 ..Definition::default()
             }),
         );
@@ -240,6 +244,7 @@ impl<'a> Draft<'a> {
         deployment
             .run_as(self.catalog)
             .try_for_each(|app| self.authorize(Some(&app)))?;
+        let why = self.rollback_reason.map_or(why, str::to_owned);
         self.ended.insert(&deployment.id, (deployment, why));
         self.check_count()
     }

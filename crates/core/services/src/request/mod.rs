@@ -114,9 +114,19 @@ impl Request {
     /// # Errors
     /// Why it is refused.
     pub fn plan(&self, catalog: &Catalog, cx: Context<'_>) -> Result<Plan, Error> {
+        self.plan_with_reason(catalog, cx, None)
+    }
+
+    pub(crate) fn plan_with_reason(
+        &self,
+        catalog: &Catalog,
+        cx: Context<'_>,
+        rollback_reason: Option<&str>,
+    ) -> Result<Plan, Error> {
         let identity = serde_json::json!([self, cx.rights.principal(), cx.idempotency_key]);
         let digest = xxhash_rust::xxh3::xxh3_128(identity.to_string().as_bytes());
         let mut draft = Draft::new(catalog, cx, digest);
+        draft.rollback_reason = rollback_reason;
         let mut earlier = catalog
             .deployments
             .values()

@@ -78,6 +78,7 @@ pub(crate) struct AppCondition<'a> {
     pub(super) failures: Vec<TaskFailure<'a>>,
     pub(super) obstacle: Option<String>,
     pub(super) rollback_version: Option<Version>,
+    pub(super) rollback_reason: Option<String>,
     pub(super) unsupported: Option<&'a str>,
 }
 

@@ -27,6 +27,7 @@ pub(super) fn condition<'a>(
         failures: attempts.map(|it| task::failure(it)).collect(),
         obstacle: service.obstacle(),
         rollback_version: service.rollback_version(),
+        rollback_reason: newest.rollback_reason.clone(),
         unsupported: newest.app.unsupported(),
     }
 }

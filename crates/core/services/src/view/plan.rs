@@ -32,6 +32,7 @@ pub fn versions(catalog: &Catalog, service: &Service, rights: &dyn Rights) -> Ve
     let versions = all.iter().enumerate().map(|(n, it)| AppVersion {
         version: it.version.to_string(),
         author: it.author.clone(),
+        rollback_reason: it.rollback_reason.clone(),
         serving: service
             .instances()
             .filter(|one| one.is_serving() && position(one) == Some(n))

@@ -65,6 +65,11 @@ fn fields(changes: &[FieldChange]) -> String {
 
 pub(super) fn history(list: &VersionList) -> String {
     let versions = list.versions.iter().enumerate().map(|(n, it)| {
+        let rollback = it
+            .rollback_reason
+            .as_deref()
+            .map(|it| format!("\n  {}", printable(it)))
+            .unwrap_or_default();
         let remarks = [
             (n == 0, ", current"),
             (it.serving > 0, &format!(", {} serving", it.serving)),
@@ -77,7 +82,7 @@ pub(super) fn history(list: &VersionList) -> String {
         ];
         let remarks: String = remarks.iter().filter(|it| it.0).map(|it| it.1).collect();
         format!(
-            "{n}  {} by {}{remarks}{}",
+            "{n}  {} by {}{remarks}{rollback}{}",
             it.version,
             printable(it.author.as_deref().unwrap_or("anonymous")),
             fields(it.fields.as_deref().unwrap_or_default())

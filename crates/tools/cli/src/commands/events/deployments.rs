@@ -33,11 +33,16 @@ pub(super) async fn latest(client: &OperatorClient) -> anyhow::Result<Vec<Event>
         .request(&Method::GET, "/v2/apps?embed=apps.condition", None)
         .await?;
     let events = items(&list["apps"]).map(|app| {
-        let message = format!(
+        let mut message = format!(
             "now {}, {} of {} serving",
             text(&app["condition"]["status"]),
             app["condition"]["serving"],
             app["instances"]
+        );
+        message.extend(
+            app["condition"]["rollbackReason"]
+                .as_str()
+                .map(|it| format!("; {it}")),
         );
         app_event(&app["id"], &app["version"], "changed", message)
     });

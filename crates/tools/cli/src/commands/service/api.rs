@@ -115,6 +115,7 @@ pub(super) struct Condition {
     pub(super) failures: Vec<TaskFailure>,
     pub(super) obstacle: Option<String>,
     pub(super) rollback_version: Option<String>,
+    pub(super) rollback_reason: Option<String>,
     pub(super) unsupported: Option<String>,
 }
 

@@ -26,6 +26,8 @@ use super::{ClusterFlags, QueryFlags, plan, request};
 #[derive(Debug, Clone, clap::Subcommand)]
 pub(crate) enum ServiceCommand {
     /// Create or replace the app, list of apps or group that a file defines.
+    ///
+    /// A failed upgrade keeps the old instances. With the label `REGENCY_ROLLBACK_AFTER_SECONDS` it is also undone.
     #[command(visible_alias = "deploy")]
     Apply {
         #[command(flatten)]

@@ -71,6 +71,7 @@ fn summary(app: &App, waiting: Option<String>) -> String {
             "deployment",
             app.deployments.first().map(|it| it.id.clone()),
         ),
+        ("last upgrade", condition.rollback_reason.clone()),
         ("waiting", waiting),
         ("failures", failures),
     ];
