@@ -19,7 +19,7 @@ use nix::fcntl::{FcntlArg, OFlag, fcntl, openat};
 use nix::sys::stat::Mode;
 
 use super::docker::spec::DockerSpec;
-use super::pipe_copier::PipeCopier;
+use super::pipe_copier::{PipeCopier, copy_rest};
 use super::protocol::dropped_file::{self, DropCause};
 use super::protocol::spec::{CommandSpec, ContainerSpec, OutputLimits, Program};
 use super::rotation::{RotatedFile, RotationLimit};
@@ -55,6 +55,11 @@ impl PipeCopiers {
 
     /// Returns when all is written that the command wrote.
     pub(super) fn finish(self) {
+        for (from, to) in self.waiting {
+            if let Err(error) = copy_rest(from, to) {
+                log_line(&format!("cannot copy the command's output: {error}"));
+            }
+        }
         self.running.into_iter().for_each(PipeCopier::finish);
     }
 }

@@ -41,14 +41,7 @@ impl PipeCopier {
         to: impl Write + Send + 'static,
     ) -> io::Result<Self> {
         let from = std::fs::File::from(from.into());
-        rustix::io::ioctl_fionbio(&from, true)?;
-        let (ended, writing) = io::pipe()?;
-        let copy = CopyLoop {
-            ended,
-            to,
-            full_since: None,
-            dropped: None,
-        };
+        let (copy, writing) = CopyLoop::new(&from, to)?;
         let thread = std::thread::Builder::new()
             .name("output".to_owned())
             .stack_size(STACK_BYTES)
@@ -66,6 +59,16 @@ impl PipeCopier {
     }
 }
 
+/// Copies what is in the pipe of a command that has ended, on this thread.
+///
+/// # Errors
+/// When the copy cannot begin.
+pub(super) fn copy_rest(from: io::PipeReader, to: impl Write) -> io::Result<()> {
+    let (copy, _) = CopyLoop::new(&from, to)?;
+    copy.run(from);
+    Ok(())
+}
+
 struct CopyLoop<W> {
     ended: io::PipeReader,
     to: W,
@@ -76,6 +79,19 @@ struct CopyLoop<W> {
 }
 
 impl<W: Write> CopyLoop<W> {
+    /// Also returns the pipe whose closing ends the loop.
+    fn new(from: impl AsFd, to: W) -> io::Result<(Self, io::PipeWriter)> {
+        rustix::io::ioctl_fionbio(from, true)?;
+        let (ended, writing) = io::pipe()?;
+        let copy = Self {
+            ended,
+            to,
+            full_since: None,
+            dropped: None,
+        };
+        Ok((copy, writing))
+    }
+
     fn run(mut self, mut from: impl Read + AsFd) {
         let mut buffer = vec![0; BUFFER_BYTES];
         let mut is_last = false;
@@ -196,6 +212,15 @@ mod tests {
         copying.finish();
         assert!(std::fs::read_to_string(file.path()).expect("a file") == lines);
         into.write_all(b"more").expect_err("nobody reads any more");
+    }
+
+    #[test]
+    fn the_rest_is_copied_although_the_pipe_is_open() {
+        let (from, mut into) = io::pipe().expect("a pipe");
+        into.write_all(b"last words").expect("it fits");
+        let mut copied = Vec::new();
+        copy_rest(from, &mut copied).expect("a copy");
+        assert_eq!(copied, b"last words");
     }
 
     #[test]

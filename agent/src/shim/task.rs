@@ -1,5 +1,6 @@
 //! The shim's mode for the command of a task or an executor, which is independent of the agent once it runs.
 
+use std::convert::Infallible;
 use std::io::Write;
 use std::path::Path;
 use std::time::Duration;
@@ -24,6 +25,8 @@ use crate::os::files;
 /// Time that the remaining processes of a terminated command get after its first process has ended, which is often a
 /// shell that does not wait for them.
 pub(super) const REST_GRACE: Duration = Duration::from_secs(2);
+/// A command that ends within this time needs no threads for its output, which waits in the pipes.
+const COPY_DELAY: Duration = Duration::from_millis(50);
 
 pub(super) fn run(folder: &Path) -> anyhow::Result<()> {
     let Some((mut socket, spec)) = handshake::read_spec::<CommandSpec>()? else {
@@ -41,7 +44,7 @@ pub(super) fn run(folder: &Path) -> anyhow::Result<()> {
         files::create_private(&folder.join(STARTED_FILE))?;
         let mut memory = OomWatcher::watch(spec.confinement.memory.as_deref());
         let exit = match start_with_output(&spec) {
-            Ok((mut command, copies)) => {
+            Ok((mut command, mut copies)) => {
                 if spec.confinement.has_namespaces() {
                     write_command_pid(folder, command.command);
                 }
@@ -49,7 +52,11 @@ pub(super) fn run(folder: &Path) -> anyhow::Result<()> {
                 let _ = socket.write_all(RUNNING.as_bytes());
                 drop(socket);
                 close_stdin();
-                let exit = watch(folder, &mut command, &mut signals, &mut memory).await?;
+                let exit = tokio::select! {
+                    biased;
+                    exit = watch(folder, &mut command, &mut signals, &mut memory) => exit?,
+                    never = begin_copies(&spec, &mut copies) => match never {},
+                };
                 descendants::kill_all();
                 copies.finish();
                 write_oom_limitation(folder, &mut memory);
@@ -82,11 +89,19 @@ fn start_with_output(spec: &CommandSpec) -> Result<(RunningCommand, PipeCopiers)
     let Outputs {
         stdout,
         stderr,
-        mut copies,
+        copies,
     } = Outputs::for_task(spec)?;
-    let command = start(spec, stdout, stderr)?;
-    copies.begin().inspect_err(|_| descendants::kill_all())?;
-    Ok((command, copies))
+    Ok((start(spec, stdout, stderr)?, copies))
+}
+
+/// Starts the threads after [`COPY_DELAY`], or kills the command if there are none.
+async fn begin_copies(spec: &CommandSpec, copies: &mut PipeCopiers) -> Infallible {
+    tokio::time::sleep(COPY_DELAY).await;
+    if let Err(error) = copies.begin() {
+        output::report_start_failure(output::open_in_task(spec, "stderr"), &spec.program, &error);
+        descendants::signal_all(Signal::SIGKILL);
+    }
+    std::future::pending().await
 }
 
 /// Waits for the command's first process to exit, and forwards signals until then. Kills all processes when the memory
