@@ -9,7 +9,7 @@ use ::metrics::{counter, gauge};
 use regency_leader_core::listening::{ListeningGaps, REPORT_INTERVAL_MS};
 use regency_leader_core::liveness::{Presence, silence};
 use regency_leader_core::overload::{Backlog, Observation, OverloadEpisode};
-use regency_leader_core::pacing::PingSchedule;
+use regency_leader_core::pacing::{PingSchedule, RegistrationSchedule};
 use regency_rpc::AgentPort;
 use regency_telemetry::ClusterEvent;
 use regency_types::AgentId;
@@ -34,6 +34,7 @@ pub(crate) struct LeaderLoad {
     turned_away: AtomicBool,
     /// Streams of agents that ended since the last report.
     n_disconnects: AtomicUsize,
+    registrations: Mutex<RegistrationSchedule>,
     listening: Mutex<ListeningGaps>,
     overload: Mutex<Option<OverloadEpisode>>,
 }
@@ -46,6 +47,7 @@ impl LeaderLoad {
             n_agents_max: AtomicUsize::new(n_agents),
             turned_away: AtomicBool::new(false),
             n_disconnects: AtomicUsize::new(0),
+            registrations: Mutex::default(),
             listening: Mutex::new(ListeningGaps::new(now_ms)),
             overload: Mutex::default(),
         }
@@ -53,6 +55,12 @@ impl LeaderLoad {
 
     pub(crate) fn note_deferred(&self) {
         self.turned_away.store(true, Relaxed);
+    }
+
+    pub(crate) fn registrations(&self) -> MutexGuard<'_, RegistrationSchedule> {
+        self.registrations
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn count_disconnect(&self) {

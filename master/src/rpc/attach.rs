@@ -79,14 +79,23 @@ impl Outbox {
     }
 
     /// Refuses the attachment for now, and sends the agent a retry delay.
-    async fn defer(&self, leader: &Leader) {
+    async fn defer(&self, leader: &Leader, is_new: bool) {
         ::metrics::counter!(metrics::ATTACHMENTS, metrics::RESULT => "deferred").increment(1);
         leader.load.note_deferred();
         let n_agents = leader.state().state.n_agents();
         let n_absent = n_agents.saturating_sub(leader.attachments.n_attached());
+        let mut delay = retry_after(n_absent.max(leader.load.attaching.n_waiting()));
+        if is_new {
+            delay = delay.max(
+                leader
+                    .load
+                    .registrations()
+                    .defer(leader.clock.monotonic_ms()),
+            );
+        }
         let refused = AttachRefusal::new(Reason::Retry, "the leader is overloaded");
         let refused = ToAgent::Refused(wire::Refused {
-            retry_after_ms: ms(retry_after(n_absent.max(leader.load.attaching.n_waiting()))),
+            retry_after_ms: ms(delay),
             ..outgoing::refused(refused)
         });
         // The attachment ends whether or not the agent receives this.
@@ -218,7 +227,7 @@ impl AttachService {
         };
         let Ok(turn) = tokio::time::timeout(TURN_WAIT, leader.load.attaching.acquire()).await
         else {
-            outbox.defer(leader).await;
+            outbox.defer(leader, attach.agent_id.is_empty()).await;
             return None;
         };
         let pings = Pinger::new(leader.ping_schedule(), attach.follows_ping_schedule);

@@ -167,6 +167,8 @@ pub async fn keep_attached(
                 let follows = attempt.follows;
                 search.failed(&address, Failure { why, follows });
                 if let Some(within) = attempt.retry_after {
+                    // It will be as slow at the next attempt.
+                    answer_timeouts.insert(address.clone(), timeout);
                     search.end_round(Instant::now());
                     tokio::time::sleep(within / 2 + jitter(within / 2)).await;
                     next = Some(address).filter(|_| !events.is_closed());

@@ -12,6 +12,10 @@ const PINGS_PER_SECOND: usize = 500;
 const PINGS_PER_AGENT_TIMEOUT: u32 = 12;
 /// Agents of a lost leader look for the next one at this rate.
 const RETURNS_PER_SECOND: usize = 5000;
+/// Deferred registrations return at this interval.
+const REGISTRATION_INTERVAL: Duration = Duration::from_micros(600);
+/// The longest retry delay that agents accept.
+const REGISTRATION_DELAY_MAX: Duration = Duration::from_secs(30);
 /// Offers of one round while the leader is overloaded.
 pub const OVERLOAD_OFFERS_MAX: usize = 50;
 
@@ -50,9 +54,37 @@ pub fn retry_after(n_absent: usize) -> Duration {
     retry_after.clamp(Duration::from_secs(1), Duration::from_secs(10))
 }
 
+/// The retry times of new agents, whose number the leader does not know. Each is sent behind those that were deferred
+/// before it: with one delay for all, their attempts would grow with the square of their number.
+#[derive(Debug, Default)]
+pub struct RegistrationSchedule {
+    last_retry: Duration,
+}
+
+impl RegistrationSchedule {
+    /// Returns the maximum retry delay of one more agent.
+    pub fn defer(&mut self, now_ms: u64) -> Duration {
+        let now = Duration::from_millis(now_ms);
+        let delay = (self.last_retry.saturating_sub(now) + REGISTRATION_INTERVAL)
+            .min(REGISTRATION_DELAY_MAX);
+        self.last_retry = now + delay;
+        delay
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_delay_of_a_new_agent_follows_the_number_that_wait() {
+        let mut schedule = RegistrationSchedule::default();
+        let mut longest_ms = |n, now_ms| (0..n).map(|_| schedule.defer(now_ms).as_millis()).max();
+        assert_eq!(longest_ms(10_000, 0), Some(6_000));
+        assert_eq!(longest_ms(1, 4_000), Some(2_000));
+        assert_eq!(longest_ms(100_000, 4_000), Some(30_000));
+        assert_eq!(longest_ms(1, 34_000), Some(0));
+    }
 
     #[test]
     fn pings_get_rarer_with_size_but_never_too_rare_for_the_agent_timeout() {
