@@ -55,6 +55,7 @@ module.exports = (test, cluster) => test('services appear, and say why they wait
   const refused = await tab.request.post(tab.url(), { form: { definition: 'cpus: plenty' } });
   assert.match(await refused.text(), /expected a number.*cpus: plenty<\/textarea>/);
   for (const [form, message] of [
+    [{ definition: 'cpus: 100m\ncount: 3' }, /Line 2: unknown field .*did you mean instances/],
     [{ definition: 'id: other' }, /this page edits \/site\/web/],
     [{ definition: 'cmd: stale', version: scaled.version }, /while you edited it/],
   ]) {

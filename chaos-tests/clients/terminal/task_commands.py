@@ -120,7 +120,9 @@ def plans_and_versions(shell: Shell) -> None:
     shell.ok("regency service apply --detach -", json.dumps(broken))
     shell.until_prints("regency service versions web --diff | grep current", "CRASHED")
     assert "apply needs --force" in shell.run(plan, json.dumps(WEB)).stderr
-    shell.ok("regency service rollback web --to 1 --force")
+    shell.fails("regency service rollback web --to v9", "no version v9")
+    shell.ok("regency service rollback web --to v2 --force")
+    assert " v4 " in shell.ok("script -qec 'stty cols 100; regency service list' /dev/null")
     assert "current, 2 serving\n" in shell.ok("regency service versions web --diff")
 
 

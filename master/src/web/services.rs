@@ -2,9 +2,12 @@
 //! it waits.
 
 use maud::{Markup, html};
-use regency_api::plan::AppVersion;
+use regency_api::plan::{AppVersion, VersionOutcome};
+use regency_api::short_id;
 use regency_services::view;
-use regency_services::{Catalog, Definition, Deployment, Instance, PathId, Service, Status};
+use regency_services::{
+    Catalog, Definition, Deployment, Instance, PathId, Service, Status, Version,
+};
 use regency_types::TaskState;
 
 use super::bars::bar;
@@ -121,7 +124,7 @@ fn deployments(look: &PageContext, wanted: impl Fn(&Deployment) -> bool) -> Mark
         .filter(|it| wanted(it));
     let rows: Vec<Running<'_>> = running.map(|it| (it, &look.catalog)).collect();
     let columns = [
-        Column::text("ID", |row: &Running<'_>| row.0.id.clone()).rendered_by(|row| html! { code { (row.0.id) } }),
+        Column::text("ID", |row: &Running<'_>| row.0.id.clone()).rendered_by(|row| html! { code title=(row.0.id) { (short_id::deployment(&row.0.id)) } }),
         Column::text("Step", |(it, catalog): &Running<'_>| {
             format!("{} of {}", it.current_step(catalog).map_or(it.n_steps(), |step| step + 1), it.n_steps())
         }),
@@ -175,6 +178,7 @@ pub(super) fn detail_page(look: &PageContext, id: &str, listing: &TableQuery) ->
         div.card {
             (definition_list(vec![
                 ("Serving", serving(&row)),
+                ("Version", html! { (version_name(service, definition.version)) }),
                 ("Role", html! { (app.role) }),
                 ("User", html! { (clipped(app.user.as_deref().unwrap_or_default())) }),
                 ("Each instance", html! { (app.cpus) " cpus, " (bytes(app.mem * MIB)) " mem" }),
@@ -192,7 +196,15 @@ pub(super) fn detail_page(look: &PageContext, id: &str, listing: &TableQuery) ->
     })
 }
 
+/// Its number or, if it is no longer kept, its time.
+fn version_name(service: &Service, version: Version) -> String {
+    service
+        .version_number(version)
+        .map_or_else(|| version.to_string(), |number| format!("v{number}"))
+}
+
 fn instances(service: &Service, listing: &TableQuery) -> Markup {
+    type Row<'a> = (&'a Instance, &'a Service);
     fn health(it: &Instance) -> &'static str {
         match it.healthy {
             Some(false) => "unhealthy",
@@ -204,32 +216,34 @@ fn instances(service: &Service, listing: &TableQuery) -> Markup {
         }
     }
     let columns = [
-        Column::text("ID", |it: &&Instance| it.id().to_string())
-            .rendered_by(|it| task_link(&it.task.key)),
-        Column::text("State", |it: &&Instance| it.state().name().to_owned())
-            .rendered_by(|it| task_state(it.state())),
-        Column::text("Health", |it: &&Instance| health(it).to_owned())
-            .rendered_by(|it| badge(health(it)))
+        Column::text("ID", |(it, _): &Row<'_>| it.id().to_string())
+            .rendered_by(|(it, _)| task_link(&it.task.key)),
+        Column::text("State", |(it, _): &Row<'_>| it.state().name().to_owned())
+            .rendered_by(|(it, _)| task_state(it.state())),
+        Column::text("Health", |(it, _): &Row<'_>| health(it).to_owned())
+            .rendered_by(|(it, _)| badge(health(it)))
             .optional(),
-        Column::time("Started", |it: &&Instance| it.reached(TaskState::Running)),
-        Column::text("Host", |it: &&Instance| it.hostname().to_owned())
-            .rendered_by(|it| agent_link(it.task.agent.as_str(), it.hostname())),
-        Column::text("Ports", |it: &&Instance| {
-            it.ports()
-                .iter()
-                .map(u16::to_string)
-                .collect::<Vec<_>>()
-                .join(", ")
-        })
-        .optional(),
-        Column::text("Version", |it: &&Instance| it.version().to_string()),
+        Column::time("Started", |(it, _): &Row<'_>| {
+            it.reached(TaskState::Running)
+        }),
+        Column::text("Host", |(it, _): &Row<'_>| it.hostname().to_owned())
+            .rendered_by(|(it, _)| agent_link(it.task.agent.as_str(), it.hostname())),
+        Column::text("Ports", |(it, _): &Row<'_>| ports(it)).optional(),
+        Column::text("Started as", |(it, service): &Row<'_>| {
+            version_name(service, it.version())
+        }),
     ];
     paginated(
         "instances",
         &columns,
-        service.instances().map(|it| &**it).collect(),
+        service.instances().map(|it| (&**it, service)).collect(),
         listing,
     )
+}
+
+pub(super) fn ports(instance: &Instance) -> String {
+    let ports: Vec<_> = instance.ports().iter().map(u16::to_string).collect();
+    ports.join(", ")
 }
 
 fn failures(service: &Service) -> Markup {
@@ -257,7 +271,9 @@ fn versions(look: &PageContext, service: &Service) -> Markup {
     type Row<'a> = (&'a PathId, AppVersion, Option<String>);
     let columns = [
         Column::text("Version", |it: &Row<'_>| it.1.version.clone())
-            .rendered_by(|it| html! { a href={ "/v2/apps" (it.0) "/versions/" (it.1.version) } { (it.1.version) } }),
+            .rendered_by(|it| html! { a href={ "/v2/apps" (it.0) "/versions/" (it.1.version) } { "v" (it.1.number) } }),
+        Column::text("Outcome", |it: &Row<'_>| it.1.outcome.map_or("", VersionOutcome::name).to_owned()).optional(),
+        Column::time("Written", |it: &Row<'_>| Some(it.1.version.parse::<Version>().ok()?.0)),
         Column::text("Author", |it: &Row<'_>| it.1.author.clone().unwrap_or_default()).optional(),
         Column::number("Serving", |it: &Row<'_>| it.1.serving as f64),
         Column::number("Crashed", |it: &Row<'_>| it.1.crashed as f64),

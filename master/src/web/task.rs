@@ -1,6 +1,8 @@
 //! The web page of one task: its description and status history. [`super::sandbox`] adds its output.
 
 use maud::{Markup, html};
+use regency_api::short_id;
+use regency_types::TaskState;
 use regency_wire::v1::TaskInfo;
 
 use super::action::PageAction;
@@ -34,12 +36,19 @@ pub(super) fn page(look: &PageContext, framework: &str, id: &str) -> Option<Mark
         .container
         .as_ref()
         .and_then(|container| container.docker.as_ref());
+    let instance = look
+        .catalog
+        .instance(&task.key.task)
+        .filter(|it| it.task.key == task.key);
+    let short_id = short_id::task(id);
+    // That of a running task only says which check has reported.
+    let has_reason = status.reason.is_some() && task.state != TaskState::Running;
     Some(html! {
-        (heading("Task", id, &task_state(task.state), &buttons))
-        @if !status.message().is_empty() || status.reason.is_some() {
+        (heading("Task", &short_id, &task_state(task.state), &buttons))
+        @if !status.message().is_empty() || has_reason {
             p.note.bad[has_failed(task.state)] {
                 (paragraph(status.message()))
-                @if status.reason.is_some() { " " code { (status.reason().as_str_name()) } }
+                @if has_reason { " " code { (status.reason().as_str_name()) } }
             }
         }
         @if let Some(why) = &look.why { div #why { (why) } }
@@ -47,13 +56,15 @@ pub(super) fn page(look: &PageContext, framework: &str, id: &str) -> Option<Mark
             (definition_list(vec![
                 ("Name", html! { (clipped(&task.name)) }),
                 ("Framework", framework_link(&task.key.framework, &row.framework.spec.name)),
-                ("Service", html! { @if let Some(instance) = look.catalog.instance(&task.key.task).filter(|it| it.task.key == task.key) { (services::link(instance.app())) } }),
+                ("Service", html! { @if let Some(instance) = &instance { (services::link(instance.app())) } }),
                 ("Role", html! { (task.role) }),
                 ("Health", badge(row.health())),
                 ("Host", agent_link(task.agent.as_str(), row.host())),
+                ("Ports", html! { @if let Some(instance) = &instance { (services::ports(instance)) } }),
                 ("Resources", html! { span title=(paragraph(&task.resources.to_string())) { (amounts(&quantities(&task.resources))) } }),
                 ("Executor", html! { @if let Some(of) = &task.executor { (of.executor) } }),
                 ("Image", html! { @if let Some(docker) = docker { (clipped(&docker.image)) } }),
+                ("Full id", html! { @if short_id != id { code { (clipped(id)) } } }),
                 ("Labels", html! { (paragraph(&labels(&info))) }),
                 ("Command", html! { @if let Some(command) = command(&info) { code { (paragraph(&command)) } } }),
             ]))

@@ -3,8 +3,10 @@
 
 use axum::http::Method;
 use maud::{Markup, html};
-use regency_api::plan::{ChangePlan, FieldChange};
+use regency_api::plan::{ChangePlan, FieldChange, VersionOutcome};
 use regency_api::routes;
+use regency_definitions::{fields, syntax};
+use regency_services::app::schema::APP;
 use regency_services::{Definition, PathId, Version, view};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -78,14 +80,23 @@ impl ActionForm {
     }
 
     fn definition(self) -> Result<Value, String> {
-        let options = serde_saphyr::options! { strict_booleans: true };
         let text = self
             .definition
             .filter(|it| it.len() <= DEFINITION_BYTES_MAX)
             .ok_or("The form takes a definition of up to 64 KiB.")?;
-        serde_json::from_str(&text)
-            .or_else(|_| serde_saphyr::from_str_with_options(&text, options))
-            .map_err(|error| error.to_string())
+        let documents = syntax::parse(&text)
+            .map_err(|error| format!("{error:#}"))?
+            .all;
+        let [document] = &documents[..] else {
+            return Err(format!("The form takes one app, not {}.", documents.len()));
+        };
+        // The page after a success has no place for warnings, so each is an error.
+        let mut warnings = Vec::new();
+        let app = fields::convert(document, &APP, "", &mut warnings);
+        match warnings.first() {
+            Some(it) => Err(format!("Line {}: {}", it.line, it.text)),
+            None => Ok(app),
+        }
     }
 }
 
@@ -215,7 +226,7 @@ impl WorkloadAction {
                 html! { p { "This stops all " (app()?.1.app.instances) " instances, and deletes the app with its persistent volumes." } }
             }
             WorkloadVerb::Create => {
-                html! { p { label { "One app in YAML or JSON, as /v2/apps takes it" textarea name="definition" rows="16" required { (form.definition.as_deref().unwrap_or_default()) } } } }
+                html! { p { label { "One app in YAML or JSON" textarea name="definition" rows="16" required { (form.definition.as_deref().unwrap_or_default()) } } } }
             }
             WorkloadVerb::Edit => html! {
                 @if let Some((_, newest)) = app() { input type="hidden" name="version" value=(edited_version(newest)); }
@@ -240,9 +251,9 @@ impl WorkloadAction {
                     None => service.rollback_version()?,
                 };
                 let history = view::plan::versions(&look.catalog, service, &look.rights).versions;
-                let has_crashed = history
+                let target = history
                     .iter()
-                    .any(|it| it.version == version.to_string() && it.crashed > 0);
+                    .find(|it| it.version == version.to_string())?;
                 let earlier = look
                     .catalog
                     .app_version(&service.id, version, &look.rights)
@@ -253,8 +264,8 @@ impl WorkloadAction {
                 );
                 html! {
                     input type="hidden" name="version" value=(earlier.version);
-                    p { "This returns to the version " (earlier.version) ", and ends a deployment in progress." }
-                    @if has_crashed { p.note.bad { "Instances of that version have crashed. The page of the app lists other versions." } }
+                    p { "This returns to " (target.name()) ", and ends a deployment in progress." }
+                    @if target.crashed > 0 || target.outcome.is_some_and(VersionOutcome::is_bad) { p.note.bad { "That version has not run reliably. The page of the app lists other versions." } }
                     (change_list(&changes))
                 }
             }

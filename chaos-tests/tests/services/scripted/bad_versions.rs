@@ -235,3 +235,34 @@ fn a_version_that_cannot_run_is_stored_and_replaces_nothing() {
         "may not be launched: tasks get no terminal; remove 'tty'"
     );
 }
+
+#[test]
+fn versions_keep_their_outcomes_and_a_rollback_prefers_a_stable_one() {
+    let mut scene = Fixture::new(&["a"]);
+    for cmd in ["first", "second"] {
+        scene.put("web", app(json!({"cmd": cmd})));
+        scene.settle();
+    }
+    let serving = scene.tasks("web");
+    scene.put("web", json!({"cmd": "hangs"}));
+    scene.put("web", json!({"cmd": "second"}));
+    scene.settle();
+    assert_eq!(scene.tasks("web"), serving);
+    let rights = &regency_services::Unrestricted;
+    let (service, _) = scene.catalog.apps(rights).next().unwrap();
+    let history = regency_services::view::plan::versions(&scene.catalog, service, rights).versions;
+    let names: Vec<_> = history.iter().map(|it| it.name()).collect();
+    assert_eq!(
+        names,
+        [
+            "v4 (stable)",
+            "v3 (unfinished)",
+            "v2 (stable)",
+            "v1 (stable)"
+        ]
+    );
+    assert_eq!(
+        service.version_number(service.rollback_version().unwrap()),
+        Some(1)
+    );
+}

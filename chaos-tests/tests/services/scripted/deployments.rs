@@ -96,7 +96,7 @@ fn the_delay_grows_to_its_limit_and_ends_with_a_correction() {
     }
     assert_eq!(
         scene.reason(),
-        "next launch in 1 s, after 4 failure(s); the last was TASK_FAILED"
+        "next launch in 1 s, after 4 failed round(s); the last was TASK_FAILED"
     );
     scene.put("web", json!({"cmd": "corrected"}));
     scene.run();

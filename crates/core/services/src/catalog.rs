@@ -155,7 +155,14 @@ impl Catalog {
     /// # Errors
     /// If there is none, or the caller may not see it.
     pub fn deployment(&self, id: &str, rights: &dyn Rights) -> Result<&Deployment, Error> {
-        match self.deployments.get(id) {
+        let by_short_id = || {
+            let mut found = self
+                .deployments
+                .values()
+                .filter(|it| regency_api::short_id::deployment(&it.id) == id);
+            found.next().filter(|_| found.next().is_none())
+        };
+        match self.deployments.get(id).or_else(by_short_id) {
             Some(deployment) if deployment.listed && deployment.is_visible(self, rights) => {
                 Ok(deployment)
             }

@@ -24,6 +24,7 @@ pub mod evacuation;
 pub mod events;
 mod failures;
 mod fit;
+mod history;
 mod id;
 mod instance;
 pub mod request;

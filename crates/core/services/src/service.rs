@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 
 use imbl::OrdMap;
+use regency_api::plan::VersionOutcome;
 use regency_api::scaling::ScalingDecision;
 use regency_types::{TaskId, TaskState, WallTime};
 use regency_workload::constraint::Constraint;
@@ -27,7 +28,13 @@ pub struct Definition {
     pub config: Version,
     /// The version that created the app.
     pub created: Version,
-    /// Set if an automatic rollback wrote it. Earlier releases ignore the field.
+    /// See [`Service::version_number`]. Earlier releases lack and ignore this field and the next two.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) number: Option<u32>,
+    /// The outcome of the version that it replaced.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) previous_outcome: Option<VersionOutcome>,
+    /// Set if an automatic rollback wrote it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rollback_reason: Option<String>,
     /// The principal that wrote it.
@@ -283,22 +290,6 @@ impl Service {
                     on(&|it| is_new(it) && !it.ready)?
                 ))
             })
-    }
-
-    /// The version that a rollback should return to: the one that still serves if the newest does not, or else the
-    /// last that differs.
-    #[must_use]
-    pub fn rollback_version(&self) -> Option<Version> {
-        let newest = self.versions().next()?;
-        let serving: BTreeSet<_> = self
-            .instances()
-            .filter(|it| it.is_serving())
-            .map(|it| it.marks.config)
-            .collect();
-        let still_serves = self.versions().find(|it| serving.contains(&it.config));
-        let still_serves = still_serves.filter(|it| it.config != newest.config);
-        let differs = || self.versions().find(|it| it.app != newest.app);
-        still_serves.or_else(differs).map(|it| it.version)
     }
 
     /// Returns the number of instances in each condition.

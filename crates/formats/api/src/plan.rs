@@ -48,6 +48,10 @@ pub struct VersionList {
 pub struct AppVersion {
     /// Its time, which is its name.
     pub version: String,
+    /// Its permanent number, from 1 at the creation of the app.
+    pub number: u32,
+    /// Absent if an earlier release has replaced it.
+    pub outcome: Option<VersionOutcome>,
     /// The principal that wrote it.
     pub author: Option<String>,
     /// Set if an automatic rollback wrote it.
@@ -58,4 +62,43 @@ pub struct AppVersion {
     pub crashed: usize,
     /// Its differences from the version before; absent if that is not kept.
     pub fields: Option<Vec<FieldChange>>,
+}
+
+impl AppVersion {
+    /// `v3 (stable)`.
+    #[must_use]
+    pub fn name(&self) -> String {
+        let outcome = self.outcome.map(|it| format!(" ({})", it.name()));
+        format!("v{}{}", self.number, outcome.unwrap_or_default())
+    }
+}
+
+/// The condition of a version when it was replaced, or now. The masters store these names.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum VersionOutcome {
+    /// It was deployed, and served.
+    Stable,
+    /// Its instances kept failing, or it was rolled back automatically.
+    Failed,
+    /// It was not fully deployed.
+    Unfinished,
+}
+
+impl VersionOutcome {
+    /// Its word in JSON and for people.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Stable => "stable",
+            Self::Failed => "failed",
+            Self::Unfinished => "unfinished",
+        }
+    }
+
+    /// Whether a rollback should avoid the version.
+    #[must_use]
+    pub fn is_bad(self) -> bool {
+        self != Self::Stable
+    }
 }

@@ -21,3 +21,9 @@ pub fn abbreviates_task(typed: &str, id: &str) -> bool {
 pub fn agent(id: &str) -> &str {
     id.rsplit_once('-').map_or(id, |(_, number)| number)
 }
+
+/// The first group of the UUID of a deployment.
+#[must_use]
+pub fn deployment(id: &str) -> &str {
+    id.split_once('-').map_or(id, |(digits, _)| digits)
+}

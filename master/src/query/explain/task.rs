@@ -45,7 +45,7 @@ pub(super) fn explain(
             let names = ids
                 .iter()
                 .take(5)
-                .map(|task| format!("'{}'", escape_control(task)));
+                .map(|task| format!("'{}'", escape_control(&regency_api::short_id::task(task))));
             let names = names.collect::<Vec<_>>().join(", ");
             let what = format!(
                 "'{}' may be any of {} tasks: {names}",

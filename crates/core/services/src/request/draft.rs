@@ -4,6 +4,8 @@
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
+use regency_api::plan::VersionOutcome;
+use regency_api::short_id;
 use regency_state::{FEATURE_LEVEL_AUTOSCALING, FEATURE_LEVEL_SECRETS};
 
 use super::Context;
@@ -123,7 +125,24 @@ impl<'a> Draft<'a> {
         let unchanged = before
             .filter(|it| it.app.has_config_of(&app))
             .map(|it| it.config);
-        let config = config.or(unchanged).unwrap_or(version);
+        let service = catalog.services.get(&app.id);
+        // Who undoes an upgrade by applying the earlier file keeps the instances that still serve.
+        let still_serving = || {
+            let service = service?;
+            let mut equal = service
+                .versions()
+                .filter(|it| it.app.has_config_of(&app))
+                .map(|it| it.config);
+            equal.find(|config| {
+                service
+                    .instances()
+                    .any(|it| it.is_serving() && it.marks.config == *config)
+            })
+        };
+        let config = config
+            .or(unchanged)
+            .or_else(still_serving)
+            .unwrap_or(version);
         if let Some(before) = before {
             keeps_volumes(&before.app, &app)?;
             // Another author takes the app over, which matters once the first has lost its rights.
@@ -132,6 +151,12 @@ impl<'a> Draft<'a> {
             }
         }
         let created = before.map_or(version, |it| it.created);
+        let previous = service.zip(before.map(|it| it.version));
+        let previous_number = previous.and_then(|(service, it)| service.version_number(it));
+        let previous_outcome = previous.and_then(|(service, it)| match self.rollback_reason {
+            Some(_) => Some(VersionOutcome::Failed),
+            None => service.outcome(it, self.cx.wall),
+        });
         self.apps.insert(
             app.id.clone(),
             Some(Definition {
@@ -139,6 +164,8 @@ impl<'a> Draft<'a> {
                 version,
                 config,
                 created,
+                number: Some(previous_number.unwrap_or(0) + 1),
+                previous_outcome,
                 rollback_reason: self.rollback_reason.map(str::to_owned),
                 ..Definition::default()
             }),
@@ -266,7 +293,10 @@ impl<'a> Draft<'a> {
         let deployment = self.running(id)?;
         self.end(
             deployment,
-            format!("rolled back by deployment {}", self.record.id),
+            format!(
+                "rolled back by deployment {}",
+                short_id::deployment(&self.record.id)
+            ),
         )?;
         for change in &deployment.changes {
             let Some(version) = change.before else {

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use regency_api::short_id;
 use regency_state::DocumentWrite;
 use regency_state::bounds::DocumentLimits;
 use regency_workload::document::{self, ENTRY_OVERHEAD_BYTES, StoreSize, WRITE_OVERHEAD_BYTES};
@@ -126,7 +127,10 @@ impl Draft<'_> {
         {
             self.end(
                 deployment,
-                format!("superseded by deployment {}", self.record.id),
+                format!(
+                    "superseded by deployment {}",
+                    short_id::deployment(&self.record.id)
+                ),
             )?;
         }
         Ok(())

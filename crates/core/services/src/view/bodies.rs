@@ -77,6 +77,7 @@ pub(crate) struct AppCondition<'a> {
     pub(super) failure_count: usize,
     pub(super) failures: Vec<TaskFailure<'a>>,
     pub(super) obstacle: Option<String>,
+    pub(super) version_number: Option<u32>,
     pub(super) rollback_version: Option<Version>,
     pub(super) rollback_reason: Option<String>,
     pub(super) unsupported: Option<&'a str>,

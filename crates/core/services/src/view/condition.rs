@@ -26,6 +26,7 @@ pub(super) fn condition<'a>(
         failure_count: failures.map_or(0, |it| it.count),
         failures: attempts.map(|it| task::failure(it)).collect(),
         obstacle: service.obstacle(),
+        version_number: service.version_number(newest.version),
         rollback_version: service.rollback_version(),
         rollback_reason: newest.rollback_reason.clone(),
         unsupported: newest.app.unsupported(),

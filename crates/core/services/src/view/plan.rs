@@ -31,6 +31,8 @@ pub fn versions(catalog: &Catalog, service: &Service, rights: &dyn Rights) -> Ve
     let position = |one: &Instance| all.iter().position(|it| it.config == one.marks.config);
     let versions = all.iter().enumerate().map(|(n, it)| AppVersion {
         version: it.version.to_string(),
+        number: service.version_number(it.version).unwrap_or_default(),
+        outcome: service.outcome(it.version, catalog.state.wall()),
         author: it.author.clone(),
         rollback_reason: it.rollback_reason.clone(),
         serving: service

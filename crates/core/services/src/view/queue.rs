@@ -106,7 +106,7 @@ impl<'a> AgentSurvey<'a> {
             }) => {
                 seconds_left = until.since(self.now).0.div_ceil(1000);
                 format!(
-                    "next launch in {seconds_left} s, after {failures} failure(s); the last was {last}"
+                    "next launch in {seconds_left} s, after {failures} failed round(s); the last was {last}"
                 )
             }
             Some(LaunchHold::Dependency(app)) => {

@@ -82,7 +82,8 @@ pub(super) fn history(list: &VersionList) -> String {
         ];
         let remarks: String = remarks.iter().filter(|it| it.0).map(|it| it.1).collect();
         format!(
-            "{n}  {} by {}{remarks}{rollback}{}",
+            "{}  {} by {}{remarks}{rollback}{}",
+            it.name(),
             it.version,
             printable(it.author.as_deref().unwrap_or("anonymous")),
             fields(it.fields.as_deref().unwrap_or_default())

@@ -1,8 +1,29 @@
-//! Temporary modes of the terminal on standard input.
+//! The terminal: temporary modes of standard input, and the form of ids on standard output.
 
-use std::io;
+use std::io::{self, IsTerminal as _};
 
 use rustix::termios::{self, LocalModes, OptionalActions, Termios};
+
+/// Whether ids and versions are printed in their short forms. Scripts get the full ones.
+pub(super) fn shows_short_ids() -> bool {
+    io::stdout().is_terminal()
+}
+
+pub(super) fn task_name(id: &str) -> String {
+    if shows_short_ids() {
+        regency_api::short_id::task(id)
+    } else {
+        id.to_owned()
+    }
+}
+
+pub(super) fn deployment_name(id: &str) -> &str {
+    if shows_short_ids() {
+        regency_api::short_id::deployment(id)
+    } else {
+        id
+    }
+}
 
 /// Restores the earlier mode when it is dropped.
 pub(super) struct TerminalMode(Termios);

@@ -1,16 +1,14 @@
 //! Definition files of `regency service apply` and `regency job apply`, in JSON or YAML.
 
-pub(crate) mod fields;
 mod refusal;
-pub(crate) mod syntax;
 
 use std::io::Write as _;
 use std::path::Path;
 
 use anyhow::{Context as _, ensure};
+use regency_definitions::fields::FieldWarning;
 use regency_telemetry::printable;
 
-use self::fields::FieldWarning;
 pub(crate) use self::refusal::{RequestSource, readable_error};
 
 /// Maximum number of warnings that are printed; the others are counted.

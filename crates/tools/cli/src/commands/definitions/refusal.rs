@@ -3,11 +3,10 @@
 use std::fmt;
 use std::path::PathBuf;
 
+use regency_definitions::syntax::Node;
 use regency_operator::CallError;
 use serde::Deserialize;
 use serde_json::Value;
-
-use super::syntax::Node;
 
 #[derive(Debug, Deserialize)]
 struct ApiRefusal {

@@ -2,9 +2,10 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
-use http::Method;
 use http_body_util::BodyExt as _;
-use regency_operator::OperatorClient;
+use regency_api::plan::{AppVersion, VersionList};
+use regency_api::routes::VERSIONS;
+use regency_operator::{CallError, OperatorClient};
 use serde_json::Value;
 
 use super::{Event, Flags, RECONNECT_PAUSE, items, now, text};
@@ -27,26 +28,50 @@ fn app_event(app: &Value, time: &Value, state: &str, message: String) -> Event {
     }
 }
 
-/// The last change of each app.
-pub(super) async fn latest(client: &OperatorClient) -> anyhow::Result<Vec<Event>> {
-    let list = client
-        .request(&Method::GET, "/v2/apps?embed=apps.condition", None)
-        .await?;
-    let events = items(&list["apps"]).map(|app| {
-        let mut message = format!(
-            "now {}, {} of {} serving",
-            text(&app["condition"]["status"]),
-            app["condition"]["serving"],
-            app["instances"]
+/// The versions of the apps that changed last.
+pub(super) async fn latest(client: &OperatorClient, flags: &Flags) -> anyhow::Result<Vec<Event>> {
+    let list = client.get("/v2/apps").await?;
+    let mut apps: Vec<_> = items(&list["apps"])
+        .filter(|it| text(&it["id"]).contains(&flags.filter))
+        .collect();
+    apps.sort_by_key(|it| it["version"].as_str());
+    let mut events = Vec::new();
+    for app in apps.into_iter().rev().take(flags.limit) {
+        let history: VersionList =
+            match client.get(&format!("{VERSIONS}{}", text(&app["id"]))).await {
+                // It was removed in the meantime, or the masters are of an earlier release.
+                Err(CallError::Refused { .. }) => continue,
+                response => serde_json::from_value(response?)?,
+            };
+        events.extend(
+            history
+                .versions
+                .iter()
+                .map(|it| version_event(&app["id"], it)),
         );
-        message.extend(
-            app["condition"]["rollbackReason"]
-                .as_str()
-                .map(|it| format!("; {it}")),
-        );
-        app_event(&app["id"], &app["version"], "changed", message)
-    });
-    Ok(events.collect())
+    }
+    Ok(events)
+}
+
+fn version_event(app: &Value, version: &AppVersion) -> Event {
+    let fields: Vec<_> = version
+        .fields
+        .iter()
+        .flatten()
+        .map(|it| it.path.as_str())
+        .collect();
+    let details = version.rollback_reason.clone().unwrap_or(fields.join(", "));
+    let state = if version.number == 1 {
+        "created"
+    } else {
+        "changed"
+    };
+    app_event(
+        app,
+        &version.version.as_str().into(),
+        state,
+        format!("{}  {details}", version.name()),
+    )
 }
 
 fn deployment_events(record: &Value) -> Vec<Event> {

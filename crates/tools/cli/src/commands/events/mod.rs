@@ -301,7 +301,7 @@ pub(crate) fn run(flags: &Flags) -> anyhow::Result<ExitCode> {
             Timeline::default(),
         );
         let (records, mut events) = subscribe(&client, &mut timeline).await?;
-        events.extend(deployments::latest(&client).await?);
+        events.extend(deployments::latest(&client, flags).await?);
         events.sort_by(|a, b| a.time.total_cmp(&b.time));
         flags.print(events, flags.limit)?;
         if flags.follow {

@@ -3,11 +3,11 @@
 use std::path::PathBuf;
 
 use anyhow::ensure;
+use regency_definitions::fields::{FieldWarning, convert};
+use regency_definitions::syntax::{self, Member, Node};
 use regency_jobs::spec::schema::JOB;
 use serde_json::Value;
 
-use crate::commands::definitions::fields::{FieldWarning, convert};
-use crate::commands::definitions::syntax::{self, Member, Node};
 use crate::commands::definitions::{self, RequestSource};
 
 /// The file of `apply` and `plan`.

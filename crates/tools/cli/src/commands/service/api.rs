@@ -7,13 +7,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Context as _, anyhow, bail};
 use http::Method;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use regency_api::plan::AppVersion;
+use regency_api::{routes, short_id};
 use regency_operator::{CallError, OperatorClient};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::commands::ClusterFlags;
 use crate::commands::definitions::{RequestSource, readable_error};
+use crate::commands::terminal::shows_short_ids;
+use crate::commands::{ClusterFlags, request};
 
 const ID_ESCAPES: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'.');
 
@@ -114,6 +117,7 @@ pub(super) struct Condition {
     /// The task failures of the newest configuration, newest first.
     pub(super) failures: Vec<TaskFailure>,
     pub(super) obstacle: Option<String>,
+    pub(super) version_number: Option<u32>,
     pub(super) rollback_version: Option<String>,
     pub(super) rollback_reason: Option<String>,
     pub(super) unsupported: Option<String>,
@@ -162,6 +166,11 @@ pub(super) struct DeploymentId {
 }
 
 impl App {
+    pub(super) fn version_name(&self) -> String {
+        let number = self.condition.version_number.filter(|_| shows_short_ids());
+        number.map_or_else(|| self.version.clone(), |it| format!("v{it}"))
+    }
+
     pub(super) fn is_failing(&self) -> bool {
         self.condition.status == "failing"
     }
@@ -189,8 +198,7 @@ impl App {
             let digits = name.rsplit('.').next().unwrap_or(name);
             let is_prefix = !digits.is_empty() && it.short_id().starts_with(digits);
             it.id == name
-                || (is_prefix
-                    && (digits == name || regency_api::short_id::abbreviates_task(name, &it.id)))
+                || (is_prefix && (digits == name || short_id::abbreviates_task(name, &it.id)))
         });
         match (found.next(), found.next()) {
             (Some(task), None) => Ok(task),
@@ -288,6 +296,7 @@ impl MarathonClient {
         let app = running
             .and_then(|it| it.affected_apps.into_iter().next())
             .unwrap_or_else(|| "APP".to_owned());
+        let id = short_id::deployment(&id);
         bail!(
             "deployment {id} of {app} is in progress; wait for it, undo it with 'regency service rollback {app}', or add --force"
         )
@@ -351,6 +360,25 @@ impl MarathonClient {
 
     pub(super) async fn versions(&self, id: &str) -> anyhow::Result<Vec<String>> {
         self.get(&(app_path(id) + "/versions"), "/versions").await
+    }
+
+    /// The numbered versions of an app, newest first; none from masters of earlier releases.
+    pub(super) async fn history(&self, app: &App) -> anyhow::Result<Vec<AppVersion>> {
+        if app.condition.version_number.is_none() {
+            return Ok(Vec::new());
+        }
+        self.get(&request::below(routes::VERSIONS, &app.id)?, "/versions")
+            .await
+    }
+
+    /// The short name of the version that a deployment of one app has written, while that is the newest.
+    pub(super) async fn short_version(&self, begun: &StartedDeployment) -> Option<String> {
+        let [id]: [String; 1] = self
+            .get(&path("deployments", &begun.deployment_id), "/affectedApps")
+            .await
+            .ok()?;
+        let app = self.app(&id).await.ok()?;
+        (app.version == begun.version).then(|| app.version_name())
     }
 
     /// The reason why each app in the launch queue waits, by app id.

@@ -3,8 +3,9 @@
 use std::io::Write as _;
 use std::time::Duration;
 
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 use http::Method;
+use regency_api::plan::{AppVersion, VersionOutcome};
 use serde_json::{Value, json};
 
 use super::api::{DeploymentRequest, MarathonClient, StartedDeployment, app_path};
@@ -12,6 +13,7 @@ use super::progress::{self, FailingVersion};
 use crate::commands::QueryFlags;
 use crate::commands::execute::print;
 use crate::commands::tasks::logs;
+use crate::commands::terminal::{deployment_name, shows_short_ids};
 
 const DELETIONS_LISTED_MAX: usize = 20;
 
@@ -47,18 +49,9 @@ pub(super) async fn rollback(
         .await?
         .into_iter()
         .find(|it| it.affected_apps.contains(&id));
+    let is_guess = to.is_none() && running.is_none();
     let version = match (to, running) {
-        (Some(version), _) => match version.parse() {
-            Ok(n) => api
-                .versions(app)
-                .await?
-                .into_iter()
-                .nth(n)
-                .with_context(|| {
-                    format!("{app} has no version {n}; see 'regency service versions {app} --diff'")
-                })?,
-            Err(_) => version,
-        },
+        (Some(version), _) => version,
         (None, Some(running)) => {
             // Undoing it would return to the version before, which may be as broken.
             let alone = if running.affected_apps.len() == 1 {
@@ -90,7 +83,27 @@ pub(super) async fn rollback(
                 .with_context(|| format!("{app} has no earlier version"))?
         }
     };
-    writeln!(std::io::stderr(), "returning to version {version}")?;
+    let history = match api.app(app).await {
+        Ok(app) => api.history(&app).await?,
+        // It may have been removed. Any other cause fails the request too.
+        Err(_) => Vec::new(),
+    };
+    let number = version.trim_start_matches('v').parse().ok();
+    let target = history
+        .iter()
+        .find(|it| it.version == version || Some(it.number) == number);
+    ensure!(
+        target.is_some() || number.is_none(),
+        "{app} has no version {version}; see 'regency service versions {app} --diff'"
+    );
+    let name = target.map_or_else(|| version.clone(), AppVersion::name);
+    let has_failed = target.is_some_and(|it| it.outcome == Some(VersionOutcome::Failed));
+    ensure!(
+        !(is_guess && has_failed),
+        "no other version of {app} was stable; to return to {name} anyway, use --to"
+    );
+    let version = target.map_or(&version, |it| &it.version);
+    writeln!(std::io::stderr(), "returning to version {name}")?;
     Ok(DeploymentRequest::new(
         Method::PUT,
         app_path(app),
@@ -175,11 +188,18 @@ async fn await_all(
                 writeln!(std::io::stderr(), "{remark}")?;
             }
         }
-        let (id, version) = (&begun.deployment_id, &begun.version);
+        let id = deployment_name(&begun.deployment_id);
+        let version = match shows_short_ids() {
+            true => api.short_version(begun).await,
+            false => Some(begun.version.clone()),
+        };
+        let version = version
+            .map(|it| format!(", version {it}"))
+            .unwrap_or_default();
         match (flags.common.json, flags.detach) {
             (true, _) => print(serde_json::to_string(&begun)?),
-            (false, true) => print(format!("deployment {id} started, version {version}")),
-            (false, false) => print(format!("{outcome}, version {version}")),
+            (false, true) => print(format!("deployment {id} started{version}")),
+            (false, false) => print(format!("{outcome}{version}")),
         }?;
     }
     Ok(())

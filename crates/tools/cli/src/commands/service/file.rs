@@ -4,12 +4,12 @@ use std::path::PathBuf;
 
 use anyhow::{bail, ensure};
 use http::Method;
+use regency_definitions::fields::{FieldWarning, convert};
+use regency_definitions::syntax::{self, Node};
 use regency_services::app::schema::{APP, APPS, GROUP};
 use serde_json::Value;
 
 use super::api::{DeploymentRequest, path};
-use crate::commands::definitions::fields::{FieldWarning, convert};
-use crate::commands::definitions::syntax::{self, Node};
 use crate::commands::definitions::{self, RequestSource};
 
 /// The file of `apply` and `plan`.

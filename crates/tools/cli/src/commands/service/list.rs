@@ -35,6 +35,7 @@ pub(super) async fn show(common: &QueryFlags) -> anyhow::Result<()> {
             }
             None => "deployed".to_owned(),
         };
+        let version = app.version_name();
         let healthy = if app.health_checks.is_empty() {
             "-".to_owned()
         } else {
@@ -44,7 +45,7 @@ pub(super) async fn show(common: &QueryFlags) -> anyhow::Result<()> {
             app.id,
             format!("{}/{}", app.tasks_running, app.instances),
             healthy,
-            app.version,
+            version,
             status,
         ]
     });

@@ -78,11 +78,11 @@ pub(crate) enum ServiceCommand {
         #[command(flatten)]
         flags: DeployFlags,
     },
-    /// Undo the deployment in progress, or, if there is none, return to the last version that differs.
+    /// Undo the deployment in progress, or, if there is none, return to the last stable version that differs.
     Rollback {
         /// Id of the app.
         app: String,
-        /// Roll back to this version instead, by its time or its number in `regency service versions --diff`.
+        /// Roll back to this version instead, by its number, such as `v3`, or its time.
         #[arg(long, value_name = "VERSION")]
         to: Option<String>,
         #[command(flatten)]

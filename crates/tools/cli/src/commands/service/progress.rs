@@ -64,7 +64,10 @@ async fn follow(api: &MarathonClient, id: &str, begun: &StartedDeployment) -> an
         let deployment: Deployment = api.get(&path("deployments", id), "").await?;
         match deployment.result.as_deref() {
             Some("succeeded") => return Ok(()),
-            Some(why) => bail!("deployment {id} did not finish: {why}"),
+            Some(why) => bail!(
+                "deployment {} did not finish: {why}",
+                regency_api::short_id::deployment(id)
+            ),
             None => {}
         }
         let only = match &deployment.current_actions[..] {
@@ -101,7 +104,8 @@ async fn follow(api: &MarathonClient, id: &str, begun: &StartedDeployment) -> an
             // With many apps, only some of the waiting ones are printed.
             let is_wanted = n_apps <= APPS_LISTED_MAX
                 || (reasons.contains_key(&app) && shown.len() < APPS_LISTED_MAX);
-            if is_wanted && shown.get(&app) != Some(&line) {
+            let state = without_countdown(&line);
+            if is_wanted && shown.get(&app) != Some(&state) {
                 writeln!(
                     std::io::stderr(),
                     "step {}/{}  {app}: {}",
@@ -109,7 +113,7 @@ async fn follow(api: &MarathonClient, id: &str, begun: &StartedDeployment) -> an
                     deployment.total_steps,
                     regency_telemetry::printable(&line)
                 )?;
-                shown.insert(app, line);
+                shown.insert(app, state);
             }
         }
         let step = format!(
@@ -123,6 +127,12 @@ async fn follow(api: &MarathonClient, id: &str, begun: &StartedDeployment) -> an
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
+}
+
+/// The seconds until the next launch are no progress.
+fn without_countdown(line: &str) -> String {
+    let (before, after) = line.split_once("next launch in ").unwrap_or((line, ""));
+    before.to_owned() + after.trim_start_matches(char::is_numeric)
 }
 
 /// Fails once it is clear that the new version of an app cannot start.

@@ -1,5 +1,6 @@
 //! The `regency service status` command: summary, instances, failures and version history of one app.
 
+use regency_api::plan::AppVersion;
 use regency_api::routes::AUTOSCALE;
 use regency_api::scaling::AutoscaleStatus;
 use serde::Deserialize as _;
@@ -9,6 +10,7 @@ use super::api::{App, MarathonClient, Task, app_path};
 use crate::commands::QueryFlags;
 use crate::commands::execute::print;
 use crate::commands::table::{lines, table};
+use crate::commands::terminal::{deployment_name, shows_short_ids};
 
 /// Maximum number of versions that are printed; `regency service versions` lists all.
 const VERSIONS_MAX: usize = 5;
@@ -36,12 +38,17 @@ pub(super) async fn show(common: &QueryFlags, id: &str) -> anyhow::Result<()> {
             json!({"app": json, "waiting": waiting, "versions": versions, "autoscale": autoscale}),
         );
     }
+    let numbered = if shows_short_ids() {
+        api.history(&app).await?
+    } else {
+        Vec::new()
+    };
     let sections = [
         Some(summary(&app, waiting)),
-        (!app.tasks.is_empty()).then(|| instances(&app)),
+        (!app.tasks.is_empty()).then(|| instances(&app, &numbered)),
         autoscale.as_ref().map(super::autoscale::report),
         failures(&app),
-        Some(history(&versions)),
+        Some(history(&versions, &numbered)),
     ];
     print(
         sections
@@ -69,7 +76,9 @@ fn summary(app: &App, waiting: Option<String>) -> String {
         ("serving", Some(serving)),
         (
             "deployment",
-            app.deployments.first().map(|it| it.id.clone()),
+            app.deployments
+                .first()
+                .map(|it| deployment_name(&it.id).to_owned()),
         ),
         ("last upgrade", condition.rollback_reason.clone()),
         ("waiting", waiting),
@@ -81,7 +90,7 @@ fn summary(app: &App, waiting: Option<String>) -> String {
     table(["app", &app.id], rows)
 }
 
-fn instances(app: &App) -> String {
+fn instances(app: &App, numbered: &[AppVersion]) -> String {
     let state = |task: &Task| match task.state.as_str() {
         "TASK_FINISHED" => "idle volume".to_owned(),
         _ if app.condition.serving_tasks.contains(&task.id) => "serving".to_owned(),
@@ -102,7 +111,10 @@ fn instances(app: &App) -> String {
             state(task),
             task.host.clone(),
             ports.join(","),
-            task.version.clone(),
+            numbered
+                .iter()
+                .find(|it| it.version == task.version)
+                .map_or_else(|| task.version.clone(), |it| format!("v{}", it.number)),
         ]
     });
     lines(["instance", "state", "host", "ports", "version"], rows)
@@ -124,9 +136,13 @@ fn failures(app: &App) -> Option<String> {
 }
 
 /// The table of an app's definitions, newest first.
-fn history(versions: &[Value]) -> String {
+fn history(versions: &[Value], numbered: &[AppVersion]) -> String {
     let rows = versions.iter().enumerate().map(|(n, it)| {
         let version = it["version"].as_str().unwrap_or_default();
+        let version = numbered
+            .iter()
+            .find(|it| it.version == version)
+            .map_or_else(|| version.to_owned(), AppVersion::name);
         let runs = [
             &it["cmd"],
             &it["container"]["docker"]["image"],

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use super::{DETACHED_LABEL, all_tasks, find};
 use crate::commands::ClusterFlags;
 use crate::commands::execute::{self, print};
+use crate::commands::terminal::task_name;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Time to wait for the end of a task beyond its grace period.
@@ -44,8 +45,9 @@ async fn kill(flags: Flags) -> anyhow::Result<()> {
     for id in &flags.tasks {
         let task = find(&operator, id, flags.framework.as_deref()).await?;
         let (id, framework) = (&task.task_id.value, &task.framework_id.value);
+        let name = task_name(id);
         if task.has_ended() {
-            print(format_args!("{id} has ended already ({})", task.state))?;
+            print(format_args!("{name} has ended already ({})", task.state))?;
         } else {
             let mut part = json!({"framework_id": {"value": framework}, "task_id": {"value": id}});
             if let Some(grace) = flags.grace {
@@ -60,7 +62,7 @@ async fn kill(flags: Flags) -> anyhow::Result<()> {
                 other => other?,
             }
             let state = wait_for_end(&operator, id, framework, flags.grace).await?;
-            print(format_args!("{id} has ended ({state})"))?;
+            print(format_args!("{name} has ended ({state})"))?;
         }
         end_detached_run(&operator, framework).await?;
     }

@@ -165,15 +165,25 @@ fn choose(all: Vec<Task>, id: &str) -> anyhow::Result<Task> {
     });
     found.dedup_by_key(|task| key(task));
     if found.len() > 1 {
+        let has_one_framework = found
+            .iter()
+            .all(|it| it.framework_id.value == found[0].framework_id.value);
         let names = found.iter().take(5).map(|task| {
-            format!(
-                "{} of framework {}",
-                task.task_id.value, task.framework_id.value
-            )
+            let name = short_id::task(&task.task_id.value);
+            if has_one_framework {
+                name
+            } else {
+                format!("{name} of framework {}", task.framework_id.value)
+            }
         });
         let names = names.collect::<Vec<_>>().join("; ");
+        let advice = if has_one_framework {
+            ""
+        } else {
+            ", or --framework"
+        };
         bail!(
-            "'{id}' may be any of {} tasks ({names}); give the whole id, or --framework; for an app, use 'regency service status' and 'regency service logs'",
+            "'{id}' may be any of {} tasks ({names}); give more of the id{advice}; for an app, use 'regency service status' and 'regency service logs'",
             found.len()
         );
     }

@@ -4,7 +4,7 @@ use regency_services::app::schema::APP;
 use regency_workload::schema::Kind;
 use serde_json::{Map, Value};
 
-use super::syntax::{Member, Node};
+use crate::syntax::{Member, Node};
 
 /// Field names of Kubernetes, Compose and Nomad, and fields at the wrong level, each with the field to suggest.
 const FIELD_SUGGESTIONS: [(&str, &str); 19] = [
@@ -49,21 +49,17 @@ const JOB_FIELD_SUGGESTIONS: [(&str, &str); 14] = [
 
 /// A warning about a field that is unknown or has no effect.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct FieldWarning {
+pub struct FieldWarning {
     /// 0 if it is not known.
-    pub(crate) line: u64,
-    pub(crate) text: String,
+    pub line: u64,
+    /// The message, which names the field.
+    pub text: String,
     /// Whether the API does not know the field either.
-    pub(crate) is_unknown_field: bool,
+    pub is_unknown_field: bool,
 }
 
 /// The JSON of a node that lies at `path` and holds `kind`.
-pub(crate) fn convert(
-    node: &Node,
-    kind: &Kind,
-    path: &str,
-    remarks: &mut Vec<FieldWarning>,
-) -> Value {
+pub fn convert(node: &Node, kind: &Kind, path: &str, remarks: &mut Vec<FieldWarning>) -> Value {
     match node {
         Node::Scalar(value, typed) => scalar(value, typed.as_deref(), kind),
         Node::List(items) => items

@@ -10,28 +10,40 @@ use serde_saphyr::options::NonFiniteFloatPolicy;
 
 /// A JSON or YAML value.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) enum Node {
+pub enum Node {
     /// With its text as typed, if it is a number or a boolean: `1.50`, `01234`.
     Scalar(Value, Option<String>),
+    /// A sequence.
     List(Vec<Node>),
+    /// A mapping, in the order of the text.
     Object(Vec<Member>),
 }
 
+/// A field of an object.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Member {
-    pub(crate) key: String,
+pub struct Member {
+    /// Its name.
+    pub key: String,
     /// From 1; 0 if it is not known.
-    pub(crate) line: u64,
-    pub(crate) value: Node,
+    pub line: u64,
+    /// Its value.
+    pub value: Node,
 }
 
 /// The documents of a file.
-pub(crate) struct Documents {
-    pub(crate) all: Vec<Node>,
-    pub(crate) is_json: bool,
+#[derive(Debug)]
+pub struct Documents {
+    /// In the order of the text.
+    pub all: Vec<Node>,
+    /// Otherwise the text is YAML.
+    pub is_json: bool,
 }
 
-pub(crate) fn parse(text: &str) -> anyhow::Result<Documents> {
+/// Parses JSON or YAML.
+///
+/// # Errors
+/// A message with the position of the mistake.
+pub fn parse(text: &str) -> anyhow::Result<Documents> {
     // In YAML's flow style, the first key has no quotes.
     let inside = text.trim_start_matches(|it: char| it.is_whitespace() || it == '{' || it == '[');
     let is_json = text.trim_start().starts_with(['{', '[']) && !inside.starts_with("id:");
@@ -96,7 +108,7 @@ impl Node {
     }
 
     /// The line of the field at a path of keys and indexes; for a missing one, that of the object which lacks it.
-    pub(crate) fn line_of<'a>(&self, mut path: impl Iterator<Item = &'a str>) -> Option<u64> {
+    pub fn line_of<'a>(&self, mut path: impl Iterator<Item = &'a str>) -> Option<u64> {
         let line = match (self, path.next()?) {
             (Self::Scalar(..), _) => return None,
             (Self::List(items), index) => items.get(index.parse::<usize>().ok()?)?.line_of(path)?,
@@ -108,7 +120,9 @@ impl Node {
         (line != 0).then_some(line)
     }
 
-    pub(crate) fn get(&self, key: &str) -> Option<&Self> {
+    /// The value of a field, if this is an object that has it.
+    #[must_use]
+    pub fn get(&self, key: &str) -> Option<&Self> {
         match self {
             Self::Object(members) => members.iter().find(|it| it.key == key).map(|it| &it.value),
             _ => None,

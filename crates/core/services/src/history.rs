@@ -1,0 +1,109 @@
+//! The history of an app: the numbers and outcomes of its versions, and the target of a rollback.
+//!
+//! A version is never rewritten, so its outcome is stored with its successor.
+
+use std::collections::BTreeSet;
+use std::ops::Bound;
+
+use regency_api::plan::VersionOutcome;
+use regency_types::WallTime;
+
+use crate::{Service, Status, Version};
+
+impl Service {
+    /// The number of a version, if it is kept. Versions that earlier releases wrote are counted from a neighbour.
+    #[must_use]
+    pub fn version_number(&self, version: Version) -> Option<u32> {
+        if let Some(number) = self.version(version)?.number {
+            return Some(number);
+        }
+        let by_age = || (0_u32..).zip(self.versions());
+        let (own_age, _) = by_age().find(|(_, it)| it.version == version)?;
+        let newest = by_age().find_map(|(age, it)| Some(it.number? + age));
+        newest
+            .or_else(|| Some(by_age().last()?.0 + 1))?
+            .checked_sub(own_age)
+    }
+
+    /// The outcome of a version, if it is known.
+    #[must_use]
+    pub fn outcome(&self, version: Version, now: WallTime) -> Option<VersionOutcome> {
+        let Some(newest) = self.definition().filter(|it| it.version == version) else {
+            return self.stored_outcome(version);
+        };
+        let counts = self.counts();
+        let is_complete = counts.up_to_date >= newest.app.instances as usize;
+        // An app that waits for the replacement of an instance has still been deployed.
+        let was_deployed = self.deployment.is_none() && counts.up_to_date >= counts.serving.max(1);
+        Some(match self.status(now) {
+            Status::Failing => VersionOutcome::Failed,
+            _ if is_complete || was_deployed => VersionOutcome::Stable,
+            _ => VersionOutcome::Unfinished,
+        })
+    }
+
+    fn stored_outcome(&self, version: Version) -> Option<VersionOutcome> {
+        let (_, successor) = self
+            .history
+            .range((Bound::Excluded(version), Bound::Unbounded))
+            .next()?;
+        successor.definition()?.previous_outcome
+    }
+
+    /// The version that a rollback should return to: the one that still serves if the newest does not, or else the
+    /// last that differs, a stable one first.
+    #[must_use]
+    pub fn rollback_version(&self) -> Option<Version> {
+        let newest = self.versions().next()?;
+        let serving: BTreeSet<_> = self
+            .instances()
+            .filter(|it| it.is_serving())
+            .map(|it| it.marks.config)
+            .collect();
+        let still_serves = self.versions().find(|it| serving.contains(&it.config));
+        let different = || self.versions().filter(|it| it.app != newest.app);
+        still_serves
+            .filter(|it| it.config != newest.config)
+            .or_else(|| {
+                different().find(|it| {
+                    !self
+                        .stored_outcome(it.version)
+                        .is_some_and(VersionOutcome::is_bad)
+                })
+            })
+            .or_else(|| different().next())
+            .map(|it| it.version)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::service::Revision;
+    use crate::{Definition, PathId};
+
+    #[test]
+    fn versions_of_earlier_releases_are_counted_from_a_neighbour() {
+        for (stored, expected) in [
+            ([None, None, None], [1, 2, 3]),
+            ([None, Some(8), None], [7, 8, 9]),
+        ] {
+            let versions = [1, 2, 3].map(|it| Version(WallTime(it)));
+            let mut service = Service::new(PathId::new("web").unwrap());
+            for (version, number) in versions.into_iter().zip(stored) {
+                let definition = Definition {
+                    version,
+                    number,
+                    ..Definition::default()
+                };
+                service
+                    .history
+                    .insert(version, Revision::Defined(definition.into()));
+            }
+            assert_eq!(
+                versions.map(|it| service.version_number(it).unwrap()),
+                expected
+            );
+        }
+    }
+}
