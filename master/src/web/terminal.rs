@@ -12,13 +12,14 @@ use axum::http::{Method, Response, StatusCode};
 use axum::response::IntoResponse as _;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use futures::StreamExt as _;
-use futures::stream::{self, ReadyChunks};
+use futures::stream::{self, Fuse};
 use maud::{Markup, html};
 use regency_api::exec::{ExecRequest, Session, WindowSize};
 use regency_api::{routes, short_id};
 use regency_wire::recordio::Decoder;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use tokio::time::{Instant, timeout_at};
 
 use super::assets::TERMINAL;
 use super::fragments::heading;
@@ -40,9 +41,9 @@ const SHELL: [&str; 3] = [
 const ROWS: u16 = 30;
 const COLUMNS_MAX: u16 = 240;
 const RECORD_BYTES_MAX: usize = 4 << 20;
-/// Output that comes within this time shares a frame, up to a number of pieces.
+/// Output that comes within this time shares a frame, up to a size.
 const FRAME_INTERVAL: Duration = Duration::from_millis(20);
-const FRAME_PIECES_MAX: usize = 16;
+const FRAME_BYTES_MAX: usize = 256 << 10;
 
 #[derive(Debug, Deserialize)]
 pub(super) struct ShellRequest {
@@ -126,7 +127,7 @@ pub(super) async fn start(
         .await;
     let body = response.map_err(|it| (it.code, it.why))?.into_body();
     let output = ShellOutput {
-        pieces: body.into_data_stream().ready_chunks(FRAME_PIECES_MAX),
+        pieces: body.into_data_stream().fuse(),
         decoder: Decoder::new(RECORD_BYTES_MAX),
         screen,
     };
@@ -142,28 +143,34 @@ pub(super) async fn start(
 }
 
 struct ShellOutput {
-    pieces: ReadyChunks<BodyDataStream>,
+    pieces: Fuse<BodyDataStream>,
     decoder: Decoder,
     screen: TerminalScreen,
 }
 
 impl ShellOutput {
     async fn next_frame(mut self) -> anyhow::Result<Option<(Value, Self)>> {
-        tokio::time::sleep(FRAME_INTERVAL).await;
-        let Some(pieces) = self.pieces.next().await else {
+        let Some(first) = self.pieces.next().await else {
             return Ok(None);
         };
+        let (mut records, deadline) = (first?.to_vec(), Instant::now() + FRAME_INTERVAL);
+        while records.len() < FRAME_BYTES_MAX
+            && let Ok(Some(piece)) = timeout_at(deadline, self.pieces.next()).await
+        {
+            records.extend_from_slice(&piece?);
+        }
+        tokio::time::sleep_until(deadline).await;
         regency_runtime::spawn_blocking(move || {
-            for piece in pieces {
-                self.decoder.feed(&piece?);
-            }
+            self.decoder.feed(&records);
+            let mut output = Vec::new();
             while let Some(record) = self.decoder.next_record()? {
                 if let Some(data) =
                     serde_json::from_slice::<Value>(&record)?["data"]["data"].as_str()
                 {
-                    self.screen.write(&BASE64_STANDARD.decode(data)?);
+                    BASE64_STANDARD.decode_vec(data, &mut output)?;
                 }
             }
+            self.screen.write(&output);
             Ok(Some((self.screen.frame(), self)))
         })
         .await?

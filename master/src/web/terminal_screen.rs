@@ -33,7 +33,15 @@ impl TerminalScreen {
             .last()
             .map_or(0, |it| it.invalid().len());
         self.pending = bytes.split_off(bytes.len() - n_pending);
-        let chars: Vec<char> = String::from_utf8_lossy(&bytes).chars().collect();
+        let text = String::from_utf8_lossy(&bytes);
+        let n_rows = SCROLLBACK_ROWS + self.terminal.screen().visible_rows().len();
+        // Plain lines that would scroll out at once are not drawn. The first may end an escape sequence.
+        let scrolled_out = 1..text.matches('\n').count().saturating_sub(n_rows);
+        let lines = text
+            .split_inclusive('\n')
+            .enumerate()
+            .filter(|(n, line)| !scrolled_out.contains(n) || line.contains('\x1b'));
+        let chars: Vec<char> = lines.flat_map(|(_, line)| line.chars()).collect();
         chars
             .chunks(FEED_CHARS)
             .for_each(|piece| self.terminal.feed(String::from_iter(piece)));
@@ -95,6 +103,27 @@ fn classes(pen: &Pen, is_cursor: bool) -> [&'static str; 3] {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn skipped_lines_do_not_change_the_screen() {
+        let lines: String = (0..1000).map(|n| format!("{n}\r\n")).collect();
+        let output = format!("{lines}\x1b[31m{lines}");
+        let [whole, in_pieces] = [output.len(), 10].map(|size| {
+            let mut screen = TerminalScreen::new(WindowSize {
+                rows: 2,
+                columns: 10,
+            })
+            .expect("a size");
+            output
+                .as_bytes()
+                .chunks(size)
+                .for_each(|it| screen.write(it));
+            let spans = screen.frame()["spans"].as_array().expect("a list").clone();
+            // Two for each row.
+            spans[spans.len() - 2 * SCROLLBACK_ROWS..].to_vec()
+        });
+        assert_eq!(whole, in_pieces);
+    }
 
     #[test]
     fn the_screen_is_the_same_in_whatever_pieces_the_output_comes() {

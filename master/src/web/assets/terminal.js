@@ -8,6 +8,25 @@ const NAMED_KEYS = { Enter: '\r', Backspace: '\x7f', Tab: '\t', Escape: '\x1b', 
 // While a shell runs: its session, its newest frame, and the input that waits to be sent.
 let shell;
 
+// A browser opens six HTTP/1 connections to a host. Each shell holds one, and input and live pages need the others.
+const SHELLS_MAX = 3;
+const REPLY_MS = 200;
+const tabs = new BroadcastChannel('shells');
+let otherShells = 0;
+tabs.addEventListener('message', ({ data }) => {
+  if (data === 'running') otherShells += 1;
+  else if (shell) tabs.postMessage('running');
+});
+
+async function checkFreeConnection() {
+  otherShells = 0;
+  tabs.postMessage('count');
+  await new Promise((resolve) => { setTimeout(resolve, REPLY_MS); });
+  if (otherShells >= SHELLS_MAX) {
+    throw new Error(`this browser has ${otherShells} shells at this master; end one, or use another master.`);
+  }
+}
+
 async function post(path, body) {
   const request = { method: 'POST', headers: { 'Content-Type': 'application/json' }, body: JSON.stringify(body) };
   const response = await fetch(location.origin + path, request);
@@ -58,6 +77,7 @@ function columns() {
 }
 
 async function run() {
+  await checkFreeConnection();
   const id = crypto.getRandomValues(new Uint32Array(4)).join('x');
   const session = { framework: display.dataset.framework, task: display.dataset.task, id };
   const response = await post(location.pathname, { id, columns: columns() });
@@ -89,13 +109,22 @@ function typeText(event) {
   type(event.inputType === 'insertFromPaste' && shell?.frame.bracketedPaste ? `\x1b[200~${text}\x1b[201~` : text);
 }
 
-keys.addEventListener('input', typeText);
-keys.addEventListener('compositionend', typeText);
-keys.addEventListener('keydown', (event) => {
+function typeKey(event) {
   const text = sequence(event);
   if (text === undefined) return;
   event.preventDefault();
   type(text);
+}
+
+keys.addEventListener('input', typeText);
+keys.addEventListener('compositionend', typeText);
+keys.addEventListener('keydown', typeKey);
+// After a selection, typing and pasting go on in the shell.
+display.addEventListener('keydown', (event) => {
+  const isInput = event.ctrlKey || event.metaKey ? event.key === 'v' : event.key.length === 1 || event.key === 'Enter';
+  if (!isInput) return;
+  keys.focus();
+  typeKey(event);
 });
 display.addEventListener('click', () => {
   if (getSelection().isCollapsed) keys.focus();
