@@ -71,7 +71,9 @@ module.exports = (test, cluster) => test('services appear, and say why they wait
   await shows(tab, 'code', 'cpus: 64.0 → 0.1');
   await confirm('Roll back');
   assert.equal((await deployed(1)).cpus, 0.1);
-  await open(tab, master, `/ui/tasks/regency-services-1/${restarted.tasks[0].id}`);
+  const shortId = restarted.tasks[0].id.replace(/instance-(.{8}).*/, '$1');
+  await open(tab, master, `/ui/tasks?search=${shortId}`);
+  await click(tab, shortId);
   await click(tab, 'Terminal…');
   await tab.getByRole('button', { name: 'Start a shell' }).click();
   await shows(tab, '#screen', /[#$]/);
@@ -80,7 +82,18 @@ module.exports = (test, cluster) => test('services appear, and say why they wait
   await tab.keyboard.press('Control+c');
   await shows(tab, '#screen', /\^C[^]*[#$]/);
   await audit(tab, 'task-terminal');
-  await tab.locator('#screen').click();
+  const others = [];
+  for (const [selector, text] of [['#screen', /[#$]/], ['#screen', /[#$]/], ['#outcome', 'has 3 shells']]) {
+    const other = await tab.context().newPage();
+    others.push(other);
+    await other.goto(tab.url());
+    await other.getByRole('button', { name: 'Start a shell' }).click();
+    await shows(other, selector, text);
+  }
+  await others[0].keyboard.type('seq 200000; echo end$?\n');
+  await shows(others[0], '#screen', /200000\s+end0/);
+  await Promise.all(others.map((it) => it.close()));
+  await tab.locator('#screen').focus();
   await tab.keyboard.type('exit\n');
   await shows(tab, '#outcome', 'Exit status 130');
   await open(tab, master, `/ui/agents/${restarted.tasks[0].slaveId}`);

@@ -113,7 +113,8 @@ def plans_and_versions(shell: Shell) -> None:
     shell.fails(plan, "-:6: /(1)/mem (in b): ", "id: a\ncmd: x\n---\nid: b\ncmd: x\nmem: lots")
     shell.fails("regency job plan -", "-:4: /run/cpus: ", "id: a\nrun:\n  cmd: x\n  cpus: -1")
     assert shell.json("regency job list")["jobs"] == []
-    shell.ok("regency service scale web 2")
+    deployment = shell.json("regency service scale web 2")["deploymentId"]
+    assert "succeeded" in shell.ok(f"regency service status {deployment[:8]}")
     newest, _ = shell.json("regency service versions web --diff")["versions"]
     assert (newest["author"], newest["fields"]) == ("admin", [{"path": "instances", "before": 1, "after": 2}]), newest
     broken = {**WEB, "instances": 2, "cmd": "false", "healthChecks": []}
@@ -183,6 +184,7 @@ def use_and_events(shell: Shell) -> None:
     short = re.search(r"web\.[0-9a-f]{8}", shell.ok("regency top"))[0]
     assert shell.ok(f"regency service logs web {short} --tail 2") == "4\n5\n"
     assert shell.ok(f"regency service logs web {short[4:10]} --tail 1") == "5\n"
+    assert shell.ok(f"regency ps {short}").count("running") == 1
     assert short[4:] in shell.ok(f"regency explain task {short}")
     follower = shell.start("regency events -f -n 1000 web >events")
     try:

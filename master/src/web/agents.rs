@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use maud::{Markup, html};
 use prost::Message as _;
+use regency_api::short_id;
 use regency_resources::Quantities;
 use regency_state::model::{Agent, AgentPhase, DrainProgress};
 use regency_types::AgentId;
@@ -15,7 +16,7 @@ use super::action::PageAction;
 use super::bars;
 use super::column::Column;
 use super::fragments::{
-    agent_link, badge, definition_list, heading, paragraph, quantities, short_id, time_element,
+    agent_link, badge, definition_list, heading, paragraph, quantities, time_element,
 };
 use super::listing::TableQuery;
 use super::page_context::PageContext;
@@ -39,8 +40,9 @@ pub(super) fn list_page(look: &PageContext, listing: &TableQuery) -> Markup {
         used: quantities(&agent.allocated),
     });
     let mut columns = vec![
-        Column::text("ID", |row: &AgentRow<'_>| row.agent.id.to_string())
-            .rendered_by(|row| short_id(row.agent.id.as_str())),
+        Column::text("ID", |row: &AgentRow<'_>| row.agent.id.to_string()).rendered_by(
+            |row| html! { code title=(row.agent.id) { (short_id::agent(row.agent.id.as_str())) } },
+        ),
         Column::text("Host", |row: &AgentRow<'_>| row.agent.spec.hostname.clone())
             .rendered_by(|row| agent_link(row.agent.id.as_str(), &row.agent.spec.hostname)),
         Column::text("State", |row: &AgentRow<'_>| row.state.to_owned())

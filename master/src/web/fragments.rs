@@ -181,6 +181,15 @@ pub(super) fn task_link(TaskKey { framework, task }: &TaskKey) -> Markup {
     )
 }
 
+/// The text of a column of [`task_link`]s: a search finds either form of the id.
+pub(super) fn task_ids(key: &TaskKey) -> String {
+    format!(
+        "{} {}",
+        key.task,
+        regency_api::short_id::task(key.task.as_str())
+    )
+}
+
 fn link(page: &Page, id: &str, text: &str) -> Markup {
     html! { a href=(page.path()) { @if text.trim().is_empty() { (short_id(id)) } @else { (clipped(text)) } } }
 }

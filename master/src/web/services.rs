@@ -13,8 +13,8 @@ use regency_types::TaskState;
 use super::bars::bar;
 use super::column::Column;
 use super::fragments::{
-    agent_link, badge, bytes, clipped, count, definition_list, heading, paragraph, task_link,
-    task_state, time_element,
+    agent_link, badge, bytes, clipped, count, definition_list, heading, paragraph, task_ids,
+    task_link, task_state, time_element,
 };
 use super::listing::TableQuery;
 use super::page::Page;
@@ -216,7 +216,7 @@ fn instances(service: &Service, listing: &TableQuery) -> Markup {
         }
     }
     let columns = [
-        Column::text("ID", |(it, _): &Row<'_>| it.id().to_string())
+        Column::text("ID", |(it, _): &Row<'_>| task_ids(&it.task.key))
             .rendered_by(|(it, _)| task_link(&it.task.key)),
         Column::text("State", |(it, _): &Row<'_>| it.state().name().to_owned())
             .rendered_by(|(it, _)| task_state(it.state())),

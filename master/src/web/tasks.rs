@@ -10,7 +10,9 @@ use regency_state::model::{Agent, Framework, Task};
 use regency_types::{FrameworkId, TaskId, TaskKey, TaskState, WallTime};
 
 use super::column::Column;
-use super::fragments::{agent_link, badge, framework_link, has_failed, task_link, task_state};
+use super::fragments::{
+    agent_link, badge, framework_link, has_failed, task_ids, task_link, task_state,
+};
 use super::listing::TableQuery;
 use super::page_context::PageContext;
 use super::sandbox::SandboxPath;
@@ -140,7 +142,7 @@ fn columns<'a>() -> [Column<TaskRow<'a>>; 10] {
             row.framework.spec.name.clone()
         })
         .rendered_by(|row| framework_link(&row.framework.id, &row.framework.spec.name)),
-        Column::text("ID", |row: &TaskRow<'_>| row.task.key.task.to_string())
+        Column::text("ID", |row: &TaskRow<'_>| task_ids(&row.task.key))
             .rendered_by(|row| task_link(&row.task.key)),
         Column::text("Name", |row| row.task.name.clone()),
         Column::text("Role", |row| row.task.role.clone()),

@@ -7,7 +7,7 @@ use regency_api::plan::{ChangePlan, FieldChange, VersionOutcome};
 use regency_api::routes;
 use regency_definitions::{fields, syntax};
 use regency_services::app::schema::APP;
-use regency_services::{Definition, PathId, Version, view};
+use regency_services::{PathId, view};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -59,7 +59,7 @@ impl WorkloadVerb {
 #[derive(Debug, Clone, Default, Deserialize)]
 pub(super) struct ActionForm {
     instances: Option<u32>,
-    /// The target of a rollback, or the [`edited_version`].
+    /// The target of a rollback, or the version that an edit began with.
     version: Option<String>,
     definition: Option<String>,
     /// Whether only the effect of the definition is to be shown.
@@ -192,7 +192,7 @@ impl WorkloadAction {
             .and_then(|id| look.catalog.app(&id, &look.rights).ok());
         let (_, newest) = app.ok_or("The app has been removed.")?;
         match &form.version {
-            Some(seen) if *seen != edited_version(newest).to_string() => Err(format!(
+            Some(seen) if *seen != newest.version.to_string() => Err(format!(
                 "The app was changed at {} while you edited it. Preview shows what Deploy would overwrite.",
                 newest.version
             )),
@@ -229,7 +229,7 @@ impl WorkloadAction {
                 html! { p { label { "One app in YAML or JSON" textarea name="definition" rows="16" required { (form.definition.as_deref().unwrap_or_default()) } } } }
             }
             WorkloadVerb::Edit => html! {
-                @if let Some((_, newest)) = app() { input type="hidden" name="version" value=(edited_version(newest)); }
+                @if let Some((_, newest)) = app() { input type="hidden" name="version" value=(newest.version); }
                 p { label { "Definition" textarea name="definition" rows="24" spellcheck="false" required {
                     @if let Some(text) = &form.definition { (text) } @else { (format!("{:#}", json!(app()?.1.app))) }
                 } } }
@@ -282,15 +282,6 @@ impl WorkloadAction {
                 }
             }
         })
-    }
-}
-
-/// The version that an edit is based on. An edit keeps the autoscaler's count, so that is no conflict.
-fn edited_version(definition: &Definition) -> Version {
-    if definition.app.autoscale.is_some() {
-        definition.config
-    } else {
-        definition.version
     }
 }
 

@@ -60,7 +60,11 @@ fn only_a_late_upgrade_is_rolled_back_and_to_the_version_that_serves() {
             .map(|it| it.request)
             .next()
     };
-    for commands in [&["hangs"][..], &["hangs", "hangs too"]] {
+    for later_change in [
+        None,
+        Some(json!({"cmd": "hangs too"})),
+        Some(json!({"instances": 2})),
+    ] {
         let mut scene = Fixture::new(&["a"]);
         scene.put(
             "web",
@@ -70,8 +74,9 @@ fn only_a_late_upgrade_is_rolled_back_and_to_the_version_that_serves() {
         assert_eq!(due(&scene), None);
         scene.settle();
         let good = scene.tasks("web");
-        for cmd in commands {
-            scene.put("web", json!({"cmd": cmd}));
+        scene.put("web", json!({"cmd": "hangs"}));
+        if let Some(change) = later_change {
+            scene.put("web", change);
         }
         scene.pass(59_999);
         assert_eq!(due(&scene), None);
@@ -265,4 +270,30 @@ fn versions_keep_their_outcomes_and_a_rollback_prefers_a_stable_one() {
         service.version_number(service.rollback_version().unwrap()),
         Some(1)
     );
+}
+
+#[test]
+fn the_uptime_of_a_slow_instance_counts_from_its_first_passed_check() {
+    let mut scene = Fixture::new(&["a"]);
+    scene.put("web", app(json!({})));
+    scene.settle();
+    scene.pass(1);
+    scene.put(
+        "web",
+        json!({"labels": {"REGENCY_MIN_UPTIME_SECONDS": "15"}}),
+    );
+    scene.run();
+    let new = scene.tasks("web").remove(1);
+    scene.report(&new, TaskState::Running, None);
+    scene.pass(20_999);
+    let status = TaskStatus {
+        healthy: Some(true),
+        timestamp: Some(scene.now.0 as f64 / 1000.0),
+        ..TaskStatus::default()
+    };
+    scene.report_status(&new, TaskState::Running, &status);
+    scene.pass(14_000);
+    assert_eq!(scene.tasks("web").len(), 2);
+    scene.pass(1_000);
+    assert_eq!(scene.tasks("web").len(), 1);
 }

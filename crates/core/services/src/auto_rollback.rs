@@ -1,10 +1,11 @@
 //! Automatic rollbacks of the upgrades of apps that ask for them.
 
+use regency_api::short_id;
 use regency_types::{ClusterTime, DurationMs, WallTime};
 use serde_json::json;
 
 use crate::request::{Context, Plan, Request, UpdateMode};
-use crate::{Catalog, Deployment, Error, Status};
+use crate::{Catalog, Definition, Deployment, Error, Service, Status};
 
 /// Of the cause in a reason, which must fit into the room for the end of a deployment.
 const CAUSE_CHARS_MAX: usize = 120;
@@ -51,15 +52,23 @@ fn rollback<'a>(
     let (service, before, cause) = deployment.changes.iter().find_map(|change| {
         let service = catalog.services.get(&change.app)?;
         // A rollback has an earlier configuration, and so is never rolled back itself.
-        let newest = service
-            .definition()
-            .filter(|it| it.config == deployment.version)?;
+        let newest = service.definition().filter(|it| {
+            it.config == deployment.version
+                || (deployment.changes.len() == 1 && is_scaled_upgrade(service, it))
+        })?;
         let seconds = newest.app.rollback_after_seconds()?;
         let deadline = DurationMs::from_secs(seconds.into());
         let is_late = now.since(deployment.began) >= deadline && !change.is_done(catalog);
         let is_failing =
             service.status(wall) == Status::Failing && service.counts().up_to_date == 0;
-        let last_failure = || Some(service.failures()?.attempts.front()?.cause_of_end());
+        let last_failure = || {
+            let instance = service.failures()?.attempts.front()?;
+            Some(format!(
+                "{}: {}",
+                short_id::task(instance.id().as_str()),
+                instance.cause_of_end()
+            ))
+        };
         let (mut cause, detail) = match (is_failing, is_late) {
             (true, _) => ("kept failing".to_owned(), last_failure()),
             (_, true) => (
@@ -80,12 +89,9 @@ fn rollback<'a>(
         return None;
     }
     // The version before may be a broken one that this deployment was meant to correct.
-    let mut earlier = service.versions().filter(|it| it.version <= before.version);
-    let serving = earlier.find(|it| {
-        service
-            .instances()
-            .any(|one| one.is_serving() && one.marks.config == it.config)
-    });
+    let failed_config = service.definition()?.config;
+    let mut earlier = service.versions().filter(|it| it.config != failed_config);
+    let serving = earlier.find(|it| is_serving(service, it));
     Some(Rollback {
         failed: deployment,
         reason: format!(
@@ -103,4 +109,20 @@ fn rollback<'a>(
             None => Request::RollBack(deployment.id.clone()),
         },
     })
+}
+
+fn is_serving(service: &Service, definition: &Definition) -> bool {
+    service
+        .instances()
+        .any(|it| it.is_serving() && it.marks.config == definition.config)
+}
+
+/// Whether the app was only scaled since an upgrade that has not replaced all instances.
+fn is_scaled_upgrade(service: &Service, newest: &Definition) -> bool {
+    let mut others = service
+        .versions()
+        .filter(|it| it.config != newest.config)
+        .peekable();
+    others.peek().is_some_and(|it| it.version < newest.config)
+        && others.any(|it| is_serving(service, it))
 }

@@ -159,7 +159,7 @@ impl Catalog {
             let mut found = self
                 .deployments
                 .values()
-                .filter(|it| regency_api::short_id::deployment(&it.id) == id);
+                .filter(|it| regency_api::short_id::abbreviates_uuid(id, &it.id));
             found.next().filter(|_| found.next().is_none())
         };
         match self.deployments.get(id).or_else(by_short_id) {

@@ -31,6 +31,10 @@ impl Service {
         let Some(newest) = self.definition().filter(|it| it.version == version) else {
             return self.stored_outcome(version);
         };
+        if newest.app.instances == 0 {
+            // Without instances it proves nothing.
+            return newest.previous_outcome.filter(|_| newest.config != version);
+        }
         let counts = self.counts();
         let is_complete = counts.up_to_date >= newest.app.instances as usize;
         // An app that waits for the replacement of an instance has still been deployed.
@@ -40,6 +44,12 @@ impl Service {
             _ if is_complete || was_deployed => VersionOutcome::Stable,
             _ => VersionOutcome::Unfinished,
         })
+    }
+
+    /// Whether a version had failed, or was unfinished, when it was replaced.
+    pub(crate) fn was_bad(&self, version: Version) -> bool {
+        self.stored_outcome(version)
+            .is_some_and(VersionOutcome::is_bad)
     }
 
     fn stored_outcome(&self, version: Version) -> Option<VersionOutcome> {
@@ -64,13 +74,7 @@ impl Service {
         let different = || self.versions().filter(|it| it.app != newest.app);
         still_serves
             .filter(|it| it.config != newest.config)
-            .or_else(|| {
-                different().find(|it| {
-                    !self
-                        .stored_outcome(it.version)
-                        .is_some_and(VersionOutcome::is_bad)
-                })
-            })
+            .or_else(|| different().find(|it| !self.was_bad(it.version)))
             .or_else(|| different().next())
             .map(|it| it.version)
     }

@@ -143,14 +143,14 @@ impl Instance {
         last.map(|it| it.wall).unwrap_or_default()
     }
 
-    /// The end of its warm-up, if it runs and is not warm yet.
+    /// The end of its warm-up, if that is under way. With checks it begins when they pass, by the agent's clock.
     pub(crate) fn warm_up_end(&self) -> Option<WallTime> {
+        let mut start = self.reached(TaskState::Running).unwrap_or_default();
+        if self.marks.has_health_check || !self.marks.ready_codes.is_empty() {
+            start = start.max(self.passes_checks().then_some(self.reported)?);
+        }
         let is_warming = !self.is_warm && self.task.state == TaskState::Running;
-        is_warming.then(|| {
-            WallTime(
-                self.reached(TaskState::Running).unwrap_or_default().0 + self.marks.warm_up_ms(),
-            )
-        })
+        is_warming.then(|| WallTime(start.0.saturating_add(self.marks.warm_up_ms())))
     }
 
     /// The reason why its health check fails, if its agent has reported one.

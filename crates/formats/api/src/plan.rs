@@ -50,7 +50,7 @@ pub struct AppVersion {
     pub version: String,
     /// Its permanent number, from 1 at the creation of the app.
     pub number: u32,
-    /// Absent if an earlier release has replaced it.
+    /// Absent if an earlier release has replaced it, or it had no instances.
     pub outcome: Option<VersionOutcome>,
     /// The principal that wrote it.
     pub author: Option<String>,

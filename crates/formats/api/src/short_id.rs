@@ -9,11 +9,17 @@ pub fn task(id: &str) -> String {
     parts.map_or_else(|| id.to_owned(), |(app, digits)| format!("{app}.{digits}"))
 }
 
-/// Whether `typed` begins the short id of a task, or with four characters or more the UUID of its instance.
+/// Whether `typed` begins the short id of a task, or the UUID of its instance.
 #[must_use]
 pub fn abbreviates_task(typed: &str, id: &str) -> bool {
     let uuid = id.rsplit_once(".instance-").map(|it| it.1);
-    task(id).starts_with(typed) || uuid.is_some_and(|it| typed.len() >= 4 && it.starts_with(typed))
+    task(id).starts_with(typed) || uuid.is_some_and(|it| abbreviates_uuid(typed, it))
+}
+
+/// It takes four characters, so that a mistyped name such as `db` selects nothing.
+#[must_use]
+pub fn abbreviates_uuid(typed: &str, uuid: &str) -> bool {
+    typed.len() >= 4 && uuid.starts_with(typed)
 }
 
 /// `S3`: the id of an agent without that of its cluster.

@@ -86,6 +86,14 @@ fn numbers(app: &App, wrong: &mut Violations) {
             );
         }
     }
+    if let Some((deadline, uptime)) = app.rollback_after_seconds().zip(app.min_uptime_seconds())
+        && deadline <= uptime
+    {
+        wrong.add(
+            format!("/labels/{ROLLBACK_AFTER_LABEL}"),
+            format!("got {deadline}, expected more than {MIN_UPTIME_LABEL}, which is {uptime}"),
+        );
+    }
     if app.cpus < 0.001 && app.mem < 0.001 {
         wrong.add("/cpus", "an instance needs some cpus or some mem");
     }

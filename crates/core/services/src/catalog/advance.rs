@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use regency_state::model::{Agent, Document, Task};
 use regency_state::{Difference, State};
-use regency_types::{TaskId, WallTime};
+use regency_types::{TaskId, TaskState, WallTime};
 use regency_workload::document::{self, SERVICES_PREFIX, StoreSize};
 use regency_workload::framework;
 use serde::de::DeserializeOwned;
@@ -61,14 +61,17 @@ impl Catalog {
     /// One that has ended, or that seems to begin a whole warm-up from now.
     fn due_warm_up(&self) -> Option<(WallTime, TaskId)> {
         let now = self.state.wall().0;
-        let length = |id| self.instances.get(id).map_or(0, |it| it.marks.warm_up_ms());
+        let starts_later = |it: &Arc<Instance>| {
+            it.reached(TaskState::Running)
+                .is_some_and(|start| start.0 >= now + it.marks.warm_up_ms())
+        };
         let ends = self
             .warming
             .get_min()
             .into_iter()
             .chain(self.warming.get_max());
         ends.into_iter()
-            .find(|(end, id)| end.0 <= now || end.0 >= now + 2 * length(id))
+            .find(|(end, id)| end.0 <= now || self.instances.get(id).is_none_or(starts_later))
             .cloned()
     }
 

@@ -131,7 +131,7 @@ impl<'a> Draft<'a> {
             let service = service?;
             let mut equal = service
                 .versions()
-                .filter(|it| it.app.has_config_of(&app))
+                .filter(|it| !service.was_bad(it.version) && it.app.has_config_of(&app))
                 .map(|it| it.config);
             equal.find(|config| {
                 service
@@ -153,10 +153,13 @@ impl<'a> Draft<'a> {
         let created = before.map_or(version, |it| it.created);
         let previous = service.zip(before.map(|it| it.version));
         let previous_number = previous.and_then(|(service, it)| service.version_number(it));
-        let previous_outcome = previous.and_then(|(service, it)| match self.rollback_reason {
-            Some(_) => Some(VersionOutcome::Failed),
-            None => service.outcome(it, self.cx.wall),
-        });
+        let previous_outcome =
+            match previous.and_then(|(service, it)| service.outcome(it, self.cx.wall)) {
+                Some(VersionOutcome::Unfinished) if self.rollback_reason.is_some() => {
+                    Some(VersionOutcome::Failed)
+                }
+                other => other,
+            };
         self.apps.insert(
             app.id.clone(),
             Some(Definition {
@@ -214,6 +217,7 @@ impl<'a> Draft<'a> {
             && let Some(Some(restored)) = self.apps.get_mut(id)
         {
             restored.created = earlier.created;
+            restored.number = earlier.number.map(|it| it + 1);
         }
         Ok(())
     }

@@ -17,6 +17,14 @@ pub(super) fn task_name(id: &str) -> String {
     }
 }
 
+pub(super) fn agent_name(id: &str) -> &str {
+    if shows_short_ids() {
+        regency_api::short_id::agent(id)
+    } else {
+        id
+    }
+}
+
 pub(super) fn deployment_name(id: &str) -> &str {
     if shows_short_ids() {
         regency_api::short_id::deployment(id)

@@ -19,6 +19,7 @@ use tokio::time::Instant;
 use super::QueryFlags;
 use super::execute::{block_on, print};
 use super::tasks;
+use super::terminal::agent_name;
 
 /// Pause before the state of a draining agent is checked again.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -273,7 +274,7 @@ impl AgentArgs {
         if self.common.json {
             print(self.fetch(operator).await?.unwrap_or_default())
         } else {
-            print(format_args!("agent {} {done}", self.agent))
+            print(format_args!("agent {} {done}", agent_name(&self.agent)))
         }
     }
 }
@@ -312,7 +313,9 @@ fn table(answer: &Value, targets: &[Target], drains: &[DrainStatus]) -> String {
     });
     super::table::lines(
         ["id", "hostname", "use"],
-        attached.chain(unreachable_rows(targets)),
+        attached
+            .chain(unreachable_rows(targets))
+            .map(|[id, host, usage]| [agent_name(&id).to_owned(), host, usage]),
     )
 }
 

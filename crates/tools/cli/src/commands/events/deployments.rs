@@ -11,6 +11,8 @@ use serde_json::Value;
 use super::{Event, Flags, RECONNECT_PAUSE, items, now, text};
 
 const STREAM: &str = "/v2/events?event_type=deployment_info&event_type=deployment_success&event_type=deployment_failed";
+/// Each takes a request.
+const HISTORIES_MAX: usize = 50;
 const SILENCE_MAX: Duration = Duration::from_secs(90);
 
 fn app_event(app: &Value, time: &Value, state: &str, message: String) -> Event {
@@ -28,27 +30,37 @@ fn app_event(app: &Value, time: &Value, state: &str, message: String) -> Event {
     }
 }
 
-/// The versions of the apps that changed last.
+/// The versions of the apps that changed last, and the last change of the others.
 pub(super) async fn latest(client: &OperatorClient, flags: &Flags) -> anyhow::Result<Vec<Event>> {
     let list = client.get("/v2/apps").await?;
     let mut apps: Vec<_> = items(&list["apps"])
-        .filter(|it| text(&it["id"]).contains(&flags.filter))
+        .filter(|it| text(&it["id"]).contains(flags.filter.trim_matches('/')))
         .collect();
     apps.sort_by_key(|it| it["version"].as_str());
     let mut events = Vec::new();
-    for app in apps.into_iter().rev().take(flags.limit) {
-        let history: VersionList =
+    for (n, app) in apps.into_iter().rev().enumerate() {
+        let mut history = VersionList::default();
+        if n < HISTORIES_MAX.min(flags.limit) {
             match client.get(&format!("{VERSIONS}{}", text(&app["id"]))).await {
                 // It was removed in the meantime, or the masters are of an earlier release.
-                Err(CallError::Refused { .. }) => continue,
-                response => serde_json::from_value(response?)?,
-            };
+                Err(CallError::Refused { .. } | CallError::UnexpectedResponse(_)) => {}
+                response => history = serde_json::from_value(response?)?,
+            }
+        }
         events.extend(
             history
                 .versions
                 .iter()
                 .map(|it| version_event(&app["id"], it)),
         );
+        if history.versions.is_empty() {
+            events.push(app_event(
+                &app["id"],
+                &app["version"],
+                "changed",
+                String::new(),
+            ));
+        }
     }
     Ok(events)
 }

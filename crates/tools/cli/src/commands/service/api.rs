@@ -129,6 +129,8 @@ pub(super) struct Task {
     pub(super) id: String,
     pub(super) state: String,
     pub(super) host: String,
+    #[serde(default)]
+    pub(super) slave_id: String,
     pub(super) ports: Vec<u16>,
     pub(super) version: String,
     pub(super) health_check_results: Vec<Value>,

@@ -59,6 +59,12 @@ pub(super) async fn rollback(
             } else {
                 None
             };
+            ensure!(
+                alone
+                    .as_ref()
+                    .is_none_or(|it| it.condition.rollback_reason.is_none()),
+                "{app} is being rolled back already; for another version, use --to with --force"
+            );
             let condition = alone
                 .map(|it| it.condition)
                 .filter(|it| it.serving > 0 && it.up_to_date == 0);
@@ -88,7 +94,11 @@ pub(super) async fn rollback(
         // It may have been removed. Any other cause fails the request too.
         Err(_) => Vec::new(),
     };
-    let number = version.trim_start_matches('v').parse().ok();
+    ensure!(
+        version.parse::<u32>().is_err(),
+        "--to takes a time, or a number such as v{version}; see 'regency service versions {app} --diff'"
+    );
+    let number = version.strip_prefix('v').and_then(|it| it.parse().ok());
     let target = history
         .iter()
         .find(|it| it.version == version || Some(it.number) == number);

@@ -48,7 +48,7 @@ pub(crate) enum ServiceCommand {
     List(QueryFlags),
     /// Show the instances of an app with their ports, its recent failures and its versions.
     Status {
-        /// Id of the app.
+        /// Id of the app, or of a recent deployment.
         app: String,
         #[command(flatten)]
         common: QueryFlags,
@@ -78,7 +78,7 @@ pub(crate) enum ServiceCommand {
         #[command(flatten)]
         flags: DeployFlags,
     },
-    /// Undo the deployment in progress, or, if there is none, return to the last stable version that differs.
+    /// Undo the deployment in progress, or, if there is none, return to the last version that differs, a stable one first.
     Rollback {
         /// Id of the app.
         app: String,

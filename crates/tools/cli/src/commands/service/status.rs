@@ -6,20 +6,37 @@ use regency_api::scaling::AutoscaleStatus;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 
-use super::api::{App, MarathonClient, Task, app_path};
+use super::api::{App, MarathonClient, Task, app_path, path};
 use crate::commands::QueryFlags;
 use crate::commands::execute::print;
 use crate::commands::table::{lines, table};
-use crate::commands::terminal::{deployment_name, shows_short_ids};
+use crate::commands::terminal::{agent_name, deployment_name, shows_short_ids};
 
 /// Maximum number of versions that are printed; `regency service versions` lists all.
 const VERSIONS_MAX: usize = 5;
 
 pub(super) async fn show(common: &QueryFlags, id: &str) -> anyhow::Result<()> {
     let api = MarathonClient::connect(&common.masters).await?;
-    let path = app_path(id) + "?embed=app.condition";
-    let (json, mut reasons) =
-        tokio::try_join!(api.get::<Value>(&path, "/app"), api.wait_reasons())?;
+    let json: Value = match api
+        .get(&(app_path(id) + "?embed=app.condition"), "/app")
+        .await
+    {
+        Ok(json) => json,
+        Err(error) => {
+            let found: Value = api
+                .get(&path("deployments", id), "")
+                .await
+                .ok()
+                .filter(Value::is_object)
+                .ok_or(error)?;
+            return print(if common.json {
+                json!({"deployment": found}).to_string()
+            } else {
+                deployment(&found)
+            });
+        }
+    };
+    let mut reasons = api.wait_reasons().await?;
     let app = App::deserialize(&json)?;
     let (waiting, mut versions) = (
         reasons.remove(&app.id).or(app.condition.obstacle.clone()),
@@ -56,6 +73,29 @@ pub(super) async fn show(common: &QueryFlags, id: &str) -> anyhow::Result<()> {
             .flatten()
             .collect::<Vec<_>>()
             .join("\n\n"),
+    )
+}
+
+fn deployment(json: &Value) -> String {
+    let apps: Vec<_> = json["affectedApps"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter_map(Value::as_str)
+        .collect();
+    let step = format!(
+        "in progress, step {} of {}",
+        json["currentStep"], json["totalSteps"]
+    );
+    let rows = [
+        ["status", json["result"].as_str().unwrap_or(&step)],
+        ["started", json["version"].as_str().unwrap_or_default()],
+        ["apps", &apps.join(", ")],
+    ];
+    let id = deployment_name(json["id"].as_str().unwrap_or_default());
+    table(
+        ["deployment", id],
+        rows.into_iter().map(|row| row.map(str::to_owned)),
     )
 }
 
@@ -109,7 +149,10 @@ fn instances(app: &App, numbered: &[AppVersion]) -> String {
         [
             task.short_id().to_owned(),
             state(task),
-            task.host.clone(),
+            match shows_short_ids() {
+                true => format!("{} ({})", task.host, agent_name(&task.slave_id)),
+                false => task.host.clone(),
+            },
             ports.join(","),
             numbered
                 .iter()
@@ -117,7 +160,12 @@ fn instances(app: &App, numbered: &[AppVersion]) -> String {
                 .map_or_else(|| task.version.clone(), |it| format!("v{}", it.number)),
         ]
     });
-    lines(["instance", "state", "host", "ports", "version"], rows)
+    let version = if numbered.is_empty() {
+        "version"
+    } else {
+        "started as"
+    };
+    lines(["instance", "state", "host", "ports", version], rows)
 }
 
 fn failures(app: &App) -> Option<String> {

@@ -189,7 +189,9 @@ fn choose(all: Vec<Task>, id: &str) -> anyhow::Result<Task> {
     }
     match found.pop() {
         Some(task) => Ok(task),
-        None => bail!("no task '{id}' is known; 'regency ps --all' lists those that are"),
+        None => bail!(
+            "no task '{id}' is known; 'regency ps --all' lists those that are, and an instance's digits alone take four or more"
+        ),
     }
 }
 

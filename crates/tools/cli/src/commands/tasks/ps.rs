@@ -5,6 +5,7 @@ use std::io::IsTerminal as _;
 use std::process::ExitCode;
 use std::time::{Duration, SystemTime};
 
+use regency_api::short_id;
 use regency_operator::OperatorClient;
 use serde_json::json;
 
@@ -16,6 +17,10 @@ use crate::commands::table::{lines, table};
 /// Flags of the command.
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct Flags {
+    /// List only the tasks whose app, id or short id begins so.
+    #[arg(value_name = "APP|TASK", conflicts_with = "json")]
+    prefix: Option<String>,
+
     /// Include tasks that have ended.
     #[arg(short, long)]
     all: bool,
@@ -39,8 +44,16 @@ async fn show(flags: Flags) -> anyhow::Result<()> {
         Some(name) => Some(framework_ids(&operator, name).await?),
         None => None,
     };
+    let prefix = flags
+        .prefix
+        .as_deref()
+        .unwrap_or_default()
+        .trim_matches('/')
+        .replace('/', "_");
     let wanted = |task: &Task| {
+        let id = &task.task_id.value;
         (flags.all || !task.has_ended())
+            && (id.starts_with(&prefix) || short_id::abbreviates_task(&prefix, id))
             && frameworks
                 .as_ref()
                 .is_none_or(|ids| ids.contains(&task.framework_id.value))
@@ -71,15 +84,11 @@ async fn show(flags: Flags) -> anyhow::Result<()> {
     print(match std::io::stdout().is_terminal() {
         true => table(
             header,
-            rows.map(|[task, state, age, host, framework]| {
-                [
-                    regency_api::short_id::task(&task),
-                    state,
-                    age,
-                    host,
-                    framework,
-                ]
-            }),
+            rows.zip(&tasks)
+                .map(|([id, state, age, host, framework], task)| {
+                    let host = format!("{host} ({})", short_id::agent(&task.agent_id.value));
+                    [short_id::task(&id), state, age, host, framework]
+                }),
         ),
         false => lines(header, rows),
     })
