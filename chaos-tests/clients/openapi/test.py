@@ -20,6 +20,7 @@ from typing import Any
 import requests
 import schemathesis
 from cluster import PATIENCE_SECONDS, Cluster
+from examples import replay
 
 FEATURE_LEVEL = 12
 CHECKS = "not_a_server_error,status_code_conformance,content_type_conformance,response_schema_conformance"
@@ -92,6 +93,8 @@ def main() -> None:
         session.trust_env, session.verify = False, cluster.tls_file("ca.pem")
         session.headers["Authorization"] = f"Bearer {token}"
         Path(cluster.dir, "openapi.json").write_bytes(session.get(f"{url}/openapi.json").content)
+        replay(url, session)
+        print("ok: the examples work", flush=True)
         deploy_with_generated_client(cluster, url, token)
         print("ok: a generated client deploys an app", flush=True)
 

@@ -42,6 +42,10 @@ fn reference(document: &Value) -> Markup {
     html! {
         h1 { "HTTP API" }
         p { (prose(&document["info"]["description"])) " Generate a client from " a href=(PATH) { (PATH) } "." }
+        p {
+            "In the examples, " code { "$MASTER" } " is the address of any master, such as " code { "http://127.0.0.1:5050" }
+            ". With TLS, add " code { "--cacert ca.pem -H \"Authorization: Bearer $TOKEN\"" } ". Lists are cut to one item."
+        }
         p { "Errors are plain text or an " a href="#ErrorBody" { "ErrorBody" } "." }
         @for tag in items(&document["tags"]) {
             h2 { (prose(&tag["name"])) }
@@ -78,6 +82,13 @@ fn operation(operation: &Value) -> Markup {
             @if let Some(body) = operation.get("requestBody") { li { "Body:" (content(body)) } }
             @for (status, it) in members(&operation["responses"]).filter(|(status, _)| status.starts_with('2')) {
                 li { "Status " (status) (content(it)) }
+            }
+        }
+        @for it in items(&operation["x-codeSamples"]) { b { "Example" } pre { (it["source"].as_str().unwrap_or_default()) } }
+        @for (status, it) in members(&operation["responses"]) {
+            @if let Some(example) = it["content"]["application/json"].get("example") {
+                b { "Its response, with status " (status) }
+                pre { (format!("{example:#}")) }
             }
         }
     }

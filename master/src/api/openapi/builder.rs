@@ -5,7 +5,7 @@ use schemars::transform::RecursiveTransform;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde_json::{Value, json};
 
-const JSON: &str = "application/json";
+pub(super) const JSON: &str = "application/json";
 pub(super) const TEXT: &str = "text/plain";
 const SCHEMAS: &str = "#/components/schemas/";
 /// The place of the schemas of requests until they get their final names. They differ from those of responses, in which

@@ -3,6 +3,7 @@
 
 mod builder;
 mod cluster;
+mod examples;
 mod jobs;
 mod services;
 
@@ -22,7 +23,9 @@ pub(crate) static DOCUMENT: LazyLock<Value> = LazyLock::new(|| {
     services::describe(&mut api);
     jobs::describe(&mut api);
     cluster::describe(&mut api);
-    api.finish()
+    let mut document = api.finish();
+    examples::add_to(&mut document);
+    document
 });
 
 pub(super) async fn get() -> Response {

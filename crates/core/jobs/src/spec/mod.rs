@@ -38,14 +38,19 @@ const GRACE_SECONDS: u32 = 3;
 pub struct JobSpec {
     /// Its id.
     pub id: JobId,
+    /// Text for people.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) description: Option<String>,
+    /// For other tools.
     #[serde(default)]
     pub(crate) labels: Labels,
+    /// The jobs that it follows.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) dependencies: Vec<Dependency>,
+    /// The times at which it starts by itself.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) schedules: Vec<Schedule>,
+    /// The tasks of each run.
     pub(crate) run: RunSpec,
 }
 
@@ -74,13 +79,17 @@ pub(crate) enum Condition {
 #[serde(rename_all = "camelCase")]
 pub struct Schedule {
     pub(crate) id: JobId,
+    /// Its due times.
     pub(crate) cron: String,
+    /// A name of the IANA database.
     #[serde(default = "utc")]
     pub(crate) timezone: String,
     #[serde(default = "quarter_hour")]
     pub(crate) starting_deadline_seconds: u32,
+    /// What a due time does while earlier runs are unfinished.
     #[serde(default)]
     pub(crate) concurrency_policy: ConcurrencyPolicy,
+    /// Which of several missed due times are started.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) missed_policy: MissedPolicy,
     #[serde(default = "enabled")]
@@ -135,31 +144,46 @@ pub(crate) enum MissedPolicy {
 pub(crate) struct RunSpec {
     pub(crate) cpus: f64,
     pub(crate) mem: f64,
+    /// Disk of each task, in MiB.
     pub(crate) disk: f64,
+    /// GPUs of each task.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) gpus: u32,
+    /// A command for the shell.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) cmd: Option<String>,
+    /// A program with its arguments, instead of `cmd`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) args: Vec<String>,
+    /// The user of its tasks.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) user: Option<String>,
+    /// Variables of its tasks.
     pub(crate) env: Environment,
+    /// The stored secrets that its variables and files refer to.
     #[serde(skip_serializing_if = "SecretSources::is_empty")]
     pub(crate) secrets: SecretSources,
+    /// Rules for the agents of its tasks.
     pub(crate) placement: Placement,
+    /// Files to download into each sandbox.
     pub(crate) artifacts: Vec<Artifact>,
     /// The longest delay before a retry.
     #[serde(alias = "maxLaunchDelaySeconds")]
     pub(crate) max_launch_delay: u32,
+    /// The image and its options.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) docker: Option<Docker>,
+    /// An image in the form of Mesos' containerizer.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) ucr: Option<Ucr>,
+    /// Directories of the host, and secret files.
     pub(crate) volumes: Vec<Volume>,
+    /// The network of its container.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) networks: Vec<Network>,
+    /// Metronome's form of retries.
     pub(crate) restart: Restart,
+    /// The time between SIGTERM and SIGKILL.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) task_kill_grace_period_seconds: Option<u32>,
 
@@ -169,6 +193,7 @@ pub(crate) struct RunSpec {
     pub(crate) role: String,
     pub(crate) priority: u8,
     pub(crate) count: u32,
+    /// The tasks of an array that run at a time; all if absent.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) parallelism: Option<u32>,
     /// Of each attempt, from the start of its command.
@@ -177,12 +202,16 @@ pub(crate) struct RunSpec {
     /// Of the whole run, from its creation.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) deadline_seconds: Option<u32>,
+    /// The repetition of failed attempts.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) retries: Option<Retries>,
+    /// The time after which a task on an unreachable agent is repeated; never if absent.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) retry_lost_after_seconds: Option<u32>,
+    /// The pools in which it may run.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) pools: Vec<String>,
+    /// Whether its tasks may be stopped for other work.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) preemptible: bool,
     /// The number of tasks that start together or not at all.

@@ -27,6 +27,7 @@ enum RestartPolicy {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Retries {
+    /// The attempts after the first.
     pub(crate) count: u32,
     #[serde(default = "one_second")]
     pub(crate) delay_seconds: f64,
@@ -35,6 +36,7 @@ pub(crate) struct Retries {
     /// If any are listed, only these are retried.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) on_exit_status: Vec<u8>,
+    /// Exit statuses after which no attempt follows.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) not_on_exit_status: Vec<u8>,
 }

@@ -20,15 +20,19 @@ pub struct Autoscale {
     pub min: u32,
     /// The greatest number of instances.
     pub max: u32,
+    /// The target use of each instance, in percent of its `cpus`.
     #[serde(skip_serializing_if = "Option::is_none")]
     cpu_percent: Option<f64>,
     /// The Prometheus query for the load of all instances. Without one, the load is the cpu that they use.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub query: Option<String>,
+    /// The part of the query's value that one instance should carry.
     #[serde(skip_serializing_if = "Option::is_none")]
     target: Option<f64>,
+    /// The time for which a new instance is not measured.
     #[serde(default = "number::<10>")]
     pub(crate) warm_up_seconds: u32,
+    /// The time for which the load must be low before the count falls.
     #[serde(default = "number::<300>")]
     pub(crate) scale_down_delay_seconds: u32,
 }

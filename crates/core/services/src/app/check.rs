@@ -43,20 +43,30 @@ pub(crate) struct ShellCommand {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct HealthCheck {
+    /// The kind of probe.
     pub(crate) protocol: HealthProtocol,
+    /// The command of a `COMMAND` check, which passes with exit status 0.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) command: Option<ShellCommand>,
+    /// The path of an HTTP request.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) path: Option<String>,
+    /// A fixed port, instead of `portIndex`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) port: Option<u16>,
+    /// The position of the checked port among those of the app.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) port_index: Option<usize>,
+    /// The IP version of the probe.
     #[serde(skip_serializing_if = "IpProtocol::is_default")]
     pub(crate) ip_protocol: IpProtocol,
+    /// The time before the first probe.
     pub(crate) delay_seconds: u32,
+    /// Failures do not count in this time after the start, until the first success.
     pub(crate) grace_period_seconds: u32,
+    /// The time between two probes.
     pub(crate) interval_seconds: u32,
+    /// A probe that takes longer has failed.
     pub(crate) timeout_seconds: u32,
     /// 0: the instance is never killed.
     pub(crate) max_consecutive_failures: u32,
@@ -114,12 +124,19 @@ impl HealthCheck {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct ReadinessCheck {
+    /// Its name in results.
     pub(crate) name: String,
+    /// HTTP or HTTPS.
     pub(crate) protocol: String,
+    /// The path of its request.
     pub(crate) path: String,
+    /// The name of the checked port.
     pub(crate) port_name: String,
+    /// The time between two probes.
     pub(crate) interval_seconds: u32,
+    /// A probe that takes longer has failed.
     pub(crate) timeout_seconds: u32,
+    /// The statuses with which it passes.
     pub(crate) http_status_codes_for_ready: Vec<u16>,
     preserve_last_response: bool,
 }

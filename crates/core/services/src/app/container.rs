@@ -14,20 +14,27 @@ use super::port::PortMapping;
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct Container {
     pub(crate) r#type: Containerizer,
+    /// The image and its options.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) docker: Option<Docker>,
+    /// Its ports on a bridge or a named network.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) port_mappings: Option<Vec<PortMapping>>,
+    /// Directories of the host, persistent volumes and secret files.
     pub(crate) volumes: Vec<Volume>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct Volume {
+    /// Its path in the container, or relative to the sandbox.
     pub(crate) container_path: String,
+    /// Whether it can be written.
     pub(crate) mode: VolumeMode,
+    /// Its source on the agent.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) host_path: Option<String>,
+    /// Set for a volume that outlives the tasks of its instance.
     #[serde(skip_serializing_if = "Option::is_none")]
     persistent: Option<PersistentVolume>,
     /// The secret that is the content of this file.

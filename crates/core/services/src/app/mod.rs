@@ -74,34 +74,55 @@ pub struct App {
     pub constraints: Vec<Vec<String>>,
     /// Apps and groups that are deployed before it.
     pub dependencies: Vec<PathId>,
+    /// Variables of its tasks: text, or `{"secret": KEY}` with a key of `secrets`.
     pub(crate) env: Environment,
+    /// The stored secrets that its variables, files and image refer to.
     #[serde(skip_serializing_if = "SecretSources::is_empty")]
     pub(crate) secrets: SecretSources,
+    /// Empty or `//cmd`; custom executors are refused.
     pub(crate) executor: String,
+    /// Files to download into each sandbox.
     pub(crate) fetch: Vec<Artifact>,
+    /// Limits above the requested `cpus` and `mem`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) resource_limits: BTreeMap<String, ResourceLimit>,
+    /// `*` for unreserved resources, its role for reserved ones.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) accepted_resource_roles: Vec<String>,
+    /// Its image, volumes and port mappings.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) container: Option<Container>,
+    /// The host's network or, with Docker, a bridge or a named network.
     pub(crate) networks: Vec<Network>,
+    /// Its ports on the host's network; one if absent.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) port_definitions: Option<Vec<PortDefinition>>,
+    /// Whether it gets the ports that it names, instead of free ones.
     pub(crate) require_ports: bool,
+    /// All must pass; an instance that keeps failing one is replaced.
     pub(crate) health_checks: Vec<HealthCheck>,
+    /// At most one; an instance that fails it does not count as serving.
     pub(crate) readiness_checks: Vec<ReadinessCheck>,
+    /// A check whose result is only shown.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) check: Option<Check>,
+    /// Whether its command gets a terminal; only with Docker.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) tty: bool,
+    /// The delay of a launch after the first failure.
     pub(crate) backoff_seconds: f64,
+    /// The growth of that delay with each further failure.
     pub(crate) backoff_factor: f64,
+    /// The longest delay after failures.
     pub(crate) max_launch_delay_seconds: f64,
+    /// The time between SIGTERM and SIGKILL.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) task_kill_grace_period_seconds: Option<u32>,
+    /// The instances that are killed first when it is scaled down.
     pub(crate) kill_selection: KillSelection,
+    /// The bounds on its instances during an upgrade.
     pub(crate) upgrade_strategy: UpgradeStrategy,
+    /// When instances on unreachable agents are replaced and forgotten.
     pub(crate) unreachable_strategy: UnreachableStrategy,
 }
 
@@ -322,6 +343,8 @@ pub(crate) enum UnreachableStrategy {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct UnreachableTimeouts {
+    /// The time until an unreachable instance is replaced.
     pub(crate) inactive_after_seconds: u32,
+    /// The time until it is forgotten.
     pub(crate) expunge_after_seconds: u32,
 }

@@ -38,23 +38,33 @@ impl Protocol {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub(crate) struct PortDefinition {
+    /// The service port, and with `requirePorts` the host's; 0 to have one assigned.
     port: u16,
+    /// `tcp`, `udp` or both.
     protocol: Protocol,
+    /// Its name for checks, and in the variable `PORT_<NAME>`.
     #[serde(skip_serializing_if = "Option::is_none")]
     name: Option<String>,
+    /// For load balancers and other tools.
     labels: Labels,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub(super) struct PortMapping {
+    /// The port inside the container.
     container_port: u16,
+    /// The port of the agent; 0 for a free one.
     #[serde(skip_serializing_if = "Option::is_none")]
     host_port: Option<u16>,
+    /// The port for load balancers; 0 to have one assigned.
     service_port: u16,
+    /// `tcp`, `udp` or both.
     protocol: Protocol,
+    /// Its name for checks, and in the variable `PORT_<NAME>`.
     #[serde(skip_serializing_if = "Option::is_none")]
     name: Option<String>,
+    /// For load balancers and other tools.
     labels: Labels,
 }
 

@@ -70,16 +70,27 @@ pub(crate) struct ReadinessResult<'a> {
 #[derive(Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct AppCondition<'a> {
+    /// `running`, `deploying`, `waiting`, `unhealthy`, `failing` or `suspended`.
     pub(super) status: &'a str,
+    /// The instances that pass their checks and have their minimum uptime.
     pub(super) serving: usize,
+    /// Those of them with the newest configuration.
     pub(super) up_to_date: usize,
+    /// The ids of the tasks that serve.
     pub(super) serving_tasks: Vec<&'a str>,
+    /// The failures of the newest configuration.
     pub(super) failure_count: usize,
+    /// The last of them, newest first.
     pub(super) failures: Vec<TaskFailure<'a>>,
+    /// Why instances that were launched do not serve.
     pub(super) obstacle: Option<String>,
+    /// The number of the newest version.
     pub(super) version_number: Option<u32>,
+    /// The default target of a rollback.
     pub(super) rollback_version: Option<Version>,
+    /// Set if an automatic rollback wrote the newest version.
     pub(super) rollback_reason: Option<String>,
+    /// Why the app is stored but cannot run.
     pub(super) unsupported: Option<&'a str>,
 }
 
