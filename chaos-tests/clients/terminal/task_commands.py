@@ -115,10 +115,12 @@ def plans_and_versions(shell: Shell) -> None:
     assert shell.json("regency job list")["jobs"] == []
     deployment = shell.json("regency service scale web 2")["deploymentId"]
     assert "succeeded" in shell.ok(f"regency service status {deployment[:8]}")
+    assert "--if-version v2" in shell.run(plan, json.dumps(WEB)).stderr
+    shell.fails("regency service apply --if-version v1 -", "/web is at v2, not v1", json.dumps(WEB))
     newest, _ = shell.json("regency service versions web --diff")["versions"]
     assert (newest["author"], newest["fields"]) == ("admin", [{"path": "instances", "before": 1, "after": 2}]), newest
     broken = {**WEB, "instances": 2, "cmd": "false", "healthChecks": []}
-    shell.ok("regency service apply --detach -", json.dumps(broken))
+    shell.ok("regency service apply --if-version v2 --detach -", json.dumps(broken))
     shell.until_prints("regency service versions web --diff | grep current", "CRASHED")
     assert "apply needs --force" in shell.run(plan, json.dumps(WEB)).stderr
     shell.fails("regency service rollback web --to v9", "no version v9")

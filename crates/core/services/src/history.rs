@@ -8,7 +8,17 @@ use std::ops::Bound;
 use regency_api::plan::VersionOutcome;
 use regency_types::WallTime;
 
-use crate::{Service, Status, Version};
+use crate::{Catalog, PathId, Service, Status, Version};
+
+impl Catalog {
+    /// The number of an app's newest version; 0 if it does not exist.
+    pub(crate) fn version_number(&self, id: &PathId) -> u32 {
+        self.services
+            .get(id)
+            .and_then(|it| it.version_number(it.definition()?.version))
+            .unwrap_or(0)
+    }
+}
 
 impl Service {
     /// The number of a version, if it is kept. Versions that earlier releases wrote are counted from a neighbour.
@@ -83,8 +93,8 @@ impl Service {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::Definition;
     use crate::service::Revision;
-    use crate::{Definition, PathId};
 
     #[test]
     fn versions_of_earlier_releases_are_counted_from_a_neighbour() {

@@ -24,6 +24,8 @@ pub struct ChangePlan {
     pub id: String,
     /// `create`, `update` or `remove`.
     pub action: String,
+    /// For an app, the number of the version that was compared; 0 if it is new.
+    pub version: Option<u32>,
     /// The fields that an update changes.
     pub fields: Vec<FieldChange>,
     /// The instances that would be started.

@@ -127,7 +127,16 @@ impl PendingWrite {
             now,
             wall: cx.clock.wall(),
         };
-        self.request.plan(&self.asked.catalog(), context)
+        let catalog = self.asked.catalog();
+        let plan = self.request.plan(&catalog, context)?;
+        // A repetition writes nothing, and finds the version of its first attempt.
+        if let Some(expected) = parameters
+            .text("ifVersion")
+            .filter(|_| !plan.writes.is_empty())
+        {
+            self.request.check_version(&catalog, &expected)?;
+        }
+        Ok(plan)
     }
 
     fn audited(&self, deployment: &Deployment, write: WriteDocuments) -> Command {

@@ -131,6 +131,10 @@ fn apps(api: &mut OpenApiBuilder) {
         "Create or change an app; `version` alone rolls it back",
     )
     .takes::<App>()
+    .query::<u32>(
+        "ifVersion",
+        "Refuse with 409 unless the app's newest version has this number; 0 for a new app.",
+    )
     .merges()
     .returns::<DeploymentResult<'_>>(201);
     api.add("PATCH /v2/apps/{app}", "patch_app", "Change an app")

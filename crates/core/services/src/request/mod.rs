@@ -117,6 +117,25 @@ impl Request {
         self.plan_with_reason(catalog, cx, None)
     }
 
+    /// Checks the parameter `ifVersion`.
+    ///
+    /// # Errors
+    /// Unless this changes one app, whose newest version has that number; 0 if it does not exist.
+    pub fn check_version(&self, catalog: &Catalog, expected: &str) -> Result<(), Error> {
+        let (Self::UpdateApp(id, ..), Ok(expected)) = (self, expected.parse::<u32>()) else {
+            return Err(Error::invalid(
+                "ifVersion",
+                format!("got '{expected:.20}', expected a number, in a change of one app"),
+            ));
+        };
+        match catalog.version_number(id) {
+            actual if actual == expected => Ok(()),
+            actual => Err(Error::Conflict(format!(
+                "{id} is at v{actual}, not v{expected}; plan the change again"
+            ))),
+        }
+    }
+
     pub(crate) fn plan_with_reason(
         &self,
         catalog: &Catalog,

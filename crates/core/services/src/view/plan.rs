@@ -77,6 +77,7 @@ pub fn changes(
             action: new
                 .map_or("remove", |_| old.map_or("create", |_| "update"))
                 .to_owned(),
+            version: Some(before.version_number(&service.id)),
             fields: old
                 .filter(|it| rights.may_view(Some(&it.app.run_as())))
                 .zip(new)

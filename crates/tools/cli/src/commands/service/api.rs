@@ -27,6 +27,8 @@ pub(super) struct DeploymentRequest {
     path: String,
     body: Value,
     pub(super) source: Option<RequestSource>,
+    /// The number that the app's newest version must have.
+    pub(super) if_version: Option<u32>,
 }
 
 impl DeploymentRequest {
@@ -36,7 +38,12 @@ impl DeploymentRequest {
             path,
             body,
             source: None,
+            if_version: None,
         }
+    }
+
+    pub(super) fn is_for_one_app(&self) -> bool {
+        self.path.starts_with("/v2/apps/")
     }
 
     /// Whether it replaces a group, which deletes the apps that it leaves out.
@@ -237,6 +244,16 @@ impl MarathonClient {
         change: &DeploymentRequest,
         force: bool,
     ) -> anyhow::Result<StartedDeployment> {
+        // Earlier masters would ignore the parameter.
+        if change.if_version.is_some()
+            && self
+                .plan(change)
+                .await?
+                .iter()
+                .any(|it| it.version.is_none())
+        {
+            bail!("the leader does not know --if-version; upgrade the masters");
+        }
         let answer = self.send(change, &format!("force={force}")).await?;
         StartedDeployment::deserialize(answer).context("the response names no deployment")
     }
@@ -284,7 +301,8 @@ impl MarathonClient {
 
     async fn send(&self, change: &DeploymentRequest, parameters: &str) -> anyhow::Result<Value> {
         let is_partial = change.method == Method::PATCH;
-        let path = format!("{}?partialUpdate={is_partial}&{parameters}", change.path);
+        let mut path = format!("{}?partialUpdate={is_partial}&{parameters}", change.path);
+        path.extend(change.if_version.map(|it| format!("&ifVersion={it}")));
         let body = Some(&change.body).filter(|body| !body.is_null());
         let answer = self.0.request(&change.method, &path, body).await;
         let Some(id) = answer.as_ref().err().and_then(locking_deployment) else {

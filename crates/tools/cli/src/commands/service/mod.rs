@@ -32,6 +32,9 @@ pub(crate) enum ServiceCommand {
     Apply {
         #[command(flatten)]
         file: file::ServiceFileFlags,
+        /// Refuse if the app is no longer at this version, such as `v3`, which `plan` prints. For a file with one app.
+        #[arg(long, value_name = "VERSION", value_parser = |it: &str| it.trim_start_matches('v').parse::<u32>())]
+        if_version: Option<u32>,
         #[command(flatten)]
         flags: DeployFlags,
     },
@@ -191,8 +194,20 @@ pub(crate) fn run(command: ServiceCommand) -> anyhow::Result<ExitCode> {
                     versions.join("\n")
                 });
             }
-            ServiceCommand::Apply { file, flags } => {
-                return deploy(&file::read(&file)?, &flags, "deployed").await;
+            ServiceCommand::Apply {
+                file,
+                if_version,
+                flags,
+            } => {
+                let mut changes = file::read(&file)?;
+                match &mut changes[..] {
+                    [change] if change.is_for_one_app() => change.if_version = if_version,
+                    _ => anyhow::ensure!(
+                        if_version.is_none(),
+                        "--if-version takes a file with one app"
+                    ),
+                }
+                return deploy(&changes, &flags, "deployed").await;
             }
             ServiceCommand::Scale {
                 app,
@@ -243,5 +258,14 @@ async fn show_plan(changes: &[DeploymentRequest], common: &QueryFlags) -> anyhow
             plan.id
         )?;
     }
-    plan::show(common, &plans)
+    plan::show(common, &plans)?;
+    if let ([change], [plan], false) = (changes, &plans[..], common.json)
+        && let Some(number) = plan.version.filter(|_| change.is_for_one_app())
+    {
+        writeln!(
+            std::io::stderr(),
+            "apply it with --if-version v{number}, so that no change made since this plan is overwritten"
+        )?;
+    }
+    Ok(())
 }

@@ -156,7 +156,7 @@ fn check_not_failing(app: &App, begun: &StartedDeployment) -> anyhow::Result<()>
                     )
                 }
                 n => format!(
-                    "{n} old instance(s) still serve; correct it and apply it with --force, or undo it with 'regency service rollback {}'",
+                    "{n} old instance(s) still serve, but are not replaced if they end; correct it and apply it with --force, or undo it with 'regency service rollback {}'",
                     app.id
                 ),
             };

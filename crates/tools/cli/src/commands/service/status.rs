@@ -199,12 +199,10 @@ fn history(versions: &[Value], numbered: &[AppVersion]) -> String {
         [
             format!("{version}{}", if n == 0 { " (current)" } else { "" }),
             it["instances"].to_string(),
-            runs.into_iter()
-                .find_map(Value::as_str)
-                .unwrap_or_default()
-                .chars()
-                .take(50)
-                .collect(),
+            match runs.into_iter().find_map(Value::as_str).unwrap_or_default() {
+                long if long.chars().count() > 50 => format!("{long:.49}…"),
+                short => short.to_owned(),
+            },
         ]
     });
     table(["version", "instances", "runs"], rows)
