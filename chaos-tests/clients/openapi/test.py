@@ -75,6 +75,7 @@ def populate(cluster: Cluster, url: str, session: requests.Session) -> dict[str,
     autoscaled = {**run, "autoscale": {"max": 2, "cpuPercent": 50}}
     names["id"] = call("PUT /v2/apps/{app}", autoscaled, app="b")["deploymentId"]
     call("PUT /v2/apps/{app}?dryRun=true&plan=true&force=true", {"cpus": 99})
+    assert "needs dryRun=true" in session.put(f"{url}/v2/apps/b?plan=true&force=true", json={"cpus": 99}).text
     call("GET /regency/usage")
     call("GET /regency/autoscale/{app}", app="b")
     call("GET /regency/explain?framework=marathon")

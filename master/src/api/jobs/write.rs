@@ -30,7 +30,7 @@ impl JobRequest {
     /// Carries out a change; with the parameter `dryRun`, a change of definitions is only checked.
     pub(super) async fn write(&self, request: Request) -> Result<Subject, WorkloadError> {
         let asked = Arc::clone(&self.asked);
-        let is_dry_run = asked.parameters.flag("dryRun", false)?;
+        let is_dry_run = asked.parameters.is_dry_run()?;
         if is_dry_run && !matches!(request, Request::Apply(_)) {
             return Err(
                 Error::Parameter("'dryRun' is only for PUT /regency/jobs".to_owned()).into(),

@@ -59,7 +59,7 @@ impl PendingWrite {
         };
         let write = Arc::clone(self);
         let Plan { deployment, writes } = spawn_blocking(move || write.plan(now)).await??;
-        if asked.parameters.flag("dryRun", false)? {
+        if asked.parameters.is_dry_run()? {
             let mut body = json!({"steps": view::deployment::steps(&deployment)});
             if asked.parameters.flag("plan", false)? {
                 let (write, before, state) = (

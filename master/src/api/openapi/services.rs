@@ -137,9 +137,13 @@ fn apps(api: &mut OpenApiBuilder) {
     )
     .merges()
     .returns::<DeploymentResult<'_>>(201);
-    api.add("PATCH /v2/apps/{app}", "patch_app", "Change an app")
-        .takes::<App>()
-        .deploys();
+    api.add(
+        "PATCH /v2/apps/{app}",
+        "patch_app",
+        "Change or scale an app",
+    )
+    .takes::<App>()
+    .deploys();
     api.add("DELETE /v2/apps/{app}", "delete_app", "Remove an app")
         .deploys();
     api.add(

@@ -30,6 +30,14 @@ impl Parameters {
             .map(str::to_owned)
     }
 
+    /// A request for a plan must never make the change.
+    pub(in crate::api) fn is_dry_run(&self) -> Result<bool, Error> {
+        match (self.flag("dryRun", false)?, self.flag("plan", false)?) {
+            (false, true) => Err(Error::invalid("plan", "needs dryRun=true")),
+            (is_dry_run, _) => Ok(is_dry_run),
+        }
+    }
+
     /// In any case: Python writes `True`.
     pub(in crate::api) fn flag(&self, name: &str, default: bool) -> Result<bool, Error> {
         self.text(name).map_or(Ok(default), |value| {
