@@ -12,6 +12,9 @@ use crate::network::identify;
 
 /// Maximum time that a shutdown waits for calls in progress.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Maximum time that a halted master waits for its log. After a failed write, sled 0.34 may never wake a thread that
+/// waits for a flush (`exit_reservation` in `pagecache/logger.rs`).
+const HALTED_LOG_TIMEOUT: Duration = Duration::from_secs(5);
 /// Delay between two queries whether the new leader is serving.
 const SUCCESSOR_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
@@ -144,9 +147,13 @@ impl Consensus {
             .unwrap_or_else(|e| e.into_inner())
             .take();
         let writer = Arc::clone(&inner.writer);
+        let is_halted = inner.halted.borrow().is_some();
         let closed = tokio::task::spawn_blocking(move || {
             if let Some(runtime) = runtime {
                 runtime.shutdown_timeout(CLOSE_TIMEOUT);
+            }
+            if is_halted && !writer.ends_within(HALTED_LOG_TIMEOUT) {
+                return tracing::error!("the log did not close; it is recovered at the next start");
             }
             writer.join();
         });

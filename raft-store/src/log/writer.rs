@@ -43,6 +43,19 @@ fn batching_delay(entries: usize) -> Duration {
 pub(crate) struct WriterHandle(pub(super) Mutex<Option<JoinHandle<()>>>);
 
 impl WriterHandle {
+    /// Blocks until the thread has ended, or returns false after `timeout`.
+    pub(crate) fn ends_within(&self, timeout: Duration) -> bool {
+        let deadline = Instant::now() + timeout;
+        let handle = self.0.lock().unwrap_or_else(|e| e.into_inner());
+        while handle.as_ref().is_some_and(|it| !it.is_finished()) {
+            if Instant::now() >= deadline {
+                return false;
+            }
+            std::thread::sleep(Duration::from_millis(10));
+        }
+        true
+    }
+
     /// Blocks until the engine is closed. The log store must have been dropped before.
     pub(crate) fn join(&self) {
         let handle = self.0.lock().unwrap_or_else(|e| e.into_inner()).take();
@@ -155,4 +168,19 @@ impl Writer {
 pub(crate) struct ReopenContext {
     pub(crate) open: Box<Opener>,
     pub(crate) space: Arc<DiskMonitor>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_wait_for_a_stuck_writer_ends() {
+        let (release, released) = std::sync::mpsc::channel();
+        let thread = std::thread::spawn(move || released.recv().expect("it is released"));
+        let writer = WriterHandle(Mutex::new(Some(thread)));
+        assert!(!writer.ends_within(Duration::from_millis(20)));
+        release.send(()).expect("it waits");
+        assert!(writer.ends_within(Duration::from_secs(600)));
+    }
 }
