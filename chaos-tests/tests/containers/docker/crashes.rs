@@ -6,6 +6,7 @@ use nix::unistd::Pid;
 use regency_chaos_tests::cluster::Member;
 use regency_chaos_tests::docker::IMAGE;
 use regency_chaos_tests::scheduler::Scheduler;
+use regency_chaos_tests::wait::until_true;
 use regency_client::v1::{ContainerInfo, Offer, TaskInfo, TaskState};
 use serde_json::json;
 
@@ -75,21 +76,31 @@ async fn an_agent_removes_containers_of_its_loopback_address_only_in_its_own_net
         label("regency.agent-address"),
         label("regency.agent-network"),
     );
-    for (name, network) in [
-        ("predecessor", &*network),
-        ("neighbour", "regency.agent-network=net:[1]"),
+    let (work_dir, elsewhere) = (
+        label("regency.agent-work-dir-id"),
+        "regency.agent-network=net:[1]",
+    );
+    for (name, place, network) in [
+        ("predecessor", &address, &*network),
+        ("neighbour", &address, elsewhere),
+        ("moved", &work_dir, elsewhere),
     ] {
-        docker.engine.stdout_of(&[
-            "create", "--name", name, "--label", &address, "--label", network, IMAGE, "true",
+        let created = docker.engine.call(&[
+            "create", "--name", name, "--label", place, "--label", network, IMAGE, "true",
         ]);
+        assert!(created.status.success(), "{created:?}");
     }
     docker.world.cluster.kill(Member::Agent(1)).await;
     docker.world.cluster.restart(Member::Agent(1));
-    // An agent attaches only after the removal.
     docker.finishes("own").await;
-    let names = docker
-        .engine
-        .stdout_of(&["ps", "--all", "--format", "{{.Names}}"]);
+    let names = || {
+        docker
+            .engine
+            .stdout_of(&["ps", "--all", "--format", "{{.Names}}"])
+    };
+    // Containers of its work directory are removed after those of its address.
+    until_true("the removals are done", || !names().contains("moved")).await;
+    let names = names();
     assert!(
         names.contains("neighbour") && !names.contains("predecessor"),
         "{names}"
