@@ -153,7 +153,7 @@ impl Consensus {
                 runtime.shutdown_timeout(CLOSE_TIMEOUT);
             }
             if is_halted && !writer.ends_within(HALTED_LOG_TIMEOUT) {
-                return tracing::error!("the log did not close; it is recovered at the next start");
+                return tracing::error!("timed out closing the Raft log");
             }
             writer.join();
         });

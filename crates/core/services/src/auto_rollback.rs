@@ -12,7 +12,7 @@ const CAUSE_CHARS_MAX: usize = 120;
 
 /// The rollback of a failed deployment.
 #[derive(Debug)]
-pub struct Rollback<'a> {
+pub struct AutoRollback<'a> {
     /// The deployment that has failed.
     pub failed: &'a Deployment,
     /// The request that undoes it, with `force`.
@@ -21,7 +21,7 @@ pub struct Rollback<'a> {
     pub reason: String,
 }
 
-impl Rollback<'_> {
+impl AutoRollback<'_> {
     /// Decides its request.
     ///
     /// # Errors
@@ -37,7 +37,7 @@ pub fn due(
     catalog: &Catalog,
     now: ClusterTime,
     wall: WallTime,
-) -> impl Iterator<Item = Rollback<'_>> {
+) -> impl Iterator<Item = AutoRollback<'_>> {
     catalog
         .running()
         .filter_map(move |it| rollback(catalog, it, now, wall))
@@ -48,7 +48,7 @@ fn rollback<'a>(
     deployment: &'a Deployment,
     now: ClusterTime,
     wall: WallTime,
-) -> Option<Rollback<'a>> {
+) -> Option<AutoRollback<'a>> {
     let (service, before, cause) = deployment.changes.iter().find_map(|change| {
         let service = catalog.services.get(&change.app)?;
         // A rollback has an earlier configuration, and so is never rolled back itself.
@@ -91,8 +91,8 @@ fn rollback<'a>(
     // The version before may be a broken one that this deployment was meant to correct.
     let failed_config = service.definition()?.config;
     let mut earlier = service.versions().filter(|it| it.config != failed_config);
-    let serving = earlier.find(|it| is_serving(service, it));
-    Some(Rollback {
+    let serving = earlier.find(|it| service.is_served_by(it));
+    Some(AutoRollback {
         failed: deployment,
         reason: format!(
             "rolled back automatically, because {:.100} {cause}",
@@ -111,12 +111,6 @@ fn rollback<'a>(
     })
 }
 
-fn is_serving(service: &Service, definition: &Definition) -> bool {
-    service
-        .instances()
-        .any(|it| it.is_serving() && it.marks.config == definition.config)
-}
-
 /// Whether the app was only scaled since an upgrade that has not replaced all instances.
 fn is_scaled_upgrade(service: &Service, newest: &Definition) -> bool {
     let mut others = service
@@ -124,5 +118,5 @@ fn is_scaled_upgrade(service: &Service, newest: &Definition) -> bool {
         .filter(|it| it.config != newest.config)
         .peekable();
     others.peek().is_some_and(|it| it.version < newest.config)
-        && others.any(|it| is_serving(service, it))
+        && others.any(|it| service.is_served_by(it))
 }

@@ -2,13 +2,12 @@
 //!
 //! A version is never rewritten, so its outcome is stored with its successor.
 
-use std::collections::BTreeSet;
 use std::ops::Bound;
 
 use regency_api::plan::VersionOutcome;
 use regency_types::WallTime;
 
-use crate::{Catalog, PathId, Service, Status, Version};
+use crate::{Catalog, Definition, PathId, Service, Status, Version};
 
 impl Catalog {
     /// The number of an app's newest version; 0 if it does not exist.
@@ -56,6 +55,12 @@ impl Service {
         })
     }
 
+    /// Whether an instance with the configuration of this version serves.
+    pub(crate) fn is_served_by(&self, definition: &Definition) -> bool {
+        self.instances()
+            .any(|it| it.marks.config == definition.config && it.is_serving())
+    }
+
     /// Whether a version had failed, or was unfinished, when it was replaced.
     pub(crate) fn was_bad(&self, version: Version) -> bool {
         self.stored_outcome(version)
@@ -75,12 +80,7 @@ impl Service {
     #[must_use]
     pub fn rollback_version(&self) -> Option<Version> {
         let newest = self.versions().next()?;
-        let serving: BTreeSet<_> = self
-            .instances()
-            .filter(|it| it.is_serving())
-            .map(|it| it.marks.config)
-            .collect();
-        let still_serves = self.versions().find(|it| serving.contains(&it.config));
+        let still_serves = self.versions().find(|it| self.is_served_by(it));
         let different = || self.versions().filter(|it| it.app != newest.app);
         still_serves
             .filter(|it| it.config != newest.config)
@@ -93,7 +93,7 @@ impl Service {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Definition;
+
     use crate::service::Revision;
 
     #[test]

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::builder::JSON;
 
 #[derive(Debug, Deserialize)]
-struct Example {
+struct RecordedRequest {
     route: String,
     url: String,
     body: Option<Value>,
@@ -16,7 +16,7 @@ struct Example {
 
 pub(super) fn add_to(document: &mut Value) {
     for line in include_str!("examples.jsonl").lines() {
-        let example: Example = serde_json::from_str(line).expect("the tests read the file");
+        let example: RecordedRequest = serde_json::from_str(line).expect("the tests read the file");
         let (method, path) = example.route.split_once(' ').expect("a method and a path");
         let operation = &mut document["paths"][path][method.to_lowercase()];
         let mut command = format!("curl -X {method} \"$MASTER{}\"", example.url);

@@ -131,13 +131,8 @@ impl<'a> Draft<'a> {
             let service = service?;
             let mut equal = service
                 .versions()
-                .filter(|it| !service.was_bad(it.version) && it.app.has_config_of(&app))
-                .map(|it| it.config);
-            equal.find(|config| {
-                service
-                    .instances()
-                    .any(|it| it.is_serving() && it.marks.config == *config)
-            })
+                .filter(|it| !service.was_bad(it.version) && it.app.has_config_of(&app));
+            Some(equal.find(|it| service.is_served_by(it))?.config)
         };
         let config = config
             .or(unchanged)
