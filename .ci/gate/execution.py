@@ -27,6 +27,8 @@ STOP_GRACE_S = 30
 NOT_CHECKED = re.compile(r"\bNOT CHECKED\b.*")
 # A panic with the line after it, which has its message, or another failed check.
 FAILURE = re.compile(r"panicked at .*\n.*|^.*(?:AssertionError|VIOLATED).*", re.MULTILINE)
+# The exception that ends a traceback of Python.
+EXCEPTION = re.compile(r"^Traceback \(most recent call last\):\n(?: .*\n)+(.+)", re.MULTILINE)
 FAILURES_MAX = 5
 FAILURE_CHARS_MAX = 400
 # Each step is a session. With autogroups the kernel shares processors between sessions first, by the nice value in
@@ -142,7 +144,10 @@ def _signal_group(process: subprocess.Popen[bytes], number: int) -> None:
 
 
 def _failures(output: str) -> tuple[str, ...]:
-    messages = dict.fromkeys(" ".join(text.split())[:FAILURE_CHARS_MAX] for text in FAILURE.findall(output))
+    """The failed checks and exceptions in the output of a failed step; without any, its last lines."""
+    last_lines = output.strip().splitlines()[-FAILURES_MAX:]
+    found = FAILURE.findall(output) + EXCEPTION.findall(output) or last_lines
+    messages = dict.fromkeys(" ".join(text.split())[:FAILURE_CHARS_MAX] for text in found)
     return tuple(messages)[:FAILURES_MAX]
 
 

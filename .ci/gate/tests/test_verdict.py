@@ -95,6 +95,14 @@ class VerdictTest(unittest.TestCase):
         rendered = summary.render([result], 1, 7, strict=True)
         self.assertIn("a: panicked at src/cluster.rs:1:1: write 7 was lost\n", rendered)
 
+    def test_the_summary_has_an_exception_that_logs_follow(self) -> None:
+        result = self.executor.run(step("python3 -c 'raise TimeoutError(120)' || { seq 100; false; }"))
+        self.assertEqual(result.failures, ("TimeoutError: 120",))
+
+    def test_the_summary_has_the_last_lines_of_any_other_failure(self) -> None:
+        result = self.executor.run(step("seq 100; false"))
+        self.assertEqual(result.failures, ("96", "97", "98", "99", "100"))
+
     def test_a_download_is_retried_and_named(self) -> None:
         result = self.executor.run(step(self.fails_once("connection reset"), Kind.DOWNLOAD))
         self.assertEqual((result.status, result.retried), (Status.PASSED, ("download failed",)))
