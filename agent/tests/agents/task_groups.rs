@@ -157,8 +157,11 @@ async fn tasks_share_an_executor_and_what_they_want_to_share() {
 #[tokio::test]
 async fn a_health_check_that_fails_ends_the_group_and_the_executor() {
     let (master, agent) = pair();
+    let dir = tempfile::tempdir().expect("a directory");
+    let fault = dir.path().join("fault");
+    let check = format!("! [ -e {} ]", fault.display());
     let unhealthy = json!({
-        "health_check": {"type": "COMMAND", "command": {"value": "false"},
+        "health_check": {"type": "COMMAND", "command": {"value": check},
             "delay_seconds": 0, "interval_seconds": 0.02, "grace_period_seconds": 0,
             "consecutive_failures": 2},
     });
@@ -177,6 +180,7 @@ async fn a_health_check_that_fails_ends_the_group_and_the_executor() {
     );
     assert_eq!(executor["tasks"].as_array().map(Vec::len), Some(2));
 
+    std::fs::write(fault, "").expect("written");
     let told = master.wait_for("sick", first, "TASK_KILLED").await;
     let last = told.last().expect("an end");
     assert_eq!(last.healthy, Some(false));
