@@ -165,8 +165,13 @@ def new_key_and_failover(shell: Shell) -> None:
     old, new = file.read_text(), shell.ok("regency secret keygen")
     file.write_text(new)
     shell.until_prints("regency status", "secret-unreadable")
-    file.write_text(new + old)
-    shell.until_prints("regency secret reencrypt", "shop/db")
+    file.write_text("cut short\n" + old)
+    shell.fails("regency secret reencrypt", "key 1 is not one word")
+    key_ids = set()
+    for keys in (old + new, new + old):
+        file.write_text(keys)
+        key_ids.add(shell.json("regency secret reencrypt")["secrets"][0]["key"])
+    assert len(key_ids) == 2, key_ids
     file.write_text(new)
     shell.ok("regency snapshot save before.snapshot")
     leader = shell.cluster.leader()

@@ -149,6 +149,7 @@ async fn set(request: RequestContext, Path(name): Path<String>, body: Bytes) -> 
         ))
         .into());
     }
+    cx.secret_keys.reload().await;
     request
         .commit("set_secret", name, |state| {
             encrypted_write(
@@ -190,6 +191,11 @@ async fn remove(request: RequestContext, Path(name): Path<String>) -> Reply {
 async fn reencrypt(request: RequestContext) -> Reply {
     request.rights.0.authorize_all(Action::ManageSecrets)?;
     let (leader, cx) = (request.leader().await?, &request.cx);
+    // The operator removes the old key after a success, so it must refer to the file as it is now.
+    cx.secret_keys.reload().await;
+    if let Some(why) = cx.secret_keys.error() {
+        return Err(Error::Conflict(why).into());
+    }
     let (applied, keyring) = (leader.state(), cx.secret_keys.keyring());
     let outdated: Vec<_> = store::names(&applied.state)
         .filter(|name| {

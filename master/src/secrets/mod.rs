@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, anyhow};
 use regency_state::State;
-use tokio::sync::watch;
+use tokio::sync::{Mutex, watch};
 
 pub(crate) use self::keyring::Keyring;
 
@@ -25,7 +25,11 @@ const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The keys of `--secrets-key-file`. The default has none.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct KeyFile(watch::Sender<LoadedKeys>);
+pub(crate) struct KeyFile {
+    /// Locked during a reload, so that an earlier read never replaces a later one.
+    path: Option<Arc<Mutex<PathBuf>>>,
+    loaded: watch::Sender<LoadedKeys>,
+}
 
 #[derive(Debug, Default)]
 struct LoadedKeys {
@@ -48,43 +52,55 @@ impl KeyFile {
         let Some(path) = path else {
             return Ok(Self::default());
         };
-        let file = Self(watch::Sender::new(LoadedKeys {
-            keyring: read(path)?,
-            error: None,
-        }));
-        tokio::spawn(file.clone().follow(path.to_owned()));
+        let file = Self {
+            path: Some(Arc::new(Mutex::new(path.to_owned()))),
+            loaded: watch::Sender::new(LoadedKeys {
+                keyring: read(path)?,
+                error: None,
+            }),
+        };
+        tokio::spawn(file.clone().follow());
         Ok(file)
     }
 
-    async fn follow(self, path: PathBuf) {
+    async fn follow(self) {
         loop {
             tokio::time::sleep(RELOAD_INTERVAL).await;
-            let path = path.clone();
-            let result = regency_runtime::spawn_blocking(move || read(&path))
-                .await
-                .map_err(anyhow::Error::from)
-                .flatten();
-            self.0.send_modify(|keys| match result {
-                Ok(keyring) => {
-                    *keys = LoadedKeys {
-                        keyring,
-                        error: None,
-                    }
-                }
-                Err(error) => {
-                    keys.error = Some(format!("{error:#}; the previous keys stay in use"))
-                }
-            });
+            self.reload().await;
         }
     }
 
+    /// Reads the file now. If that fails, the previous keys stay, and [`Self::error`] has the reason.
+    pub(crate) async fn reload(&self) {
+        let Some(path) = &self.path else { return };
+        let locked = path.lock().await;
+        let path = locked.clone();
+        let result = regency_runtime::spawn_blocking(move || read(&path))
+            .await
+            .map_err(anyhow::Error::from)
+            .flatten();
+        self.loaded.send_modify(|keys| match result {
+            Ok(keyring) => {
+                *keys = LoadedKeys {
+                    keyring,
+                    error: None,
+                }
+            }
+            Err(error) => keys.error = Some(format!("{error:#}; the previous keys stay in use")),
+        });
+    }
+
     pub(crate) fn keyring(&self) -> Arc<Keyring> {
-        Arc::clone(&self.0.borrow().keyring)
+        Arc::clone(&self.loaded.borrow().keyring)
+    }
+
+    pub(crate) fn error(&self) -> Option<String> {
+        self.loaded.borrow().error.clone()
     }
 
     /// The notice for operators if this master, now or after a restart, could not launch tasks with some secret.
     pub(crate) fn notice(&self, state: &State) -> Option<(&'static str, String)> {
-        let (keyring, error) = (self.keyring(), self.0.borrow().error.clone());
+        let (keyring, error) = (self.keyring(), self.error());
         let why = error.or_else(|| {
             store::names(state).find_map(|name| {
                 store::find(state, name)
