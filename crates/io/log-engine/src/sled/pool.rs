@@ -11,8 +11,8 @@
 
 use std::future::Future as _;
 use std::pin::pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, mpsc};
 use std::task::{Context, Wake, Waker};
 use std::time::Duration;
 
@@ -27,21 +27,27 @@ const NAP: Duration = Duration::from_millis(200);
 static NAPS: AtomicUsize = AtomicUsize::new(0);
 
 /// A waker that blocks the pool thread that calls it.
-struct SleepingWaker;
+struct SleepingWaker {
+    flushed: mpsc::Sender<()>,
+}
 
 impl SleepingWaker {
-    fn order() -> Option<Self> {
+    fn order(flushed: &mpsc::Sender<()>) -> Option<Self> {
         NAPS.fetch_update(Relaxed, Relaxed, |naps| {
             (naps < NAPS_MAX).then_some(naps + 1)
         })
         .ok()
-        .map(|_| Self)
+        .map(|_| Self {
+            flushed: flushed.clone(),
+        })
     }
 }
 
 impl Wake for SleepingWaker {
     fn wake(self: Arc<Self>) {
-        std::thread::sleep(NAP);
+        if self.flushed.send(()).is_ok() {
+            std::thread::sleep(NAP);
+        }
     }
 }
 
@@ -53,15 +59,23 @@ impl Drop for SleepingWaker {
 
 /// Parks as many pool threads as allowed. Call it only when there is nothing to flush: the result of the asynchronous
 /// flush is discarded.
+///
+/// It returns when these flushes are over. One that met an insert would leave the write to `exit_reservation` (sled 0.34,
+/// `pagecache/logger.rs`), which wakes no waiter if the write fails: on a full disk the next flush would never return.
 pub(super) fn park_idle_threads(db: &Db) {
-    while let Some(nap) = SleepingWaker::order() {
+    let (sender, flushes) = mpsc::channel();
+    let mut n_pending = 0;
+    while let Some(nap) = SleepingWaker::order(&sender) {
         let waker = Waker::from(Arc::new(nap));
         let flush = pin!(db.flush_async());
         if flush.poll(&mut Context::from_waker(&waker)).is_ready() {
             // The flush finished before it could be awaited. The next sync tries again.
-            return;
+            break;
         }
+        n_pending += 1;
     }
+    drop(sender);
+    flushes.iter().take(n_pending).for_each(drop);
 }
 
 #[cfg(test)]
@@ -69,6 +83,21 @@ mod tests {
     use std::time::Instant;
 
     use super::*;
+
+    #[test]
+    fn no_flush_of_a_parked_thread_meets_a_later_insert() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let config = sled::Config::new().path(dir.path()).flush_every_ms(None);
+        let db = config.open().expect("opens");
+        db.flush().expect("flushes");
+        for key in 0..10_u8 {
+            park_idle_threads(&db);
+            db.insert([key], b"value").expect("inserts");
+            // A flush that was still queued would write it now. And the next round has threads to park.
+            std::thread::sleep(NAP + NAP / 10);
+            assert_ne!(db.flush().expect("flushes"), 0, "key {key} was written");
+        }
+    }
 
     // Other tests in this process have databases, too, and send threads of the same pool to sleep.
     #[test]
