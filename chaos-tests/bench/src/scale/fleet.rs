@@ -13,17 +13,17 @@ use tokio::task::{AbortHandle, JoinSet};
 
 use crate::simulated_agent::{AttachCounts, SimulatedAgent};
 
-/// Raises the limit of open files, and returns how many agents must share a connection to stay below it.
-pub(super) fn agents_per_connection(n_agents: u32) -> anyhow::Result<u32> {
+/// Raises the limit of open files, and returns how many agents share a connection: `wanted`, or more to stay below it.
+pub(super) fn agents_per_connection(n_agents: u32, wanted: u32) -> anyhow::Result<u32> {
     let (_, files) = getrlimit(Resource::RLIMIT_NOFILE)?;
     setrlimit(Resource::RLIMIT_NOFILE, files, files)?;
     let (n_agents, connections_max) = (u64::from(n_agents), files / 4 * 3);
-    if n_agents <= connections_max {
+    if wanted == 1 && n_agents <= connections_max {
         return Ok(1);
     }
     // Agents that share keep a connection to each of the three masters.
     let per_connection = (3 * n_agents).div_ceil(connections_max);
-    Ok(u32::try_from(per_connection)?)
+    Ok(u32::try_from(per_connection)?.max(wanted))
 }
 
 pub(super) struct Fleet {

@@ -44,6 +44,10 @@ pub(crate) struct Flags {
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=1000))]
     tasks: u32,
 
+    /// Number of agents that share an HTTP/2 connection. It is raised if the limit of open files requires that.
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=64))]
+    agents_per_connection: u32,
+
     /// Limit each master to this fraction of a processor, such as 0.1, from the start of the launch. Needs root.
     #[arg(long, value_name = "PROCESSORS", value_parser = processors)]
     throttle: Option<f64>,
@@ -87,7 +91,8 @@ fn processors(text: &str) -> Result<f64, String> {
 }
 
 pub(crate) async fn run(flags: Flags) -> anyhow::Result<()> {
-    let agents_per_connection = fleet::agents_per_connection(flags.agents)?;
+    let agents_per_connection =
+        fleet::agents_per_connection(flags.agents, flags.agents_per_connection)?;
     let beside = std::env::current_exe()?.with_file_name("regency");
     let mut args = vec!["--agents=0".to_owned(), "--no-restart".to_owned()];
     args.extend(flags.keep.then(|| "--keep".to_owned()));

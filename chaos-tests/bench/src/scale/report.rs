@@ -41,10 +41,7 @@ impl std::fmt::Display for Report {
         writeln!(f, "{} simulated agents, {} tasks", self.agents, self.tasks)?;
         if self.agents_per_connection > 1 {
             let n = self.agents_per_connection;
-            writeln!(
-                f,
-                "{n} agents share a connection, because of the limit of open files"
-            )?;
+            writeln!(f, "{n} agents share a connection")?;
         }
         let mut table = table::new(&[
             "phase",
