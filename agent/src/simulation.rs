@@ -363,6 +363,7 @@ pub async fn run(flags: AgentFlags, machine: SimulatedMachine) -> anyhow::Result
         host.containers.insert(id.clone(), container);
         host.watch(id, container);
     }
+    let is_new_agent = durable.agent_id.is_none();
     let core = Core::new(durable, timing(&flags));
     let history = History::new(flags.operator.max_completed_tasks);
     let mut driver = Driver::new(core, log, host, constants, history, leaves);
@@ -374,6 +375,7 @@ pub async fn run(flags: AgentFlags, machine: SimulatedMachine) -> anyhow::Result
             flags.master,
             attach::dial(regency_tls::Connector::default()),
             flags.registration_backoff_factor,
+            is_new_agent,
             stream_events,
             leaves_rx,
         ),

@@ -94,8 +94,9 @@ impl SimulatedAgent {
     ) -> anyhow::Result<()> {
         let (events, happened) = mpsc::channel(4);
         let (leaves, left) = mpsc::channel(4);
+        let is_new_agent = self.attach.agent_id.is_empty();
         tokio::select! {
-            () = keep_attached(masters, dial, BACKOFF_MAX, events, left) => bail!("no masters"),
+            () = keep_attached(masters, dial, BACKOFF_MAX, is_new_agent, events, left) => bail!("no masters"),
             ended = self.serve(happened, leaves) => ended,
         }
     }

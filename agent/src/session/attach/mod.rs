@@ -8,8 +8,9 @@
 //! stream is valid.
 
 mod search;
+mod timeouts;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use regency_agent_core::StreamNo;
@@ -25,17 +26,10 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 use search::{Failure, LeaderSearch};
+use timeouts::AnswerTimeouts;
 
 /// Shortest wait between two rounds over the masters.
 const BACKOFF_FIRST: Duration = Duration::from_millis(50);
-/// How long a master may take to answer an attachment before the next master is tried. A leader answers a known agent
-/// immediately and a new one after a commit; any other master answers immediately.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
-/// It is doubled up to this for a master that did not answer, which may be busy.
-const ANSWER_TIMEOUT_MAX: Duration = Duration::from_secs(8);
-/// The timeout grows by this many times the spread over which the agents of a lost leader return. An abandoned attempt
-/// costs the next leader as much as one that succeeds.
-const ANSWER_SPREADS: u32 = 3;
 /// The longest wait that a master can ask for.
 const DELAY_MAX: Duration = Duration::from_secs(30);
 /// Messages to the master that may wait; more of them means that it does not read.
@@ -119,11 +113,12 @@ pub fn dial(connector: Connector) -> impl Fn(&str) -> Result<AgentChannel, Addre
     move |address| regency_rpc::agent_channel(address, &settings)
 }
 
-/// Maintains a stream to the leader until the receiver of `events` is dropped.
+/// Maintains a stream to the leader until the receiver of `events` is dropped. A new agent is one without an id.
 pub async fn keep_attached(
     masters: Vec<String>,
     dial: impl Fn(&str) -> Result<AgentChannel, AddressError>,
     backoff_max: Duration,
+    is_new_agent: bool,
     events: mpsc::Sender<Event>,
     mut leaves: mpsc::Receiver<Leave>,
 ) {
@@ -131,8 +126,7 @@ pub async fn keep_attached(
     let mut order: VecDeque<String> = masters.iter().cloned().collect();
     let mut last_stream = StreamNo(0);
     let mut search = LeaderSearch::begin(Instant::now());
-    let mut answer_timeouts = BTreeMap::new();
-    let mut first_timeout = ANSWER_TIMEOUT;
+    let mut timeouts = AnswerTimeouts::at_start(is_new_agent);
     while !events.is_closed() {
         for _ in 0..order.len() {
             let Some(address) = order.pop_front() else {
@@ -145,7 +139,7 @@ pub async fn keep_attached(
             let mut stood = false;
             while let Some(address) = next.take() {
                 last_stream = StreamNo(last_stream.0 + 1);
-                let timeout = answer_timeouts.remove(&address).unwrap_or(first_timeout);
+                let timeout = timeouts.take(&address, n_redirects > 0);
                 let master = Master {
                     address: &address,
                     channel: dial(&address),
@@ -158,8 +152,7 @@ pub async fn keep_attached(
                 if stood {
                     tracing::info!(master = address, why, "detached");
                     search = search.again(Instant::now());
-                    answer_timeouts.clear();
-                    first_timeout = answer_timeout(attempt.reattach_spread);
+                    timeouts = AnswerTimeouts::after_attachment(attempt.reattach_spread);
                     order = order_after(&masters, &address);
                     tokio::time::sleep(jitter(attempt.reattach_spread)).await;
                     break;
@@ -167,13 +160,12 @@ pub async fn keep_attached(
                 let follows = attempt.follows;
                 search.failed(&address, Failure { why, follows });
                 if let Some(within) = attempt.retry_after {
-                    // It will be as slow at the next attempt.
-                    answer_timeouts.insert(address.clone(), timeout);
+                    timeouts.note_deferred(&address, timeout);
                     search.end_round(Instant::now());
                     tokio::time::sleep(within / 2 + jitter(within / 2)).await;
                     next = Some(address).filter(|_| !events.is_closed());
                 } else if attempt.unanswered {
-                    answer_timeouts.insert(address, (timeout * 2).min(ANSWER_TIMEOUT_MAX));
+                    timeouts.note_unanswered(&address, timeout);
                 } else if n_redirects < REDIRECTS_MAX {
                     next = attempt.hint;
                     n_redirects += 1;
@@ -188,10 +180,6 @@ pub async fn keep_attached(
         search.end_round(Instant::now());
         backoff.wait().await;
     }
-}
-
-fn answer_timeout(reattach_spread: Duration) -> Duration {
-    (ANSWER_TIMEOUT + reattach_spread * ANSWER_SPREADS).min(ANSWER_TIMEOUT_MAX)
 }
 
 /// Returns the order in which to try masters after the stream to `leader` ended: that one last, since it is most likely
@@ -340,14 +328,5 @@ mod tests {
         let masters = ["a", "b", "c"].map(String::from);
         assert_eq!(order_after(&masters, "b"), ["a", "c", "b"]);
         assert_eq!(order_after(&masters, "by another name"), ["a", "b", "c"]);
-    }
-
-    #[test]
-    fn masters_of_a_large_cluster_get_longer_to_answer() {
-        let timeouts = [0, 400, 2_000, 8_000].map(|ms| answer_timeout(Duration::from_millis(ms)));
-        assert_eq!(
-            timeouts.map(|t| t.as_millis()),
-            [2_000, 3_200, 8_000, 8_000]
-        );
     }
 }
