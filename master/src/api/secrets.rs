@@ -18,6 +18,7 @@ use regency_workload::{Error, Rights, Unrestricted};
 use super::spawn_on_read_pool;
 use super::workload::{RequestContext, WorkloadError, typed_body};
 use crate::context::MasterContext;
+use crate::secrets::Keyring;
 use crate::secrets::store::{self, StoredSecret};
 
 type Reply = Result<Json<SecretList>, WorkloadError>;
@@ -100,15 +101,14 @@ fn managed_name<'a>(request: &RequestContext, given: &'a str) -> Result<&'a str,
 
 fn encrypted_write(
     cx: &MasterContext,
+    keyring: &Keyring,
     state: &State,
     name: &str,
     plain: &[u8],
     updated_ms: u64,
     author: Option<String>,
 ) -> Result<Command, Error> {
-    let value = cx
-        .secret_keys
-        .keyring()
+    let value = keyring
         .encrypt(name, plain, rand::random())
         .map_err(Error::Conflict)?;
     let limit = StoreSize {
@@ -154,6 +154,7 @@ async fn set(request: RequestContext, Path(name): Path<String>, body: Bytes) -> 
         .commit("set_secret", name, |state| {
             encrypted_write(
                 cx,
+                &cx.secret_keys.keyring(),
                 state,
                 name,
                 &value,
@@ -207,6 +208,7 @@ async fn reencrypt(request: RequestContext) -> Reply {
             let old = store::find(state, name).map_err(Error::Conflict)?;
             encrypted_write(
                 cx,
+                &keyring,
                 state,
                 name,
                 &keyring.decrypt(name, &old.value).map_err(Error::Conflict)?,
