@@ -360,9 +360,13 @@ async fn a_pod_that_needs_too_much_memory_dies_as_a_whole() {
         return;
     };
     let (master, _agent) = groups.pair();
+    let dir = tempfile::tempdir().expect("a directory");
+    let started = dir.path().join("started").display().to_string();
+    let victim = format!(": >{started}; exec sleep 1000");
+    let hog = format!("until test -e {started}; do sleep 0.05; done; {HOG}");
     let tasks = [
-        pod::task("victim", "exec sleep 1000", &serde_json::json!({})),
-        pod::task("hog", HOG, &serde_json::json!({})),
+        pod::task("victim", &victim, &serde_json::json!({})),
+        pod::task("hog", &hog, &serde_json::json!({})),
     ];
     let first = pod::launch(&master, &tasks);
     for (id, generation) in [("victim", first), ("hog", first + 1)] {

@@ -762,13 +762,18 @@ async fn a_standalone_container_runs_by_itself() {
         "attach_container_output": {"container_id": id}});
     let mut output = Output::open(&agent, &master, attach).await;
     let mut input = Input::open(&agent, &master, &id).await;
+    let sandbox = agent.work_dir().join("containers/alone");
+    eventually("it has printed its directory", || async {
+        let log = std::fs::read_to_string(sandbox.join("stdout")).ok()?;
+        log.contains('\n').then_some(())
+    })
+    .await;
     input.write("hello\n").await;
     output.until("hello\r\nhello").await;
     output.rest().await;
     let wait = json!({"type": "WAIT_CONTAINER", "wait_container": {"container_id": id}});
     let (_, answer) = call(&agent, &master, wait).await;
     assert_eq!(answer["wait_container"], json!({"exit_status": 0}));
-    let sandbox = agent.work_dir().join("containers/alone");
     let log = std::fs::read_to_string(sandbox.join("stdout")).expect("a log");
     assert!(
         log.contains("/containers/alone\r\n") && log.contains("hello"),

@@ -376,9 +376,7 @@ async fn a_drained_agent_reports_its_drain_after_a_restart_without_a_master() {
         let (_, _, body) = get(agent, &master, "/slave(1)/state", &[]).await;
         let state: Json = serde_json::from_slice(&body).expect("JSON");
         let (_, call) = call(agent, &master, json!({"type": "GET_AGENT"})).await;
-        let of_call = call["get_agent"]["drain_config"].clone();
-        assert_eq!(state["drain_config"], of_call, "both show the same");
-        of_call
+        [&state, &call["get_agent"]].map(|it| it["drain_config"].clone())
     };
     let says = |drain| {
         master.change(|manner| {
@@ -386,13 +384,15 @@ async fn a_drained_agent_reports_its_drain_after_a_restart_without_a_master() {
             manner.drain = drain;
         });
     };
-    assert_eq!(shown(&agent).await, Json::Null);
+    let none = [Json::Null, Json::Null];
+    assert_eq!(shown(&agent).await, none);
     says(Some(rpc::Drain {
         max_grace_ms: Some(2_000),
         mark_gone: true,
         since_wall_ms: 7,
     }));
     let expected = json!({"max_grace_period": {"nanoseconds": 2_000_000_000}, "mark_gone": true});
+    let expected = [expected.clone(), expected];
     eventually("it shows that it is drained", || async {
         (shown(&agent).await == expected).then_some(())
     })
@@ -407,7 +407,7 @@ async fn a_drained_agent_reports_its_drain_after_a_restart_without_a_master() {
     assert_eq!(shown(&agent).await, expected);
     says(None);
     eventually("it shows it no more", || async {
-        shown(&agent).await.is_null().then_some(())
+        (shown(&agent).await == none).then_some(())
     })
     .await;
 }

@@ -110,7 +110,7 @@ async fn tasks_share_an_executor_and_what_they_want_to_share() {
     let volume = json!({"container": {"type": "MESOS", "volumes": [{
         "mode": "RW", "container_path": "in/both", "source": {"type": "SANDBOX_PATH",
             "sandbox_path": {"type": "PARENT", "path": "both"}}}]}});
-    let wait = "while ! [ -e in/both/word ]; do sleep 0.05; done; cat in/both/word; env";
+    let wait = "while ! [ -s in/both/word ]; do sleep 0.05; done; cat in/both/word; env";
     let tasks = [
         task("reads", wait, &volume),
         task("writes", "echo hello > in/both/word", &volume),

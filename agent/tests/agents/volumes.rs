@@ -100,6 +100,7 @@ async fn a_task_that_uses_more_disk_than_it_was_given_is_ended() {
     let disk = |megabytes: u32| json!({"resources": [{"name": "disk", "type": "SCALAR", "scalar": {"value": megabytes}}]});
     let script = "head -c 3145728 /dev/zero > big; exec sleep 1000";
     let modest = master.launch_info(task("modest", script, &disk(64)));
+    master.wait_for("modest", modest, "TASK_RUNNING").await;
     let greedy = master.launch_info(task("greedy", script, &disk(1)));
     let updates = master.wait_for("greedy", greedy, "TASK_FAILED").await;
     let last = updates.last().expect("an update");

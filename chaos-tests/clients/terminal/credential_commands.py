@@ -48,6 +48,11 @@ def stored_bytes(shell: Shell) -> bytes:
     return b"".join(plain)
 
 
+def count_secret_files(shell: Shell) -> int:
+    """Unlike a glob, a walk passes over the directories that the agent removes meanwhile."""
+    return sum(len(files) for path, _, files in os.walk(shell.cluster.dir) if Path(path).parent.name == "secrets")
+
+
 def assert_value_is_nowhere(shell: Shell) -> None:
     paths = ["/state", "/tasks", "/flags", "/v2/apps?embed=tasks", "/v1/jobs", "/regency/secrets", "/regency/audit"]
     answers = json.dumps([shell.cluster.get(shell.cluster.leader(), path) for path in paths])
@@ -126,7 +131,7 @@ def secrets(shell: Shell) -> None:
     job = json.dumps({"id": "dump", "run": {**run, "volumes": DB["container"]["volumes"]}})
     shell.ok("regency job apply - && regency job run dump", job)
     assert DIGEST in shell.ok("regency job logs dump")
-    until("only the app has a file", lambda: len(list(Path(shell.cluster.dir).glob("**/secrets/*/*"))) == 1)
+    until("only the app has a file", lambda: count_secret_files(shell) == 1)
     assert shell.json("regency secret list")["secrets"][0]["used_by"] == ["/db", "dump"]
     shell.fails("regency secret remove shop/db", "2 app(s) or job(s) use")
     shell.ok("regency secret set '/vault/db@user#1' && regency secret remove 'vault/db@user#1'", "x")
@@ -173,7 +178,7 @@ def new_key_and_failover(shell: Shell) -> None:
         key_ids.add(shell.json("regency secret reencrypt")["secrets"][0]["key"])
     assert len(key_ids) == 2, key_ids
     file.write_text(new)
-    shell.ok("regency snapshot save before.snapshot")
+    shell.ok("regency snapshot save --consistent before.snapshot")
     leader = shell.cluster.leader()
     shell.cluster.kill(leader)
     shell.cluster.restart(leader)
