@@ -18,7 +18,7 @@ use crate::metrics::{
 
 /// A connection that waited longer may have been given up; agents of 0.1 and 0.2 do so after 2 s.
 const DELAY_MAX: Duration = Duration::from_secs(1);
-/// No client waits this long.
+/// Only a new agent waits longer than this, and it connects again.
 const WAIT_MAX: Duration = Duration::from_secs(10);
 /// Minimum interval between warnings that the port is nearly full.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
