@@ -18,7 +18,7 @@ use tempfile::TempDir;
 use tokio::sync::{Mutex as TurnMutex, MutexGuard as TurnGuard};
 
 use crate::binary;
-use crate::wait::{PATIENCE, until, until_true};
+use regency_testkit::wait::{PATIENCE, until, until_true};
 
 /// One cluster at a time: test machines are small, and a starved leader loses its lease.
 static TURN: TurnMutex<()> = TurnMutex::const_new(());

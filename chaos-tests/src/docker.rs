@@ -8,7 +8,7 @@ use nix::unistd::Pid;
 use tempfile::TempDir;
 
 use crate::cluster::is_running;
-use crate::wait::until_true;
+use regency_testkit::wait::until_true;
 
 /// The engine's only image: a shell and basic tools.
 pub const IMAGE: &str = "busybox";

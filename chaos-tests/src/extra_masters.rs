@@ -6,7 +6,7 @@ use std::process::{Child, Command, Stdio};
 use regency_client::Http;
 
 use crate::cluster::{Cluster, Member};
-use crate::wait::{PATIENCE, until, until_true};
+use regency_testkit::wait::{PATIENCE, until, until_true};
 
 const HOST: &str = "127.0.0.1";
 

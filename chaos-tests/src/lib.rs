@@ -10,7 +10,7 @@
 //! - [`scheduler`] is a framework that records its events; [`ledger`] records the starts of tasks.
 //! - [`metrics`] parses the list of metrics; [`doc_commands`] runs the commands of documentation pages.
 //! - [`drill`] checks the monitoring against faults; [`mutant_patches`] adds mutants to a copy of the tree.
-//! - [`threads`] stops single threads; [`wait`] polls for conditions.
+//! - [`threads`] stops single threads.
 
 pub mod binary;
 pub mod cluster;
@@ -26,6 +26,5 @@ pub mod mutant_patches;
 pub mod operator;
 pub mod scheduler;
 pub mod threads;
-pub mod wait;
 pub mod watcher;
 pub mod writes;

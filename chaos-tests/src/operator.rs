@@ -5,7 +5,7 @@ use std::process::{Output, Stdio};
 use serde_json::Value;
 
 use crate::binary;
-use crate::wait::{PATIENCE, until};
+use regency_testkit::wait::{PATIENCE, until};
 
 /// A runner of `regency` commands for a fixed list of masters.
 #[derive(Debug, Clone)]

@@ -10,7 +10,7 @@ use regency_client::v1::{
 use regency_client::{Acknowledge, Event, Events, Framework, FrameworkBuilder};
 
 use crate::cluster::{Cluster, Member};
-use crate::wait::PATIENCE;
+use regency_testkit::wait::PATIENCE;
 
 /// The role of the test frameworks.
 const ROLE: &str = "chaos";

@@ -4,7 +4,7 @@ use anyhow::Result;
 use regency_chaos::event_stream::EventStream;
 use serde_json::Value;
 
-use crate::wait::{PATIENCE, until};
+use regency_testkit::wait::{PATIENCE, until};
 
 /// The position of an event in the stream, and the event.
 pub type PositionedEvent = (String, Value);

@@ -9,7 +9,7 @@ use std::time::Duration;
 use regency_client::{Event, Framework, Http};
 use serde_json::Value;
 
-use crate::wait::{PATIENCE, until, until_true};
+use regency_testkit::wait::{PATIENCE, until, until_true};
 
 /// The pause between a writer's subscriptions: a light load.
 const BETWEEN_WRITES: Duration = Duration::from_millis(40);

@@ -11,9 +11,9 @@ use std::time::{Duration, Instant};
 
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use regency_chaos_tests::binary;
-use regency_chaos_tests::wait::{PATIENCE, until};
 use regency_chaos_tests::writes::{Writes, write};
 use regency_client::{Http, MasterStatus};
+use regency_testkit::wait::{PATIENCE, until};
 use serde_json::Value;
 
 const HOST: &str = "127.0.0.1";

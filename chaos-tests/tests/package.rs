@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 
 use regency_chaos_tests::binary;
-use regency_chaos_tests::wait::until;
+use regency_testkit::wait::until;
 
 /// Hosts of three masters and an agent, each with the default ports on an address of its own.
 const HOSTS: [&str; 4] = ["127.77.0.1", "127.77.0.2", "127.77.0.3", "127.77.0.4"];

@@ -11,10 +11,10 @@ use regency_chaos_tests::cluster::{Cluster, Member};
 use regency_chaos_tests::ledger::Ledger;
 use regency_chaos_tests::operator::Operator;
 use regency_chaos_tests::scheduler::Scheduler;
-use regency_chaos_tests::wait::{PATIENCE, until, until_true};
 use regency_chaos_tests::writes::{Writes, framework_ids_at};
 use regency_client::Http;
 use regency_client::v1::{TaskId, TaskState};
+use regency_testkit::wait::{PATIENCE, until, until_true};
 use serde_json::{Value, json};
 
 /// The variable that names the binary of the earlier release.

@@ -31,7 +31,7 @@ use self::report::Row;
 use self::rules::Speed;
 use self::testbed::{ActiveFault, Testbed};
 use crate::doc_commands::{PageRunner, checkout};
-use crate::wait::within;
+use regency_testkit::wait::within;
 
 /// Interval between polls of Prometheus.
 const PAUSE: Duration = Duration::from_millis(200);

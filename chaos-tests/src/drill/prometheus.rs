@@ -17,7 +17,7 @@ use tempfile::TempDir;
 
 use super::rules::Speed;
 use crate::doc_commands::checkout;
-use crate::wait::within;
+use regency_testkit::wait::within;
 
 const HOST: &str = "127.0.0.1";
 const STARTS_WITHIN: Duration = Duration::from_secs(60);

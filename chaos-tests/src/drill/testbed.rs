@@ -23,7 +23,7 @@ use super::prometheus::Targets;
 use super::rules::Speed;
 use crate::cluster::{Cluster, Member};
 use crate::doc_commands::PageRunner;
-use crate::wait::{until, within};
+use regency_testkit::wait::{until, within};
 
 const MASTERS: [u64; 3] = [1, 2, 3];
 const MIB: u64 = 1024 * 1024;

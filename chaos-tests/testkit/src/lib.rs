@@ -8,18 +8,23 @@
 //! - [`malformed`]: HTTP requests with one defect each.
 //! - [`Proxy`]: TCP connections that a test can break.
 //! - [`prerequisites`]: checks for root and for programs.
+//! - [`wait`], [`Latch`] and [`loopback`]: the means against races in tests with processes and sockets.
 //!
 //! Nothing here is compiled into the product.
 
 pub mod agent;
 pub mod arbitrary;
+mod latch;
+pub mod loopback;
 pub mod malformed;
 pub mod prerequisites;
 mod proxy;
 mod rng;
 pub mod rules;
+pub mod wait;
 pub mod workload;
 
+pub use latch::Latch;
 pub use proxy::Proxy;
 pub use rng::Rng;
 pub use workload::Workload;

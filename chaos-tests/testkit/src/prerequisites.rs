@@ -44,7 +44,7 @@ pub fn has_programs(names: &[&str]) -> bool {
     missing.is_empty()
 }
 
-/// The seed of a randomized test: `REGENCY_SEED` if it is set, else another one in each process.
+/// The seed of a randomized test: `REGENCY_SEED` if it is set, else 0.
 ///
 /// # Panics
 /// When the variable is not a number.
@@ -54,6 +54,6 @@ pub fn seed() -> u64 {
         Ok(text) => text
             .parse()
             .unwrap_or_else(|error| panic!("REGENCY_SEED is '{text}': {error}")),
-        Err(_) => u64::from(std::process::id()),
+        Err(_) => 0,
     }
 }

@@ -2,9 +2,9 @@
 
 use regency_chaos_tests::cluster::{Cluster, Member};
 use regency_chaos_tests::scheduler::Scheduler;
-use regency_chaos_tests::wait::{PATIENCE, until};
 use regency_client::v1::{Offer, TaskInfo, TaskState};
 use regency_client::{Framework, Http, TaskBuilder};
+use regency_testkit::wait::{PATIENCE, until};
 use regency_tls::issue::Validity;
 use regency_tls::{Identity, Mode, Tls};
 use serde_json::{Value, json};

@@ -1,8 +1,8 @@
 //! Test of id ownership: the id of a framework or an agent cannot be used by another principal.
 
 use regency_chaos_tests::cluster::Member;
-use regency_chaos_tests::wait::{PATIENCE, until_true};
 use regency_client::v1::TaskState;
+use regency_testkit::wait::{PATIENCE, until_true};
 use regency_tls::Identity;
 use serde_json::json;
 

@@ -8,9 +8,9 @@ use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt as _;
 
 use regency_chaos_tests::cluster::Member;
-use regency_chaos_tests::wait::{PATIENCE, until, until_true};
 use regency_testkit::Rng;
 use regency_testkit::prerequisites::{has_root, seed};
+use regency_testkit::wait::{PATIENCE, until, until_true};
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 

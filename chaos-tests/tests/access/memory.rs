@@ -7,9 +7,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use prost::encoding::bytes::encode;
 use regency_chaos_tests::cluster::{Cluster, Member};
-use regency_chaos_tests::wait::{PATIENCE, until};
 use regency_client::Http;
 use regency_testkit::prerequisites::has_programs;
+use regency_testkit::wait::{PATIENCE, until};
 use serde_json::json;
 use tokio::task::JoinSet;
 

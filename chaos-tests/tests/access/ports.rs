@@ -2,12 +2,12 @@
 //! the table.
 
 use regency_chaos_tests::cluster::Member;
-use regency_chaos_tests::wait::PATIENCE;
 use regency_client::{Credentials, Http};
 use regency_rpc::ChannelSettings;
 use regency_rpc::proto::regency::agent::v1::agent_attachment_client::AgentAttachmentClient;
 use regency_rpc::proto::regency::raft::v1::raft_client::RaftClient;
 use regency_rpc::proto::regency::raft::v1::{self as raft, IdentifyRequest};
+use regency_testkit::wait::PATIENCE;
 use regency_tls::issue::{Authority, Validity};
 use regency_tls::{Expected, Files, Identity, Mode, Tls};
 use serde_json::{Value, json};

@@ -3,8 +3,8 @@
 use std::net::{TcpListener, TcpStream};
 
 use regency_chaos_tests::cluster::{Cluster, Member};
-use regency_chaos_tests::wait::{until, until_true};
 use regency_testkit::prerequisites::has_programs;
+use regency_testkit::wait::{until, until_true};
 use serde_json::json;
 
 use crate::raw::{Stream, Subscription, framework_info};

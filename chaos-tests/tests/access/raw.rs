@@ -4,8 +4,8 @@
 use std::sync::{Arc, Mutex};
 
 use http_body_util::BodyExt as _;
-use regency_chaos_tests::wait::{PATIENCE, until, until_true};
 use regency_client::Http;
+use regency_testkit::wait::{PATIENCE, until, until_true};
 use regency_wire::recordio::Decoder;
 use serde_json::{Value, json};
 use tokio::task::JoinHandle;

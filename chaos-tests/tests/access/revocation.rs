@@ -2,8 +2,8 @@
 //! audit of log level changes.
 
 use regency_chaos_tests::cluster::Member;
-use regency_chaos_tests::wait::{until, until_true};
 use regency_client::{Credentials, Http};
+use regency_testkit::wait::{until, until_true};
 use regency_tls::{Files, Identity, Mode, Tls};
 use serde_json::{Value, json};
 
@@ -102,7 +102,7 @@ async fn streams_end_with_their_token_role_or_certificate() {
         [authority.bundle(), authority.revocation_lists()].map(|it| std::fs::read(it).unwrap());
     std::fs::write(authority.bundle(), both.concat()).unwrap();
     all_end("the streams of the certificate end", &of_certificate).await;
-    let patience = regency_chaos_tests::wait::PATIENCE;
+    let patience = regency_testkit::wait::PATIENCE;
     world
         .team
         .get(&world.leader, "/health", patience)

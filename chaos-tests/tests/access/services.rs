@@ -1,7 +1,7 @@
 //! Test of `regency service` under ACLs, for a principal that has one role and one user.
 
 use regency_chaos_tests::operator::{Operator, text};
-use regency_chaos_tests::wait::until;
+use regency_testkit::wait::until;
 use regency_tls::Identity;
 
 use crate::fixture::Fixture;

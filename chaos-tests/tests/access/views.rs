@@ -1,8 +1,8 @@
 //! Tests of view filtering: responses, events and files omit what their reader may not see, and never contain a secret.
 
 use regency_chaos::event_stream::EventStream;
-use regency_chaos_tests::wait::{PATIENCE, until};
 use regency_client::v1::TaskState;
+use regency_testkit::wait::{PATIENCE, until};
 use serde_json::json;
 
 use crate::fixture::{Fixture, call, get, quota, run};

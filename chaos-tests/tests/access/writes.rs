@@ -1,9 +1,9 @@
 //! Tests of write authorization: a denied write adds no log entry, and an allowed one leaves an audit record.
 
 use regency_chaos_tests::cluster::Member;
-use regency_chaos_tests::wait::PATIENCE;
 use regency_client::v1::TaskState;
 use regency_client::v1::task_status::Reason;
+use regency_testkit::wait::PATIENCE;
 use serde_json::{Value, json};
 
 use crate::fixture::{Fixture, JSON, body, call, quota, read, run, task};

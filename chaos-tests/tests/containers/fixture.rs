@@ -3,9 +3,9 @@
 use regency_chaos_tests::cluster::Cluster;
 use regency_chaos_tests::ledger::Ledger;
 use regency_chaos_tests::scheduler::Scheduler;
-use regency_chaos_tests::wait::until_true;
 use regency_client::v1::{Offer, TaskId, TaskInfo, TaskState, TaskStatus};
 use regency_client::{OfferExt as _, is_terminal};
+use regency_testkit::wait::until_true;
 use tempfile::TempDir;
 
 pub(crate) struct Fixture {

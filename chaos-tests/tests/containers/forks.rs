@@ -1,7 +1,7 @@
 //! Test of the process limit of containers: a fork bomb is bounded, and other tasks can still start processes.
 
-use regency_chaos_tests::wait::until_true;
 use regency_client::v1::TaskState;
+use regency_testkit::wait::until_true;
 
 use crate::fixture::Fixture;
 

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use regency_chaos_tests::cluster::Member;
-use regency_chaos_tests::wait::{PATIENCE, until};
 use regency_client::{Http, scalar};
+use regency_testkit::wait::{PATIENCE, until};
 use serde_json::Value;
 
 use crate::fixture::Fixture;

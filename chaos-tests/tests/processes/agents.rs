@@ -3,9 +3,9 @@
 use regency_chaos_tests::cluster::{Cluster, Member};
 use regency_chaos_tests::ledger::Ledger;
 use regency_chaos_tests::scheduler::Scheduler;
-use regency_chaos_tests::wait::until_true;
 use regency_client::Framework;
 use regency_client::v1::TaskState;
+use regency_testkit::wait::until_true;
 
 #[tokio::test]
 async fn running_tasks_survive_a_killed_agent_and_are_reported_with_and_without_checkpointing() {

@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use regency_chaos_tests::cluster::{Cluster, Member};
-use regency_chaos_tests::wait::PATIENCE;
+use regency_testkit::wait::PATIENCE;
 
 const SUBSCRIBE: &str =
     r#"{"type": "SUBSCRIBE", "subscribe": {"framework_info": {"user": "root", "name": "e"}}}"#;
@@ -314,7 +314,7 @@ async fn without_a_leader_only_a_subscription_is_held_up() {
         "",
     );
     // The master redirects to its last known leader until that leader has been silent for long enough.
-    regency_chaos_tests::wait::until_true("the master knows of no leader", || {
+    regency_testkit::wait::until_true("the master knows of no leader", || {
         send_raw(&address, &revive).0.starts_with("HTTP/1.1 503")
     })
     .await;

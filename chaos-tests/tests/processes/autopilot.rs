@@ -4,8 +4,8 @@
 use regency_chaos_tests::cluster::Cluster;
 use regency_chaos_tests::extra_masters::MasterSlots;
 use regency_chaos_tests::operator::{Operator, text};
-use regency_chaos_tests::wait::{PATIENCE, until};
 use regency_client::Http;
+use regency_testkit::wait::{PATIENCE, until};
 use serde_json::Value;
 
 /// A short stabilization time, so that the test is quick.

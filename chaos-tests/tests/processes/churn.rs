@@ -6,8 +6,8 @@ use regency_chaos_tests::binary;
 use regency_chaos_tests::cluster::{Cluster, Member, is_running};
 use regency_chaos_tests::extra_masters::{Master, MasterSlots};
 use regency_chaos_tests::operator::{Operator, text};
-use regency_chaos_tests::wait::{until, until_true};
 use regency_chaos_tests::writes::{Writes, framework_ids_at};
+use regency_testkit::wait::{until, until_true};
 
 const WRITERS: usize = 3;
 const N_MASTERS: u16 = 10;

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use regency_chaos_tests::cluster::{Cluster, Member};
 use regency_chaos_tests::scheduler::Scheduler;
-use regency_chaos_tests::wait::{PATIENCE, until};
 use regency_client::v1::TaskState;
 use regency_client::{Http, TaskBuilder};
+use regency_testkit::wait::{PATIENCE, until};
 
 /// The metrics of the cluster and of roles at one master, except those that grow with time.
 async fn cluster_series(master: &str) -> Option<BTreeSet<String>> {

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use regency_chaos_tests::cluster::{Cluster, Member};
 use regency_chaos_tests::scheduler::Scheduler;
-use regency_chaos_tests::wait::{PATIENCE, until};
 use regency_client::v1::scheduler::OfferConstraints;
 use regency_client::v1::{FrameworkInfo, Offer};
 use regency_client::{CallError, Framework, FrameworkBuilder, Http};
+use regency_testkit::wait::{PATIENCE, until};
 use serde_json::{Value, json};
 
 /// A role that has no constraints.

@@ -8,9 +8,9 @@ use regency_chaos_tests::binary;
 use regency_chaos_tests::cluster::Cluster;
 use regency_chaos_tests::extra_masters::MasterSlots;
 use regency_chaos_tests::operator::{Operator, text};
-use regency_chaos_tests::wait::{PATIENCE, until};
 use regency_chaos_tests::writes::write;
 use regency_client::Http;
+use regency_testkit::wait::{PATIENCE, until};
 use serde_json::Value;
 
 /// Runs `regency raft` with these arguments and a data directory.

@@ -6,8 +6,8 @@ use regency_chaos_tests::binary;
 use regency_chaos_tests::cluster::{Cluster, Member};
 use regency_chaos_tests::doc_commands::{PageRunner, checkout};
 use regency_chaos_tests::extra_masters::MasterSlots;
-use regency_chaos_tests::wait::until;
 use regency_client::Http;
+use regency_testkit::wait::until;
 use serde_json::Value;
 
 const RUNBOOKS: &str = "deploy/runbooks";

@@ -5,9 +5,9 @@ use std::time::Duration;
 use regency_chaos_tests::cluster::{Cluster, Member};
 use regency_chaos_tests::operator::{Operator, text};
 use regency_chaos_tests::scheduler::Scheduler;
-use regency_chaos_tests::wait::until;
 use regency_client::v1::{Filters, TaskState};
 use regency_client::{Framework, TaskBuilder};
+use regency_testkit::wait::until;
 use serde_json::{Value, json};
 
 /// The role of the tests' schedulers.

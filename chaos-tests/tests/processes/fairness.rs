@@ -4,9 +4,9 @@
 
 use regency_chaos_tests::cluster::Cluster;
 use regency_chaos_tests::scheduler::Scheduler;
-use regency_chaos_tests::wait::until_true;
 use regency_client::v1::{Filters, Offer};
 use regency_client::{Event, Events, Framework, TaskBuilder};
+use regency_testkit::wait::until_true;
 use tokio::sync::watch;
 
 const NO_INTERVAL: &str = "--master-flag=--allocation-interval=1h";

@@ -4,8 +4,8 @@
 use regency_chaos_tests::cluster::{Cluster, Member};
 use regency_chaos_tests::ledger::Ledger;
 use regency_chaos_tests::scheduler::Scheduler;
-use regency_chaos_tests::wait::until;
 use regency_client::v1::TaskState;
+use regency_testkit::wait::until;
 
 #[tokio::test]
 async fn a_frozen_leader_is_replaced_and_does_no_harm_when_it_resumes() {

@@ -4,8 +4,8 @@ use nix::sys::signal::{Signal, kill};
 use regency_chaos_tests::cluster::{Cluster, Member};
 use regency_chaos_tests::ledger::Ledger;
 use regency_chaos_tests::scheduler::Scheduler;
-use regency_chaos_tests::wait::until_true;
 use regency_client::v1::TaskState;
+use regency_testkit::wait::until_true;
 use serde_json::Value;
 
 #[tokio::test]

@@ -4,7 +4,7 @@ use std::process::{Command, Stdio};
 
 use regency_chaos_tests::binary;
 use regency_chaos_tests::cluster::{Cluster, Member};
-use regency_chaos_tests::wait::until_true;
+use regency_testkit::wait::until_true;
 use serde_json::Value;
 
 /// All lines of the log of a member.

@@ -8,11 +8,11 @@ use regency_chaos_tests::cluster::{Cluster, Member};
 use regency_chaos_tests::ledger::Ledger;
 use regency_chaos_tests::operator::{Operator, text};
 use regency_chaos_tests::scheduler::Scheduler;
-use regency_chaos_tests::wait::{until, until_true};
 use regency_client::v1::framework_info::capability::Type;
 use regency_client::v1::task_status::Reason;
 use regency_client::v1::{Offer, OfferId, TaskState, TaskStatus};
 use regency_client::{Framework, Http, TaskBuilder};
+use regency_testkit::wait::{until, until_true};
 use serde_json::{Value, json};
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);

@@ -7,10 +7,10 @@ use std::io::{BufRead as _, BufReader, Read, Write};
 use std::net::TcpStream;
 
 use regency_chaos_tests::cluster::{Cluster, Member};
-use regency_chaos_tests::wait::PATIENCE;
 use regency_testkit::Rng;
 use regency_testkit::malformed::calls::{self, Ids};
 use regency_testkit::malformed::{Request, ValidRequest};
+use regency_testkit::wait::PATIENCE;
 
 /// Requests to each call of each endpoint.
 const REQUESTS: u64 = 25;

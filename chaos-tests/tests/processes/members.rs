@@ -3,8 +3,8 @@
 use regency_chaos_tests::cluster::Cluster;
 use regency_chaos_tests::extra_masters::MasterSlots;
 use regency_chaos_tests::operator::{Operator, text};
-use regency_chaos_tests::wait::until;
 use regency_chaos_tests::writes::{Writes, framework_ids_at};
+use regency_testkit::wait::until;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_master_becomes_three_and_members_are_replaced_and_removed_under_writes() {

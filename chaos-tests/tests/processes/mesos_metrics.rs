@@ -2,8 +2,8 @@
 
 use regency_chaos_tests::cluster::{Cluster, Member};
 use regency_chaos_tests::scheduler::Scheduler;
-use regency_chaos_tests::wait::{PATIENCE, until};
 use regency_client::Http;
+use regency_testkit::wait::{PATIENCE, until};
 use serde_json::Value;
 
 const TIMED: [&str; 3] = [

@@ -9,9 +9,9 @@ use regency_chaos_tests::ledger::Ledger;
 use regency_chaos_tests::metrics::{Catalogue, Mention, exported};
 use regency_chaos_tests::operator::Operator;
 use regency_chaos_tests::scheduler::Scheduler;
-use regency_chaos_tests::wait::PATIENCE;
 use regency_client::Http;
 use regency_client::v1::TaskState;
+use regency_testkit::wait::PATIENCE;
 
 /// Gauges and counters that a healthy cluster does not emit, and why.
 const RARE: [(&str, &str); 10] = [

@@ -1,7 +1,7 @@
 //! Test of a framework on the native Mesos driver (libprocess): it gets an error instead of waiting for ever.
 
 use regency_chaos_tests::cluster::Cluster;
-use regency_chaos_tests::wait::PATIENCE;
+use regency_testkit::wait::PATIENCE;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;

@@ -5,9 +5,9 @@ use std::time::Duration;
 use regency_chaos_tests::cluster::{Cluster, Member};
 use regency_chaos_tests::ledger::Ledger;
 use regency_chaos_tests::scheduler::Scheduler;
-use regency_chaos_tests::wait::{PATIENCE, until};
 use regency_client::Http;
 use regency_client::v1::TaskState;
+use regency_testkit::wait::{PATIENCE, until};
 use serde_json::Value;
 
 async fn status(address: &str) -> Option<Value> {

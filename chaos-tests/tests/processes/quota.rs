@@ -5,9 +5,9 @@ use std::time::Duration;
 use regency_chaos_tests::cluster::{Cluster, Member};
 use regency_chaos_tests::operator::{Operator, text};
 use regency_chaos_tests::scheduler::Scheduler;
-use regency_chaos_tests::wait::{self, PATIENCE};
 use regency_client::v1::Offer;
 use regency_client::{Framework, Http, TaskBuilder};
+use regency_testkit::wait::{self, PATIENCE};
 use serde_json::{Value, json};
 
 /// The role of the tests' schedulers.

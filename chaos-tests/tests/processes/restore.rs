@@ -11,10 +11,10 @@ use regency_chaos_tests::extra_masters::{Master, MasterSlots};
 use regency_chaos_tests::ledger::Ledger;
 use regency_chaos_tests::operator::{Operator, text};
 use regency_chaos_tests::scheduler::Scheduler;
-use regency_chaos_tests::wait::{PATIENCE, until};
 use regency_chaos_tests::writes::{Writes, framework_ids_at};
 use regency_client::Http;
 use regency_client::v1::TaskState;
+use regency_testkit::wait::{PATIENCE, until};
 use serde_json::Value;
 
 /// Runs a command, and returns its exit status, standard output and standard error.

@@ -5,8 +5,8 @@ use std::process::{Child, Command, Output, Stdio};
 
 use regency_chaos_tests::binary;
 use regency_chaos_tests::cluster::{Cluster, Member};
-use regency_chaos_tests::wait::until;
 use regency_client::{Event, Framework, Http};
+use regency_testkit::wait::until;
 use serde_json::{Value, json};
 
 fn command(masters: &str, args: &[&str]) -> Command {

@@ -5,9 +5,9 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use regency_chaos_tests::cluster::{Cluster, Member};
 use regency_chaos_tests::scheduler::Scheduler;
-use regency_chaos_tests::wait::{PATIENCE, until};
 use regency_client::v1::TaskState;
 use regency_client::{Http, TaskBuilder};
+use regency_testkit::wait::{PATIENCE, until};
 use serde_json::{Value, json};
 
 /// The path of the agent's operator API.

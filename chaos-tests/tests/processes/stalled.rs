@@ -7,8 +7,8 @@ use regency_chaos_tests::cluster::{Cluster, Member, is_running};
 use regency_chaos_tests::ledger::Ledger;
 use regency_chaos_tests::scheduler::Scheduler;
 use regency_chaos_tests::threads::StoppedThreads;
-use regency_chaos_tests::wait::{PATIENCE, until, until_true};
 use regency_client::v1::{Filters, TaskState};
+use regency_testkit::wait::{PATIENCE, until, until_true};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 

@@ -2,7 +2,7 @@
 
 use nix::sys::stat::Mode;
 use regency_chaos_tests::cluster::{Cluster, Member};
-use regency_chaos_tests::wait::{until, until_true};
+use regency_testkit::wait::{until, until_true};
 
 const LIMIT: &str = "--start-abort-timeout=2s";
 

@@ -5,7 +5,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use regency_chaos_tests::cluster::Cluster;
-use regency_chaos_tests::wait::PATIENCE;
+use regency_testkit::wait::PATIENCE;
 
 const HOGS: usize = 8;
 

@@ -5,7 +5,7 @@ use std::net::TcpStream;
 
 use regency_chaos_tests::cluster::{Cluster, Member};
 use regency_chaos_tests::scheduler::Scheduler;
-use regency_chaos_tests::wait::PATIENCE;
+use regency_testkit::wait::PATIENCE;
 
 const PROPOSAL_BYTES: usize = 16 * 1024;
 const REQUEST_BYTES: usize = 128 * 1024;

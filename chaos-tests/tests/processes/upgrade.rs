@@ -2,9 +2,9 @@
 
 use regency_chaos_tests::cluster::{Cluster, Member};
 use regency_chaos_tests::operator::Operator;
-use regency_chaos_tests::wait::{PATIENCE, until};
 use regency_chaos_tests::writes::{Writes, framework_ids_at};
 use regency_client::{Http, Role};
+use regency_testkit::wait::{PATIENCE, until};
 use serde_json::Value;
 
 /// The flag that makes a master appear to others as an earlier version.

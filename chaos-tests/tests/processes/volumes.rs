@@ -183,7 +183,7 @@ async fn a_volume_lives_from_reserve_to_unreserve_though_the_leader_dies_at_each
     world
         .convert(offer, operation::Type::Destroy, &[volume()])
         .await;
-    regency_chaos_tests::wait::until_true("the data is gone", || !data.exists()).await;
+    regency_testkit::wait::until_true("the data is gone", || !data.exists()).await;
 
     let holds = |offer: &Offer| {
         offer.resources.iter().any(is_reserved) && !offer.resources.iter().any(is_volume)
@@ -306,6 +306,6 @@ async fn tasks_of_two_frameworks_use_one_shared_volume_at_the_same_time() {
         OperationState::OperationFinished,
         "{status:?}"
     );
-    regency_chaos_tests::wait::until_true("the data is gone", || !data.exists()).await;
+    regency_testkit::wait::until_true("the data is gone", || !data.exists()).await;
     ledger.assert_ran_once(["a", "b"]);
 }

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use regency_chaos_tests::cluster::{Cluster, Member};
-use regency_chaos_tests::wait::until;
+use regency_testkit::wait::until;
 use serde_json::{Value, json};
 
 use crate::client::{Client, app};

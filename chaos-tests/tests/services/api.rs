@@ -2,7 +2,7 @@
 
 use regency_chaos_tests::cluster::{Cluster, Member};
 use regency_chaos_tests::docker::{Engine, IMAGE};
-use regency_chaos_tests::wait::until_true;
+use regency_testkit::wait::until_true;
 use serde_json::{Value, json};
 
 use crate::client::{Client, app};

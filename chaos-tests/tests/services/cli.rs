@@ -3,7 +3,7 @@
 
 use regency_chaos_tests::cluster::Cluster;
 use regency_chaos_tests::operator::{Operator, text};
-use regency_chaos_tests::wait::until_true;
+use regency_testkit::wait::until_true;
 use serde_json::json;
 
 use crate::client::{Client, app};

@@ -3,8 +3,8 @@
 use std::process::Stdio;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use regency_chaos_tests::wait::{PATIENCE, until};
 use regency_client::Http;
+use regency_testkit::wait::{PATIENCE, until};
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt as _, BufReader, Lines};
 use tokio::process::{Child, ChildStdout, Command};

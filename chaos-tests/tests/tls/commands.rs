@@ -3,8 +3,8 @@
 use regency_chaos_tests::binary;
 use regency_chaos_tests::cluster::{Cluster, Member};
 use regency_chaos_tests::doc_commands::PageRunner;
-use regency_chaos_tests::wait::PATIENCE;
 use regency_client::{Event, Framework};
+use regency_testkit::wait::PATIENCE;
 use serde_json::Value;
 
 use crate::common::{SMALL, authority, fails, succeeds};

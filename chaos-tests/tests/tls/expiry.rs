@@ -3,8 +3,8 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use regency_chaos_tests::cluster::{Cluster, Member};
-use regency_chaos_tests::wait::{until, until_true};
 use regency_client::{Credentials, Http};
+use regency_testkit::wait::{until, until_true};
 use regency_tls::issue::Validity;
 use regency_tls::{Identity, Mode, TlsFlags};
 

@@ -10,7 +10,7 @@ use regency_chaos::scenario::Workload;
 use regency_chaos::workload::Clients;
 use regency_chaos_tests::cluster::{Cluster, Member};
 use regency_chaos_tests::ledger::Ledger;
-use regency_chaos_tests::wait::{until, until_true};
+use regency_testkit::wait::{until, until_true};
 use tempfile::TempDir;
 
 use crate::common::get;

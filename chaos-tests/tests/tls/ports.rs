@@ -2,11 +2,11 @@
 //! require one.
 
 use regency_chaos_tests::cluster::{Cluster, Member};
-use regency_chaos_tests::wait::{PATIENCE, until};
 use regency_client::Http;
 use regency_rpc::proto::regency::raft::v1 as proto;
 use regency_rpc::proto::regency::raft::v1::raft_client::RaftClient;
 use regency_rpc::{ChannelSettings, channel};
+use regency_testkit::wait::{PATIENCE, until};
 use regency_tls::issue::Validity;
 use regency_tls::{Expected, Files, Identity, Tls};
 use tokio::net::TcpStream;

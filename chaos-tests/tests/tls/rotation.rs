@@ -4,9 +4,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, UNIX_EPOCH};
 
 use regency_chaos_tests::cluster::{Cluster, Member};
-use regency_chaos_tests::wait::{PATIENCE, until_true};
 use regency_client::tls::ConnectError;
 use regency_client::{Denial, Http};
+use regency_testkit::wait::{PATIENCE, until_true};
 use regency_tls::issue::{Authority, Validity};
 use regency_tls::{Files, Identity, Status};
 

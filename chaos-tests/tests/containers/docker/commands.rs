@@ -4,7 +4,7 @@ use regency_chaos_tests::binary;
 use regency_chaos_tests::cluster::Cluster;
 use regency_chaos_tests::docker::Engine;
 use regency_chaos_tests::operator::text;
-use regency_chaos_tests::wait::{PATIENCE, until};
+use regency_testkit::wait::{PATIENCE, until};
 use serde_json::json;
 
 use super::registry;

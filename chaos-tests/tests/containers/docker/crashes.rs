@@ -6,8 +6,8 @@ use nix::unistd::Pid;
 use regency_chaos_tests::cluster::Member;
 use regency_chaos_tests::docker::IMAGE;
 use regency_chaos_tests::scheduler::Scheduler;
-use regency_chaos_tests::wait::until_true;
 use regency_client::v1::{ContainerInfo, Offer, TaskInfo, TaskState};
+use regency_testkit::wait::until_true;
 use serde_json::json;
 
 use super::{DockerFixture, in_container};

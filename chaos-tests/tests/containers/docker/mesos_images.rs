@@ -3,8 +3,8 @@
 use std::os::unix::fs::PermissionsExt as _;
 
 use regency_chaos_tests::docker::IMAGE;
-use regency_chaos_tests::wait::until_true;
 use regency_client::v1::{ContainerInfo, ExecutorInfo, TaskState};
+use regency_testkit::wait::until_true;
 use serde_json::{Value, json};
 
 use super::{DockerFixture, in_container, message};

@@ -11,9 +11,9 @@ mod tasks;
 mod volumes;
 
 use regency_chaos_tests::docker::{Engine, IMAGE};
-use regency_chaos_tests::wait::until;
 use regency_client::TaskBuilder;
 use regency_client::v1::{ContainerInfo, Offer, TaskInfo};
+use regency_testkit::wait::until;
 use serde_json::{Value, json};
 
 use crate::fixture::Fixture;

@@ -7,9 +7,9 @@ use std::os::unix::fs::PermissionsExt;
 use regency_chaos_tests::cluster::Member;
 use regency_chaos_tests::operator::{Operator, text};
 use regency_chaos_tests::scheduler::Scheduler;
-use regency_chaos_tests::wait::{until, until_true};
 use regency_client::v1::task_status::Reason;
 use regency_client::v1::{Offer, TaskState};
+use regency_testkit::wait::{until, until_true};
 use serde_json::json;
 
 use super::{DockerFixture, in_container, message};

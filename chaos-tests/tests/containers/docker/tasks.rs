@@ -2,10 +2,10 @@
 
 use std::net::TcpListener;
 
-use regency_chaos_tests::wait::{PATIENCE, until};
 use regency_client::v1::task_status::Reason;
 use regency_client::v1::{Offer, TaskState};
 use regency_client::{Http, OfferExt as _};
+use regency_testkit::wait::{PATIENCE, until};
 use serde_json::{Value, json};
 
 use super::{DockerFixture, in_container};

@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use regency_chaos_tests::cluster::{Cluster, Member};
-use regency_chaos_tests::wait::{until, until_true};
+use regency_testkit::wait::{until, until_true};
 use serde_json::json;
 
 use super::{job, one_master, regency};

@@ -9,7 +9,7 @@ mod pools;
 
 use regency_chaos_tests::cluster::Cluster;
 use regency_chaos_tests::operator::{Operator, text};
-use regency_chaos_tests::wait::until;
+use regency_testkit::wait::until;
 use serde_json::{Value, json};
 
 use crate::client::Client;

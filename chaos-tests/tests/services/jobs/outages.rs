@@ -1,7 +1,7 @@
 //! Tests of jobs while all masters or their agent are down.
 
 use regency_chaos_tests::cluster::{Member, is_running};
-use regency_chaos_tests::wait::{until, until_true};
+use regency_testkit::wait::{until, until_true};
 use serde_json::json;
 
 use super::{job, one_master};

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use regency_chaos_tests::cluster::Cluster;
 use regency_chaos_tests::scheduler::Scheduler;
-use regency_chaos_tests::wait::{until, until_true};
+use regency_testkit::wait::{until, until_true};
 use serde_json::{Value, json};
 
 use super::cli::assert_contains;
