@@ -5,7 +5,7 @@ use regency_types::{ClusterTime, DurationMs, WallTime};
 use serde_json::json;
 
 use crate::request::{Context, Plan, Request, UpdateMode};
-use crate::{Catalog, Definition, Deployment, Error, Service, Status};
+use crate::{Action, Catalog, Definition, Deployment, Error, Service, Status};
 
 /// Of the cause in a reason, which must fit into the room for the end of a deployment.
 const CAUSE_CHARS_MAX: usize = 120;
@@ -49,12 +49,13 @@ fn rollback<'a>(
     now: ClusterTime,
     wall: WallTime,
 ) -> Option<AutoRollback<'a>> {
-    let (service, before, cause) = deployment.changes.iter().find_map(|change| {
+    let (service, before, cause) = deployment.own_changes().find_map(|change| {
         let service = catalog.services.get(&change.app)?;
         // A rollback has an earlier configuration, and so is never rolled back itself.
         let newest = service.definition().filter(|it| {
             it.config == deployment.version
-                || (deployment.changes.len() == 1 && is_scaled_upgrade(service, it))
+                || ((deployment.changes.len() == 1 || change.action == Action::Restart)
+                    && is_scaled_upgrade(service, it))
         })?;
         let seconds = newest.app.rollback_after_seconds()?;
         let deadline = DurationMs::from_secs(seconds.into());
@@ -81,7 +82,7 @@ fn rollback<'a>(
         Some((service, service.version(change.before?)?, cause))
     })?;
     // Undoing the creation of an app destroys its volumes, which only a person may decide.
-    let created = deployment.changes.iter().filter(|it| it.before.is_none());
+    let created = deployment.own_changes().filter(|it| it.before.is_none());
     if created
         .filter_map(|it| catalog.definition(&it.app))
         .any(|it| it.app.is_resident())

@@ -35,10 +35,14 @@ pub struct Change {
     pub app: PathId,
     /// The action on the app.
     pub action: Action,
-    /// The version that it had.
+    /// The version that a rollback returns to; `None` if the app is new.
     pub before: Option<Version>,
     /// Its place in the order of dependencies, from 0.
     pub step: usize,
+    /// The deployment that took the app over during its warm-up, and whose outcome counts for this change. Releases
+    /// before 0.4.0 ignore the field, and end both deployments when the app serves.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) successor: Option<String>,
 }
 
 /// The end of a deployment: its time and result.
@@ -101,6 +105,36 @@ impl Deployment {
         open.map(|change| change.step)
     }
 
+    /// The changes that no later deployment took over.
+    pub fn own_changes(&self) -> impl Iterator<Item = &Change> {
+        self.changes.iter().filter(|it| it.successor.is_none())
+    }
+
+    /// The ids of the deployments that took some of its apps over, once for each app.
+    pub(crate) fn successors(&self) -> impl Iterator<Item = &String> {
+        self.changes.iter().filter_map(|it| it.successor.as_ref())
+    }
+
+    /// Whether later deployments took all of its apps over.
+    pub(crate) fn is_handed_over(&self) -> bool {
+        !self.changes.is_empty() && self.own_changes().next().is_none()
+    }
+
+    /// The failure of a successor, which is its own too.
+    pub(crate) fn shared_failure(&self, catalog: &Catalog) -> Option<String> {
+        self.successors()
+            .find_map(|id| catalog.deployments.get(id)?.end.as_ref()?.failure.clone())
+    }
+
+    /// Whether other changes of its apps need `force`. Marathon has no warm-up, so its clients send their next request
+    /// as soon as the tasks run.
+    pub(crate) fn holds_lock(&self, catalog: &Catalog) -> bool {
+        !self.own_changes().all(|change| {
+            let service = catalog.services.get(&change.app);
+            change.is_done(catalog) || service.is_some_and(|it| it.lacks_only_default_uptime())
+        })
+    }
+
     /// Whether nothing is left to do.
     pub(crate) fn is_done(&self, catalog: &Catalog) -> bool {
         let is_killed = |service: &Service, task: &TaskId| {
@@ -133,6 +167,12 @@ impl Change {
     /// Whether the app is as it should be. Instances on unreachable agents hold nothing up.
     #[must_use]
     pub fn is_done(&self, catalog: &Catalog) -> bool {
+        if let Some(successor) = &self.successor {
+            return catalog
+                .deployments
+                .get(successor)
+                .is_none_or(|it| it.end.is_some());
+        }
         let Some(service) = catalog.services.get(&self.app) else {
             return true;
         };

@@ -82,9 +82,16 @@ pub fn between(before: &Catalog, after: &Catalog) -> Vec<Event> {
         let service = new.or(old).and_then(|it| after.services.get(it.app()));
         deployments.extend(service.and_then(|it| it.deployment.as_ref()));
     }
-    deployments.extend(
-        differences(&before.deployments, &after.deployments).filter_map(|it| Some(&it.after?.id)),
-    );
+    let written: BTreeSet<_> = differences(&before.deployments, &after.deployments)
+        .filter_map(|it| Some(&it.after?.id))
+        .collect();
+    if !written.is_empty() {
+        let predecessors = after
+            .running()
+            .filter(|it| it.successors().any(|id| written.contains(id)));
+        deployments.extend(predecessors.map(|it| &it.id));
+    }
+    deployments.extend(written);
     let mut deployments: Vec<_> = deployments
         .into_iter()
         .filter_map(|id| after.deployments.get(id))

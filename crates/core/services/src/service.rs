@@ -180,6 +180,8 @@ pub struct Service {
     pub id: PathId,
     /// The running deployment that changes it, which is its lock.
     pub deployment: Option<String>,
+    /// The version that a rollback of that deployment returns to.
+    pub(crate) rollback_target: Option<Version>,
     /// The instance that failed last.
     pub last_failure: Option<Arc<Instance>>,
     pub(crate) failures: Failures,
@@ -200,6 +202,7 @@ impl Service {
         Self {
             id,
             deployment: None,
+            rollback_target: None,
             last_failure: None,
             failures: Failures::default(),
             history: OrdMap::new(),
@@ -349,6 +352,20 @@ impl Service {
         self.instances.len() == wanted
             && self.counts().up_to_date == wanted
             && self.counts().displaced == 0
+    }
+
+    /// Whether all wanted instances run, in an app that has neither checks nor an uptime of its own to wait for.
+    pub(crate) fn lacks_only_default_uptime(&self) -> bool {
+        self.definition().is_some_and(|definition| {
+            let app = &definition.app;
+            let running = self
+                .instances()
+                .filter(|it| it.marks.config == definition.config && it.passes_checks());
+            app.health_checks.is_empty()
+                && app.readiness_checks.is_empty()
+                && app.min_uptime_seconds().is_none()
+                && running.count() >= app.instances as usize
+        })
     }
 
     pub(crate) fn volumes_of(&self, task: &TaskId) -> Option<&Arc<VolumeSet>> {

@@ -160,14 +160,19 @@ impl Catalog {
             for change in &before.changes {
                 // The deployment that superseded it may have been read first.
                 self.edit(&change.app, |service| {
-                    drop(service.deployment.take_if(|lock| *lock == id))
+                    if service.deployment.take_if(|lock| *lock == id).is_some() {
+                        service.rollback_target = None;
+                    }
                 });
             }
         }
         let Some(deployment) = deployment else { return };
         if deployment.end.is_none() {
-            for change in &deployment.changes {
-                self.edit(&change.app, |service| service.deployment = Some(id.clone()));
+            for change in deployment.own_changes() {
+                self.edit(&change.app, |service| {
+                    service.deployment = Some(id.clone());
+                    service.rollback_target = change.before;
+                });
             }
         }
         self.deployments.insert(id, Arc::new(deployment));

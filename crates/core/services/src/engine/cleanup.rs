@@ -50,16 +50,18 @@ pub(super) fn writes(
     retention: Retention,
 ) -> Vec<DocumentWrite> {
     let (catalog, state) = (inputs.catalog, &inputs.catalog.state);
+    let successors: BTreeSet<_> = catalog.running().flat_map(Deployment::successors).collect();
     let deployments = catalog.deployments.values().filter_map(|deployment| {
         let key = || Key::Deployment(deployment.id.clone());
         match &deployment.end {
+            Some(_) if successors.contains(&deployment.id) => None,
             Some(end) => {
                 (inputs.now.since(end.at) > DEPLOYMENT_RETENTION).then(|| key().remove(state))
             }
             None => deployment.is_done(catalog).then(|| {
                 let end = Some(DeploymentEnd {
                     at: inputs.now,
-                    failure: None,
+                    failure: deployment.shared_failure(catalog),
                 });
                 key().put(
                     state,
@@ -118,12 +120,8 @@ pub(super) fn versions_beyond_limits(
     service: &Service,
     retention: Retention,
 ) -> impl Iterator<Item = Version> {
-    // The second newest version is a deployment's rollback target, and identifies the owner of a deleted app.
-    let n_needed = if service.deployment.is_some() || service.definition().is_none() {
-        2
-    } else {
-        1
-    };
+    // The second newest version identifies the owner of a deleted app.
+    let n_needed = if service.definition().is_none() { 2 } else { 1 };
     let mut bytes = 0;
     service
         .history
@@ -132,7 +130,9 @@ pub(super) fn versions_beyond_limits(
         .enumerate()
         .filter_map(move |(n, (version, revision))| {
             bytes += revision.definition().map_or(0, |it| it.bytes);
-            (n >= n_needed && (n >= retention.versions_max || bytes > HISTORY_BYTES_MAX))
+            let is_needed =
+                n < n_needed || service.rollback_target.is_some_and(|it| it <= *version);
+            (!is_needed && (n >= retention.versions_max || bytes > HISTORY_BYTES_MAX))
                 .then_some(*version)
         })
 }

@@ -135,8 +135,8 @@ impl<'a> DeploymentDirectives<'a> {
     pub(super) fn from_catalog(catalog: &'a Catalog) -> Self {
         let mut orders = Self::default();
         for deployment in catalog.running() {
-            if let Some(open) = deployment.changes.iter().find(|it| !it.is_done(catalog)) {
-                let later = deployment.changes.iter().filter(|it| it.step > open.step);
+            if let Some(open) = deployment.own_changes().find(|it| !it.is_done(catalog)) {
+                let later = deployment.own_changes().filter(|it| it.step > open.step);
                 orders
                     .waiting
                     .extend(later.map(|it| (&it.app, (it, &open.app))));

@@ -112,6 +112,7 @@ pub(super) fn changes(draft: &Draft<'_>) -> Result<Vec<Change>, Error> {
             action,
             before: before.map(|it| it.version),
             step: 0,
+            successor: None,
         });
     }
     let numbered = steps.into_values().enumerate();

@@ -26,6 +26,8 @@ pub(super) struct Draft<'a> {
     pub(super) enforced: BTreeMap<PathId, bool>,
     /// Deployments that are given up, and why.
     pub(super) ended: BTreeMap<&'a str, (&'a Deployment, String)>,
+    /// Deployments from which the request takes apps over, as they will be stored.
+    pub(super) predecessors: Vec<Deployment>,
     /// Set if the request is an automatic rollback.
     pub(super) rollback_reason: Option<&'a str>,
     /// Whether the caller was allowed anything.
@@ -56,6 +58,7 @@ impl<'a> Draft<'a> {
             groups: BTreeMap::new(),
             enforced: BTreeMap::new(),
             ended: BTreeMap::new(),
+            predecessors: Vec::new(),
             rollback_reason: None,
             is_authorized: Cell::new(false),
             service_ports: None,
@@ -290,6 +293,16 @@ impl<'a> Draft<'a> {
 
     pub(super) fn roll_back(&mut self, id: &str) -> Result<(), Error> {
         let deployment = self.running(id)?;
+        if let Some(successor) = deployment
+            .successors()
+            .next()
+            .filter(|_| deployment.is_handed_over())
+        {
+            return Err(Error::Conflict(format!(
+                "deployment {successor} has taken over the apps of {}; roll that one back",
+                deployment.id
+            )));
+        }
         self.end(
             deployment,
             format!(
@@ -297,7 +310,7 @@ impl<'a> Draft<'a> {
                 short_id::deployment(&self.record.id)
             ),
         )?;
-        for change in &deployment.changes {
+        for change in deployment.own_changes() {
             let Some(version) = change.before else {
                 self.delete(&change.app)?;
                 continue;

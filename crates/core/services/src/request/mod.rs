@@ -4,6 +4,7 @@ mod apps;
 mod dependencies;
 mod draft;
 mod groups;
+mod locks;
 mod seal;
 
 use regency_state::DocumentWrite;

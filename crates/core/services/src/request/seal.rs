@@ -1,9 +1,6 @@
 //! The last stage of a Marathon request: checks the draft as a whole (paths, locks, size limits) and turns it into
 //! document writes.
 
-use std::collections::BTreeSet;
-
-use regency_api::short_id;
 use regency_state::DocumentWrite;
 use regency_state::bounds::DocumentLimits;
 use regency_workload::document::{self, ENTRY_OVERHEAD_BYTES, StoreSize, WRITE_OVERHEAD_BYTES};
@@ -27,10 +24,12 @@ impl Draft<'_> {
                 writes: Vec::new(),
             });
         }
-        let (n_running, max) = (
-            self.catalog.running().count() - self.ended.len(),
-            self.cx.deployments_max,
-        );
+        let n_running = self
+            .catalog
+            .running()
+            .filter(|it| !it.is_handed_over())
+            .count();
+        let max = self.cx.deployments_max;
         if n_running >= max && self.ended.is_empty() {
             return Err(Error::Forbidden(format!(
                 "{n_running} deployments are running, and --max-running-deployments is {max}; wait for one, or cancel it"
@@ -60,7 +59,8 @@ impl Draft<'_> {
         // The head and the record are written too. And there is room for one ended deployment at least: the request
         // that rolls this one back has to end it.
         let max = self.limits().writes - 3;
-        if self.apps.len() + self.groups.len() + self.ended.len().saturating_sub(1) <= max {
+        let n_deployments = self.ended.len() + self.predecessors.len();
+        if self.apps.len() + self.groups.len() + n_deployments.saturating_sub(1) <= max {
             return Ok(());
         }
         let message = format!(
@@ -109,33 +109,6 @@ impl Draft<'_> {
         Ok(())
     }
 
-    fn take_locks(&mut self) -> Result<(), Error> {
-        let catalog = self.catalog;
-        let locks = self
-            .apps
-            .keys()
-            .filter_map(|id| catalog.services.get(id)?.deployment.as_ref());
-        let locks: BTreeSet<&String> = locks
-            .filter(|id| !self.ended.contains_key(id.as_str()))
-            .collect();
-        if !locks.is_empty() && !self.cx.force {
-            return Err(Error::Locked(locks.into_iter().cloned().collect()));
-        }
-        for deployment in locks
-            .into_iter()
-            .filter_map(|id| catalog.deployments.get(id))
-        {
-            self.end(
-                deployment,
-                format!(
-                    "superseded by deployment {}",
-                    short_id::deployment(&self.record.id)
-                ),
-            )?;
-        }
-        Ok(())
-    }
-
     fn writes(&self) -> Vec<DocumentWrite> {
         let (state, version, author) = (
             &self.catalog.state,
@@ -171,6 +144,10 @@ impl Draft<'_> {
                 ended.author.as_deref(),
             ));
         }
+        for predecessor in &self.predecessors {
+            let key = Key::Deployment(predecessor.id.clone());
+            writes.push(key.put(state, predecessor, predecessor.author.as_deref()));
+        }
         writes
     }
 
@@ -180,11 +157,13 @@ impl Draft<'_> {
             Err(Error::invalid("/", message))
         };
         let limits = self.limits();
-        for write in writes.iter().filter(|it| it.expected.is_none()) {
+        for write in writes {
             let (max, advice) = match Key::parse(&write.key) {
+                Some(Key::Deployment(id)) if self.ended.contains_key(id.as_str()) => continue,
                 Some(Key::Deployment(_)) => {
                     (limits.document_bytes, self.advice("split the request"))
                 }
+                _ if write.expected.is_some() => continue,
                 _ => (DocumentLimits::FIRST.document_bytes, "make it smaller"),
             };
             if document::size(write) > max - END_BYTES {

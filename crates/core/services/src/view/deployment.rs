@@ -41,7 +41,7 @@ pub fn status(catalog: &Catalog, deployment: &Deployment) -> Value {
     json!(DeploymentStatus {
         id: &deployment.id,
         version: deployment.version,
-        affected_apps: deployment.changes.iter().map(|it| &it.app).collect(),
+        affected_apps: deployment.own_changes().map(|it| &it.app).collect(),
         affected_pods: &[],
         steps: steps(deployment),
         current_actions: actions.collect(),

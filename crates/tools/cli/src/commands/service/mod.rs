@@ -254,7 +254,7 @@ async fn show_plan(changes: &[DeploymentRequest], common: &QueryFlags) -> anyhow
     for plan in plans.iter().filter(|it| locked.contains(&it.id)) {
         writeln!(
             std::io::stderr(),
-            "a deployment of {} is in progress; until it ends, apply needs --force",
+            "a deployment of {} is in progress; while it locks the app, apply needs --force",
             plan.id
         )?;
     }
