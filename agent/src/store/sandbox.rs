@@ -1,6 +1,8 @@
 //! Creation and removal of sandbox directories, with their mode and owner, safe against planted links.
 
+use std::fs::{self, Permissions};
 use std::io;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};
 use std::path::Path;
 use std::str::FromStr;
 
@@ -8,6 +10,13 @@ use cap_std::ambient_authority;
 use cap_std::fs::{Dir, DirBuilder, DirBuilderExt as _};
 
 use crate::os::{files, removal};
+
+/// The mode bits that let a directory's group list and enter it.
+const GROUP_READS: u32 = 0o050;
+/// The same for all other users.
+const OTHERS_READ: u32 = 0o005;
+/// The mode bit that lets other users enter a directory.
+const OTHERS_ENTER: u32 = 0o001;
 
 /// The mode that sandboxes are made with. The default is that of Mesos (`createSandboxDirectory` in `slave/paths.cpp`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -84,6 +93,54 @@ pub(crate) fn make_again(
     give(&base, within, owner)
 }
 
+/// Lets every user inside a container read its sandbox as the sandbox's group can. `runs`, the directory above the
+/// sandbox, keeps the machine's other users out instead: a path through a bind mount does not pass the directories above
+/// its source (path_resolution(7)).
+///
+/// A supplementary group for the container would not do, because many entry points drop it when they switch user.
+///
+/// # Errors
+/// Any I/O error.
+pub(crate) fn open_to_container(runs: &Path, sandbox: &Path, mode: SandboxMode) -> io::Result<()> {
+    if mode.0 & (GROUP_READS | OTHERS_READ) != GROUP_READS {
+        return Ok(());
+    }
+    // It stays the agent's, so that no task can plant a link in it.
+    chown(runs, None, Some(sandbox.metadata()?.gid()))?;
+    fs::set_permissions(runs, Permissions::from_mode(0o700 | GROUP_READS))?;
+    fs::set_permissions(sandbox, Permissions::from_mode(mode.0 | OTHERS_READ))
+}
+
+/// Undoes [`open_to_container`], before `runs` is opened for a task with the same id and perhaps another user.
+///
+/// # Errors
+/// Any I/O error.
+pub(crate) fn close_earlier_runs(runs: &Path) -> io::Result<()> {
+    // Garbage collection may remove any of them during this.
+    let unless_missing = |result: io::Result<()>| match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        other => other,
+    };
+    let close = |entry: io::Result<fs::DirEntry>| {
+        let entry = entry?;
+        let metadata = entry.metadata()?;
+        match metadata.is_dir() {
+            true => fs::set_permissions(
+                entry.path(),
+                Permissions::from_mode(metadata.mode() & !OTHERS_READ),
+            ),
+            false => Ok(()),
+        }
+    };
+    unless_missing(
+        runs.metadata()
+            .and_then(|metadata| match metadata.mode() & OTHERS_ENTER {
+                0 => fs::read_dir(runs)?.map(close).try_for_each(unless_missing),
+                _ => Ok(()),
+            }),
+    )
+}
+
 /// Removes a directory that was made. One that is gone is as good.
 ///
 /// # Errors
@@ -126,7 +183,7 @@ fn give(base: &Dir, within: &Path, owner: Option<(u32, u32)>) -> io::Result<()> 
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::{MetadataExt as _, symlink};
+    use std::os::unix::fs::symlink;
 
     use super::*;
 

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use regency_agent_core::Launch;
 
 use crate::containerizer::launcher::SetupError;
-use crate::containerizer::volumes::VolumePlan;
+use crate::containerizer::volumes::{MountMethod, VolumePlan};
 use crate::os::files;
 use crate::store::sandbox::{self, SandboxMode};
 use crate::store::work_dir::container_name;
@@ -33,11 +33,25 @@ impl SandboxPlan {
     /// # Errors
     /// Any I/O error, or what cannot be shown.
     pub(super) fn make(&self, work_dir: &Path) -> Result<(), SetupError> {
-        let (link, target) = &self.link;
-        create(work_dir, &self.path, self.owner, self.volumes.rules.mode)
-            .and_then(|()| point(work_dir, link, target))
+        self.make_directory(work_dir)
             .map_err(SetupError::file("make the sandbox", &self.path))?;
         Ok(self.volumes.make(&self.path, self.user)?)
+    }
+
+    fn make_directory(&self, work_dir: &Path) -> io::Result<()> {
+        let (link, target) = &self.link;
+        let mode = self.volumes.rules.mode;
+        // A task of a group has none, and runs as the owner of its sandbox even with an image.
+        let runs = self.path.parent().filter(|it| it.ends_with("runs"));
+        if let Some(runs) = runs {
+            sandbox::close_earlier_runs(runs)?;
+        }
+        create(work_dir, &self.path, self.owner, mode)?;
+        point(work_dir, link, target)?;
+        match runs.filter(|_| self.volumes.way == MountMethod::Docker) {
+            Some(runs) => sandbox::open_to_container(runs, &self.path, mode),
+            None => Ok(()),
+        }
     }
 
     /// Makes what has to wait until its files are fetched.
@@ -101,7 +115,34 @@ fn point(work_dir: &Path, link: &Path, target: &Path) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use std::os::unix::fs::MetadataExt as _;
+
     use super::*;
+
+    #[test]
+    fn the_sandbox_of_a_container_stays_closed_when_its_task_id_is_used_again() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let runs = folder.path().join("executors/t/runs");
+        let make = |name: &str, way| {
+            let path = runs.join(name);
+            let plan = SandboxPlan {
+                link: latest(&path),
+                path,
+                owner: None,
+                user: None,
+                volumes: VolumePlan {
+                    way,
+                    ..VolumePlan::default()
+                },
+            };
+            plan.make(folder.path()).expect("a sandbox");
+        };
+        let mode = |name| runs.join(name).metadata().expect("a directory").mode() & 0o777;
+        make("image", MountMethod::Docker);
+        assert_eq!([".", "image"].map(mode), [0o750, 0o755]);
+        make("command", MountMethod::Linked);
+        assert_eq!([".", "image", "command"].map(mode), [0o751, 0o750, 0o750]);
+    }
 
     #[test]
     fn latest_is_the_newest_run() {

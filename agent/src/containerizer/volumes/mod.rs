@@ -21,7 +21,7 @@ pub(crate) use parse::{
     Source, Volume, VolumeConsumer, parse_volumes, persistent_within, through_persistent,
 };
 pub(crate) use persistent::{VolumeError, destroy, leftovers, persistent_volumes, remove};
-pub(crate) use plan::VolumePlan;
+pub(crate) use plan::{MountMethod, VolumePlan};
 pub(crate) use rules::VolumeRules;
 pub(crate) use secret::remove_secrets;
 
