@@ -17,7 +17,7 @@ from cluster import Cluster
 MEMBERS = 3
 PATIENCE_SECONDS = 600
 # Two agents with five cpus each; a member takes two.
-FLAGS = ["--timing=wan", "--agents=2", "--agent-resources=cpus:5;mem:8192;ports:[31000-32000]"]
+FLAGS = ["--timing=wan", "--agents=2", "--agent-resources=cpus:5;mem:8192"]
 
 
 def regency(cluster: Cluster, *arguments: str, text: str = "") -> str:

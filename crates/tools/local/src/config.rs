@@ -6,8 +6,8 @@ use regency_telemetry::{DEFAULT_FILTER, LogFormat};
 
 use crate::netns::Netns;
 
-/// The resources that each agent offers by default.
-pub const DEFAULT_AGENT_RESOURCES: &str = "cpus:4;mem:4096;disk:8192;ports:[31000-32000]";
+/// The resources that each agent offers by default, beside its ports.
+pub const DEFAULT_AGENT_RESOURCES: &str = "cpus:4;mem:4096;disk:8192";
 
 /// The members of a cluster and their command lines.
 #[derive(Debug, Clone)]

@@ -77,6 +77,20 @@ impl Layout<'_> {
         })
     }
 
+    /// The configured resources, with the agent's ports unless they name some or are not a plain list.
+    fn agent_resources(&self, id: u16) -> String {
+        let configured = self.config.agent_resources.trim().trim_end_matches(';');
+        if configured.is_empty()
+            || configured.contains("ports")
+            || configured.starts_with(['[', '/'])
+            || configured.starts_with("file:")
+        {
+            return self.config.agent_resources.clone();
+        }
+        let ports = self.ports.task_ports(id, self.config.agents);
+        format!("{configured};ports:[{}-{}]", ports.start(), ports.end())
+    }
+
     pub(crate) fn agent(&self, id: u16) -> anyhow::Result<Member> {
         let n_masters = self.config.masters + self.config.spare_masters;
         let masters: Vec<String> = (1..=n_masters)
@@ -93,7 +107,7 @@ impl Layout<'_> {
                 ["--work-dir", &dir.to_string_lossy()],
                 ["--ip", HOST],
                 ["--port", &http.to_string()],
-                ["--resources", &self.config.agent_resources],
+                ["--resources", &self.agent_resources(id)],
             ]
             .concat()
             .into_iter()

@@ -4,7 +4,7 @@
 //! report a port in use here and not in five log files.
 
 use std::net::{Ipv4Addr, TcpListener};
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 
 /// The address of all members without a network namespace.
 pub(crate) const HOST: &str = "127.0.0.1";
@@ -29,12 +29,17 @@ pub const AGENTS_MAX: u16 = ANCHOR - AGENT_HTTP;
 /// dead master's port must still be free when it restarts) and the ports that agents offer to tasks.
 const SEARCH_RANGE: Range<u16> = 10_240..30_976;
 
+/// The ports that agents of Mesos offer to tasks by default.
+const USUAL_TASK_PORTS: RangeInclusive<u16> = 31_000..=32_000;
+/// The offsets that agents share out among their tasks, in a cluster that does not get the usual ones.
+const BLOCK_TASK_PORTS: Range<u16> = 55..ANCHOR;
+
 /// The ports of one cluster.
 #[derive(Debug)]
 pub(crate) struct Ports {
     base: u16,
     /// Holds the [`ANCHOR`] port.
-    _anchor: Option<TcpListener>,
+    anchor: Option<TcpListener>,
 }
 
 impl Ports {
@@ -43,10 +48,7 @@ impl Ports {
         if base == 0 {
             return Self::search(n_masters, n_agents);
         }
-        let ports = Self {
-            base,
-            _anchor: None,
-        };
+        let ports = Self { base, anchor: None };
         if base.checked_add(AGENT_HTTP + n_agents).is_none() {
             anyhow::bail!("--port-base {base} is too high: the last port would exceed 65535");
         }
@@ -66,7 +68,7 @@ impl Ports {
             };
             let ports = Self {
                 base,
-                _anchor: Some(anchor),
+                anchor: Some(anchor),
             };
             if ports.first_taken(n_masters, n_agents).is_none() {
                 return Ok(ports);
@@ -117,6 +119,18 @@ impl Ports {
     pub(crate) fn agent_http(&self, id: u16) -> u16 {
         self.base + AGENT_HTTP + id - 1
     }
+
+    /// The ports that an agent offers. A cluster that found the first block taken runs beside another, and so uses
+    /// ports of its own block, if its agents leave them free.
+    pub(crate) fn task_ports(&self, id: u16, n_agents: u16) -> RangeInclusive<u16> {
+        let has_neighbour = self.anchor.is_some() && self.base != SEARCH_RANGE.start;
+        if !has_neighbour || id > n_agents || AGENT_HTTP + n_agents > BLOCK_TASK_PORTS.start {
+            return USUAL_TASK_PORTS;
+        }
+        let share = (BLOCK_TASK_PORTS.end - BLOCK_TASK_PORTS.start) / n_agents;
+        let first = self.base + BLOCK_TASK_PORTS.start + (id - 1) * share;
+        first..=first + share - 1
+    }
 }
 
 fn listen(port: u16) -> std::io::Result<TcpListener> {
@@ -133,7 +147,7 @@ mod tests {
     fn no_port_has_two_owners() {
         let ports = Ports {
             base: 1000,
-            _anchor: None,
+            anchor: None,
         };
         let of_masters = (1..=5).flat_map(|id| {
             [
@@ -165,6 +179,11 @@ mod tests {
         let first = Ports::claim(0, 3, 2).expect("a free block");
         let second = Ports::claim(0, 3, 2).expect("another");
         assert_ne!(first.base, second.base);
+        let offered = |ports: &Ports| -> BTreeSet<u16> {
+            (1..=2).flat_map(|id| ports.task_ports(id, 2)).collect()
+        };
+        assert!(offered(&first).is_disjoint(&offered(&second)));
+        assert!(offered(&second).len() >= BLOCK_TASK_PORTS.len());
     }
 
     #[test]

@@ -35,7 +35,8 @@ pub(crate) struct LocalFlags {
     #[arg(long, default_value_t = 5050, value_name = "PORT")]
     pub(crate) port_base: u16,
 
-    /// Resources of each agent, in the syntax of `regency agent --resources`.
+    /// Resources of each agent, in the syntax of `regency agent --resources`. Without `ports` they offer 31000 to 32000;
+    /// a further cluster with `--port-base 0` offers 200 ports of its own.
     #[arg(
         long,
         default_value = DEFAULT_AGENT_RESOURCES,
