@@ -84,9 +84,7 @@ impl ActionForm {
             .definition
             .filter(|it| it.len() <= DEFINITION_BYTES_MAX)
             .ok_or("The form takes a definition of up to 64 KiB.")?;
-        let documents = syntax::parse(&text)
-            .map_err(|error| format!("{error:#}"))?
-            .all;
+        let documents = syntax::parse(&text).map_err(|error| format!("{error:#}"))?;
         let [document] = &documents[..] else {
             return Err(format!("The form takes one app, not {}.", documents.len()));
         };

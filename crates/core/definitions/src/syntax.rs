@@ -30,41 +30,40 @@ pub struct Member {
     pub value: Node,
 }
 
-/// The documents of a file.
-#[derive(Debug)]
-pub struct Documents {
-    /// In the order of the text.
-    pub all: Vec<Node>,
-    /// Otherwise the text is YAML.
-    pub is_json: bool,
-}
-
 /// Parses JSON or YAML.
 ///
 /// # Errors
 /// A message with the position of the mistake.
-pub fn parse(text: &str) -> anyhow::Result<Documents> {
+pub fn parse(text: &str) -> anyhow::Result<Vec<Node>> {
+    // Files that were joined may each have begun with a byte-order mark.
+    let text = &text.replace("\n\u{feff}", "\n");
+    if !is_meant_as_json(text) {
+        return yaml(text).map_err(|error| {
+            let message = error
+                .to_string()
+                .replace(", set DuplicateKeyPolicy in Options if acceptable", "");
+            anyhow::anyhow!("invalid YAML: {message}")
+        });
+    }
+    let value: Value = serde_json::from_str(text).context("invalid JSON")?;
+    // Only the parser of YAML knows lines. It reads nearly all JSON alike.
+    let with_lines = yaml(text)
+        .ok()
+        .filter(|it| matches!(&it[..], [one] if one.is(&value)));
+    Ok(with_lines.unwrap_or_else(|| vec![Node::from_json(value)]))
+}
+
+/// Whether the text is one JSON value, perhaps with a mistake that YAML would read as something else.
+fn is_meant_as_json(text: &str) -> bool {
     // In YAML's flow style, the first key has no quotes.
     let inside = text.trim_start_matches(|it: char| it.is_whitespace() || it == '{' || it == '[');
-    let is_json = text.trim_start().starts_with(['{', '[']) && !inside.starts_with("id:");
-    let all = if is_json {
-        let value: Value = serde_json::from_str(text).context("invalid JSON")?;
-        // Only the parser of YAML knows lines. It reads nearly all JSON alike.
-        let with_lines = yaml(text)
-            .ok()
-            .filter(|it| matches!(&it[..], [one] if one.is(&value)));
-        with_lines.unwrap_or_else(|| vec![Node::from_json(value)])
-    } else {
-        // Files that were joined may each have begun with a byte-order mark.
-        let parsed = yaml(&text.replace("\n\u{feff}", "\n"));
-        let why = |error: serde_saphyr::Error| {
-            error
-                .to_string()
-                .replace(", set DuplicateKeyPolicy in Options if acceptable", "")
-        };
-        parsed.map_err(|error| anyhow::anyhow!("invalid YAML: {}", why(error)))?
+    // No line of JSON begins with a document marker or a comment.
+    let is_yaml_line = |line: &str| {
+        line.starts_with("---") || line.trim_end() == "..." || line.trim_start().starts_with('#')
     };
-    Ok(Documents { all, is_json })
+    text.trim_start().starts_with(['{', '['])
+        && !inside.starts_with("id:")
+        && !text.lines().any(is_yaml_line)
 }
 
 fn yaml(text: &str) -> Result<Vec<Node>, serde_saphyr::Error> {
@@ -228,5 +227,33 @@ impl<'de> Visitor<'de> for SpannedNodeVisitor {
     fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<SpannedNode, A::Error> {
         let all = std::iter::from_fn(|| members.next_entry().transpose());
         Ok(SpannedNode::Object(all.collect::<Result<_, _>>()?))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn documents_may_be_written_as_json() {
+        for text in [
+            "{\"id\": \"a\"}\n---\n{\"id\": \"b\"}",
+            "{\"id\": \"a\"}\r\n--- # second\r\n\u{feff}{\"id\": \"b\"}\r\n---\r\n",
+            "{\"id\": \"a\"}\n---\nid: b\n",
+            "{\"id\": \"a\"}\n--- {\n\t\"id\":\"b\"\n}\n...\n",
+        ] {
+            let lines: Vec<_> = parse(text)
+                .unwrap()
+                .iter()
+                .map(|it| it.line_of(["id"].into_iter()))
+                .collect();
+            assert_eq!(lines, [Some(1), Some(3)], "{text}");
+        }
+    }
+
+    #[test]
+    fn a_mistake_in_json_is_not_read_as_yaml() {
+        let error = parse("{\"id\": \"a\", \"cmd\": sleep}").unwrap_err();
+        assert_eq!(error.to_string(), "invalid JSON");
     }
 }

@@ -29,14 +29,14 @@ pub(crate) fn read<T>(
         .with_context(|| file.display().to_string())
 }
 
-/// Prints the remarks on a file. Fails if it has unknown fields, unless these are allowed.
+/// Prints the remarks on a file. With `refusal_advice`, unknown fields are errors, and it says how to accept them.
 pub(crate) fn report(
     file: &Path,
     remarks: &[FieldWarning],
-    allows_unknown_fields: bool,
+    refusal_advice: Option<&str>,
 ) -> anyhow::Result<()> {
     let (name, mut stderr) = (file.display(), std::io::stderr());
-    let is_error = |it: &FieldWarning| it.is_unknown_field && !allows_unknown_fields;
+    let is_error = |it: &FieldWarning| it.is_unknown_field && refusal_advice.is_some();
     for remark in remarks.iter().take(WARNINGS_MAX) {
         let line = if remark.line == 0 {
             String::new()
@@ -55,7 +55,8 @@ pub(crate) fn report(
     }
     ensure!(
         !remarks.iter().any(is_error),
-        "{name} has unknown fields, and nothing was changed; correct them, or add --ignore-unknown-fields"
+        "{name} has unknown fields, and nothing was changed; correct them, or {}",
+        refusal_advice.unwrap_or_default()
     );
     Ok(())
 }

@@ -24,7 +24,11 @@ pub(crate) struct JobFileFlags {
 pub(super) fn read(flags: &JobFileFlags) -> anyhow::Result<(Value, RequestSource)> {
     let file = flags.file.clone();
     let (mut nodes, mut jobs, remarks) = definitions::read(&file, parse)?;
-    definitions::report(&file, &remarks, flags.ignore_unknown_fields)?;
+    definitions::report(
+        &file,
+        &remarks,
+        (!flags.ignore_unknown_fields).then_some("add --ignore-unknown-fields"),
+    )?;
     ensure!(
         !jobs.is_empty(),
         "{} defines no job; expected a job with \"id\" and \"run\", or a list of them",
@@ -40,7 +44,7 @@ pub(super) fn read(flags: &JobFileFlags) -> anyhow::Result<(Value, RequestSource
 
 fn parse(text: &str) -> anyhow::Result<(Vec<Node>, Vec<Value>, Vec<FieldWarning>)> {
     let (mut nodes, mut remarks) = (Vec::new(), Vec::new());
-    for document in syntax::parse(text)?.all {
+    for document in syntax::parse(text)? {
         match document {
             Node::Scalar(Value::Null, _) => {}
             Node::List(items) => nodes.extend(items),

@@ -18,7 +18,10 @@ pub(crate) struct ServiceFileFlags {
     /// Definition file in Marathon's JSON format or the equivalent YAML, or `-` for standard input. The output of
     /// Marathon's `/v2/apps` and `/v2/groups` is also accepted.
     file: PathBuf,
-    /// Treat unknown fields in YAML as warnings instead of errors. In JSON they are always warnings.
+    /// Refuse a file with unknown fields.
+    #[arg(long, conflicts_with = "ignore_unknown_fields")]
+    strict: bool,
+    /// Leave out unknown fields with a warning. This is the default.
     #[arg(long)]
     ignore_unknown_fields: bool,
 }
@@ -28,18 +31,16 @@ struct DefinitionFile {
     /// One for all apps, and one for each group; with the node of its body.
     changes: Vec<(DeploymentRequest, Node)>,
     remarks: Vec<FieldWarning>,
-    is_json: bool,
 }
 
-/// Unknown fields are errors in YAML, unless they are to be ignored. In JSON they are warnings: that is written for
-/// Marathon, which ignores them, and has no other place for comments.
+/// Unknown fields are warnings by default: files are written for Marathon, which ignores them.
 pub(super) fn read(flags: &ServiceFileFlags) -> anyhow::Result<Vec<DeploymentRequest>> {
     let (file, name) = (&flags.file, flags.file.display());
     let contents = definitions::read(file, parse)?;
     definitions::report(
         file,
         &contents.remarks,
-        contents.is_json || flags.ignore_unknown_fields,
+        flags.strict.then_some("leave out --strict"),
     )?;
     ensure!(
         !contents.changes.is_empty(),
@@ -58,7 +59,7 @@ pub(super) fn read(flags: &ServiceFileFlags) -> anyhow::Result<Vec<DeploymentReq
 fn parse(text: &str) -> anyhow::Result<DefinitionFile> {
     let documents = syntax::parse(text)?;
     let (mut contents, mut apps, mut is_list) = (DefinitionFile::default(), Vec::new(), false);
-    for document in &documents.all {
+    for document in &documents {
         let remarks = &mut contents.remarks;
         let has_id = document.get("id").is_some();
         // What `GET /v2/apps` and `GET /v2/apps/ID` return.
@@ -104,7 +105,6 @@ fn parse(text: &str) -> anyhow::Result<DefinitionFile> {
             Err(_) => {}
         }
     }
-    contents.is_json = documents.is_json;
     Ok(contents)
 }
 
