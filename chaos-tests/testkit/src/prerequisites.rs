@@ -5,6 +5,7 @@
 
 use std::fmt::Display;
 use std::io::Write as _;
+use std::str::FromStr;
 
 /// Reports that the current test, or a part of it, did not run.
 pub fn not_checked(reason: impl Display) {
@@ -50,10 +51,19 @@ pub fn has_programs(names: &[&str]) -> bool {
 /// When the variable is not a number.
 #[must_use]
 pub fn seed() -> u64 {
-    match std::env::var("REGENCY_SEED") {
-        Ok(text) => text
-            .parse()
-            .unwrap_or_else(|error| panic!("REGENCY_SEED is '{text}': {error}")),
-        Err(_) => 0,
-    }
+    setting("REGENCY_SEED", 0)
+}
+
+/// The value of a variable that lengthens a test or repeats one of its cases.
+///
+/// # Panics
+/// When it is set to something else than a `T`.
+#[must_use]
+pub fn setting<T: FromStr<Err: Display>>(name: &str, default: T) -> T {
+    let Some(text) = std::env::var_os(name) else {
+        return default;
+    };
+    let text = text.to_string_lossy();
+    text.parse()
+        .unwrap_or_else(|error| panic!("{name} is '{text}': {error}"))
 }

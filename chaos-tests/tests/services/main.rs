@@ -1,4 +1,4 @@
-//! Tests of services: the engine with a scripted cluster and in the model test, and the Marathon API (`/v2`) with real
+//! Tests of services: the engine in the model test, and the Marathon API (`/v2`) with real
 //! processes. Tests with third-party clients are in `chaos-tests/clients/marathon`.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
@@ -10,4 +10,3 @@ mod cli;
 mod client;
 mod jobs;
 mod model;
-mod scripted;

@@ -14,6 +14,9 @@ use regency_jobs::request::{Context, Request};
 use regency_jobs::spec::Defaults;
 use regency_jobs::view::{Reader, View};
 use regency_jobs::{Catalog, JobId, Limits};
+use regency_scripted::job_engine::{
+    LIMITS, Principal, commands_for, context, inputs, job_id, view,
+};
 use regency_state::model::AgentPhase;
 use regency_state::{
     Command, MarkAgentGone, State, TeardownFramework, Transaction, WriteDocuments,
@@ -41,118 +44,8 @@ const SUBMISSIONS_MAX: usize = 8;
 const SKEW_MS_MAX: u64 = 2_000;
 const MINUTE_MS: u64 = 60_000;
 
-/// Limits that no history reaches, so that all its runs are kept.
-pub const LIMITS: Limits = Limits {
-    store: StoreSize::HALF,
-    runs_kept: 1_000,
-    entry_bytes: 4 << 20,
-};
-
 /// How often each situation occurred.
 pub type JobCoverage = BTreeMap<&'static str, u64>;
-
-/// A caller who may do everything.
-#[derive(Debug, Clone, Copy)]
-pub struct Principal<'a>(pub &'a str);
-
-impl Rights for Principal<'_> {
-    fn principal(&self) -> Option<&str> {
-        Some(self.0)
-    }
-
-    fn may_view(&self, _: Option<&RunAs>) -> bool {
-        true
-    }
-
-    fn authorize(&self, _: Option<&RunAs>) -> Result<(), String> {
-        Ok(())
-    }
-}
-
-/// The context of a request by an unrestricted caller.
-#[must_use]
-pub fn context(state: &State, now: ClusterTime, wall: WallTime) -> Context<'_> {
-    Context {
-        state,
-        rights: &Unrestricted,
-        idempotency_key: None,
-        defaults: Defaults {
-            role: "*",
-            network: None,
-        },
-        limits: LIMITS,
-        now,
-        wall,
-        is_wall_agreed: true,
-    }
-}
-
-/// The inputs of a round in which all agents are attached and the clocks agree.
-#[must_use]
-pub fn inputs(catalog: &Catalog, now: ClusterTime, wall: WallTime) -> Inputs<'_> {
-    Inputs {
-        catalog,
-        is_attached: &|_| true,
-        authorize: &|_| Ok(()),
-        app_demands: &(),
-        region: None,
-        default_roles: AcceptedRoles::Any,
-        limits: LIMITS,
-        now,
-        wall,
-        is_wall_agreed: true,
-    }
-}
-
-/// A catalog as a caller sees it at the time of `state`.
-#[must_use]
-pub fn view<'a>(catalog: &'a Catalog, state: &State, rights: &'a dyn Rights) -> View<'a> {
-    let reader = Reader {
-        rights,
-        may_read_sandbox: &|_| true,
-        authorize: &|_| Ok(()),
-        region: None,
-        default_roles: AcceptedRoles::Any,
-        now: state.now(),
-        wall: state.wall(),
-    };
-    View::new(catalog, reader)
-}
-
-/// The commands for one round of the engine: its transaction, then its other calls.
-#[must_use]
-pub fn commands_for(state: &State, round: Round) -> Vec<Command> {
-    let (has_transaction, convert) = (round.has_transaction(), |call| {
-        builtin::for_call(JOBS, state, call)
-    });
-    let mut all = Transaction {
-        writes: round.writes,
-        claims: round.claims,
-        ..Transaction::default()
-    };
-    for command in round.atomic_calls.into_iter().map(convert) {
-        match command {
-            Command::AcceptOffers(it) => all.accepts.push(it),
-            Command::KillTask(it) => all.kills.push(it),
-            Command::AcknowledgeUpdate(it) => all.acknowledgements.push(it),
-            other => panic!("{} cannot be part of a transaction", other.name()),
-        }
-    }
-    let transaction = has_transaction.then_some(Command::Transaction(all));
-    transaction
-        .into_iter()
-        .chain(round.calls.into_iter().map(convert))
-        .collect()
-}
-
-/// The id of a job.
-///
-/// # Panics
-/// If it is not valid.
-#[must_use]
-pub fn job_id(text: &str) -> JobId {
-    JobId::new(text).expect("a valid id")
-}
 
 struct History {
     world: World,

@@ -1,7 +1,7 @@
 //! Tests of capacity, lending, claims and preemption.
 
 use super::*;
-use crate::scripted::app;
+use regency_scripted::cluster::app;
 
 fn spot(pool: &str, count: u32) -> Value {
     json!({"pools": [pool], "count": count, "preemptible": true})

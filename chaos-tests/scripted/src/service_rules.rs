@@ -13,7 +13,7 @@ use regency_wire::v1::{TaskInfo, TaskStatus};
 use regency_workload::Call;
 use serde_json::{Value, json};
 
-use crate::invariants::{CheckResult, Violation};
+use crate::{CheckResult, Violation};
 
 /// The time that an instance without health checks must run before it can replace another.
 const WARM_UP_MS: u64 = 5_000;

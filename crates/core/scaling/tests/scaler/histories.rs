@@ -1,16 +1,13 @@
 //! Long histories of an agent group: random ones in which leaders die within their rounds, and a day with a daily curve.
 
 use regency_testkit::Rng;
+use regency_testkit::prerequisites::setting;
 
 use super::*;
 
-fn setting(name: &str, default: u64) -> u64 {
-    std::env::var(name).map_or(default, |it| it.parse().unwrap())
-}
-
 #[test]
 fn whenever_leaders_die_no_machine_leaks_no_attempt_is_killed_and_the_service_stays_up() {
-    for seed in 0..setting("REGENCY_GROUP_SEEDS", 6) {
+    for seed in 0..setting::<u64>("REGENCY_GROUP_SEEDS", 6) {
         let (mut rng, mut cloud) = (
             Rng::new(seed),
             Cloud::new(json!({"max": 6, "idleSeconds": 20})),
@@ -121,7 +118,7 @@ fn day(hours: u64, settings: Value) -> (f64, usize, Vec<u64>) {
     reason = "the measurements of docs/benchmarks-cluster.md"
 )]
 fn a_day_takes_fewer_machine_hours_than_a_fixed_cluster_and_no_run_waits_much_longer_than_a_boot() {
-    let hours = setting("REGENCY_DAY_HOURS", 2);
+    let hours = setting::<u64>("REGENCY_DAY_HOURS", 2);
     let scaled = day(hours, json!({}));
     let fixed = day(hours, json!({"min": scaled.1, "max": scaled.1}));
     for (name, (machine_hours, peak, waits)) in [("scaled", &scaled), ("fixed", &fixed)] {

@@ -1,9 +1,9 @@
 //! The service engine in the model test. Between the steps of a history, clients change apps and the leader's engine
 //! runs its rounds. Their proposals are lost, reordered and inherited like all others.
 
-pub mod rules;
-
 use regency_agent_core::Exit;
+use regency_scripted::service_engine::{commands_for, context};
+use regency_scripted::service_rules::{self, DesiredApp, Rules};
 use regency_services::app::Defaults;
 use regency_services::engine::{Engine, Inputs, Round};
 use regency_services::request::{Context, Request, UpdateMode};
@@ -14,7 +14,6 @@ use regency_testkit::agent::ProcessPhase;
 use regency_types::{AgentId, ClusterTime, TaskKey, TaskState, Term, WallTime};
 use regency_workload::framework;
 
-use self::rules::{DesiredApp, Rules};
 use super::{N_STEPS_MAX, World, builtin, history};
 use crate::invariants::{CheckResult, Violation};
 
@@ -83,42 +82,6 @@ pub fn run_seed(seed: u64) -> CheckResult<ServiceCoverage> {
     })
 }
 
-/// Returns the context of a forced request by an unrestricted caller.
-#[must_use]
-pub fn context(now: ClusterTime, wall: WallTime) -> Context<'static> {
-    Context {
-        rights: &Unrestricted,
-        force: true,
-        idempotency_key: None,
-        request_id: None,
-        defaults: Defaults {
-            role: "*",
-            network: None,
-        },
-        entry_bytes_max: 4 << 20,
-        deployments_max: 100,
-        now,
-        wall,
-    }
-}
-
-/// The commands for one round of the engine.
-#[must_use]
-pub fn commands_for(state: &State, round: Round) -> Vec<Command> {
-    let Round {
-        calls,
-        writes,
-        needs_entry,
-    } = round;
-    let write = (!writes.is_empty()).then_some(Command::WriteDocuments(WriteDocuments { writes }));
-    calls
-        .into_iter()
-        .map(|call| builtin::for_call(framework::SERVICES, state, call))
-        .chain(write)
-        .chain(needs_entry.then_some(Command::ExpireFilters(ExpireFilters)))
-        .collect()
-}
-
 impl Run {
     /// The leader subscribes, takes a request or makes a round, unless it still waits for the last.
     fn act(&mut self) -> CheckResult {
@@ -174,7 +137,7 @@ impl Run {
         let is_due = |key: &TaskKey| {
             state
                 .task(key)
-                .is_some_and(|it| it.state == TaskState::Running && rules::is_broken(it))
+                .is_some_and(|it| it.state == TaskState::Running && service_rules::is_broken(it))
         };
         for agent in self
             .world

@@ -1,6 +1,6 @@
 //! Randomized tests of the service engine, for what the model test lacks: changing health, and damaged requests.
 
-use regency_chaos_tests::model::services::rules::DesiredApp;
+use regency_scripted::service_rules::DesiredApp;
 use regency_services::view::app::{Embed, Filter, list};
 use regency_testkit::Rng;
 

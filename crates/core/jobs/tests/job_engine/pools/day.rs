@@ -2,6 +2,7 @@
 //! `REGENCY_DAY_HOURS=24`; by default the day is compressed to an hour and a half.
 
 use regency_testkit::Rng;
+use regency_testkit::prerequisites::setting;
 
 use super::*;
 
@@ -89,7 +90,7 @@ fn simulate(seconds: u64, lend: bool) -> Day {
 #[test]
 #[allow(clippy::print_stdout, reason = "its figures are for the manual")]
 fn lending_raises_the_useful_work_of_a_day() {
-    let hours: f64 = std::env::var("REGENCY_DAY_HOURS").map_or(1.5, |it| it.parse().unwrap());
+    let hours: f64 = setting("REGENCY_DAY_HOURS", 1.5);
     let [without, with] = [false, true].map(|lend| simulate((hours * 3600.0) as u64, lend));
     for (name, day) in [("without lending", &without), ("with lending", &with)] {
         println!(

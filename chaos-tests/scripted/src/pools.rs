@@ -2,51 +2,66 @@
 //!
 //! Every entry must be accepted, and the rules that hold at all times are checked at each step.
 
-mod bids;
-mod day;
-mod gangs;
-mod groups;
-mod preemption;
-mod properties;
-
 use std::collections::BTreeMap;
 
+use crate::builtin;
+use crate::job_engine::{LIMITS, Principal, commands_for, context, inputs, job_id, view};
+use crate::service_engine;
 use regency_allocator::{Cycle, Options, allocate};
+use regency_api::jobs::{JobStatus, Run, RunState, Submission};
 use regency_api::pools::Pool;
-use regency_chaos_tests::model::services;
 use regency_jobs::engine::AppDemands;
+use regency_jobs::engine::{Engine, Inputs};
 use regency_jobs::request::pools;
+use regency_jobs::request::{Context, Request, Subject};
+use regency_jobs::view::View;
+use regency_jobs::{Catalog, Limits, RunKey};
 use regency_leader_core::allocation;
 use regency_resources::{Milli, parse, role};
 use regency_state::model::Framework;
+use regency_state::model::Task;
 use regency_state::{
     AcceptOffers, DeclineOffers, ExpireFilters, IssueOffers, LaunchSpec, Operation, SuppressOffers,
     bounds,
 };
+use regency_state::{
+    ChangeCluster, Command, InventoryTask, State, TakeInventory, TaskReport, TaskSpec,
+    WriteDocuments,
+};
+use regency_types::{ClusterId, DurationMs, StreamId, TaskState, WallTime};
 use regency_types::{ClusterTime, FrameworkId, Generation};
+use regency_wire::v1::TaskStatus;
+use regency_workload::framework::JOBS;
 use regency_workload::framework::SERVICES;
 use regency_workload::pool::{AppDemand, PreemptibleUse};
+use regency_workload::{Error, Rights, Unrestricted};
+use serde_json::{Value, json};
+use std::sync::Arc;
 
-use super::*;
+use crate::cluster::Fixture;
+use crate::jobs::{Jobs, job};
 
 /// The seconds from a kill to the end of its task.
-const GRACE: u64 = 3;
+pub const GRACE: u64 = 3;
 
 /// Agents with four cpus each.
-struct Pools {
-    jobs: Jobs,
+pub struct Pools {
+    /// The cluster with both engines.
+    pub jobs: Jobs,
     preemptible: PreemptibleUse,
     n_allocations: u64,
     /// The seconds that the tasks of each job take; the others never end.
-    durations: BTreeMap<String, u64>,
+    pub durations: BTreeMap<String, u64>,
     /// An external framework, and the tasks of one cpu that it will still launch.
     external: Option<(FrameworkId, usize)>,
-    launches: BTreeMap<Generation, Arc<Task>>,
+    /// Every task, as it was launched.
+    pub launches: BTreeMap<Generation, Arc<Task>>,
     /// The time at which each killed task got its signal.
-    kills: BTreeMap<Generation, ClusterTime>,
+    pub kills: BTreeMap<Generation, ClusterTime>,
 }
 
-struct WaitingApps<'a>(&'a Fixture);
+/// The queue of the service engine, as the pool scheduler reads it.
+pub struct WaitingApps<'a>(pub &'a Fixture);
 
 impl AppDemands for WaitingApps<'_> {
     fn waiting(&self) -> Vec<AppDemand<'_>> {
@@ -59,7 +74,8 @@ impl AppDemands for WaitingApps<'_> {
 }
 
 impl Pools {
-    fn new(n_agents: usize, pools: Value) -> Self {
+    /// `pools` has the settings of each pool under its name.
+    pub fn new(n_agents: usize, pools: Value) -> Self {
         let hosts: Vec<String> = (0..n_agents).map(|n| format!("a{n}")).collect();
         let mut it = Self {
             jobs: Jobs {
@@ -88,15 +104,18 @@ impl Pools {
         it
     }
 
-    fn state(&self) -> &State {
+    /// The replicated state.
+    pub fn state(&self) -> &State {
         &self.jobs.cluster.state
     }
 
-    fn now(&self) -> ClusterTime {
+    /// Cluster time.
+    pub fn now(&self) -> ClusterTime {
         self.jobs.cluster.now
     }
 
-    fn set(&mut self, pool: &str, settings: Value) {
+    /// Creates or changes a pool.
+    pub fn set(&mut self, pool: &str, settings: Value) {
         let command = pools::update(
             self.state(),
             pool,
@@ -106,7 +125,8 @@ impl Pools {
         self.jobs.commit(Command::UpdatePool(command.unwrap()));
     }
 
-    fn set_budget(&mut self, principal: &str, settings: Value) {
+    /// Sets a principal's budget.
+    pub fn set_budget(&mut self, principal: &str, settings: Value) {
         let request = Request::SetBudget(
             principal.to_owned(),
             serde_json::from_value(settings).unwrap(),
@@ -115,7 +135,7 @@ impl Pools {
     }
 
     /// Defines a job with little memory, and submits it without a round of the engine. Its tasks end after `seconds`.
-    fn submit(&mut self, id: &str, seconds: Option<u64>, mut run: Value) {
+    pub fn submit(&mut self, id: &str, seconds: Option<u64>, mut run: Value) {
         run["mem"] = json!(32);
         self.jobs.request(&Request::Apply(job(id, run))).unwrap();
         self.durations.extend(seconds.map(|it| (id.to_owned(), it)));
@@ -123,13 +143,13 @@ impl Pools {
     }
 
     /// The same for tasks that never end, and one second passes.
-    fn start(&mut self, id: &str, run: Value) {
+    pub fn start(&mut self, id: &str, run: Value) {
         self.submit(id, None, run);
         self.pass(1);
     }
 
     /// A new leader begins, and all frameworks subscribe again.
-    fn elect(&mut self) {
+    pub fn elect(&mut self) {
         self.jobs.elect();
         let stream = StreamId(200 + u128::from(self.state().term().unwrap().term.0));
         self.jobs
@@ -149,7 +169,7 @@ impl Pools {
     }
 
     /// Subscribes an external framework that launches this many tasks as soon as it can, and never suppresses offers.
-    fn subscribe(&mut self, role: &str, n_tasks: usize) {
+    pub fn subscribe(&mut self, role: &str, n_tasks: usize) {
         self.commit_external_subscription(None, role, StreamId(7));
         let framework = self
             .state()
@@ -175,7 +195,8 @@ impl Pools {
         self.jobs.commit(Command::SubscribeFramework(command));
     }
 
-    fn suppress(&mut self) {
+    /// The external framework suppresses its offers.
+    pub fn suppress(&mut self) {
         let framework = self.external.clone().unwrap().0;
         self.jobs.commit(Command::SuppressOffers(SuppressOffers {
             framework,
@@ -183,12 +204,13 @@ impl Pools {
         }));
     }
 
-    fn pass(&mut self, seconds: u64) {
+    /// Time passes in steps of one second.
+    pub fn pass(&mut self, seconds: u64) {
         (0..seconds).for_each(|_| self.step(1));
     }
 
     /// Time passes, agents report, and the masters do all that they can.
-    fn step(&mut self, seconds: u64) {
+    pub fn step(&mut self, seconds: u64) {
         self.jobs.cluster.now += DurationMs::from_secs(seconds);
         self.jobs.commit(Command::ExpireFilters(ExpireFilters));
         let used_before = self.use_of_limited_pools();
@@ -221,7 +243,8 @@ impl Pools {
         all.collect()
     }
 
-    fn report(&mut self, task: &Task) {
+    /// The task's agent reports the state that is due, if any.
+    pub fn report(&mut self, task: &Task) {
         let has_lasted = |since: ClusterTime, seconds: u64| {
             self.now().since(since) >= DurationMs::from_secs(seconds)
         };
@@ -238,7 +261,8 @@ impl Pools {
         self.report_as(task, state, "");
     }
 
-    fn report_as(&mut self, task: &Task, state: TaskState, message: &str) {
+    /// The task's agent reports this state.
+    pub fn report_as(&mut self, task: &Task, state: TaskState, message: &str) {
         let status = TaskStatus {
             message: Some(message.to_owned()),
             timestamp: Some(self.now().0 as f64 / 1000.0),
@@ -249,7 +273,7 @@ impl Pools {
     }
 
     /// One round of the allocator and of each framework. Returns whether any of them did something.
-    fn round(&mut self) -> bool {
+    pub fn round(&mut self) -> bool {
         let offers = self.offers();
         let mut has_work = self.commit_all(offers);
         let answer = self.external_answer();
@@ -265,7 +289,7 @@ impl Pools {
             now: cluster.now,
             wall: WallTime(cluster.now.0),
         });
-        has_work |= self.commit_all(services::commands_for(self.state(), round));
+        has_work |= self.commit_all(service_engine::commands_for(self.state(), round));
         let Jobs {
             cluster,
             catalog,
@@ -297,7 +321,8 @@ impl Pools {
         has_work
     }
 
-    fn offers(&mut self) -> Vec<Command> {
+    /// The offers of one round of the allocator.
+    pub fn offers(&mut self) -> Vec<Command> {
         let (state, attached) = (&self.jobs.cluster.state, &self.jobs.cluster.attached);
         // A master starts the framework of services with the first app.
         let has_apps = self.jobs.cluster.catalog.is_used();
@@ -367,7 +392,7 @@ impl Pools {
     }
 
     /// The number of tasks of each job, app and external framework.
-    fn running(&self) -> Value {
+    pub fn running(&self) -> Value {
         json!(count(
             self.state()
                 .tasks()
@@ -377,27 +402,31 @@ impl Pools {
     }
 
     /// The number of tasks that were killed, by their name.
-    fn killed(&self) -> Value {
+    pub fn killed(&self) -> Value {
         json!(count(self.kills.keys().map(|it| &self.launches[it].name)))
     }
 
-    fn run(&self, job: &str) -> Run {
+    /// The newest run of a job.
+    pub fn run(&self, job: &str) -> Run {
         self.jobs.runs(job).pop().unwrap()
     }
 
-    fn pool(&self, name: &str) -> Pool {
+    /// The status of a pool that exists.
+    pub fn pool(&self, name: &str) -> Pool {
         let all = self.jobs.view().pools(self.state()).pools;
         all.into_iter().find(|it| it.name == name).unwrap()
     }
 
+    /// Asserts that the reason why a job's newest run waits contains these words.
     #[track_caller]
-    fn assert_waits(&self, job: &str, words: &str) {
+    pub fn assert_waits(&self, job: &str, words: &str) {
         let reason = self.run(job).reason.unwrap_or_default();
         assert!(reason.contains(words), "{job}: {reason}");
     }
 }
 
-fn count<'a>(names: impl Iterator<Item = &'a String>) -> BTreeMap<&'a String, usize> {
+/// How often each name occurs.
+pub fn count<'a>(names: impl Iterator<Item = &'a String>) -> BTreeMap<&'a String, usize> {
     let mut all = BTreeMap::new();
     names.for_each(|name| *all.entry(name).or_default() += 1);
     all

@@ -1,22 +1,13 @@
 //! The fixture of the scripted service tests: the real state and service engine, with agents and an allocator that the
 //! test controls.
 
-mod autoscale;
-mod bad_versions;
-mod deployments;
-mod evacuation;
-mod jobs;
-mod placement;
-mod random;
-mod requests;
-
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use crate::builtin;
+use crate::service_engine::{commands_for, context};
+use crate::service_rules::Rules;
 use prost::Message as _;
-use regency_chaos_tests::model::builtin;
-use regency_chaos_tests::model::services::rules::Rules;
-use regency_chaos_tests::model::services::{commands_for, context};
 use regency_resources::parse;
 use regency_services::engine::{Engine, Inputs};
 use regency_services::request::{Context, Request, UpdateMode};
@@ -30,22 +21,30 @@ use regency_wire::v1::{AgentInfo, TaskStatus};
 use regency_workload::framework;
 use serde_json::{Value, json};
 
+/// A state with the service engine.
 #[derive(Default)]
-struct Fixture {
-    state: State,
-    catalog: Catalog,
-    engine: Engine,
-    attached: BTreeSet<AgentId>,
-    now: ClusterTime,
-    rules: Rules,
+pub struct Fixture {
+    /// The replicated state.
+    pub state: State,
+    /// The apps of that state.
+    pub catalog: Catalog,
+    /// The engine of the leader.
+    pub engine: Engine,
+    /// The agents that are connected to the leader.
+    pub attached: BTreeSet<AgentId>,
+    /// Cluster time, which the wall clock shows too.
+    pub now: ClusterTime,
+    /// The invariants that each round is checked against.
+    pub rules: Rules,
 }
 
-fn id(text: &str) -> PathId {
+/// The id of an app or group.
+pub fn id(text: &str) -> PathId {
     PathId::new(text).unwrap()
 }
 
 /// A small app with a health check, and these fields.
-fn app(fields: Value) -> Value {
+pub fn app(fields: Value) -> Value {
     let check = json!({"protocol": "COMMAND", "command": {"value": "true"}});
     let mut app = json!({"cmd": "serve", "cpus": 0.1, "mem": 10, "healthChecks": [check]});
     app.as_object_mut()
@@ -56,10 +55,10 @@ fn app(fields: Value) -> Value {
 
 impl Fixture {
     /// An agent for each host name, whose first letter is its rack.
-    fn new(hosts: &[&str]) -> Self {
-        let mut scene = Self::default();
-        scene.begin_term();
-        scene.commit(Command::RaiseFeatureLevel(RaiseFeatureLevel {
+    pub fn new(hosts: &[&str]) -> Self {
+        let mut cluster = Self::default();
+        cluster.begin_term();
+        cluster.commit(Command::RaiseFeatureLevel(RaiseFeatureLevel {
             level: FEATURE_LEVEL,
         }));
         for (n, host) in (1..).zip(hosts) {
@@ -71,22 +70,23 @@ impl Fixture {
                 version: String::new(),
                 abilities: Vec::new(),
             };
-            scene.commit(Command::RegisterAgent(RegisterAgent {
+            cluster.commit(Command::RegisterAgent(RegisterAgent {
                 epoch: AgentEpoch(n),
                 boot: BootId(n),
                 spec,
             }));
         }
-        scene.attached = scene.state.agents().map(|it| it.id.clone()).collect();
-        scene.commit(builtin::subscribe(
+        cluster.attached = cluster.state.agents().map(|it| it.id.clone()).collect();
+        cluster.commit(builtin::subscribe(
             framework::SERVICES,
-            &scene.state,
+            &cluster.state,
             StreamId(1),
         ));
-        scene
+        cluster
     }
 
-    fn begin_term(&mut self) {
+    /// A new leader begins.
+    pub fn begin_term(&mut self) {
         let master = MasterInfo {
             node: NodeId(1),
             incarnation: Incarnation(1),
@@ -104,7 +104,7 @@ impl Fixture {
     }
 
     /// Marks an agent unreachable.
-    fn lose(&mut self, agent: &AgentId) {
+    pub fn lose(&mut self, agent: &AgentId) {
         self.attached.remove(agent);
         self.commit(Command::SuspectAgents(SuspectAgents {
             agents: vec![(agent.clone(), self.now)],
@@ -115,7 +115,8 @@ impl Fixture {
         }));
     }
 
-    fn commit(&mut self, command: Command) {
+    /// Applies a command, which must be accepted whole.
+    pub fn commit(&mut self, command: Command) {
         let proposal = Proposal {
             proposed_at: self.now,
             wall: WallTime(self.now.0),
@@ -129,7 +130,8 @@ impl Fixture {
         self.catalog.advance(&self.state);
     }
 
-    fn submit(&mut self, request: &Request, force: bool) -> Result<Deployment, Error> {
+    /// Plans and commits a request of an unrestricted caller.
+    pub fn submit(&mut self, request: &Request, force: bool) -> Result<Deployment, Error> {
         self.submit_with(
             request,
             Context {
@@ -139,7 +141,8 @@ impl Fixture {
         )
     }
 
-    fn submit_with(&mut self, request: &Request, cx: Context<'_>) -> Result<Deployment, Error> {
+    /// The same in a given context.
+    pub fn submit_with(&mut self, request: &Request, cx: Context<'_>) -> Result<Deployment, Error> {
         let plan = request.plan(&self.catalog, cx)?;
         if !plan.writes.is_empty() {
             self.commit(Command::WriteDocuments(WriteDocuments {
@@ -149,13 +152,14 @@ impl Fixture {
         Ok(plan.deployment)
     }
 
-    fn put(&mut self, app: &str, body: Value) -> Deployment {
+    /// Merges fields into an app, with force.
+    pub fn put(&mut self, app: &str, body: Value) -> Deployment {
         self.submit(&Request::UpdateApp(id(app), body, UpdateMode::Merge), true)
             .unwrap()
     }
 
     /// Offers what is free, unless the role is suppressed.
-    fn offer(&mut self, builtin: framework::BuiltinFramework) {
+    pub(crate) fn offer(&mut self, builtin: framework::BuiltinFramework) {
         let framework = builtin.current(&self.state).unwrap().clone();
         if let Some(role) = framework
             .spec
@@ -183,7 +187,7 @@ impl Fixture {
     }
 
     /// Makes offers, and returns what the engine proposes.
-    fn round(&mut self) -> Vec<Command> {
+    pub fn round(&mut self) -> Vec<Command> {
         self.offer(framework::SERVICES);
         let is_attached = &|agent: &AgentId| self.attached.contains(agent);
         let round = self.engine.round(Inputs {
@@ -201,7 +205,7 @@ impl Fixture {
     }
 
     /// The engine does all that it can do without news of the agents.
-    fn run(&mut self) {
+    pub fn run(&mut self) {
         for _ in 0..100 {
             let commands = self.round();
             let is_done = commands
@@ -215,12 +219,14 @@ impl Fixture {
         panic!("the engine does not come to rest");
     }
 
-    fn pass(&mut self, ms: u64) {
+    /// Time passes, and the engine runs.
+    pub fn pass(&mut self, ms: u64) {
         self.now += DurationMs(ms);
         self.run();
     }
 
-    fn report(&mut self, task: &Task, state: TaskState, healthy: Option<bool>) {
+    /// The task's agent reports a state and the result of its health check.
+    pub fn report(&mut self, task: &Task, state: TaskState, healthy: Option<bool>) {
         self.report_status(
             task,
             state,
@@ -231,12 +237,13 @@ impl Fixture {
         );
     }
 
-    fn report_status(&mut self, task: &Task, state: TaskState, status: &TaskStatus) {
+    /// The same with a whole status.
+    pub fn report_status(&mut self, task: &Task, state: TaskState, status: &TaskStatus) {
         self.report_ahead(task, state, status, state);
     }
 
     /// Reports a status, by an agent on which the task has reached `latest_state`.
-    fn report_ahead(
+    pub fn report_ahead(
         &mut self,
         task: &Task,
         state: TaskState,
@@ -268,7 +275,7 @@ impl Fixture {
     }
 
     /// On attached agents, tasks become healthy and kills take effect, until nothing changes.
-    fn settle(&mut self) {
+    pub fn settle(&mut self) {
         for _ in 0..1000 {
             self.run();
             let is_due = |it: &&Arc<Task>| {
@@ -290,7 +297,7 @@ impl Fixture {
     }
 
     /// The tasks with this name that are not being killed, the oldest first.
-    fn tasks(&self, name: &str) -> Vec<Arc<Task>> {
+    pub fn tasks(&self, name: &str) -> Vec<Arc<Task>> {
         let mut tasks: Vec<_> = self
             .state
             .tasks()
@@ -301,19 +308,20 @@ impl Fixture {
         tasks
     }
 
-    fn is_deploying(&self) -> bool {
+    /// Whether clients see a running deployment.
+    pub fn is_deploying(&self) -> bool {
         !self.catalog.deployments(&Unrestricted).is_empty()
     }
 
     /// Returns the reason why the first app in the queue is waiting.
-    fn reason(&self) -> Value {
+    pub fn reason(&self) -> Value {
         let survey = AgentSurvey::new(&self.catalog, &self.attached, None, self.now, WallTime(0));
         survey.item(self.engine.queue().next().unwrap(), true, &mut |_| None)["processedOffersSummary"]["reason"].take()
     }
 }
 
 /// An encoded `AgentInfo` with these attributes.
-fn agent_info(attributes: &str) -> Vec<u8> {
+pub fn agent_info(attributes: &str) -> Vec<u8> {
     let attributes = attributes_to_wire(&parse::attributes(attributes).unwrap());
     AgentInfo {
         attributes,

@@ -1,6 +1,7 @@
 //! Properties of pools over random clusters. `REGENCY_POOL_SEEDS` sets their number, and `REGENCY_POOL_SEED` the first.
 
 use regency_testkit::Rng;
+use regency_testkit::prerequisites::setting;
 
 use super::bids::{bidder, market};
 use super::*;
@@ -10,10 +11,8 @@ const MIN_RUN_TIME: u64 = 5;
 const SLACK: u64 = 3;
 
 fn for_each_seed(check: impl Fn(&mut Rng)) {
-    let number =
-        |name, default| std::env::var(name).map_or(default, |it| it.parse::<u64>().unwrap());
-    let first = number("REGENCY_POOL_SEED", 0);
-    for seed in first..first + number("REGENCY_POOL_SEEDS", 8) {
+    let first = setting::<u64>("REGENCY_POOL_SEED", 0);
+    for seed in first..first + setting::<u64>("REGENCY_POOL_SEEDS", 8) {
         // A failed test shows what it printed.
         #[allow(clippy::print_stdout, reason = "the seed of a failure")]
         {

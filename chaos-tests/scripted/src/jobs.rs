@@ -1,18 +1,10 @@
 //! The fixture of the scripted job tests: the real job engine on the scripted cluster.
 
-mod pools;
-mod requests;
-mod runs;
-mod schedules;
-mod store;
-
 use std::sync::Arc;
 
+use crate::builtin;
+use crate::job_engine::{LIMITS, Principal, commands_for, context, inputs, job_id, view};
 use regency_api::jobs::{JobStatus, Run, RunState, Submission};
-use regency_chaos_tests::model::builtin;
-use regency_chaos_tests::model::jobs::{
-    LIMITS, Principal, commands_for, context, inputs, job_id, view,
-};
 use regency_jobs::engine::{Engine, Inputs};
 use regency_jobs::request::{Context, Request, Subject};
 use regency_jobs::view::View;
@@ -28,34 +20,41 @@ use regency_workload::framework::JOBS;
 use regency_workload::{Error, Rights, Unrestricted};
 use serde_json::{Value, json};
 
-use super::Fixture;
+use crate::cluster::Fixture;
 
 /// One agent with four CPUs. The wall clock shows cluster time.
-struct Jobs {
-    cluster: Fixture,
-    catalog: Catalog,
-    engine: Engine,
-    limits: Limits,
+pub struct Jobs {
+    /// The state and its agents.
+    pub cluster: Fixture,
+    /// The jobs of that state.
+    pub catalog: Catalog,
+    /// The engine of the leader.
+    pub engine: Engine,
+    /// The limits of requests and rounds.
+    pub limits: Limits,
 }
 
 /// A job with these fields in `run`.
-fn job(id: &str, mut run: Value) -> Value {
+pub fn job(id: &str, mut run: Value) -> Value {
     run["cmd"] = json!("work");
     json!({"id": id, "run": run})
 }
 
-fn child(id: &str, parents: &[&str]) -> Value {
+/// A job that depends on others.
+pub fn child(id: &str, parents: &[&str]) -> Value {
     let mut child = job(id, json!({}));
     child["dependencies"] = parents.iter().map(|it| json!({"id": it})).collect();
     child
 }
 
-fn submission(job: &str) -> Request {
+/// The request for one run.
+pub fn submission(job: &str) -> Request {
     Request::Submit(job_id(job), Submission::default())
 }
 
 impl Jobs {
-    fn new(jobs: &[Value]) -> Self {
+    /// A cluster in which these jobs are defined.
+    pub fn new(jobs: &[Value]) -> Self {
         let mut it = Self {
             cluster: Fixture::new(&["a"]),
             catalog: Catalog::default(),
@@ -67,13 +66,14 @@ impl Jobs {
         it
     }
 
-    fn commit(&mut self, command: Command) {
+    /// Applies a command, which must be accepted whole.
+    pub fn commit(&mut self, command: Command) {
         self.cluster.commit(command);
         self.catalog.advance(&self.cluster.state);
     }
 
     /// A new leader begins.
-    fn elect(&mut self) {
+    pub fn elect(&mut self) {
         self.cluster.begin_term();
         self.engine = Engine::default();
         let term = self.cluster.state.term().unwrap().term;
@@ -85,7 +85,7 @@ impl Jobs {
     }
 
     /// Restores a backup. The agent brings the tasks that it has now.
-    fn restore(&mut self, backup: State) {
+    pub fn restore(&mut self, backup: State) {
         let describe = |task: &Arc<Task>| InventoryTask {
             report: TaskReport {
                 report_seq: 0,
@@ -123,11 +123,13 @@ impl Jobs {
         self.commit(Command::TakeInventory(inventory));
     }
 
-    fn request(&mut self, request: &Request) -> Result<Subject, Error> {
+    /// Plans and commits a request of an unrestricted caller.
+    pub fn request(&mut self, request: &Request) -> Result<Subject, Error> {
         self.request_as(&Unrestricted, request)
     }
 
-    fn request_as(&mut self, rights: &dyn Rights, request: &Request) -> Result<Subject, Error> {
+    /// The same with these rights.
+    pub fn request_as(&mut self, rights: &dyn Rights, request: &Request) -> Result<Subject, Error> {
         let Fixture { state, now, .. } = &self.cluster;
         let cx = Context {
             rights,
@@ -143,11 +145,13 @@ impl Jobs {
         Ok(plan.subject)
     }
 
-    fn submit(&mut self, job: &str) -> RunKey {
+    /// Submits a run as the principal `ann`.
+    pub fn submit(&mut self, job: &str) -> RunKey {
         self.submit_as("ann", job)
     }
 
-    fn submit_as(&mut self, principal: &str, job: &str) -> RunKey {
+    /// Submits a run.
+    pub fn submit_as(&mut self, principal: &str, job: &str) -> RunKey {
         match self
             .request_as(&Principal(principal), &submission(job))
             .unwrap()
@@ -158,7 +162,7 @@ impl Jobs {
     }
 
     /// The engine does all that it can do without news of the agent.
-    fn settle(&mut self) {
+    pub fn settle(&mut self) {
         for _ in 0..100 {
             self.cluster.offer(JOBS);
             self.catalog.advance(&self.cluster.state);
@@ -179,20 +183,21 @@ impl Jobs {
         panic!("the engine does not come to rest");
     }
 
-    fn pass(&mut self, seconds: u64) {
+    /// Time passes, and the engine runs.
+    pub fn pass(&mut self, seconds: u64) {
         self.cluster.now += DurationMs::from_secs(seconds);
         self.settle();
     }
 
     /// The tasks in the order of their launch.
-    fn tasks(&self) -> Vec<Arc<Task>> {
+    pub fn tasks(&self) -> Vec<Arc<Task>> {
         let mut tasks: Vec<_> = self.cluster.state.tasks().cloned().collect();
         tasks.sort_by_key(|it| it.generation);
         tasks
     }
 
     /// The job and index of each task.
-    fn running(&self) -> Vec<String> {
+    pub fn running(&self) -> Vec<String> {
         let ids = self
             .tasks()
             .into_iter()
@@ -202,7 +207,7 @@ impl Jobs {
     }
 
     /// The agent reports a state of the oldest task.
-    fn report(&mut self, state: TaskState, message: &str) {
+    pub fn report(&mut self, state: TaskState, message: &str) {
         let status = TaskStatus {
             message: Some(message.to_owned()),
             timestamp: Some(self.cluster.now.0 as f64 / 1000.0),
@@ -213,7 +218,7 @@ impl Jobs {
     }
 
     /// The oldest task exits.
-    fn exit(&mut self, status: u8) {
+    pub fn exit(&mut self, status: u8) {
         let state = if status == 0 {
             TaskState::Finished
         } else {
@@ -222,25 +227,29 @@ impl Jobs {
         self.report(state, &format!("Command exited with status {status}"));
     }
 
-    fn view(&self) -> View<'_> {
+    /// The jobs as an unrestricted caller sees them.
+    pub fn view(&self) -> View<'_> {
         view(&self.catalog, &self.cluster.state, &Unrestricted)
     }
 
-    fn status(&self, job: &str) -> JobStatus {
+    /// The status of a job that exists.
+    pub fn status(&self, job: &str) -> JobStatus {
         self.view().job(&job_id(job)).unwrap()
     }
 
     /// The runs of a job, the oldest first.
-    fn runs(&self, job: &str) -> Vec<Run> {
+    pub fn runs(&self, job: &str) -> Vec<Run> {
         let page = self.view().runs(&job_id(job), 0, usize::MAX).unwrap();
         page.runs.into_iter().rev().collect()
     }
 
-    fn states(&self, job: &str) -> Vec<RunState> {
+    /// The states of a job's runs, the oldest first.
+    pub fn states(&self, job: &str) -> Vec<RunState> {
         self.runs(job).iter().map(|it| it.state).collect()
     }
 
-    fn documents(&self) -> Vec<String> {
+    /// The keys of all documents of jobs.
+    pub fn documents(&self) -> Vec<String> {
         self.cluster
             .state
             .documents("jobs/")

@@ -1,0 +1,50 @@
+//! Inputs and outputs of the service engine, without a master.
+
+use regency_agent_core::Exit;
+use regency_services::app::Defaults;
+use regency_services::engine::{Engine, Inputs, Round};
+use regency_services::request::{Context, Request, UpdateMode};
+use regency_services::{AcceptedRoles, Catalog, Change, PathId, Unrestricted};
+use regency_state::{Command, ExpireFilters, State, TeardownFramework, WriteDocuments};
+use regency_testkit::Rng;
+use regency_testkit::agent::ProcessPhase;
+use regency_types::{AgentId, ClusterTime, TaskKey, TaskState, Term, WallTime};
+use regency_workload::framework;
+
+use crate::builtin;
+
+/// Returns the context of a forced request by an unrestricted caller.
+#[must_use]
+pub fn context(now: ClusterTime, wall: WallTime) -> Context<'static> {
+    Context {
+        rights: &Unrestricted,
+        force: true,
+        idempotency_key: None,
+        request_id: None,
+        defaults: Defaults {
+            role: "*",
+            network: None,
+        },
+        entry_bytes_max: 4 << 20,
+        deployments_max: 100,
+        now,
+        wall,
+    }
+}
+
+/// The commands for one round of the engine.
+#[must_use]
+pub fn commands_for(state: &State, round: Round) -> Vec<Command> {
+    let Round {
+        calls,
+        writes,
+        needs_entry,
+    } = round;
+    let write = (!writes.is_empty()).then_some(Command::WriteDocuments(WriteDocuments { writes }));
+    calls
+        .into_iter()
+        .map(|call| builtin::for_call(framework::SERVICES, state, call))
+        .chain(write)
+        .chain(needs_entry.then_some(Command::ExpireFilters(ExpireFilters)))
+        .collect()
+}
