@@ -24,7 +24,6 @@ mod shape;
 use std::path::Path;
 
 use common::agent::Agent;
-use common::eventually;
 use common::master::{FRAMEWORK, Master};
 use common::operator::get;
 use coverage::AGENTS;
@@ -32,6 +31,7 @@ use differences::AGENT_DIFFERENCES;
 use judge::{Deviation, judge};
 use prost::Message as _;
 use regency_rpc::proto::regency::agent::v1 as rpc;
+use regency_testkit::wait::until;
 use regency_wire::v1;
 use shape::{Exchange, Shape, differences_of, headers_that_matter, missing, shape_of};
 
@@ -136,7 +136,7 @@ async fn responses_have_the_fields_of_mesos() {
     let master = Master::leader();
     let mut agent = Agent::new(&[master.address.to_string()]);
     agent.start();
-    eventually("it is attached", || async {
+    until("it is attached", || async {
         let (_, _, body) = get(&agent, &master, "/metrics/snapshot", &[]).await;
         let keys: serde_json::Value = serde_json::from_slice(&body).expect("JSON");
         (keys["slave/registered"] == 1.0).then_some(())
@@ -145,7 +145,7 @@ async fn responses_have_the_fields_of_mesos() {
     let mut all = Vec::new();
     let mut n = compare("idle", &agent, &master, &mut all).await;
     completed(&master).await;
-    eventually("the end is acknowledged", || async {
+    until("the end is acknowledged", || async {
         let (_, _, body) = get(&agent, &master, "/state", &[]).await;
         let state: serde_json::Value = serde_json::from_slice(&body).expect("JSON");
         state["completed_frameworks"].get(0).map(|_| ())

@@ -5,7 +5,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crate::common::agent::Agent;
 use crate::common::master::Master;
-use crate::common::{eventually, lives, marked};
+use crate::common::{lives, marked};
+use regency_testkit::wait::{until, until_true};
 use regency_wire::v1::{self, check_info, health_check, task_status::Reason};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
@@ -117,7 +118,7 @@ impl Master {
     /// Waits for `n` updates of a task, and gives all of them.
     async fn wait_for_updates(&self, task: &str, generation: u64, n: usize) -> Vec<v1::TaskStatus> {
         let what = format!("{n} updates of {task}");
-        eventually(&what, || async {
+        until(&what, || async {
             self.with(|memory| {
                 let updates = memory.updates.get(&(task.to_owned(), generation))?;
                 (updates.len() >= n).then(|| updates.clone())
@@ -218,7 +219,7 @@ async fn a_command_check_reports_its_exit_code_and_runs_in_the_sandbox() {
     let found = |wanted: i32| {
         let (master, what) = (&master, format!("exit code {wanted}"));
         async move {
-            eventually(&what, || async {
+            until(&what, || async {
                 let updates = master.with(|memory| {
                     let updates = memory.updates.get(&("c".to_owned(), generation));
                     updates.cloned().unwrap_or_default()
@@ -263,8 +264,8 @@ async fn a_check_that_takes_too_long_has_failed_and_leaves_nothing() {
     let container = last.container_status.as_ref().expect("a container");
     let name = &container.container_id.as_ref().expect("an id").value;
     let mark = format!("REGENCY_CONTAINER_ID={name}\0");
-    eventually("the check's processes are gone", || async {
-        marked(&mark).is_empty().then_some(())
+    until_true("the check's processes are gone", || {
+        marked(&mark).is_empty()
     })
     .await;
     drop(agent);

@@ -1,9 +1,10 @@
 //! Tests of the confinement of commands: rlimits, capabilities, and pid and IPC namespaces.
 
 use crate::common::agent::Agent;
+use crate::common::marked;
 use crate::common::master::Master;
 use crate::common::operator::{Output, call, container_of, nested};
-use crate::common::{eventually, marked};
+use regency_testkit::wait::{until, until_true};
 use regency_wire::v1::{self, task_status::Reason};
 use serde_json::json;
 
@@ -148,10 +149,7 @@ async fn all_of_a_pid_namespace_can_be_killed() {
     master.kill("deaf", generation, Some(10));
     master.wait_for("deaf", generation, "TASK_KILLED").await;
     let mark = format!("REGENCY_AGENT_WORK_DIR={}\0", agent.work_dir().display());
-    eventually("no process is left", || async {
-        marked(&mark).is_empty().then_some(())
-    })
-    .await;
+    until_true("no process is left", || marked(&mark).is_empty()).await;
 }
 
 #[tokio::test]
@@ -183,7 +181,7 @@ async fn a_check_is_made_where_the_command_runs() {
             )
         };
         let generation = master.launch_info(info);
-        eventually("the check is made beside the command", || async {
+        until("the check is made beside the command", || async {
             master.with(|memory| {
                 let updates = memory.updates.get(&("checked".to_owned(), generation))?;
                 let status = updates.last()?.check_status.as_ref()?.command.as_ref()?;

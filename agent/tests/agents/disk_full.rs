@@ -7,6 +7,7 @@ use crate::common::agent::Agent;
 use crate::common::master::Master;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sys::statvfs::{Statvfs, statvfs};
+use regency_testkit::wait::{until, until_true};
 use regency_wire::v1::task_status::Reason;
 
 /// A small disk with the work directory of an agent.
@@ -67,10 +68,7 @@ async fn an_agent_outlives_a_full_disk_and_reports_how_tasks_ended_on_it() {
         waits(&go("noisy"))
     );
     let noisy = master.launch("noisy", &fills);
-    crate::common::eventually("the disk is full", || async {
-        go("full").exists().then_some(())
-    })
-    .await;
+    until_true("the disk is full", || go("full").exists()).await;
     assert_eq!(disk.state().blocks_free(), 0);
     std::fs::write(go("calm"), "").expect("another disk");
     master.wait_for("calm", calm, "TASK_FINISHED").await;
@@ -84,8 +82,8 @@ async fn an_agent_outlives_a_full_disk_and_reports_how_tasks_ended_on_it() {
     master.wait_for("noisy", noisy, "TASK_FINISHED").await;
     let next = master.launch("next", "echo here");
     master.wait_for("next", next, "TASK_FINISHED").await;
-    crate::common::eventually("there is space again", || async {
-        (disk.state().blocks_free() > disk.state().blocks() / 2).then_some(())
+    until_true("there is space again", || {
+        disk.state().blocks_free() > disk.state().blocks() / 2
     })
     .await;
     agent.stop().await;
@@ -122,8 +120,8 @@ async fn output_that_finds_no_space_is_counted() {
 
 /// Waits until the agent reports these faults to its master.
 async fn has_faults(master: &Master, faults: &[&str]) {
-    crate::common::eventually(&format!("the faults {faults:?}"), || async {
-        master.with(|memory| (memory.faults == faults).then_some(()))
+    until_true(&format!("the faults {faults:?}"), || {
+        master.with(|memory| memory.faults == faults)
     })
     .await;
 }
@@ -142,7 +140,7 @@ async fn only_the_task_that_fills_the_disk_is_ended_for_it() {
         let updates = master.wait_for(id, generation, "TASK_FAILED").await;
         let end = &updates[updates.len() - 1];
         assert_eq!(end.reason(), Reason::ContainerLimitationDisk, "{end:?}");
-        crate::common::eventually("there is space again", || async {
+        until("there is space again", || async {
             let now = disk.state();
             (now.blocks_free() > now.blocks() / 2 && now.files_free() > now.files() / 2)
                 .then_some(())

@@ -2,7 +2,8 @@
 
 use crate::common::agent::Agent;
 use crate::common::master::{FRAMEWORK, Master};
-use crate::common::{eventually, operator};
+use crate::common::operator;
+use regency_testkit::wait::until;
 use regency_wire::v1;
 use serde_json::json;
 
@@ -70,7 +71,7 @@ async fn a_secret_is_visible_only_to_its_task() {
         "health_check": {"type": "COMMAND", "delay_seconds": 0, "grace_period_seconds": 0,
             "command": {"value": "echo checked with $TOKEN", "environment": secret}}})));
     assert_eq!(agent.first_line("t").await, SECRET[0]);
-    eventually("a health check", || async {
+    until("a health check", || async {
         let said = std::fs::read_to_string(agent.sandbox("t").join("stderr")).ok()?;
         said.contains("checked with hunter2").then_some(())
     })

@@ -3,10 +3,11 @@
 
 use crate::common::agent::Agent;
 use crate::common::executor_client::{call, post, status, subscribe, task, update};
+use crate::common::lives;
 use crate::common::master::{FRAMEWORK, Master};
-use crate::common::{eventually, lives};
 use prost::Message as _;
 use regency_rpc::proto::regency::agent::v1 as rpc;
+use regency_testkit::wait::{until, until_true};
 use regency_wire::v1::executor::call::{Subscribe, Type as CallType, Update};
 use regency_wire::v1::executor::event::Type;
 use regency_wire::{ContentType, v1};
@@ -139,7 +140,7 @@ fn launch_group_in(master: &Master, ids: &[&str], executor: &str, n: u64) -> Vec
 }
 
 pub(super) async fn exits(master: &Master, n: usize) -> Vec<rpc::executor_exits::Exit> {
-    eventually("the end of an executor", || async {
+    until("the end of an executor", || async {
         master.with(|memory| (memory.exits.len() >= n).then(|| memory.exits.clone()))
     })
     .await
@@ -150,7 +151,7 @@ async fn an_executor_runs_tasks_from_its_subscription_to_its_shutdown() {
     let (master, agent) = pair();
     let n = launch_executor(&master, "e", "env; echo; exec sleep 1000");
     let generation = launch_in(&master, "t", "e", n);
-    let environment = eventually("the executor's environment", || async {
+    let environment = until("the executor's environment", || async {
         let output = agent.stdout("e").await;
         output.ends_with("\n\n").then_some(output)
     })
@@ -265,8 +266,8 @@ async fn a_group_comes_to_an_executor_in_one_piece_and_it_decides_what_a_kill_en
     agent.crash().await;
     assert!(lives(pid));
     agent.start();
-    eventually("a second attachment", || async {
-        master.with(|memory| (memory.attaches.len() == 2).then_some(()))
+    until_true("a second attachment", || {
+        master.with(|memory| memory.attaches.len() == 2)
     })
     .await;
     let mut again = Subscribe::default();
@@ -325,8 +326,8 @@ async fn a_crash_of_the_agent_loses_no_task_and_no_update_and_doubles_none() {
     // Launched while the agent is down.
     let second = launch_in(&master, "t2", "e", n);
     agent.start();
-    eventually("a second attachment", || async {
-        master.with(|memory| (memory.attaches.len() == 2).then_some(()))
+    until_true("a second attachment", || {
+        master.with(|memory| memory.attaches.len() == 2)
     })
     .await;
     // For all the executor knows, the first update was not taken, and the second one it made while
@@ -428,7 +429,7 @@ async fn messages_pass_between_an_executor_and_its_framework() {
         data: vec![0, 1, 255].into(),
     });
     assert_eq!(post(&agent, &master, &message).await.0, 202);
-    let heard = eventually("the message", || async {
+    let heard = until("the message", || async {
         master.with(|memory| memory.messages.pop())
     })
     .await;

@@ -6,8 +6,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::sync::{Arc, Mutex};
 
 use crate::common::agent::Agent;
-use crate::common::eventually;
 use crate::common::master::Master;
+use regency_testkit::wait::until_true;
 use regency_wire::v1::{self, command_info::Uri, task_status::Reason};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
@@ -347,15 +347,12 @@ async fn a_server_that_stalls_fails_the_task_and_a_kill_does_not_wait_for_it() {
 
     let (master, agent) = pair_with(&["--fetcher-stall-timeout", "10m"]);
     let generation = master.launch_info(task("killed", "echo ran", stalls()));
-    eventually("it is being fetched", || async {
-        (site.n_requests("stall") == 2).then_some(())
-    })
-    .await;
+    until_true("it is being fetched", || site.n_requests("stall") == 2).await;
     master.kill("killed", generation, None);
     let updates = master.wait_for("killed", generation, "TASK_KILLED").await;
     assert_eq!(updates.len(), 1);
-    eventually("both downloads were given up", || async {
-        (site.n_requests("given-up") == 2).then_some(())
+    until_true("both downloads were given up", || {
+        site.n_requests("given-up") == 2
     })
     .await;
     assert_eq!(agent.stdout("killed").await, "");

@@ -8,10 +8,10 @@ use std::time::{Duration, Instant};
 use super::executors::{launch_executor_with, launch_task_in};
 use super::task_groups as pod;
 use crate::common::agent::Agent;
-use crate::common::eventually;
 use crate::common::executor_client::{subscribe, task};
 use crate::common::master::Master;
 use regency_testkit::prerequisites::not_checked;
+use regency_testkit::wait::{until, until_true};
 use regency_wire::v1::executor::call::Subscribe;
 use regency_wire::v1::executor::event::Type;
 use regency_wire::{ContentType, v1};
@@ -186,10 +186,7 @@ async fn a_task_has_its_limits_until_it_ends_also_after_a_crash_of_the_agent() {
 
     master.kill("t", generation, None);
     master.wait_for("t", generation, "TASK_KILLED").await;
-    eventually("its groups are removed", || async {
-        (!cpu.exists()).then_some(())
-    })
-    .await;
+    until_true("its groups are removed", || !cpu.exists()).await;
 }
 
 #[tokio::test]
@@ -278,7 +275,7 @@ async fn a_launch_that_cannot_be_limited_fails_and_the_agent_goes_on() {
     let first = master.launch("first", "true");
     master.wait_for("first", first, "TASK_FINISHED").await;
     let memory = groups.agent_cgroup("memory");
-    eventually("the groups of the first are removed", || async {
+    until("the groups of the first are removed", || async {
         fs::remove_dir(&memory).ok()
     })
     .await;
@@ -330,10 +327,7 @@ async fn a_limit_that_is_hit_while_no_agent_runs_is_reported_by_the_next_one() {
     agent.crash().await;
     fs::write(sandbox.join("go"), "").expect("a writable disk");
     let folder = agent.work_dir().join("meta/tasks").join(container);
-    eventually("the task has ended", || async {
-        folder.join("exit").exists().then_some(())
-    })
-    .await;
+    until_true("the task has ended", || folder.join("exit").exists()).await;
     agent.start();
     let updates = master.wait_for("hog", generation, "TASK_FAILED").await;
     exceeded(updates.last().expect("an update"));

@@ -3,7 +3,8 @@
 use crate::common::agent::Agent;
 use crate::common::master::{FRAMEWORK, Master};
 use crate::common::operator::{Input, Output, call, container_of, get, nested};
-use crate::common::{LOG_LEVEL, eventually, lives};
+use crate::common::{LOG_LEVEL, lives};
+use regency_testkit::wait::{until, until_true};
 use serde_json::{Value as Json, json};
 
 /// The error text that the Mesos command line matches on.
@@ -64,7 +65,7 @@ async fn wait(master: &Master, agent: &Agent, id: &Json) -> Json {
 
 /// The pid that a script wrote as the first line of a file.
 async fn pid_in(path: &std::path::Path) -> u32 {
-    eventually("a pid", || async {
+    until("a pid", || async {
         let text = std::fs::read_to_string(path).ok()?;
         text.split_once('\n')?.0.trim().parse().ok()
     })
@@ -72,10 +73,7 @@ async fn pid_in(path: &std::path::Path) -> u32 {
 }
 
 async fn until_dead(pid: u32) {
-    eventually("the process is gone", || async {
-        (!lives(pid)).then_some(())
-    })
-    .await;
+    until_true("the process is gone", || !lives(pid)).await;
 }
 
 #[tokio::test]
@@ -90,7 +88,7 @@ async fn read_calls_return_running_and_completed_tasks() {
     let container = container_of(&agent, &master, "stays").await;
     let ended = master.launch("ended", "exit 3");
     master.wait_for("ended", ended, "TASK_FAILED").await;
-    let completed = eventually("the end is acknowledged", || async {
+    let completed = until("the end is acknowledged", || async {
         let (_, answer) = call(&agent, &master, json!({"type": "GET_TASKS"})).await;
         let tasks = answer["get_tasks"].clone();
         (tasks["completed_tasks"][0]["task_id"]["value"] == "ended").then_some(tasks)
@@ -394,7 +392,7 @@ async fn the_level_of_logs_is_raised_for_a_while() {
     assert_eq!(level().await, 2);
     let (status, _) = call(&agent, &master, set(3, 1)).await;
     assert_eq!(status, 200);
-    eventually("the level is taken back", || async {
+    until("the level is taken back", || async {
         (level().await == 0).then_some(())
     })
     .await;
@@ -424,7 +422,7 @@ async fn a_sandbox_is_browsed_read_and_downloaded() {
         "printf 0123456789; printf 'abc\\303\\244' >&2; ln -s /etc/passwd out; exec sleep 1000";
     running(&master, &agent, "t", script).await;
     let sandbox = agent.sandbox("t");
-    eventually("its output", || async {
+    until("its output", || async {
         let length = |name| std::fs::metadata(sandbox.join(name)).map_or(0, |file| file.len());
         let written = (length("stdout"), length("stderr")) == (10, 5);
         (written && sandbox.join("out").is_symlink()).then_some(())
@@ -485,21 +483,21 @@ async fn a_sandbox_is_browsed_read_and_downloaded() {
     let disposition = headers["content-disposition"].to_str().expect("text");
     assert_eq!(disposition, "attachment; filename=\"stdout\"");
     // The place among the downloads is free again only after the last byte.
-    let (status, headers, body) = eventually("the other download has ended", || async {
+    let (status, headers, body) = until("the other download has ended", || async {
         let got = get(&agent, &master, &path, &[("Range", "bytes=2-4")]).await;
         (got.0 != 503).then_some(got)
     })
     .await;
     assert_eq!((status, body.as_slice()), (206, &b"234"[..]));
     assert_eq!(headers["content-range"], "bytes 2-4/10");
-    let beyond = eventually("the other download has ended", || async {
+    let beyond = until("the other download has ended", || async {
         let got = get(&agent, &master, &path, &[("Range", "bytes=10-")]).await;
         (got.0 != 503).then_some(got.0)
     })
     .await;
     assert_eq!(beyond, 416);
     let out = format!("/files/download?path={run}/out");
-    let refused = eventually("the other download has ended", || async {
+    let refused = until("the other download has ended", || async {
         let got = get(&agent, &master, &out, &[]).await;
         (got.0 != 503).then_some(got.0)
     })
@@ -515,8 +513,8 @@ async fn a_session_runs_in_the_task_and_ends_with_its_connection() {
     let (master, agent) = pair();
     let script = "export SECRET=x; echo here > mark; exec sleep 1000";
     let (_, root) = running(&master, &agent, "t", script).await;
-    eventually("the task wrote", || async {
-        agent.sandbox("t").join("mark").is_file().then_some(())
+    until_true("the task wrote", || {
+        agent.sandbox("t").join("mark").is_file()
     })
     .await;
     let id = nested(&root, "first");
@@ -624,7 +622,7 @@ async fn a_nested_container_has_a_sandbox_and_outlives_the_agent() {
     let pid = pid_in(&stdout).await;
     let seen = format!("/frameworks/{FRAMEWORK}/executors/t/runs/latest/containers/inner/stdout");
     let seen = format!("/files/download?path={seen}");
-    eventually("its sandbox", || async {
+    until("its sandbox", || async {
         let (_, _, body) = get(&agent, &master, &seen, &[]).await;
         let text = String::from_utf8(body).expect("text");
         text.contains("/containers/inner\n").then_some(())
@@ -647,8 +645,8 @@ async fn a_nested_container_has_a_sandbox_and_outlives_the_agent() {
     assert!(lives(pid) && lives(deep_pid));
     let attached = master.with(|memory| memory.attaches.len());
     agent.start();
-    eventually("it is attached again", || async {
-        master.with(|memory| (memory.attaches.len() > attached).then_some(()))
+    until_true("it is attached again", || {
+        master.with(|memory| memory.attaches.len() > attached)
     })
     .await;
     assert_eq!(wait(&master, &agent, &tied).await, 9);
@@ -698,8 +696,8 @@ async fn nested_containers_end_with_their_task_while_no_agent_runs() {
 /// As [`wait`], while the agent may be starting.
 async fn wait_again(master: &Master, agent: &Agent, id: &Json) -> Json {
     let attached = master.with(|memory| memory.attaches.len());
-    eventually("it is attached again", || async {
-        master.with(|memory| (memory.attaches.len() > attached).then_some(()))
+    until_true("it is attached again", || {
+        master.with(|memory| memory.attaches.len() > attached)
     })
     .await;
     wait(master, agent, id).await
@@ -763,7 +761,7 @@ async fn a_standalone_container_runs_by_itself() {
     let mut output = Output::open(&agent, &master, attach).await;
     let mut input = Input::open(&agent, &master, &id).await;
     let sandbox = agent.work_dir().join("containers/alone");
-    eventually("it has printed its directory", || async {
+    until("it has printed its directory", || async {
         let log = std::fs::read_to_string(sandbox.join("stdout")).ok()?;
         log.contains('\n').then_some(())
     })

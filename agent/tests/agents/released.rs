@@ -9,10 +9,10 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::common::agent::Agent;
-use crate::common::eventually;
 use crate::common::master::{FRAMEWORK, Master};
 use crate::common::operator::{call, nested};
 use regency_rpc::proto::regency::agent::v1 as rpc;
+use regency_testkit::wait::until;
 use regency_wire::v1::task_status::Reason;
 use serde_json::json;
 
@@ -67,14 +67,14 @@ async fn a_work_directory_of_the_first_release_is_taken_over_whole() {
     }
     // Nobody saw the end of this one.
     let terminated = Reason::ExecutorTerminated as i32;
-    eventually("the end of the lost task", || async {
+    until("the end of the lost task", || async {
         master.with(|memory| {
             let updates = memory.updates.get(&("lost".to_owned(), 2))?;
             (updates.last()?.reason == Some(terminated)).then_some(())
         })
     })
     .await;
-    eventually("the end of its executors", || async {
+    until("the end of its executors", || async {
         let ended = master.with(|memory| memory.exits.len());
         (ended == 2).then_some(())
     })
@@ -106,7 +106,7 @@ async fn a_work_directory_of_the_first_release_is_taken_over_whole() {
     }
     agent.crash().await;
     agent.start();
-    let again = eventually("another attachment", || async {
+    let again = until("another attachment", || async {
         master.with(|memory| memory.attaches.get(1).cloned())
     })
     .await;

@@ -6,14 +6,15 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use crate::common::agent::Agent;
+use crate::common::lives;
 use crate::common::master::{ClusterState, Master};
 use crate::common::operator::{call, get};
-use crate::common::{eventually, lives};
 use nix::sys::signal::{Signal, kill};
 use nix::sys::wait::waitpid;
 use nix::unistd::Pid;
 use regency_agent::shutdown;
 use regency_rpc::proto::regency::agent::v1 as rpc;
+use regency_testkit::wait::{until, until_true};
 use serde_json::{Value as Json, json};
 
 fn pair() -> (Master, Agent) {
@@ -39,8 +40,8 @@ async fn a_task_runs_on_while_the_agent_is_down_and_is_watched_again() {
     agent.crash().await;
     assert!(lives(pid));
     agent.start();
-    eventually("a second attachment", || async {
-        master.with(|memory| (memory.attaches.len() == 2).then_some(()))
+    until_true("a second attachment", || {
+        master.with(|memory| memory.attaches.len() == 2)
     })
     .await;
     let (first, second) = master.with(|m| (m.attaches[0].clone(), m.attaches[1].clone()));
@@ -79,7 +80,7 @@ async fn an_end_while_the_agent_is_down_is_reported_afterwards() {
         .await;
     agent.stop().await;
     let_go(&agent, "meanwhile");
-    eventually("the task ended", || async { (!lives(pid)).then_some(()) }).await;
+    until_true("the task ended", || !lives(pid)).await;
     agent.start();
     let updates = master
         .wait_for("meanwhile", generation, "TASK_FAILED")
@@ -112,8 +113,8 @@ async fn a_kill_goes_on_after_a_crash_in_the_middle_of_it() {
 #[tokio::test]
 async fn a_launch_that_was_noted_and_not_started_is_dropped() {
     let (master, mut agent) = pair();
-    eventually("attached", || async {
-        master.with(|memory| (!memory.attaches.is_empty()).then_some(()))
+    until_true("attached", || {
+        master.with(|memory| !memory.attaches.is_empty())
     })
     .await;
     agent.stop().await;
@@ -144,8 +145,8 @@ async fn updates_wait_for_a_leader_and_for_their_acknowledgement() {
     let key = ("patient".to_owned(), generation);
     // Only the head is sent, with the newest state beside it.
     let finished = regency_wire::v1::TaskState::TaskFinished as i32;
-    eventually("the newest state", || async {
-        master.with(|memory| (memory.latest.get(&key) == Some(&finished)).then_some(()))
+    until_true("the newest state", || {
+        master.with(|memory| memory.latest.get(&key) == Some(&finished))
     })
     .await;
     assert_eq!(master.states("patient", generation), ["TASK_STARTING"]);
@@ -209,7 +210,7 @@ async fn an_agent_that_lost_its_checkpoints_kills_what_it_ran_before_it_comes_ba
         memory.applied_report_seq = 0;
     });
     agent.start();
-    let attach = eventually("a new attachment", || async {
+    let attach = until("a new attachment", || async {
         master.with(|memory| memory.attaches.get(1).cloned())
     })
     .await;
@@ -304,8 +305,8 @@ async fn a_follower_names_the_leader_and_a_change_of_leader_loses_nothing() {
     two.change(|manner| manner.leader = Some(one.address.to_string()));
     one.change(|manner| manner.leader = None);
     let n_attaches = one.with(|memory| memory.attaches.len());
-    eventually("it asked the old leader", || async {
-        one.with(|memory| (memory.attaches.len() > n_attaches).then_some(()))
+    until_true("it asked the old leader", || {
+        one.with(|memory| memory.attaches.len() > n_attaches)
     })
     .await;
     let stale = one.launch("stale", "echo ran");
@@ -327,8 +328,8 @@ async fn a_silent_leader_is_left() {
         manner.cut += 1;
     });
     let n_attaches = master.with(|memory| memory.attaches.len());
-    eventually("it looked for a leader twice more", || async {
-        master.with(|memory| (memory.attaches.len() >= n_attaches + 2).then_some(()))
+    until_true("it looked for a leader twice more", || {
+        master.with(|memory| memory.attaches.len() >= n_attaches + 2)
     })
     .await;
 }
@@ -343,7 +344,7 @@ async fn a_resync_is_sent_on_request() {
         .await;
     master.wait_until_noted().await;
     master.change(|manner| manner.resync += 1);
-    let resync = eventually("the picture", || async {
+    let resync = until("the picture", || async {
         master.with(|memory| memory.resyncs.last().cloned())
     })
     .await;
@@ -393,20 +394,20 @@ async fn a_drained_agent_reports_its_drain_after_a_restart_without_a_master() {
     }));
     let expected = json!({"max_grace_period": {"nanoseconds": 2_000_000_000}, "mark_gone": true});
     let expected = [expected.clone(), expected];
-    eventually("it shows that it is drained", || async {
+    until("it shows that it is drained", || async {
         (shown(&agent).await == expected).then_some(())
     })
     .await;
     agent.crash().await;
     agent.start();
-    eventually("a second attachment", || async {
-        master.with(|memory| (memory.attaches.len() == 2).then_some(()))
+    until_true("a second attachment", || {
+        master.with(|memory| memory.attaches.len() == 2)
     })
     .await;
     // The master has not repeated the drain on the new stream.
     assert_eq!(shown(&agent).await, expected);
     says(None);
-    eventually("it shows it no more", || async {
+    until("it shows it no more", || async {
         (shown(&agent).await == none).then_some(())
     })
     .await;
@@ -426,10 +427,7 @@ async fn the_sandbox_of_what_ended_is_removed_and_that_of_what_runs_is_not() {
         let pattern = format!("executors/{task}/runs");
         !walk(&agent.work_dir().join("slaves")).contains(&pattern)
     };
-    eventually("its sandbox is gone", || async {
-        gone("ends").then_some(())
-    })
-    .await;
+    until_true("its sandbox is gone", || gone("ends")).await;
     let (_, _, body) = get(&agent, &master, "/metrics/snapshot", &[]).await;
     let keys: Json = serde_json::from_slice(&body).expect("JSON");
     assert!(keys["gc/path_removals_succeeded"].as_f64() >= Some(1.0));
@@ -438,7 +436,7 @@ async fn the_sandbox_of_what_ended_is_removed_and_that_of_what_runs_is_not() {
     let updates = master.wait_for("runs", runs, "TASK_FAILED").await;
     let message = updates[2].message.as_deref();
     assert_eq!(message, Some("Command exited with status 7"));
-    eventually("that one's, too", || async { gone("runs").then_some(()) }).await;
+    until_true("that one's, too", || gone("runs")).await;
 }
 
 /// The paths of all folders below this one.

@@ -1,10 +1,11 @@
 //! Tests of task groups in the default executor, which is built into the agent, also across crashes of the agent.
 
 use crate::common::agent::Agent;
+use crate::common::lives;
 use crate::common::master::{FRAMEWORK, Master};
-use crate::common::{eventually, lives};
 use prost::Message as _;
 use regency_rpc::proto::regency::agent::v1 as rpc;
+use regency_testkit::wait::{until, until_true};
 use regency_wire::v1;
 use serde_json::{Value, json};
 use v1::task_status::{Reason, Source};
@@ -84,7 +85,7 @@ pub(super) fn launch(master: &Master, tasks: &[v1::TaskInfo]) -> u64 {
 }
 
 async fn exit(master: &Master) -> rpc::executor_exits::Exit {
-    eventually("the end of the executor", || async {
+    until("the end of the executor", || async {
         master.with(|memory| memory.exits.first().cloned())
     })
     .await
@@ -93,7 +94,7 @@ async fn exit(master: &Master) -> rpc::executor_exits::Exit {
 /// The first line of what a task of the group wrote, by the link in the executor's sandbox.
 async fn first_line(agent: &Agent, task: &str) -> String {
     let path = agent.sandbox(POD).join("tasks").join(task).join("stdout");
-    eventually("the task's output", || async {
+    until("the task's output", || async {
         let output = tokio::fs::read_to_string(&path).await.unwrap_or_default();
         output.split_once('\n').map(|(line, _)| line.to_owned())
     })
@@ -211,7 +212,7 @@ async fn a_group_goes_on_through_crashes_of_the_agent_and_ends_as_one() {
     let fails = pid(&agent, "fails").await;
     let die = agent.sandbox(POD).join("tasks/fails/die");
     std::fs::write(die, "").expect("written");
-    eventually("its end", || async { (!lives(fails)).then_some(()) }).await;
+    until_true("its end", || !lives(fails)).await;
     assert!(lives(other), "tasks live without the agent");
     agent.start();
     let told = master.wait_for("fails", first, "TASK_FAILED").await;

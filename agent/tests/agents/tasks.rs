@@ -2,8 +2,9 @@
 
 use crate::common::agent::Agent;
 use crate::common::master::{FRAMEWORK, Master};
-use crate::common::{eventually, lives, marked};
+use crate::common::{lives, marked};
 use regency_rpc::proto::regency::agent::v1 as rpc;
+use regency_testkit::wait::{until, until_true};
 use regency_wire::v1;
 
 fn pair() -> (Master, Agent) {
@@ -58,7 +59,7 @@ async fn a_command_runs_to_its_end_in_its_sandbox() {
     let complaint = std::fs::read_to_string(agent.sandbox("hello").join("stderr"));
     assert_eq!(complaint.expect("a file"), "oops\n");
     // With the acknowledgement of its end the task is forgotten, its sandbox stays.
-    eventually("the task is forgotten", || async {
+    until("the task is forgotten", || async {
         let (status, body) = agent.get(&master, "/state").await;
         assert_eq!(status, 200);
         let state: serde_json::Value = serde_json::from_str(&body).expect("JSON");
@@ -182,7 +183,7 @@ async fn nothing_of_a_task_outlives_it() {
     let updates = master.wait_for("litter", generation, "TASK_RUNNING").await;
     let container = updates[1].container_status.as_ref().expect("a container");
     let shim = container.executor_pid.expect("a pid");
-    let family = eventually("three sleepers", || async {
+    let family = until("three sleepers", || async {
         let family = descendants(shim);
         // The shell and its three children.
         (family.len() == 4).then_some(family)
@@ -258,7 +259,7 @@ async fn signals_that_a_task_does_not_get_do_not_end_it() {
                   while ! [ -e go ]; do sleep 0.02; done; exit 7";
     let generation = master.launch("healthy", script);
     let orphan = agent.first_line("healthy").await;
-    eventually("its end was collected", || async {
+    until("its end was collected", || async {
         let is_there = std::path::Path::new("/proc").join(&orphan).exists();
         (!is_there).then_some(())
     })
@@ -315,7 +316,7 @@ async fn a_framework_that_is_gone_leaves_nothing_running_and_gets_no_updates() {
             framework_id: FRAMEWORK.to_owned(),
         },
     ));
-    eventually("the task is dead", || async { (!lives(pid)).then_some(()) }).await;
+    until_true("the task is dead", || !lives(pid)).await;
     master.wait_until_noted().await;
     assert_eq!(master.states("service", generation), RAN);
 }
@@ -330,10 +331,7 @@ async fn a_removed_agent_kills_its_tasks_and_ends() {
     assert!(error.to_string().contains("the test removed it"), "{error}");
     assert!(!lives(pid));
     let mark = format!("REGENCY_AGENT_WORK_DIR={}\0", agent.work_dir().display());
-    eventually("no process is left", || async {
-        marked(&mark).is_empty().then_some(())
-    })
-    .await;
+    until_true("no process is left", || marked(&mark).is_empty()).await;
 }
 
 #[tokio::test]

@@ -4,8 +4,8 @@ use std::path::Path;
 
 use super::executors::{launch_executor_with, launch_task_in};
 use crate::common::agent::Agent;
-use crate::common::eventually;
 use crate::common::master::Master;
+use regency_testkit::wait::{until, until_true};
 use regency_wire::v1::{self, task_status::Reason};
 use serde_json::{Value as Json, json};
 
@@ -110,7 +110,7 @@ async fn a_task_that_uses_more_disk_than_it_was_given_is_ended() {
     assert!(message.ends_with(") exceeds quota (1MB)"), "{message}");
     let limitation = last.limitation.clone().expect("what was exceeded");
     assert_eq!(limitation.resources[0].name, "disk");
-    eventually("the other one is measured", || async {
+    until("the other one is measured", || async {
         let (_, body) = agent.get(&master, "/monitor/statistics").await;
         let all: Json = serde_json::from_str(&body).expect("JSON");
         let all = all.as_array().expect("a list");
@@ -168,10 +168,7 @@ async fn a_custom_executor_finds_the_persistent_volume_of_its_task() {
     };
     launch("first");
     let row = agent.work_dir().join("volumes/roles/eng/first/row");
-    eventually("the row is in the volume", || async {
-        row.exists().then_some(())
-    })
-    .await;
+    until_true("the row is in the volume", || row.exists()).await;
     let updates = master
         .wait_for("second", launch("second"), "TASK_FAILED")
         .await;

@@ -7,13 +7,13 @@ use std::sync::Arc;
 use clap::Parser;
 use nix::fcntl::{Flock, FlockArg};
 use regency_agent::AgentFlags;
+use regency_testkit::wait::{PATIENCE, until, until_true};
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 
-use super::eventually;
 use super::master::{FRAMEWORK, Master};
 
 #[derive(Debug, Parser)]
@@ -121,8 +121,8 @@ impl Agent {
         let address = master.with(|memory| memory.attaches.last()?.address.parse().ok());
         self.reserved.extend(address.and_then(reserve));
         self.start();
-        eventually("it is attached again", || async {
-            master.with(|memory| (memory.attaches.len() > attached).then_some(()))
+        until_true("it is attached again", || {
+            master.with(|memory| memory.attaches.len() > attached)
         })
         .await;
     }
@@ -138,13 +138,13 @@ impl Agent {
     /// Waits for the agent to exit on its own.
     pub(crate) async fn end(&mut self) -> anyhow::Result<()> {
         let (agent, _) = self.running.take().expect("it runs");
-        let ended = tokio::time::timeout(super::PATIENCE, agent).await;
+        let ended = tokio::time::timeout(PATIENCE, agent).await;
         ended.expect("it ends").expect("no panic")
     }
 
     async fn wait_until_free(&self) {
         let lock = self.work_dir().join("meta/agent/lock");
-        eventually("the work directory is free", || async {
+        until("the work directory is free", || async {
             let file = OpenOptions::new()
                 .write(true)
                 .open(&lock)
@@ -175,7 +175,7 @@ impl Agent {
 
     /// Waits for the first whole line of a task's output.
     pub(crate) async fn first_line(&self, task: &str) -> String {
-        eventually("the task's output", || async {
+        until("the task's output", || async {
             let output = self.stdout(task).await;
             output.split_once('\n').map(|(line, _)| line.to_owned())
         })
@@ -184,7 +184,7 @@ impl Agent {
 
     /// Returns the address that the agent reported to `master` at its last attachment.
     pub(crate) async fn address(&self, master: &Master) -> String {
-        eventually("attached", || async {
+        until("attached", || async {
             master.with(|memory| memory.attaches.last().map(|attach| attach.address.clone()))
         })
         .await

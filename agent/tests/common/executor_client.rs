@@ -1,6 +1,7 @@
 //! Test client of the executor API, which makes the calls of an executor whose process only sleeps.
 
 use bytes::Bytes;
+use regency_testkit::wait::PATIENCE;
 use regency_wire::v1::executor::event::Type;
 use regency_wire::v1::executor::{Call, Event, call};
 use regency_wire::{ContentType, decode, encode, recordio, v1};
@@ -138,7 +139,7 @@ impl Subscription {
     async fn read(&mut self) -> bool {
         let mut piece = [0; 4096];
         let read = self.stream.read(&mut piece);
-        let n = tokio::time::timeout(super::PATIENCE, read).await;
+        let n = tokio::time::timeout(PATIENCE, read).await;
         let n = n.expect("something in time").unwrap_or(0);
         self.raw.extend_from_slice(&piece[..n]);
         n > 0

@@ -12,6 +12,7 @@ use regency_rpc::proto::regency::agent::v1 as rpc;
 use regency_rpc::proto::regency::agent::v1::agent_attachment_server::{
     AgentAttachment, AgentAttachmentServer,
 };
+use regency_testkit::wait::{eventually, until_true};
 use regency_tls::{Port, Tls};
 use regency_wire::v1;
 use tokio::sync::{mpsc, watch};
@@ -19,8 +20,6 @@ use tokio::task::JoinHandle;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_stream::{Stream, StreamExt};
 use tonic::{Request, Response, Status, Streaming};
-
-use super::eventually;
 
 pub(crate) const CLUSTER: u128 = 0xC1;
 pub(crate) const FRAMEWORK: &str = "framework-1";
@@ -276,23 +275,18 @@ impl Master {
         generation: u64,
         state: &str,
     ) -> Vec<v1::TaskStatus> {
-        let what = format!("{task} becomes {state}");
-        eventually(&what, || async {
-            self.with(|memory| {
-                let updates = memory.updates.get(&(task.to_owned(), generation))?;
-                let there = updates
-                    .iter()
-                    .any(|update| update.state().as_str_name() == state);
-                there.then(|| updates.clone())
-            })
+        eventually(async || {
+            let states = self.states(task, generation);
+            assert!(states.contains(&state), "{task} has no {state}: {states:?}");
         })
-        .await
+        .await;
+        self.with(|memory| memory.updates[&(task.to_owned(), generation)].clone())
     }
 
     /// Waits until the agent has recorded every command.
     pub(crate) async fn wait_until_noted(&self) {
-        eventually("all commands are noted", || async {
-            self.with(|memory| (memory.noted == memory.commands.len() as u64).then_some(()))
+        until_true("all commands are noted", || {
+            self.with(|memory| memory.noted == memory.commands.len() as u64)
         })
         .await;
     }

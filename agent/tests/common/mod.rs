@@ -6,33 +6,9 @@ pub(crate) mod executor_client;
 pub(crate) mod master;
 pub(crate) mod operator;
 
-use std::future::Future;
-use std::time::{Duration, Instant};
-
-/// How long anything may take before the test gives up. Generous: the machine may be busy.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
-
 /// The log level is global to the process: tests that compare it take a read lock, and the one that changes it a write
 /// lock.
 pub(crate) static LOG_LEVEL: tokio::sync::RwLock<()> = tokio::sync::RwLock::const_new(());
-
-/// Waits until `probe` gives something, looking again every few milliseconds.
-///
-/// # Panics
-/// After [`PATIENCE`], naming `what` was waited for.
-pub(crate) async fn eventually<T, F>(what: &str, mut probe: impl FnMut() -> F) -> T
-where
-    F: Future<Output = Option<T>>,
-{
-    let begun = Instant::now();
-    loop {
-        if let Some(found) = probe().await {
-            return found;
-        }
-        assert!(begun.elapsed() < PATIENCE, "waited in vain: {what}");
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
-}
 
 /// Whether a process of that number lives.
 #[must_use]

@@ -1,6 +1,7 @@
 //! Test client of the agent's operator API: v1 calls, GET requests, and container input and output.
 
 use base64::Engine as _;
+use regency_testkit::wait::PATIENCE;
 use regency_wire::recordio;
 use serde_json::{Value as Json, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -103,7 +104,7 @@ impl Output {
                 let stream = record["data"]["type"].as_str().unwrap_or_default();
                 return Some((stream.to_owned(), text));
             }
-            let chunk = tokio::time::timeout(super::PATIENCE, self.answer.chunk());
+            let chunk = tokio::time::timeout(PATIENCE, self.answer.chunk());
             let piece = chunk.await.expect("something in time").ok()??;
             self.records.feed(&piece);
         }

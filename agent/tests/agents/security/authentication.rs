@@ -2,6 +2,7 @@
 
 use std::os::unix::fs::PermissionsExt as _;
 
+use regency_testkit::wait::until;
 use regency_wire::v1::agent::call::Type;
 use serde_json::{Value as Json, json};
 
@@ -79,7 +80,7 @@ async fn no_unauthenticated_call_is_answered_and_metrics_have_their_own_flag() {
 #[tokio::test]
 async fn a_principal_beyond_its_rate_gets_retry_after() {
     let world = SecuredAgent::start(&["--request-rate-max=1", "--request-burst-max=1"]);
-    let refused = crate::common::eventually("one request too many", || async {
+    let refused = until("one request too many", || async {
         Some(world.get(OPS, "/flags").await).filter(|answer| answer.code == 429)
     })
     .await;

@@ -1,11 +1,11 @@
 //! Tests of each ACL at an agent: views, endpoints, sandboxes, nested and standalone containers.
 
 use regency_auth::Action;
+use regency_testkit::wait::until;
 use serde_json::{Value as Json, json};
 
 use super::Login::Basic;
 use super::{ALICE, GUEST, OPS, SECRET, SecuredAgent, container};
-use crate::common::eventually;
 use crate::common::master::FRAMEWORK;
 use crate::common::operator::nested;
 
@@ -196,7 +196,7 @@ async fn a_sandbox_is_its_users_by_whatever_path_it_is_reached() {
         }
         world.master.wait_until_noted().await;
         world.agent.restart(&world.master).await;
-        eventually("the run of bob is forgotten", || async {
+        until("the run of bob is forgotten", || async {
             (!world.get(OPS, "/state").await.text.contains(of_bob)).then_some(())
         })
         .await;

@@ -6,6 +6,7 @@ mod tenants;
 mod tls;
 mod tokens;
 
+use regency_testkit::wait::{PATIENCE, until};
 use regency_wire::v1;
 use reqwest::header::HeaderMap;
 use serde_json::{Value as Json, json};
@@ -54,11 +55,7 @@ impl Answer {
             Login::Basic(principal, secret) => request.basic_auth(principal, Some(secret)),
             Login::Bearer(token) => request.bearer_auth(token),
         };
-        let answer = request
-            .timeout(crate::common::PATIENCE)
-            .send()
-            .await
-            .expect("an answer");
+        let answer = request.timeout(PATIENCE).send().await.expect("an answer");
         Self {
             code: answer.status().as_u16(),
             headers: answer.headers().clone(),
@@ -171,7 +168,7 @@ impl SecuredAgent {
         let instance = launch_executor_as(&self.master, id, script, Vec::new(), user);
         let task = executor_client::task(&format!("task-{instance}"));
         crate::executors::launch_task_in(&self.master, task, id, instance);
-        let line = crate::common::eventually("the executor's line", || async {
+        let line = until("the executor's line", || async {
             Some(self.agent.stdout(id).await)
                 .filter(|line| *line != earlier && line.ends_with('\n'))
         })

@@ -6,12 +6,12 @@ use std::os::unix::fs::{PermissionsExt as _, chown, symlink};
 use std::path::Path;
 
 use regency_testkit::prerequisites::has_root;
+use regency_testkit::wait::{PATIENCE, until};
 use regency_wire::v1;
 use serde_json::{Value as Json, json};
 
 use super::{AUTHENTICATE, SecuredAgent, TOKEN};
 use crate::common::operator::nested;
-use crate::common::{PATIENCE, eventually};
 use crate::task_groups;
 
 const UNPRIVILEGED_UID: u32 = 65_534;
@@ -45,7 +45,7 @@ async fn run(
     let generation = world
         .master
         .launch_info(serde_json::from_value(task).expect("a task"));
-    let end = eventually("the end of the task", || async {
+    let end = until("the end of the task", || async {
         let last = *world.master.states(id, generation).last()?;
         ["TASK_FINISHED", "TASK_FAILED", "TASK_ERROR"]
             .contains(&last)

@@ -4,6 +4,7 @@ use std::io::Write;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
+use regency_testkit::wait::until_true;
 use tempfile::TempDir;
 
 use super::*;
@@ -88,9 +89,7 @@ impl Docker {
             let calls = std::fs::read_to_string(self.path().join("calls")).unwrap_or_default();
             calls.lines().filter(|line| line.starts_with(call)).count()
         };
-        while count() < times {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
+        until_true(call, || count() >= times).await;
     }
 }
 
