@@ -9,7 +9,7 @@ use crate::common::{lives, marked};
 use regency_testkit::wait::{until, until_true};
 use regency_wire::v1::{self, check_info, health_check, task_status::Reason};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpSocket};
 
 fn pair() -> (Master, Agent) {
     let master = Master::leader();
@@ -274,12 +274,18 @@ async fn a_check_that_takes_too_long_has_failed_and_leaves_nothing() {
 #[tokio::test]
 async fn a_tcp_check_reports_whether_the_port_is_open() {
     let (master, _agent) = pair();
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-    let port = listener.local_addr().expect("an address").port();
+    // Checks connect to 127.0.0.1. This socket keeps the port from other tests after the listener has closed.
+    let reservation = TcpSocket::new_v4().expect("a socket");
+    reservation.set_reuseaddr(true).expect("an option");
+    reservation
+        .bind(([127, 0, 0, 1], 0).into())
+        .expect("a port");
+    let address = reservation.local_addr().expect("an address");
+    let listener = TcpListener::bind(address).await.expect("a port");
     let mut info = task("tcp", "exec sleep 1000");
     let mut checks = check(check_info::Type::Tcp);
     checks.tcp = Some(check_info::Tcp {
-        port: u32::from(port),
+        port: u32::from(address.port()),
     });
     info.check = Some(Box::new(checks));
     let generation = master.launch_info(info);

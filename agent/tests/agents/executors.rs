@@ -7,7 +7,7 @@ use crate::common::lives;
 use crate::common::master::{FRAMEWORK, Master};
 use prost::Message as _;
 use regency_rpc::proto::regency::agent::v1 as rpc;
-use regency_testkit::wait::{until, until_true};
+use regency_testkit::wait::until;
 use regency_wire::v1::executor::call::{Subscribe, Type as CallType, Update};
 use regency_wire::v1::executor::event::Type;
 use regency_wire::{ContentType, v1};
@@ -265,11 +265,7 @@ async fn a_group_comes_to_an_executor_in_one_piece_and_it_decides_what_a_kill_en
     // The others are its own business, also when the agent was away.
     agent.crash().await;
     assert!(lives(pid));
-    agent.start();
-    until_true("a second attachment", || {
-        master.with(|memory| memory.attaches.len() == 2)
-    })
-    .await;
+    agent.start_and_attach(&master).await;
     let mut again = Subscribe::default();
     again.unacknowledged_tasks.extend([task("a"), task("c")]);
     let mut events = subscribe(&agent, &master, "e", JSON, again).await;
@@ -325,11 +321,7 @@ async fn a_crash_of_the_agent_loses_no_task_and_no_update_and_doubles_none() {
     assert!(lives(pid), "executors do not depend on the agent");
     // Launched while the agent is down.
     let second = launch_in(&master, "t2", "e", n);
-    agent.start();
-    until_true("a second attachment", || {
-        master.with(|memory| memory.attaches.len() == 2)
-    })
-    .await;
+    agent.start_and_attach(&master).await;
     // For all the executor knows, the first update was not taken, and the second one it made while
     // there was no agent.
     let again = Subscribe {

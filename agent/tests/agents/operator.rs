@@ -643,12 +643,7 @@ async fn a_nested_container_has_a_sandbox_and_outlives_the_agent() {
     agent.crash().await;
     until_dead(tied_pid).await;
     assert!(lives(pid) && lives(deep_pid));
-    let attached = master.with(|memory| memory.attaches.len());
-    agent.start();
-    until_true("it is attached again", || {
-        master.with(|memory| memory.attaches.len() > attached)
-    })
-    .await;
+    agent.start_and_attach(&master).await;
     assert_eq!(wait(&master, &agent, &tied).await, 9);
     let (status, answer) = call(
         &agent,
@@ -689,18 +684,8 @@ async fn nested_containers_end_with_their_task_while_no_agent_runs() {
     let task = nix::unistd::Pid::from_raw(i32::try_from(task).expect("a small number"));
     nix::sys::signal::kill(task, nix::sys::signal::Signal::SIGKILL).expect("it lives");
     until_dead(pid).await;
-    agent.start();
-    assert_eq!(wait_again(&master, &agent, &id).await, 9);
-}
-
-/// As [`wait`], while the agent may be starting.
-async fn wait_again(master: &Master, agent: &Agent, id: &Json) -> Json {
-    let attached = master.with(|memory| memory.attaches.len());
-    until_true("it is attached again", || {
-        master.with(|memory| memory.attaches.len() > attached)
-    })
-    .await;
-    wait(master, agent, id).await
+    agent.start_and_attach(&master).await;
+    assert_eq!(wait(&master, &agent, &id).await, 9);
 }
 
 /// The owner of a sandbox may have put a link where the directory of nested containers is to be.

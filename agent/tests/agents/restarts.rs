@@ -39,12 +39,8 @@ async fn a_task_runs_on_while_the_agent_is_down_and_is_watched_again() {
     master.wait_for("on", generation, "TASK_RUNNING").await;
     agent.crash().await;
     assert!(lives(pid));
-    agent.start();
-    until_true("a second attachment", || {
-        master.with(|memory| memory.attaches.len() == 2)
-    })
-    .await;
-    let (first, second) = master.with(|m| (m.attaches[0].clone(), m.attaches[1].clone()));
+    let second = agent.start_and_attach(&master).await;
+    let first = master.with(|memory| memory.attaches[0].clone());
     assert_eq!(first.epoch, second.epoch);
     assert_eq!(
         (first.agent_id.as_str(), second.agent_id.as_str()),
@@ -209,11 +205,7 @@ async fn an_agent_that_lost_its_checkpoints_kills_what_it_ran_before_it_comes_ba
         memory.commands.clear();
         memory.applied_report_seq = 0;
     });
-    agent.start();
-    let attach = until("a new attachment", || async {
-        master.with(|memory| memory.attaches.get(1).cloned())
-    })
-    .await;
+    let attach = agent.start_and_attach(&master).await;
     assert!(!lives(pid), "it lived when the agent came back");
     assert_eq!(attach.agent_id, "");
     assert_ne!(
@@ -398,12 +390,7 @@ async fn a_drained_agent_reports_its_drain_after_a_restart_without_a_master() {
         (shown(&agent).await == expected).then_some(())
     })
     .await;
-    agent.crash().await;
-    agent.start();
-    until_true("a second attachment", || {
-        master.with(|memory| memory.attaches.len() == 2)
-    })
-    .await;
+    agent.restart(&master).await;
     // The master has not repeated the drain on the new stream.
     assert_eq!(shown(&agent).await, expected);
     says(None);

@@ -147,7 +147,7 @@ async fn tasks_share_an_executor_and_what_they_want_to_share() {
         format!("MESOS_CONTAINER_ID={}", container.value),
         format!("MESOS_SANDBOX={}", own.display()),
         "MESOS_ALLOCATION_ROLE=eng".to_owned(),
-        "MESOS_CONTAINER_IP=127.0.0.1".to_owned(),
+        format!("MESOS_CONTAINER_IP={}", agent.ip),
     ] {
         let there = output.lines().any(|line| line == variable);
         assert!(there, "{variable} is not in {output}");

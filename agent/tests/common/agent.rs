@@ -1,16 +1,19 @@
 //! Test fixture: a real agent in the test's process, which can be started, crashed and restarted.
 
 use std::fs::OpenOptions;
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::Parser;
 use nix::fcntl::{Flock, FlockArg};
 use regency_agent::AgentFlags;
-use regency_testkit::wait::{PATIENCE, until, until_true};
+use regency_rpc::proto::regency::agent::v1 as rpc;
+use regency_testkit::loopback::unique_address;
+use regency_testkit::wait::{PATIENCE, until};
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpSocket, TcpStream};
+use tokio::net::TcpStream;
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 
@@ -25,6 +28,8 @@ struct Program {
 /// A work directory, and the agent on it while that runs.
 pub(crate) struct Agent {
     pub(crate) folder: TempDir,
+    /// Its own over all restarts: a starting agent kills the tasks that another one left under its address.
+    pub(crate) ip: Ipv4Addr,
     masters: String,
     shim: PathBuf,
     /// Its `--resources` and `--attributes`.
@@ -32,21 +37,19 @@ pub(crate) struct Agent {
     pub(crate) attributes: String,
     flags: Vec<String>,
     running: Option<(JoinHandle<anyhow::Result<()>>, Arc<Notify>)>,
-    /// Earlier addresses. An agent of another test that got one would kill the tasks that were started under it.
-    reserved: Vec<TcpSocket>,
 }
 
 impl Agent {
     pub(crate) fn new(masters: &[String]) -> Self {
         Self {
             folder: tempfile::tempdir().expect("a folder"),
+            ip: unique_address(),
             masters: masters.join(","),
             shim: env!("CARGO_BIN_EXE_regency-agent-test-shim").into(),
             resources: "cpus:2;mem:100;disk:100;ports:[31000-31009];gpus:1".to_owned(),
             attributes: "rack:r1".to_owned(),
             flags: Vec::new(),
             running: None,
-            reserved: Vec::new(),
         }
     }
 
@@ -71,12 +74,15 @@ impl Agent {
     pub(crate) fn start(&mut self) {
         assert!(self.running.is_none(), "it runs already");
         let work_dir = self.work_dir();
+        let ip = self.ip.to_string();
         let args = [
             "agent",
             "--master",
             &self.masters,
             "--work-dir",
             work_dir.to_str().expect("a readable path"),
+            "--ip",
+            &ip,
             "--port",
             "0",
             "--resources",
@@ -114,17 +120,20 @@ impl Agent {
         self.wait_until_free().await;
     }
 
-    /// Crashes the agent and starts it again. Returns when it is attached to `master`, under its new address.
+    /// Starts the agent and returns its next request to attach. From then on `master` has its new port.
+    pub(crate) async fn start_and_attach(&mut self, master: &Master) -> rpc::Attach {
+        let n_attaches = master.with(|memory| memory.attaches.len());
+        self.start();
+        until("a new attachment", || async {
+            master.with(|memory| memory.attaches.get(n_attaches).cloned())
+        })
+        .await
+    }
+
+    /// Crashes the agent and starts it again. Returns when it is attached to `master`.
     pub(crate) async fn restart(&mut self, master: &Master) {
         self.crash().await;
-        let attached = master.with(|memory| memory.attaches.len());
-        let address = master.with(|memory| memory.attaches.last()?.address.parse().ok());
-        self.reserved.extend(address.and_then(reserve));
-        self.start();
-        until_true("it is attached again", || {
-            master.with(|memory| memory.attaches.len() > attached)
-        })
-        .await;
+        self.start_and_attach(master).await;
     }
 
     /// Stops the agent as a signal would.
@@ -205,13 +214,6 @@ impl Agent {
         let status = head.split(' ').nth(1).and_then(|code| code.parse().ok());
         (status.expect("a status"), body.to_owned())
     }
-}
-
-/// Keeps the kernel from choosing this port, and refuses connections. `None` if it is still in use.
-fn reserve(address: std::net::SocketAddr) -> Option<TcpSocket> {
-    let socket = TcpSocket::new_v4().expect("a socket");
-    socket.set_reuseaddr(true).expect("an option");
-    socket.bind(address).ok().map(|()| socket)
 }
 
 impl Drop for Agent {

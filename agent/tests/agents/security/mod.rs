@@ -73,11 +73,12 @@ struct SecuredAgent {
 
 impl SecuredAgent {
     fn start(flags: &[&str]) -> Self {
-        Self::with(Master::leader(), flags)
+        let master = Master::leader();
+        let agent = Agent::new(&[master.address.to_string()]);
+        Self::with(master, agent, flags)
     }
 
-    fn with(master: Master, flags: &[&str]) -> Self {
-        let mut agent = Agent::new(&[master.address.to_string()]);
+    fn with(master: Master, mut agent: Agent, flags: &[&str]) -> Self {
         let credentials =
             ["ops", "alice", "guest"].map(|name| json!({"principal": name, "secret": SECRET}));
         for (name, list) in [

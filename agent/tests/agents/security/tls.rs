@@ -1,5 +1,7 @@
 //! Tests of TLS on the agent's HTTP port and towards masters.
 
+use std::net::Ipv4Addr;
+
 use regency_http::server::TLS_REQUIRED;
 use regency_tls::issue::{Authority, Validity};
 use regency_tls::{Files, Identity, Mode, TlsFlags};
@@ -8,6 +10,7 @@ use tempfile::TempDir;
 
 use super::Login::{Anonymous, Bearer};
 use super::{AUTHENTICATE, Answer, Login, OPS, SecuredAgent, client, container};
+use crate::common::agent::Agent;
 use crate::common::master::Master;
 use crate::common::operator::nested;
 
@@ -24,23 +27,31 @@ impl Certificates {
     }
 
     fn issue(&self, identity: &Identity) -> Files {
+        self.issue_for(identity, Ipv4Addr::LOCALHOST)
+    }
+
+    fn issue_for(&self, identity: &Identity, ip: Ipv4Addr) -> Files {
         let issued = self
             .authority
-            .issue(identity, &["127.0.0.1".to_owned()], Validity::days(30));
+            .issue(identity, &[ip.to_string()], Validity::days(30));
         issued.expect("a certificate")
     }
 
     /// Its master takes only agents with a certificate.
     fn world(&self, mode: &str) -> SecuredAgent {
         let tls = TlsFlags::new(Mode::Require, self.issue(&Identity::Master(1))).for_master(1);
-        let own = self.issue(&Identity::Agent("a1".to_owned())).flags();
+        let master = Master::leader_with(&tls.expect("good files"));
+        let agent = Agent::new(&[master.address.to_string()]);
+        let own = self
+            .issue_for(&Identity::Agent("a1".to_owned()), agent.ip)
+            .flags();
         let flags: Vec<&str> = own
             .iter()
             .map(String::as_str)
             .chain(AUTHENTICATE)
             .chain([mode])
             .collect();
-        SecuredAgent::with(Master::leader_with(&tls.expect("good files")), &flags)
+        SecuredAgent::with(master, agent, &flags)
     }
 
     /// A request over TLS, by a client that is not ours and checks the host name.
