@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use crate::common::agent::Agent;
 use crate::common::master::Master;
 use crate::common::{lives, marked};
-use regency_testkit::wait::{until, until_true};
+use regency_testkit::wait::{PATIENCE, until, until_true};
 use regency_wire::v1::{self, check_info, health_check, task_status::Reason};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket};
@@ -41,7 +41,7 @@ fn health() -> v1::HealthCheck {
     v1::HealthCheck {
         delay_seconds: Some(0.0),
         interval_seconds: Some(0.02),
-        timeout_seconds: Some(10.0),
+        timeout_seconds: Some(PATIENCE.as_secs_f64()),
         consecutive_failures: Some(2),
         grace_period_seconds: Some(0.0),
         ..v1::HealthCheck::default()
@@ -53,7 +53,7 @@ fn check(kind: check_info::Type) -> v1::CheckInfo {
         r#type: Some(kind as i32),
         delay_seconds: Some(0.0),
         interval_seconds: Some(0.02),
-        timeout_seconds: Some(10.0),
+        timeout_seconds: Some(PATIENCE.as_secs_f64()),
         ..v1::CheckInfo::default()
     }
 }

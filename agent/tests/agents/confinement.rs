@@ -4,7 +4,7 @@ use crate::common::agent::Agent;
 use crate::common::marked;
 use crate::common::master::Master;
 use crate::common::operator::{Output, call, container_of, nested};
-use regency_testkit::wait::{until, until_true};
+use regency_testkit::wait::{PATIENCE, until, until_true};
 use regency_wire::v1::{self, task_status::Reason};
 use serde_json::json;
 
@@ -171,7 +171,7 @@ async fn a_check_is_made_where_the_command_runs() {
                 }),
                 delay_seconds: Some(0.0),
                 interval_seconds: Some(0.02),
-                timeout_seconds: Some(10.0),
+                timeout_seconds: Some(PATIENCE.as_secs_f64()),
                 ..v1::CheckInfo::default()
             })),
             ..task(
@@ -244,6 +244,14 @@ async fn what_is_launched_in_a_container_is_in_its_namespaces() {
     let generation = master.launch_info(task("t", "echo $$; exec sleep 1000", ""));
     master.wait_for("t", generation, "TASK_RUNNING").await;
     assert_eq!(agent.first_line("t").await, "2");
+    let mark = format!("REGENCY_AGENT_WORK_DIR={}\0", agent.work_dir().display());
+    let is_sleep = |pid: u32| {
+        std::fs::read_to_string(format!("/proc/{pid}/comm")).is_ok_and(|name| name == "sleep\n")
+    };
+    until_true("the shell has executed sleep", || {
+        marked(&mark).into_iter().any(is_sleep)
+    })
+    .await;
     let root = container_of(&agent, &master, "t").await;
     let terminal = json!({"type": "MESOS", "tty_info": {}});
     for (name, container) in [("pipes", json!(null)), ("terminal", terminal)] {

@@ -7,7 +7,7 @@ use crate::common::agent::Agent;
 use crate::common::master::Master;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sys::statvfs::{Statvfs, statvfs};
-use regency_testkit::wait::{until, until_true};
+use regency_testkit::wait::{eventually, until, until_true};
 use regency_wire::v1::task_status::Reason;
 
 /// A small disk with the work directory of an agent.
@@ -100,7 +100,7 @@ async fn an_agent_outlives_a_disk_without_inodes() {
     master.wait_for("noisy", noisy, "TASK_FINISHED").await;
     let next = master.launch("next", "echo here");
     master.wait_for("next", next, "TASK_FINISHED").await;
-    assert!(disk.state().files_free() > disk.state().files() / 2);
+    eventually(async || assert!(disk.state().files_free() > disk.state().files() / 2)).await;
     agent.stop().await;
 }
 

@@ -10,6 +10,7 @@ use super::task_groups as pod;
 use crate::common::agent::Agent;
 use crate::common::executor_client::{subscribe, task};
 use crate::common::master::Master;
+use regency_testkit::Latch;
 use regency_testkit::prerequisites::not_checked;
 use regency_testkit::wait::{until, until_true};
 use regency_wire::v1::executor::call::Subscribe;
@@ -304,9 +305,15 @@ async fn a_task_that_needs_too_much_memory_dies_with_all_of_its_processes() {
     let (master, _agent) = groups.pair();
     let other = master.launch_info(given("other", "exec sleep 1000", Vec::new()));
     master.wait_for("other", other, "TASK_RUNNING").await;
-    let script = format!("sleep 1000 & {HOG}; echo survived; sleep 1000");
+    let latch = Latch::closed();
+    let script = format!(
+        "sleep 1000 & {}; {HOG}; echo survived; sleep 1000",
+        latch.wait_command()
+    );
     let resources = vec![resource("cpus", 0.5), resource("mem", 32.0)];
     let generation = master.launch_info(given("hog", &script, resources));
+    master.wait_for("hog", generation, "TASK_RUNNING").await;
+    latch.release();
     let updates = master.wait_for("hog", generation, "TASK_FAILED").await;
     exceeded(updates.last().expect("an update"));
     assert_eq!(master.states("other", other).last(), Some(&"TASK_RUNNING"));
@@ -318,14 +325,15 @@ async fn a_limit_that_is_hit_while_no_agent_runs_is_reported_by_the_next_one() {
         return;
     };
     let (master, mut agent) = groups.pair();
-    let script = format!("echo ready; while ! test -e go; do sleep 0.05; done; {HOG}; sleep 1000");
+    let latch = Latch::closed();
+    let script = format!("echo ready; {}; {HOG}; sleep 1000", latch.wait_command());
     let resources = vec![resource("cpus", 0.5), resource("mem", 32.0)];
     let generation = master.launch_info(given("hog", &script, resources));
     agent.first_line("hog").await;
     let sandbox = agent.sandbox("hog").canonicalize().expect("a sandbox");
     let container = sandbox.file_name().expect("a name").to_owned();
     agent.crash().await;
-    fs::write(sandbox.join("go"), "").expect("a writable disk");
+    latch.release();
     let folder = agent.work_dir().join("meta/tasks").join(container);
     until_true("the task has ended", || folder.join("exit").exists()).await;
     agent.start();
@@ -353,16 +361,21 @@ async fn a_pod_that_needs_too_much_memory_dies_as_a_whole() {
     let Some(groups) = TestCgroups::new("pod") else {
         return;
     };
-    let (master, _agent) = groups.pair();
-    let dir = tempfile::tempdir().expect("a directory");
-    let started = dir.path().join("started").display().to_string();
-    let victim = format!(": >{started}; exec sleep 1000");
-    let hog = format!("until test -e {started}; do sleep 0.05; done; {HOG}");
+    let (master, agent) = groups.pair();
+    let latch = Latch::closed();
+    let hog = format!("{}; {HOG}", latch.wait_command());
     let tasks = [
-        pod::task("victim", &victim, &serde_json::json!({})),
+        pod::task(
+            "victim",
+            "echo ready; exec sleep 1000",
+            &serde_json::json!({}),
+        ),
         pod::task("hog", &hog, &serde_json::json!({})),
     ];
     let first = pod::launch(&master, &tasks);
+    pod::first_line(&agent, "victim").await;
+    master.wait_for("hog", first + 1, "TASK_RUNNING").await;
+    latch.release();
     for (id, generation) in [("victim", first), ("hog", first + 1)] {
         let updates = master.wait_for(id, generation, "TASK_FAILED").await;
         exceeded(updates.last().expect("an update"));
@@ -375,12 +388,13 @@ async fn the_tasks_of_an_executor_that_needs_too_much_memory_fail_with_that_reas
         return;
     };
     let (master, agent) = groups.pair();
-    let script = format!("echo ready; while ! test -e go; do sleep 0.05; done; {HOG}");
+    let latch = Latch::closed();
+    let script = format!("echo ready; {}; {HOG}", latch.wait_command());
     let n = launch_executor_with(&master, "e", &script, vec![resource("mem", 32.0)]);
     let generation = launch_task_in(&master, task("t"), "e", n);
     agent.first_line("e").await;
     master.wait_until_noted().await;
-    fs::write(agent.sandbox("e").join("go"), "").expect("a writable disk");
+    latch.release();
     let updates = master.wait_for("t", generation, "TASK_FAILED").await;
     exceeded(updates.last().expect("an update"));
 }

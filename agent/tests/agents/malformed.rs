@@ -94,6 +94,7 @@ impl Fixture {
         agent.start();
         let generation = master.launch("t", "exec sleep 1000");
         master.wait_for("t", generation, "TASK_RUNNING").await;
+        master.wait_until_noted().await;
         let root = container_of(&agent, &master, "t").await;
         let root = root["value"].as_str().expect("an id").to_owned();
         let address = agent.address(&master).await;

@@ -511,12 +511,9 @@ async fn a_sandbox_is_browsed_read_and_downloaded() {
 #[tokio::test]
 async fn a_session_runs_in_the_task_and_ends_with_its_connection() {
     let (master, agent) = pair();
-    let script = "export SECRET=x; echo here > mark; exec sleep 1000";
+    let script = "export SECRET=x; echo here > mark; echo ready; exec sleep 1000";
     let (_, root) = running(&master, &agent, "t", script).await;
-    until_true("the task wrote", || {
-        agent.sandbox("t").join("mark").is_file()
-    })
-    .await;
+    agent.first_line("t").await;
     let id = nested(&root, "first");
     let look = "cat mark; echo $MESOS_TASK_ID; echo oops >&2; exit 7";
     let mut output = Output::open(&agent, &master, session(&id, look)).await;

@@ -14,7 +14,7 @@ use nix::sys::wait::waitpid;
 use nix::unistd::Pid;
 use regency_agent::shutdown;
 use regency_rpc::proto::regency::agent::v1 as rpc;
-use regency_testkit::wait::{until, until_true};
+use regency_testkit::wait::{eventually, until, until_true};
 use serde_json::{Value as Json, json};
 
 fn pair() -> (Master, Agent) {
@@ -414,10 +414,13 @@ async fn the_sandbox_of_what_ended_is_removed_and_that_of_what_runs_is_not() {
         let pattern = format!("executors/{task}/runs");
         !walk(&agent.work_dir().join("slaves")).contains(&pattern)
     };
-    until_true("its sandbox is gone", || gone("ends")).await;
-    let (_, _, body) = get(&agent, &master, "/metrics/snapshot", &[]).await;
-    let keys: Json = serde_json::from_slice(&body).expect("JSON");
-    assert!(keys["gc/path_removals_succeeded"].as_f64() >= Some(1.0));
+    eventually(async || {
+        assert!(gone("ends"));
+        let (_, _, body) = get(&agent, &master, "/metrics/snapshot", &[]).await;
+        let keys: Json = serde_json::from_slice(&body).expect("JSON");
+        assert!(keys["gc/path_removals_succeeded"].as_f64() >= Some(1.0));
+    })
+    .await;
     assert!(!gone("runs"));
     let_go(&agent, "runs");
     let updates = master.wait_for("runs", runs, "TASK_FAILED").await;

@@ -5,7 +5,8 @@ use crate::common::lives;
 use crate::common::master::{FRAMEWORK, Master};
 use prost::Message as _;
 use regency_rpc::proto::regency::agent::v1 as rpc;
-use regency_testkit::wait::{until, until_true};
+use regency_testkit::Latch;
+use regency_testkit::wait::{PATIENCE, eventually, until, until_true};
 use regency_wire::v1;
 use serde_json::{Value, json};
 use v1::task_status::{Reason, Source};
@@ -92,7 +93,7 @@ async fn exit(master: &Master) -> rpc::executor_exits::Exit {
 }
 
 /// The first line of what a task of the group wrote, by the link in the executor's sandbox.
-async fn first_line(agent: &Agent, task: &str) -> String {
+pub(super) async fn first_line(agent: &Agent, task: &str) -> String {
     let path = agent.sandbox(POD).join("tasks").join(task).join("stdout");
     until("the task's output", || async {
         let output = tokio::fs::read_to_string(&path).await.unwrap_or_default();
@@ -172,14 +173,17 @@ async fn a_health_check_that_fails_ends_the_group_and_the_executor() {
     ];
     let first = launch(&master, &tasks);
     let other = pid(&agent, "other").await;
-    let (_, state) = agent.get(&master, "/state").await;
-    let state: Value = serde_json::from_str(&state).expect("JSON");
-    let executor = &state["frameworks"][0]["executors"][0];
-    assert_eq!(
-        (&executor["type"], &executor["id"]),
-        (&json!("DEFAULT"), &json!(POD))
-    );
-    assert_eq!(executor["tasks"].as_array().map(Vec::len), Some(2));
+    eventually(async || {
+        let (_, state) = agent.get(&master, "/state").await;
+        let state: Value = serde_json::from_str(&state).expect("JSON");
+        let executor = &state["frameworks"][0]["executors"][0];
+        assert_eq!(
+            (&executor["type"], &executor["id"]),
+            (&json!("DEFAULT"), &json!(POD))
+        );
+        assert_eq!(executor["tasks"].as_array().map(Vec::len), Some(2));
+    })
+    .await;
 
     std::fs::write(fault, "").expect("written");
     let told = master.wait_for("sick", first, "TASK_KILLED").await;
@@ -199,9 +203,10 @@ async fn a_health_check_that_fails_ends_the_group_and_the_executor() {
 #[tokio::test]
 async fn a_group_goes_on_through_crashes_of_the_agent_and_ends_as_one() {
     let (master, mut agent) = pair();
-    let script = "echo $$; while ! [ -e die ]; do sleep 0.05; done; exit 7";
+    let latch = Latch::closed();
+    let script = format!("echo $$; {}; exit 7", latch.wait_command());
     let tasks = [
-        task("fails", script, &json!({})),
+        task("fails", &script, &json!({})),
         task("other", "echo $$; exec sleep 1000", &json!({})),
     ];
     let first = launch(&master, &tasks);
@@ -210,8 +215,7 @@ async fn a_group_goes_on_through_crashes_of_the_agent_and_ends_as_one() {
     agent.crash().await;
     // The task exits while the agent is down.
     let fails = pid(&agent, "fails").await;
-    let die = agent.sandbox(POD).join("tasks/fails/die");
-    std::fs::write(die, "").expect("written");
+    latch.release();
     until_true("its end", || !lives(fails)).await;
     assert!(lives(other), "tasks live without the agent");
     agent.start();
@@ -229,7 +233,9 @@ async fn a_group_goes_on_through_crashes_of_the_agent_and_ends_as_one() {
 async fn a_group_that_is_still_being_made_when_the_agent_dies_never_starts() {
     let (master, mut agent) = pair();
     // Its second task waits for a file that does not come.
-    let listener = std::net::TcpListener::bind(("127.0.0.1", 0)).expect("a port");
+    let listener = tokio::net::TcpListener::bind(("127.0.0.1", 0))
+        .await
+        .expect("a port");
     let url = format!("http://{}/never", listener.local_addr().expect("bound"));
     let waits = json!({"command": {"value": "true", "uris": [{"value": url}]}});
     let tasks = [
@@ -238,9 +244,10 @@ async fn a_group_that_is_still_being_made_when_the_agent_dies_never_starts() {
     ];
     let first = launch(&master, &tasks);
     master.wait_until_noted().await;
-    tokio::task::spawn_blocking(move || listener.accept())
+    // The fetch fails when this is closed.
+    let _connection = tokio::time::timeout(PATIENCE, listener.accept())
         .await
-        .expect("no panic")
+        .expect("a request in time")
         .expect("a request");
     agent.crash().await;
     agent.start();
@@ -266,6 +273,7 @@ async fn a_kill_of_one_task_ends_all_and_one_that_cannot_run_fails_all() {
     master.wait_for("a", first, "TASK_KILLED").await;
     master.wait_for("b", first + 1, "TASK_KILLED").await;
     assert!(!lives(b));
+    exit(&master).await;
 
     let image = json!({"container": {"type": "MESOS",
         "mesos": {"image": {"type": "DOCKER", "docker": {"name": "alpine"}}}}});

@@ -12,7 +12,7 @@ use regency_rpc::proto::regency::agent::v1 as rpc;
 use regency_rpc::proto::regency::agent::v1::agent_attachment_server::{
     AgentAttachment, AgentAttachmentServer,
 };
-use regency_testkit::wait::{eventually, until_true};
+use regency_testkit::wait::{PATIENCE, eventually, until_true};
 use regency_tls::{Port, Tls};
 use regency_wire::v1;
 use tokio::sync::{mpsc, watch};
@@ -23,6 +23,8 @@ use tonic::{Request, Response, Status, Streaming};
 
 pub(crate) const CLUSTER: u128 = 0xC1;
 pub(crate) const FRAMEWORK: &str = "framework-1";
+/// The ping timeout that a master announces if it sends no pings.
+const SILENT_PING_TIMEOUT_MS: u64 = 200;
 
 /// The state that all masters of a cluster share, as if it were replicated.
 #[derive(Debug, Default)]
@@ -359,7 +361,12 @@ impl Service {
             agent_id: "agent-S0".to_owned(),
             applied_report_seq,
             ping_interval_ms: 50,
-            ping_timeout_ms: 1_000,
+            // A stalled test process must not look like a silent leader.
+            ping_timeout_ms: if manner.pings {
+                PATIENCE.as_secs() * 1_000
+            } else {
+                SILENT_PING_TIMEOUT_MS
+            },
             reattach_spread_ms: 0,
             adoption: None,
             master_hostname: "m1.example".to_owned(),
