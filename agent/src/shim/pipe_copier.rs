@@ -176,6 +176,8 @@ impl<W: Write> CopyLoop<W> {
 mod tests {
     use std::sync::mpsc;
 
+    use regency_testkit::wait::eventually_blocking;
+
     use super::*;
 
     /// A writer that fails at first, and passes on what it is given.
@@ -211,7 +213,8 @@ mod tests {
         // The write end is still open.
         copying.finish();
         assert!(std::fs::read_to_string(file.path()).expect("a file") == lines);
-        into.write_all(b"more").expect_err("nobody reads any more");
+        // A child of another test holds the read end between its fork and its exec.
+        eventually_blocking(|| into.write_all(b"more").expect_err("nobody reads any more"));
     }
 
     #[test]

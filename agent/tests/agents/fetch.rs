@@ -133,6 +133,12 @@ fn task(name: &str, script: &str, uris: Vec<Uri>) -> v1::TaskInfo {
     }
 }
 
+/// A shell command that runs a fetched program. Until its own `exec`, a child of another test may hold the descriptor
+/// through which the agent wrote the file; the shell reports that ETXTBSY as status 126.
+fn run_fetched(command: &str) -> String {
+    format!("while {command}; status=$?; [ $status = 126 ]; do sleep 0.05; done; [ $status = 0 ]")
+}
+
 fn archive(path: &str, content: &str) -> Vec<u8> {
     let gz = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
     let mut tar = tar::Builder::new(gz);
@@ -171,8 +177,9 @@ async fn files_are_there_before_the_command_runs() {
         },
         uri(format!("file://{}", local.display())),
     ];
-    let script = "./tool.sh $MESOS_TASK_ID; cat data/inner.txt local.txt; ls kept";
-    let generation = master.launch_info(task("t", script, uris));
+    let tool = run_fetched("./tool.sh $MESOS_TASK_ID");
+    let script = format!("{tool}; cat data/inner.txt local.txt; ls kept");
+    let generation = master.launch_info(task("t", &script, uris));
     master.wait_for("t", generation, "TASK_FINISHED").await;
     assert_eq!(
         agent.stdout("t").await,
@@ -254,7 +261,7 @@ async fn a_copied_file_keeps_its_mode_and_time_also_through_the_cache_and_for_ot
                 ..uri(tool.to_str().expect("a path"))
             };
             let name = format!("{}{n}", user.as_deref().unwrap_or("self"));
-            let mut info = task(&name, "./tool", vec![wanted]);
+            let mut info = task(&name, &run_fetched("./tool"), vec![wanted]);
             let command = info.command.as_mut().expect("a command");
             command.user.clone_from(&user);
             let generation = master.launch_info(info);

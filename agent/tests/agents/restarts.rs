@@ -1,7 +1,7 @@
 //! Tests of agent crashes and leader changes: tasks keep running, and no update is lost or duplicated.
 
 use std::io::Write;
-use std::os::unix::fs::PermissionsExt;
+use std::process::Command;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -116,8 +116,13 @@ async fn a_launch_that_was_noted_and_not_started_is_dropped() {
     agent.stop().await;
     // A shim that never reports that it is ready.
     let mute = agent.folder.path().join("mute");
-    std::fs::write(&mute, "#!/bin/sh\nexec sleep 1000\n").expect("a writable disk");
-    std::fs::set_permissions(&mute, std::fs::Permissions::from_mode(0o755)).expect("a file");
+    // Written by another process: a child of another test could inherit the open file, and cause ETXTBSY.
+    let status = Command::new("sh")
+        .args(["-c", r#"printf %s "$1" > "$0" && chmod 755 "$0""#])
+        .arg(&mute)
+        .arg("#!/bin/sh\nexec sleep 1000\n")
+        .status();
+    assert!(status.expect("a shell").success());
     agent.use_shim(&mute);
     agent.start();
     let generation = master.launch("never", "echo ran");
