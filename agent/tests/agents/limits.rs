@@ -96,7 +96,9 @@ impl Drop for TestCgroups {
         let begun = Instant::now();
         for controller in ["cpu", "cpuacct", "memory", "pids", "freezer"] {
             let group = self.hierarchy(controller).join(&self.root);
-            while remove(&group).is_err() && begun.elapsed() < Duration::from_secs(10) {
+            while remove(&group).is_err_and(|error| error.kind() == io::ErrorKind::ResourceBusy)
+                && begun.elapsed() < Duration::from_secs(10)
+            {
                 std::thread::sleep(Duration::from_millis(10));
             }
         }

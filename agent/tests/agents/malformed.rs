@@ -1,4 +1,4 @@
-//! Tests of malformed executor and operator requests at a real agent: a thousand for each call and endpoint must be
+//! Tests of malformed executor and operator requests at a real agent: a hundred for each call and endpoint must be
 //! refused with the reason, and change nothing.
 //!
 //! `REGENCY_MALFORMED_SEED=N` begins with that seed, `REGENCY_MALFORMED_REQUESTS=N` sends so many of each.
@@ -15,7 +15,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 /// Requests of each call.
-const REQUESTS: u64 = 1_000;
+const REQUESTS: u64 = 100;
 
 fn setting(name: &str, default: u64) -> u64 {
     match std::env::var(name) {

@@ -2,7 +2,7 @@
 
 use crate::common::agent::Agent;
 use crate::common::master::{FRAMEWORK, Master};
-use crate::common::operator::{Input, Output, call, container_of, get, nested};
+use crate::common::operator::{Input, Output, call, client, container_of, get, nested};
 use crate::common::{LOG_LEVEL, lives};
 use regency_testkit::wait::{until, until_true};
 use serde_json::{Value as Json, json};
@@ -310,7 +310,7 @@ async fn what_only_reads_is_read_with_any_method_and_calls_are_posted() {
     let ask = async |method: &str, path: &str| {
         let method = method.parse().expect("a method");
         let url = format!("http://{address}{path}");
-        let answer = reqwest::Client::new().request(method, url).send().await;
+        let answer = client().request(method, url).send().await;
         let answer = answer.expect("an answer");
         let (status, headers) = (answer.status().as_u16(), answer.headers().clone());
         (status, headers, answer.text().await.expect("a body"))
@@ -354,7 +354,7 @@ async fn what_only_reads_is_read_with_any_method_and_calls_are_posted() {
         }
     }
     // The path that pymesos uses.
-    let call = reqwest::Client::new().post(format!("http://{address}/api/v1/operator"));
+    let call = client().post(format!("http://{address}/api/v1/operator"));
     let call = call.header("Content-Type", "application/json");
     let answer = call.body(r#"{"type":"GET_HEALTH"}"#).send().await;
     assert_eq!(answer.expect("an answer").status(), 200);

@@ -12,13 +12,24 @@ use super::master::Master;
 
 const PATH: &str = "/slave(1)/api/v1";
 
+/// The settings of all test clients: no proxy, and none of the host's root certificates, which are slow to load.
+pub(crate) fn client_builder() -> reqwest::ClientBuilder {
+    reqwest::Client::builder()
+        .no_proxy()
+        .tls_built_in_root_certs(false)
+}
+
+pub(crate) fn client() -> reqwest::Client {
+    client_builder().build().expect("a client")
+}
+
 async fn url(agent: &Agent, master: &Master, path: &str) -> String {
     format!("http://{}{path}", agent.address(master).await)
 }
 
 /// Status and JSON of the answer to a call; text that is no JSON as a string.
 pub(crate) async fn call(agent: &Agent, master: &Master, call: Json) -> (u16, Json) {
-    let request = reqwest::Client::new()
+    let request = client()
         .post(url(agent, master, PATH).await)
         .header("Content-Type", "application/json")
         .body(call.to_string());
@@ -36,7 +47,7 @@ pub(crate) async fn get(
     path: &str,
     headers: &[(&str, &str)],
 ) -> (u16, reqwest::header::HeaderMap, Vec<u8>) {
-    let mut request = reqwest::Client::new().get(url(agent, master, path).await);
+    let mut request = client().get(url(agent, master, path).await);
     for (name, value) in headers {
         request = request.header(*name, *value);
     }
@@ -69,7 +80,7 @@ pub(crate) struct Output {
 impl Output {
     /// Makes a call that streams; fails the test when it is refused.
     pub(crate) async fn open(agent: &Agent, master: &Master, call: Json) -> Self {
-        let answer = reqwest::Client::new()
+        let answer = client()
             .post(url(agent, master, PATH).await)
             .header("Content-Type", "application/json")
             .header("Accept", "application/recordio")

@@ -14,6 +14,7 @@ use serde_json::{Value as Json, json};
 use crate::common::agent::Agent;
 use crate::common::executor_client;
 use crate::common::master::{FRAMEWORK, Master};
+use crate::common::operator::client;
 use crate::executors::launch_executor_as;
 
 const AUTHENTICATE: [&str; 2] = [
@@ -91,7 +92,7 @@ impl SecuredAgent {
         }
         agent.add_flags(flags);
         agent.start();
-        let http = client().build().expect("a client");
+        let http = client();
         Self {
             master,
             agent,
@@ -189,12 +190,6 @@ struct Executor {
     container: Json,
     /// Empty if it has none.
     token: String,
-}
-
-fn client() -> reqwest::ClientBuilder {
-    reqwest::Client::builder()
-        .no_proxy()
-        .tls_built_in_root_certs(false)
 }
 
 /// The part of any call about the container `id`; those that launch it run `script`.

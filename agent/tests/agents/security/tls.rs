@@ -9,10 +9,10 @@ use serde_json::Value as Json;
 use tempfile::TempDir;
 
 use super::Login::{Anonymous, Bearer};
-use super::{AUTHENTICATE, Answer, Login, OPS, SecuredAgent, client, container};
+use super::{AUTHENTICATE, Answer, Login, OPS, SecuredAgent, container};
 use crate::common::agent::Agent;
 use crate::common::master::Master;
-use crate::common::operator::nested;
+use crate::common::operator::{client_builder, nested};
 
 struct Certificates {
     folder: TempDir,
@@ -64,9 +64,10 @@ impl Certificates {
         let read = |path| std::fs::read(path).expect("a file");
         let cas =
             reqwest::Certificate::from_pem_bundle(&read(self.authority.bundle())).expect("PEM");
-        let mut client = cas
-            .into_iter()
-            .fold(client(), reqwest::ClientBuilder::add_root_certificate);
+        let mut client = cas.into_iter().fold(
+            client_builder(),
+            reqwest::ClientBuilder::add_root_certificate,
+        );
         if let Some(own) = identity.and_then(|identity| self.issue(&identity).own) {
             let pem = [read(own.cert), read(own.key)].concat();
             client = client.identity(reqwest::Identity::from_pem(&pem).expect("PEM"));
