@@ -2,25 +2,18 @@
 
 use std::time::Duration;
 
-use crate::common::{Cluster, PATIENT, eventually};
-
-async fn started() -> Cluster {
-    let mut cluster = Cluster::new(3);
-    cluster.timing = PATIENT;
-    for i in 0..3 {
-        cluster.start(i).await;
-    }
-    cluster
-}
+use crate::common::Cluster;
+use regency_testkit::loopback::unique_address;
+use regency_testkit::wait::{eventually, until, until_true};
 
 /// Waits until a master has contact with a leader, and all others reach it at its current address.
 async fn takes_part(cluster: &Cluster, i: usize) {
-    eventually("it hears the leader", || {
+    until_true("it hears the leader", || {
         let master = cluster.master(i);
         let heard = master
             .last_leader_contact()
             .is_some_and(|age| age < Duration::from_secs(1));
-        (heard || master.leadership().borrow().is_leader()).then_some(())
+        heard || master.leadership().borrow().is_leader()
     })
     .await;
 }
@@ -28,20 +21,20 @@ async fn takes_part(cluster: &Cluster, i: usize) {
 /// Waits until the membership has the address of a master, as all running ones know it.
 async fn membership_has(cluster: &Cluster, i: usize) {
     let peer = cluster.peer(i).clone();
-    eventually("the membership has the new address", || {
+    until_true("the membership has the new address", || {
         let known = |at: usize| {
             let members = cluster.master(at).status().members;
             let mut members = members.iter();
             members.any(|m| m.node == peer.id && m.raft == peer.raft && m.http == peer.http)
         };
-        cluster.masters().all(|(at, _)| known(at)).then_some(())
+        cluster.masters().all(|(at, _)| known(at))
     })
     .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn all_masters_can_move_one_after_the_other() {
-    let mut cluster = started().await;
+    let mut cluster = Cluster::started(3).await;
     cluster.write(1).await;
     let look_after = |cluster: &Cluster, i: usize| {
         let master = cluster.master(i).clone();
@@ -64,16 +57,19 @@ async fn all_masters_can_move_one_after_the_other() {
     }
     // A master configured with no new address but its own finds the others in the membership.
     let leader = cluster.leader().await;
-    let notes = cluster.master(leader).address_notes();
-    assert!(
-        notes.iter().all(|note| note.contains("--peers")),
-        "{notes:?}"
-    );
+    eventually(async || {
+        let notes = cluster.master(leader).address_notes();
+        assert!(
+            notes.iter().all(|note| note.contains("--peers")),
+            "{notes:?}"
+        );
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn all_masters_can_move_at_once_and_the_leader_corrects_its_own_address() {
-    let mut cluster = started().await;
+    let mut cluster = Cluster::started(3).await;
     cluster.write(1).await;
     for i in 0..3 {
         cluster.master(i).shutdown().await;
@@ -93,13 +89,14 @@ async fn all_masters_can_move_at_once_and_the_leader_corrects_its_own_address() 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_mistyped_port_in_one_peer_list_isolates_no_master_and_is_reported() {
-    let mut cluster = started().await;
+    let mut cluster = Cluster::started(3).await;
     cluster.write(1).await;
     let right: Vec<_> = (0..3).map(|i| cluster.peer(i).clone()).collect();
     // Master 1 is configured with master 3's address for master 2, and with an unused address for master 3.
     let mut typed = right.clone();
     typed[1].raft.clone_from(&right[2].raft);
-    typed[2].raft = "127.0.0.1:1".to_owned();
+    let unused = format!("{}:1", unique_address());
+    typed[2].raft.clone_from(&unused);
     cluster.master(0).shutdown().await;
     cluster.kill(0);
     cluster.set_peers(typed);
@@ -112,32 +109,35 @@ async fn a_mistyped_port_in_one_peer_list_isolates_no_master_and_is_reported() {
     for i in 0..3 {
         cluster.sees(i, [1, 2]).await;
     }
-    let notes = eventually("both are named", || {
+    eventually(async || {
         let notes = cluster.master(0).address_notes();
-        (notes.len() == 2).then_some(notes)
+        assert_eq!(notes.len(), 2, "{notes:?}");
+        assert!(notes[0].contains("node 2 answers at"), "{notes:?}");
+        assert!(notes[1].contains(&format!("{unused} ")), "{notes:?}");
     })
     .await;
-    assert!(notes[0].contains("node 2 answers at"), "{notes:?}");
-    assert!(notes[1].contains("127.0.0.1:1 "), "{notes:?}");
 }
 
 async fn hand_over_to_first(cluster: &Cluster) {
     let first = cluster.master(0).node();
-    let deadline = std::time::Instant::now() + crate::common::DEADLINE;
-    while !cluster.master(0).leadership().borrow().is_leader() {
-        assert!(std::time::Instant::now() < deadline, "it never leads");
+    until("the first master leads", || async {
         let leader = cluster.leader().await;
-        let _ = cluster.master(leader).hand_over(Some(first)).await;
-    }
+        if leader != 0 {
+            let _ = cluster.master(leader).hand_over(Some(first)).await;
+        }
+        (leader == 0).then_some(())
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_master_that_names_itself_wrong_is_found_where_it_was() {
-    let mut cluster = started().await;
+    let mut cluster = Cluster::started(3).await;
     cluster.write(1).await;
     let right: Vec<_> = (0..3).map(|i| cluster.peer(i).clone()).collect();
     let mut typed = right.clone();
-    typed[2].raft = "127.0.0.1:1".to_owned();
+    let unused = format!("{}:1", unique_address());
+    typed[2].raft.clone_from(&unused);
     cluster.master(2).shutdown().await;
     cluster.kill(2);
     cluster.set_peers(typed);
@@ -146,9 +146,10 @@ async fn a_master_that_names_itself_wrong_is_found_where_it_was() {
     takes_part(&cluster, 2).await;
     cluster.write(2).await;
     cluster.sees(2, [1, 2]).await;
-    eventually("the leader names it", || {
+    let expected = format!("node 3 advertises {unused} ");
+    until("the leader names it", || async {
         let notes = cluster.masters().flat_map(|(_, m)| m.address_notes());
-        let mut notes = notes.filter(|note| note.contains("node 3 advertises 127.0.0.1:1 "));
+        let mut notes = notes.filter(|note| note.contains(&expected));
         notes.next()
     })
     .await;

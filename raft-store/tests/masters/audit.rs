@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::common::{Cluster, eventually};
+use crate::common::Cluster;
 use regency_raft_store::ProposeError;
 use regency_state::{Command, ReportStateHash};
+use regency_testkit::wait::{PATIENCE, until, until_true};
 use regency_types::NodeId;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -20,7 +21,7 @@ async fn masters_report_the_same_state_and_agree_on_it() {
     let leader = cluster.leader().await;
     let leader = cluster.master(leader);
     let collecting = leader.state_hashes(None);
-    let (index, reports) = tokio::time::timeout(crate::common::DEADLINE, collecting)
+    let (index, reports) = tokio::time::timeout(PATIENCE, collecting)
         .await
         .expect("in time");
     assert!(index >= 5 && index.is_multiple_of(5), "{index}");
@@ -33,7 +34,7 @@ async fn masters_report_the_same_state_and_agree_on_it() {
         verdict.expect("committed").expect("noted");
     }
     for (i, master) in cluster.masters() {
-        let audited = eventually("it has compared", || {
+        let audited = until("it has compared", || async {
             master.audited().filter(|audited| audited.n_agree == 3)
         })
         .await;
@@ -56,16 +57,16 @@ async fn a_master_that_digests_at_other_entries_is_named_until_it_is_mended() {
     cluster.start(2).await;
     cluster.write(1).await;
     let named = |cluster: &Cluster, i: usize| cluster.master(i).state_hash_disagreements();
-    eventually("the others name it", || {
+    until_true("the others name it", || {
         let expected = BTreeMap::from([(NodeId(3), 7)]);
-        (named(&cluster, 0) == expected && named(&cluster, 1) == expected).then_some(())
+        named(&cluster, 0) == expected && named(&cluster, 1) == expected
     })
     .await;
     cluster.kill(2);
     cluster.log.state_hash_every_entries = 5;
     cluster.start(2).await;
-    eventually("nobody is named", || {
-        (0..3).all(|i| named(&cluster, i).is_empty()).then_some(())
+    until_true("nobody is named", || {
+        (0..3).all(|i| named(&cluster, i).is_empty())
     })
     .await;
 }
@@ -90,7 +91,7 @@ async fn without_a_majority_of_equal_states_no_writes_are_taken() {
     };
     say(1000, [7, 8, 9]).await;
     for (_, master) in cluster.masters() {
-        let dispute = eventually("everybody knows", || {
+        let dispute = until("everybody knows", || async {
             master.state_divergence().filter(|dispute| dispute.settled)
         });
         assert_eq!(dispute.await.index, 1000);

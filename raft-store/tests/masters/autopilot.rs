@@ -2,15 +2,14 @@
 
 use std::time::Duration;
 
-use crate::common::{Cluster, PATIENT, eventually};
+use crate::common::Cluster;
 use regency_raft_store::{AutopilotConfig, Consensus};
+use regency_testkit::wait::{until, until_true};
 use regency_types::NodeId;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn candidates_are_promoted_and_replace_dead_voters() {
     let mut cluster = Cluster::new(5);
-    // The first master has to lead to the end, also when the machine stalls.
-    cluster.timing = PATIENT;
     cluster.autopilot = AutopilotConfig {
         server_stabilization_time: Duration::from_millis(300),
         ..AutopilotConfig::default()
@@ -44,7 +43,7 @@ async fn candidates_are_promoted_and_replace_dead_voters() {
     cluster.kill(2);
     leader.add_learner(&all[3]).await.expect("added");
     stable(&leader, 4).await;
-    eventually("the dead one counts as dead", || {
+    until("the dead one counts as dead", || async {
         let (_, health) = leader.health();
         let silent = |m: &&regency_raft_store::members::decide::MemberHealth| {
             m.node == NodeId(3) && m.reason.is_some() && m.lasting > Some(STABLE)
@@ -56,10 +55,10 @@ async fn candidates_are_promoted_and_replace_dead_voters() {
     assert_eq!(leader.health().1.tolerates, 0);
     leader.add_candidate(&all[4]).await.expect("added");
     votes(&leader, &[1, 2, 5]).await;
-    eventually("it is healthy again and knows who left", || {
+    until_true("it is healthy again and knows who left", || {
         let (members, health) = leader.health();
         let well = health.problems.is_empty() && health.tolerates == 1;
-        (well && members.former == [NodeId(3)]).then_some(())
+        well && members.former == [NodeId(3)]
     })
     .await;
     cluster.write(2).await;
@@ -72,7 +71,7 @@ const STABLE: Duration = Duration::from_millis(1200);
 
 /// Waits until the leader has seen a member healthy for longer than it takes.
 async fn stable(leader: &Consensus, node: u64) {
-    eventually("it is stable", || {
+    until("it is stable", || async {
         let (_, health) = leader.health();
         let mut members = health.members.iter().filter(|m| m.node == NodeId(node));
         let member = members.next()?;
@@ -82,9 +81,9 @@ async fn stable(leader: &Consensus, node: u64) {
 }
 
 async fn votes(leader: &Consensus, expected: &[u64]) {
-    eventually("autopilot gave the votes", || {
+    until_true("autopilot gave the votes", || {
         let joint = leader.members().joint;
-        (!joint && voters(leader) == expected).then_some(())
+        !joint && voters(leader) == expected
     })
     .await;
 }

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use crate::common::{Cluster, eventually, has, leadership, register, register_with};
+use crate::common::{Cluster, FAILING_READ_TIMEOUT, has, leadership, register, register_with};
 use bytes::Bytes;
-use regency_raft_store::{EngineKind, ProposeError, Role};
+use regency_raft_store::{EngineKind, ProposeError, Role, Timing};
+use regency_testkit::wait::{PATIENCE, eventually, until};
 use regency_types::NodeId;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -54,7 +55,9 @@ async fn a_follower_refuses_proposals_and_names_the_leader() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_proposal_above_the_limit_is_refused_before_it_is_written() {
-    let cluster = Cluster::started(1).await;
+    let mut cluster = Cluster::new(1);
+    cluster.limits.propose_timeout = PATIENCE;
+    cluster.start_all().await;
     let leader = cluster.leader().await;
     let before = cluster.master(leader).status().last_log_index;
     let huge = register_with(1, Bytes::from(vec![0; 4 * 1024 * 1024]));
@@ -80,7 +83,9 @@ async fn a_proposal_above_the_limit_is_refused_before_it_is_written() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn writes_survive_the_loss_of_every_leader_and_a_restart_from_disk() {
-    let mut cluster = Cluster::started(3).await;
+    let mut cluster = Cluster::new(3);
+    cluster.timing = Timing::default();
+    cluster.start_all().await;
     let mut epoch = 0;
     for _ in 0..3 {
         for _ in 0..20 {
@@ -120,7 +125,7 @@ async fn all_masters_at_once_come_back_with_everything() {
     for i in 0..3 {
         cluster.sees(i, 1..=31).await;
         assert_eq!(cluster.master(i).cluster_id(), id);
-        assert!(cluster.master(i).leadership().borrow().term > term);
+        leadership(cluster.master(i), "a later term", |l| l.term > term).await;
     }
 }
 
@@ -195,7 +200,7 @@ async fn every_master_knows_how_old_its_state_may_be() {
     cluster.write(1).await;
     let fresh = Duration::from_millis(500);
     for (_, master) in cluster.masters() {
-        eventually("it is level", || {
+        until("it is level", || async {
             master.staleness().filter(|age| *age < fresh)
         })
         .await;
@@ -206,7 +211,7 @@ async fn every_master_knows_how_old_its_state_may_be() {
         cluster.kill(i);
     }
     let master = cluster.master(left);
-    let old = eventually("it says so", || {
+    let old = until("it says so", || async {
         master.staleness().filter(|age| *age > fresh * 2)
     });
     let old = old.await;
@@ -215,7 +220,10 @@ async fn every_master_knows_how_old_its_state_may_be() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_without_a_majority_stops_serving_and_returns_unknown() {
-    let mut cluster = Cluster::started(3).await;
+    let mut cluster = Cluster::new(3);
+    cluster.limits.propose_timeout = Duration::from_secs(3);
+    cluster.limits.read_timeout = FAILING_READ_TIMEOUT;
+    cluster.start_all().await;
     let leader = cluster.leader().await;
     cluster.write(1).await;
     for i in (0..3).filter(|i| *i != leader) {
@@ -260,7 +268,7 @@ async fn effects_reach_only_who_listens_and_in_log_order() {
     let after = cluster.master(0).state().get().index;
     let mut last = 0;
     while last < after {
-        let batch = tokio::time::timeout(crate::common::DEADLINE, effects.recv())
+        let batch = tokio::time::timeout(PATIENCE, effects.recv())
             .await
             .expect("in time")
             .expect("not lost");
@@ -287,7 +295,7 @@ async fn a_follower_that_was_away_for_too_long_takes_a_snapshot() {
         cluster.write(epoch).await;
     }
     let leader = cluster.leader().await;
-    let purged = eventually("the leader purged its log", || {
+    let purged = until("the leader purged its log", || async {
         cluster
             .master(leader)
             .status()
@@ -297,8 +305,11 @@ async fn a_follower_that_was_away_for_too_long_takes_a_snapshot() {
     .await;
     cluster.start(away).await;
     cluster.sees(away, 1..=700).await;
-    let status = cluster.master(away).status();
-    assert!(status.snapshot_index >= Some(purged), "{status:?}");
+    eventually(async || {
+        let status = cluster.master(away).status();
+        assert!(status.snapshot_index >= Some(purged), "{status:?}");
+    })
+    .await;
 
     // It can also start again from what it received.
     cluster.kill(away);
@@ -324,16 +335,10 @@ async fn a_dead_leader_is_replaced_long_before_its_lease_ends() {
         for i in 0..3 {
             cluster.sees(i, [epoch]).await;
         }
-        eventually("both others would see it die", || {
-            let attending = cluster
-                .masters()
-                .filter(|(_, m)| m.watches_leader_connection());
-            (attending.count() == 2).then_some(())
-        })
-        .await;
+        cluster.wait_for_leader_watches().await;
         cluster.kill(dead);
-        // `leader` waits for less than the lease.
-        let next = cluster.leader().await;
+        let next = tokio::time::timeout(cluster.timing.election_min, cluster.leader()).await;
+        let next = next.expect("a leader before the lease ends");
         assert_ne!(next, dead);
         epoch += 1;
         cluster.write(epoch).await;
@@ -357,7 +362,7 @@ async fn a_log_with_too_many_bytes_is_purged_behind_a_snapshot_of_its_own() {
         }
         // By the number of entries nothing would go for long. The log is measured while it is written.
         let mut epoch = 20;
-        let deadline = std::time::Instant::now() + crate::common::DEADLINE;
+        let deadline = std::time::Instant::now() + PATIENCE;
         while master.status().purged_index.is_none() {
             assert!(std::time::Instant::now() < deadline, "nothing is purged");
             epoch += 1;

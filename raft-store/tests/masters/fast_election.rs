@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use crate::common::{Cluster, DEADLINE, eventually};
+use crate::common::{Cluster, assert_holds_throughout};
 use regency_raft_store::Profile;
 use regency_state::model::LeaderChangeReason;
 use regency_types::Term;
@@ -12,6 +12,7 @@ use regency_types::Term;
 /// every sooner election is one because of connections.
 async fn patient(n: usize) -> Cluster {
     let mut cluster = Cluster::linked(n);
+    cluster.timing.heartbeat = Duration::from_millis(50);
     cluster.timing.election_min = Duration::from_secs(5);
     cluster.timing.election_max = Duration::from_secs(8);
     for i in 0..n {
@@ -21,8 +22,7 @@ async fn patient(n: usize) -> Cluster {
     for i in 0..n {
         cluster.sees(i, [1]).await;
     }
-    // A round between all masters, after which each watches its connection to the leader.
-    tokio::time::sleep(Duration::from_millis(500)).await;
+    cluster.wait_for_leader_watches().await;
     cluster
 }
 
@@ -58,8 +58,8 @@ async fn one_misled_follower_does_not_depose_the_leader_and_keeps_its_lease_afte
     cluster.links().link(first, leader).refuse();
     let written = write_for(&cluster, 1, Duration::from_millis(1200)).await;
     cluster.links().link(first, leader).heal();
-    // The first one's promise holds again, so the second one alone is no majority with it.
-    tokio::time::sleep(Duration::from_millis(300)).await;
+    // Once the first one watches again its promise holds, so the second one alone is no majority with it.
+    cluster.wait_for_leader_watches().await;
     cluster.links().link(second, leader).refuse();
     let written = write_for(&cluster, written, Duration::from_millis(1200)).await;
     cluster.links().link(second, leader).heal();
@@ -158,18 +158,20 @@ async fn switched_off_a_dead_leader_is_found_by_its_silence_only() {
     for i in 0..3 {
         cluster.sees(i, [1]).await;
     }
-    tokio::time::sleep(Duration::from_millis(500)).await;
-    cluster.kill(dead);
-    let killed = Instant::now();
-    eventually("somebody else leads", || {
-        let mut leaders = cluster
-            .masters()
-            .filter(|(_, master)| master.leadership().borrow().is_leader());
-        leaders.next().map(drop)
-    })
+    assert_holds_throughout(
+        Duration::from_millis(500),
+        "no connection is watched",
+        || {
+            cluster
+                .masters()
+                .all(|(_, m)| !m.watches_leader_connection())
+        },
+    )
     .await;
+    let killed = Instant::now();
+    cluster.kill(dead);
+    cluster.leader().await;
     // Its lease, less what passed since the last heartbeat.
     let least = cluster.timing.election_max - cluster.timing.heartbeat;
     assert!(killed.elapsed() >= least, "{:?}", killed.elapsed());
-    assert!(killed.elapsed() < DEADLINE);
 }

@@ -1,8 +1,9 @@
 //! Tests of feature levels with masters of different versions: the initial level, raising it, and outdated masters.
 
-use crate::common::{Cluster, eventually, leadership};
+use crate::common::{Cluster, leadership};
 use regency_raft_store::{MemberError, ProposeError, StartError, UnsupportedFeatureLevel};
 use regency_state::{Command, FEATURE_LEVEL, RaiseFeatureLevel, ReportStateHash};
+use regency_testkit::wait::{PATIENCE, until};
 use regency_types::NodeId;
 
 fn raise(level: u32) -> Command {
@@ -18,7 +19,7 @@ fn beyond_first() -> UnsupportedFeatureLevel {
 
 /// The highest feature levels of the members, as the leader knows them.
 async fn reported_levels(cluster: &Cluster, leader: usize) -> Vec<u32> {
-    eventually("the leader knows what all run", || {
+    until("the leader knows what all run", || async {
         let members = cluster.master(leader).status().members;
         let programs = members.into_iter().map(|member| member.program);
         programs
@@ -53,7 +54,7 @@ async fn first_levels(cluster: &Cluster) -> Vec<u32> {
                 states.changed().await.expect("it goes on");
             }
         };
-        let level = tokio::time::timeout(crate::common::DEADLINE, begun).await;
+        let level = tokio::time::timeout(PATIENCE, begun).await;
         levels.push(level.expect("the first term begins"));
     }
     levels
@@ -111,7 +112,7 @@ async fn the_level_waits_for_the_oldest_member() {
 
     // Old and new masters make the same state of the same log.
     let collecting = leader.state_hashes(None);
-    let (_, reports) = tokio::time::timeout(crate::common::DEADLINE, collecting)
+    let (_, reports) = tokio::time::timeout(PATIENCE, collecting)
         .await
         .expect("in time");
     assert_eq!(reports.len(), 3);
@@ -125,7 +126,7 @@ async fn the_level_waits_for_the_oldest_member() {
     cluster.log.feature_level_max = FEATURE_LEVEL;
     cluster.start(2).await;
     lead(&cluster, 0).await;
-    let level = eventually("all support it", || {
+    let level = until("all support it", || async {
         cluster.master(0).feature_level_to_raise()
     })
     .await;
@@ -134,7 +135,7 @@ async fn the_level_waits_for_the_oldest_member() {
     verdict.expect("committed").expect("raised");
     assert_eq!(cluster.master(0).feature_level_to_raise(), None);
     for (i, master) in cluster.masters() {
-        eventually("it is raised everywhere", || {
+        until("it is raised everywhere", || async {
             (master.feature_level() == FEATURE_LEVEL).then_some(i)
         })
         .await;
@@ -152,7 +153,7 @@ async fn an_old_master_stops_at_a_higher_level_and_does_not_start_again() {
     // No leader would propose this here; it simulates an old master that joined at the last moment.
     let verdict = cluster.master(0).propose(raise(FEATURE_LEVEL)).await;
     verdict.expect("committed").expect("raised");
-    let halted = tokio::time::timeout(crate::common::DEADLINE, cluster.master(2).halted());
+    let halted = tokio::time::timeout(PATIENCE, cluster.master(2).halted());
     let why = halted.await.expect("the old one stops");
     assert!(why.contains(&beyond_first().to_string()), "{why}");
     assert!(!why.contains('\n'), "{why}");
@@ -178,7 +179,10 @@ async fn an_old_master_stops_at_a_higher_level_and_does_not_start_again() {
     cluster.write(3).await;
     cluster.sees(2, [2, 3]).await;
     cluster.master(2).snapshot().await;
-    eventually("a snapshot", || cluster.master(2).status().snapshot_index).await;
+    until("a snapshot", || async {
+        cluster.master(2).status().snapshot_index
+    })
+    .await;
     cluster.kill(2);
     cluster.log.feature_level_max = 1;
     let refused = cluster.try_start(2).await.expect_err("too old");

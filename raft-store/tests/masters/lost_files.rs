@@ -3,9 +3,10 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::common::{Cluster, DEADLINE, eventually};
+use crate::common::Cluster;
 use regency_raft_store::offline::{DataDir, OfflineError, change_engine};
 use regency_raft_store::{EngineError, EngineKind, StartError};
+use regency_testkit::wait::PATIENCE;
 use regency_types::ClusterId;
 
 const ENGINES: [(EngineKind, EngineKind); 2] = [
@@ -21,11 +22,7 @@ async fn stopped(engine: EngineKind) -> Cluster {
     cluster.write(1).await;
     cluster.master(0).shutdown().await;
     cluster.kill(0);
-    eventually("the directory is free", || {
-        let lock = std::fs::File::open(cluster.dir(0).join("lock")).ok()?;
-        lock.try_lock().ok()
-    })
-    .await;
+    cluster.wait_for_unlock(0).await;
     cluster
 }
 
@@ -121,7 +118,7 @@ async fn a_master_that_the_state_refuses_as_leader_halts_with_the_reason() {
 
     cluster.start(0).await;
     let master = cluster.master(0);
-    let why = tokio::time::timeout(DEADLINE, master.halted()).await;
+    let why = tokio::time::timeout(PATIENCE, master.halted()).await;
     let why = why.expect("it does not lead for ever without serving");
     assert!(
         why.contains("another cluster") && why.contains(&other.to_string()),

@@ -1,10 +1,14 @@
 //! Tests of membership: bootstrap conditions, rejection of wiped and foreign masters, replacement and removal.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
-use crate::common::{Cluster, eventually, leadership};
+use crate::common::{Cluster, assert_holds_throughout, leadership};
 use regency_raft_store::members::decide::{ChangeRefusal, MembershipChange};
-use regency_raft_store::{Consensus, Exclusion, IdentityError, MemberError, Role, StartError};
+use regency_raft_store::{
+    Consensus, Exclusion, IdentityError, MemberError, Role, StartError, Timing,
+};
+use regency_testkit::wait::{PATIENCE, until, until_true};
 use regency_types::NodeId;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -13,14 +17,14 @@ async fn nothing_is_founded_while_a_listed_master_is_missing() {
     cluster.start(0).await;
     cluster.start(1).await;
     // They answer each other for a while; the third is still missing.
-    eventually("both have asked around", || {
-        let asked = std::time::Duration::from_millis(500);
-        (cluster.master(0).leadership().borrow().role == Role::Candidate).then_some(asked)
+    leadership(cluster.master(0), "it has no leader", |l| {
+        l.role == Role::Candidate
     })
     .await;
-    tokio::time::sleep(std::time::Duration::from_millis(500)).await;
-    assert_eq!(cluster.master(0).cluster_id(), None);
-    assert_eq!(cluster.master(1).cluster_id(), None);
+    assert_holds_throughout(Duration::from_millis(500), "no cluster is founded", || {
+        cluster.masters().all(|(_, m)| m.cluster_id().is_none())
+    })
+    .await;
     cluster.start(2).await;
     cluster.write(1).await;
     cluster.sees(2, [1]).await;
@@ -31,9 +35,11 @@ async fn without_permission_no_cluster_is_founded() {
     let mut cluster = Cluster::new(1);
     cluster.bootstrap = false;
     cluster.start(0).await;
-    tokio::time::sleep(std::time::Duration::from_millis(700)).await;
-    assert_eq!(cluster.master(0).cluster_id(), None);
-    assert!(!cluster.master(0).leadership().borrow().is_leader());
+    let master = cluster.master(0);
+    assert_holds_throughout(Duration::from_millis(700), "no cluster is founded", || {
+        master.cluster_id().is_none() && !master.leadership().borrow().is_leader()
+    })
+    .await;
     assert!(
         cluster
             .master(0)
@@ -55,11 +61,7 @@ async fn a_wiped_member_is_rejected_and_the_others_continue() {
     let known = cluster.master(wiped).incarnation();
     let id = cluster.master(1).cluster_id();
     cluster.kill(wiped);
-    eventually("the directory is free", || {
-        let free = std::fs::File::open(cluster.dir(wiped).join("lock")).ok()?;
-        free.try_lock().ok()
-    })
-    .await;
+    cluster.wait_for_unlock(wiped).await;
     cluster.wipe(wiped);
     cluster.start(wiped).await;
     assert_ne!(cluster.master(wiped).incarnation(), known);
@@ -80,7 +82,10 @@ async fn a_wiped_member_is_rejected_and_the_others_continue() {
 async fn masters_of_two_clusters_do_not_mix() {
     let mut first = Cluster::started(1).await;
     first.write(1).await;
-    let mut second = Cluster::started(2).await;
+    let mut second = Cluster::new(2);
+    // Several campaigns a second.
+    second.timing = Timing::default();
+    second.start_all().await;
     second.write(2).await;
     for i in 0..2 {
         second.sees(i, [2]).await;
@@ -96,8 +101,10 @@ async fn masters_of_two_clusters_do_not_mix() {
     let lonely = second.master(1);
     leadership(lonely, "it finds no leader", |l| l.leader.is_none()).await;
     first.write(3).await;
-    tokio::time::sleep(std::time::Duration::from_secs(1)).await;
-    assert!(!lonely.leadership().borrow().is_leader());
+    assert_holds_throughout(Duration::from_secs(1), "it is not elected", || {
+        !lonely.leadership().borrow().is_leader()
+    })
+    .await;
     assert_ne!(lonely.cluster_id(), first.master(0).cluster_id());
     assert!(!crate::common::has(&first.master(0).state().get().state, 2));
     assert!(!crate::common::has(&lonely.state().get().state, 3));
@@ -125,6 +132,7 @@ async fn a_directory_cannot_be_used_twice_or_by_another_node() {
     );
     cluster.master(0).shutdown().await;
     cluster.kill(0);
+    cluster.wait_for_unlock(0).await;
 
     let mut other = Cluster::new(2);
     let mut config = other.config(1);
@@ -160,7 +168,7 @@ async fn a_lost_master_is_replaced_by_one_with_a_new_number() {
     let master = cluster.master(leader);
     master.add_learner(&all[3]).await.expect("added");
     let replace = change([4], [all[lost].id.0]);
-    eventually_async(
+    until(
         "the new one has caught up and the lost one is replaced",
         || change_members(master, &replace),
     )
@@ -196,11 +204,7 @@ async fn a_number_that_was_used_cannot_be_given_to_another_directory() {
     let wiped = (leader + 1) % 3;
     cluster.sees(wiped, [1]).await;
     cluster.kill(wiped);
-    eventually("the directory is free", || {
-        let free = std::fs::File::open(cluster.dir(wiped).join("lock")).ok()?;
-        free.try_lock().ok()
-    })
-    .await;
+    cluster.wait_for_unlock(wiped).await;
     cluster.wipe(wiped);
     cluster.start(wiped).await;
     let spec = cluster.peer(wiped).clone();
@@ -271,12 +275,10 @@ async fn leadership_is_not_handed_to_a_dead_voter_and_writes_go_on() {
     let (dead_id, living_id) = (cluster.peer(dead).id, cluster.peer(living).id);
     cluster.kill(dead);
     let master = cluster.master(leader).clone();
-    eventually("it is missed", || {
+    until_true("it is missed", || {
         let members = master.members().members;
         let mut members = members.iter();
-        members
-            .any(|member| member.node == dead_id && member.alive == Some(false))
-            .then_some(())
+        members.any(|member| member.node == dead_id && member.alive == Some(false))
     })
     .await;
     let term = master.status().term;
@@ -320,11 +322,11 @@ async fn a_leader_that_is_removed_hands_over_and_then_learns_it() {
         4,
         "nothing was changed yet"
     );
-    eventually_async("the next leader carries it out", || {
+    until("the next leader carries it out", || {
         change_members(next, &replace)
     })
     .await;
-    let index = tokio::time::timeout(crate::common::DEADLINE, leader.removed()).await;
+    let index = tokio::time::timeout(PATIENCE, leader.removed()).await;
     let removal = next.members().index.map(|index| Exclusion::Left { index });
     assert_eq!(index.ok(), removal, "it learns which entry removed it");
     let seats = next.members().member_states();
@@ -336,7 +338,7 @@ async fn a_leader_that_is_removed_hands_over_and_then_learns_it() {
     // Its answer may have been lost. Asked for again, it is done.
     assert_eq!(next.change_members(&replace, &none).await, Ok(()));
     let removed = next.removed();
-    let waited = tokio::time::timeout(std::time::Duration::from_secs(1), removed).await;
+    let waited = tokio::time::timeout(Duration::from_secs(1), removed).await;
     assert!(waited.is_err(), "a member stays");
 }
 
@@ -376,19 +378,27 @@ async fn repeat_half_way(change: impl Fn(u64) -> MembershipChange, stays: bool) 
     // left in the joint membership.
     cluster.kill(lost);
     cluster.kill(other);
-    let asked = tokio::time::timeout(
-        std::time::Duration::from_millis(200),
-        master.change_members(&change, &BTreeSet::new()),
-    )
-    .await;
-    assert!(asked.is_err(), "nothing can be committed: {asked:?}");
+    let none = BTreeSet::new();
+    let joint_period = async {
+        until_true("the membership is joint", || master.members().joint).await;
+        assert_holds_throughout(Duration::from_millis(200), "it stays joint", || {
+            master.members().joint
+        })
+        .await;
+    };
+    tokio::select! {
+        outcome = master.change_members(&change, &none) => {
+            panic!("nothing can be committed: {outcome:?}");
+        }
+        () = joint_period => {}
+    }
     assert!(master.members().joint);
 
     // The other one makes a majority of both. Only the one with the entry can win.
     cluster.start(other).await;
     cluster.write(2).await;
     assert!(master.members().joint, "nobody completes it unasked");
-    eventually_async("it is completed", || change_members(&master, &change)).await;
+    until("it is completed", || change_members(&master, &change)).await;
     let members = master.members();
     assert!(!members.joint);
     let seats = members.member_states();
@@ -418,19 +428,4 @@ async fn change_members(master: &Consensus, change: &MembershipChange) -> Option
         }
         Err(error) => panic!("not changed: {error}"),
     }
-}
-
-async fn eventually_async<T, F: Future<Output = Option<T>>>(
-    what: &str,
-    mut look: impl FnMut() -> F,
-) -> T {
-    let all = async {
-        loop {
-            if let Some(found) = look().await {
-                return found;
-            }
-        }
-    };
-    let found = tokio::time::timeout(crate::common::DEADLINE, all).await;
-    found.unwrap_or_else(|_| panic!("timed out: {what}"))
 }

@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::time::Instant;
 
-use crate::common::{Cluster, DEADLINE};
+use crate::common::Cluster;
 use regency_raft_store::offline::{DataDir, LogContent, OfflineError};
 use regency_raft_store::{EngineKind, IdentityError};
 
@@ -26,19 +25,6 @@ fn files(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     found
 }
 
-/// Opens the directory once its last user let go of it.
-async fn open(dir: &Path) -> DataDir {
-    let deadline = Instant::now() + DEADLINE;
-    loop {
-        match DataDir::open(dir) {
-            Err(OfflineError::Identity(IdentityError::Locked(_))) if Instant::now() < deadline => {
-                tokio::time::sleep(std::time::Duration::from_millis(20)).await;
-            }
-            other => return other.expect("opens"),
-        }
-    }
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_log_of_a_stopped_master_is_read_and_nothing_is_changed() {
     for engine in [EngineKind::Sled, EngineKind::Segment] {
@@ -56,10 +42,12 @@ async fn the_log_of_a_stopped_master_is_read_and_nothing_is_changed() {
         let id = cluster.master(0).cluster_id();
         cluster.master(0).shutdown().await;
         cluster.kill(0);
-        drop(open(&dir).await);
+        cluster.wait_for_unlock(0).await;
+        drop(DataDir::open(&dir).expect("opens"));
+        cluster.wait_for_unlock(0).await;
 
         let before = files(&dir);
-        let data = open(&dir).await;
+        let data = DataDir::open(&dir).expect("opens");
         let facts = data.facts().clone();
         assert_eq!(facts.engine, engine);
         assert_eq!(facts.cluster, id);

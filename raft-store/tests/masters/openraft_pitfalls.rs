@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::common::{Cluster, eventually, leadership, register};
+use crate::common::{Cluster, assert_holds_throughout, leadership, register};
 use regency_raft_store::{ProposeError, Timing};
+use regency_testkit::wait::{until, until_true};
 use regency_types::{AgentEpoch, Term};
 
 /// Long enough for an election or two, were there any.
@@ -21,14 +22,6 @@ const SLOW: Timing = Timing {
     adaptive: true,
 };
 
-async fn linked(n: usize) -> Cluster {
-    let mut cluster = Cluster::linked(n);
-    for i in 0..n {
-        cluster.start(i).await;
-    }
-    cluster
-}
-
 fn black_hole(cluster: &Cluster, a: usize, b: usize) {
     for link in cluster.links().both(a, b) {
         link.black_hole();
@@ -37,15 +30,6 @@ fn black_hole(cluster: &Cluster, a: usize, b: usize) {
 
 fn term(cluster: &Cluster, i: usize) -> Term {
     cluster.master(i).status().term
-}
-
-/// Checks a condition repeatedly for a while; it must hold each time.
-async fn assert_holds_throughout(mut holds: impl FnMut() -> bool, what: &str) {
-    let begun = Instant::now();
-    while begun.elapsed() < WATCH {
-        assert!(holds(), "{what}");
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
 }
 
 /// A restarted follower has forgotten the lease it granted and votes immediately; a leader that still trusted the lease
@@ -62,6 +46,7 @@ async fn lease_reads_would_be_stale_after_a_follower_restarts() {
     let a = cluster.leader().await;
     let (b, c) = ((a + 1) % 3, (a + 2) % 3);
     cluster.sees(c, [1]).await;
+    cluster.wait_for_leader_watches().await;
     // C considers A dead, and repeatedly requests B's vote.
     for link in cluster.links().both(a, c) {
         link.refuse();
@@ -90,7 +75,7 @@ async fn lease_reads_would_be_stale_after_a_follower_restarts() {
         }
     });
     cluster.start(b).await;
-    let new = eventually("B or C serves", || {
+    let new = until("B or C serves", || async {
         [b, c]
             .into_iter()
             .find(|i| cluster.master(*i).leadership().borrow().is_leader())
@@ -142,7 +127,7 @@ async fn a_write_that_meets_an_expired_lease_is_tried_again_here() {
             .links()
             .touching(leader)
             .for_each(|link| link.black_hole());
-        eventually("the lease is over", || {
+        until("the lease is over", || async {
             master.last_quorum_ack().filter(|age| *age > lease)
         })
         .await;
@@ -247,7 +232,9 @@ async fn a_leadership_transfer_completes_only_when_the_target_serves() {
 /// that master from voting for any other candidate.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_bridge_connected_to_a_leader_without_quorum_elects_another_one() {
-    let mut cluster = linked(5).await;
+    let mut cluster = Cluster::linked(5);
+    cluster.timing = Timing::default();
+    cluster.start_all().await;
     cluster.write(1).await;
     let a = cluster.leader().await;
     let [bridge, c, d, gone] = [1, 2, 3, 4].map(|n| (a + n) % 5);
@@ -259,7 +246,7 @@ async fn a_bridge_connected_to_a_leader_without_quorum_elects_another_one() {
     black_hole(&cluster, a, c);
     black_hole(&cluster, a, d);
     // Three of five reach each other, and one of them hears from A.
-    let new = eventually("one of the three serves", || {
+    let new = until("one of the three serves", || async {
         let serves = |i: &usize| cluster.master(*i).leadership().borrow().is_leader();
         [bridge, c, d].into_iter().find(serves)
     })
@@ -292,7 +279,8 @@ async fn pre_votes_keep_a_partitioned_follower_from_deposing_the_leader() {
     let (near, far) = ((leader + 1) % 3, (leader + 2) % 3);
     cluster.sees(far, [1]).await;
     let before = cluster.master(leader).leadership().borrow().clone();
-    let same_term = |what| assert_holds_throughout(|| term(&cluster, far) == before.term, what);
+    let same_term =
+        |what| assert_holds_throughout(WATCH, what, || term(&cluster, far) == before.term);
 
     // One follower is cut off from the leader; the other is not, and must refuse its vote.
     black_hole(&cluster, leader, far);
@@ -315,7 +303,9 @@ async fn pre_votes_keep_a_partitioned_follower_from_deposing_the_leader() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leader_restore_is_off_so_a_restarted_leader_needs_a_new_election() {
     for n in [1, 3] {
-        let mut cluster = Cluster::started(n).await;
+        let mut cluster = Cluster::new(n);
+        cluster.timing = Timing::default();
+        cluster.start_all().await;
         for epoch in 1..4 {
             cluster.write(epoch).await;
             let leader = cluster.leader().await;
@@ -323,16 +313,14 @@ async fn leader_restore_is_off_so_a_restarted_leader_needs_a_new_election() {
             cluster.kill(leader);
             cluster.start(leader).await;
             let watch = cluster.master(leader).leadership();
-            let again = eventually("somebody serves", || {
+            let again = until_true("somebody serves", || {
                 let now = watch.borrow().clone();
                 assert!(
                     !now.is_leader() || now.term > old,
                     "it leads term {old:?} again"
                 );
                 let mut masters = cluster.masters();
-                masters
-                    .any(|(_, m)| m.leadership().borrow().is_leader())
-                    .then_some(())
+                masters.any(|(_, m)| m.leadership().borrow().is_leader())
             });
             again.await;
             // Its state machine is in memory: what is read is not older than before either.
@@ -350,7 +338,9 @@ async fn leader_restore_is_off_so_a_restarted_leader_needs_a_new_election() {
 /// A proposal that was appended and not answered in time may still be committed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_timeout_means_an_unknown_outcome_and_may_be_repeated_with_the_same_key() {
-    let cluster = linked(3).await;
+    let mut cluster = Cluster::linked(3);
+    cluster.limits.propose_timeout = Duration::from_secs(3);
+    cluster.start_all().await;
     cluster.write(1).await;
     let leader = cluster.leader().await;
     let master = cluster.master(leader).clone();

@@ -3,12 +3,14 @@
 use std::time::Duration;
 
 use regency_raft_store::Profile;
+use regency_testkit::wait::{until, until_true};
 
-use crate::common::{Cluster, eventually, has, leadership, register};
+use crate::common::{Cluster, FAILING_READ_TIMEOUT, has, leadership, register};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_is_cut_off_stops_serving_and_the_others_go_on() {
     let mut cluster = Cluster::linked(3);
+    cluster.limits.read_timeout = FAILING_READ_TIMEOUT;
     for i in 0..3 {
         cluster.start(i).await;
     }
@@ -63,13 +65,13 @@ async fn answers_that_waited_in_a_broken_link_confirm_no_read() {
     let reading = async {
         let end = cluster.master(cut_off).status().last_log_index;
         let end = end.map(|end| end + u64::from(ENTRIES));
-        eventually("the followers have the entries", || {
+        until_true("the followers have the entries", || {
             let has_them = |i: &usize| cluster.master(*i).status().last_log_index >= end;
-            followers.iter().all(has_them).then_some(())
+            followers.iter().all(has_them)
         })
         .await;
         links().for_each(|link| link.black_hole());
-        let next = eventually("another one leads", || {
+        let next = until("another one leads", || async {
             let mut others = followers.iter().copied();
             others.find(|i| cluster.master(*i).leadership().borrow().is_leader())
         })

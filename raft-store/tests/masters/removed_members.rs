@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use crate::common::{Cluster, eventually};
+use crate::common::Cluster;
 use regency_raft_store::members::decide::MembershipChange;
 use regency_raft_store::{Exclusion, LogConfig, MemberError};
+use regency_testkit::wait::{PATIENCE, eventually, until};
 use regency_types::NodeId;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -44,7 +45,7 @@ async fn a_member_that_left_stays_out_also_after_snapshots_and_restarts() {
     // With the directory it had.
     let again = master.add_learner(&all[3]).await;
     assert_eq!(again, Err(refused.clone()));
-    let told = tokio::time::timeout(crate::common::DEADLINE, cluster.master(3).removed()).await;
+    let told = tokio::time::timeout(PATIENCE, cluster.master(3).removed()).await;
     assert!(matches!(told, Ok(Exclusion::Left { .. })), "{told:?}");
     drop(master);
 
@@ -58,7 +59,7 @@ async fn a_member_that_left_stays_out_also_after_snapshots_and_restarts() {
         cluster.sees(i, [300]).await;
         let master = cluster.master(i);
         master.snapshot().await;
-        eventually("the log is purged beyond the removal", || {
+        until("the log is purged beyond the removal", || async {
             let purged = master.status().purged_index?;
             (purged >= removed_at).then_some(())
         })
@@ -76,18 +77,14 @@ async fn a_member_that_left_stays_out_also_after_snapshots_and_restarts() {
     assert_eq!(master.add_learner(&all[3]).await, Err(refused.clone()));
 
     // With an empty directory the master is still refused, and learns why.
-    eventually("the directory is free", || {
-        let free = std::fs::File::open(cluster.dir(3).join("lock")).ok()?;
-        free.try_lock().ok()
-    })
-    .await;
+    cluster.wait_for_unlock(3).await;
     cluster.wipe(3);
     cluster.start(3).await;
     let wiped = cluster.master(3);
     assert_ne!(wiped.incarnation(), known);
     let master = cluster.master(leader);
     assert_eq!(master.add_learner(&all[3]).await, Err(refused.clone()));
-    let told = tokio::time::timeout(crate::common::DEADLINE, wiped.removed()).await;
+    let told = tokio::time::timeout(PATIENCE, wiped.removed()).await;
     let used = Exclusion::IdUsed {
         cluster: cluster_id,
         known,
@@ -100,5 +97,5 @@ async fn a_member_that_left_stays_out_also_after_snapshots_and_restarts() {
     let master = cluster.master(leader);
     master.add_learner(&all[4]).await.expect("a new number");
     cluster.sees(4, [1, 300]).await;
-    assert_eq!(cluster.master(4).members().former, [NodeId(4)]);
+    eventually(async || assert_eq!(cluster.master(4).members().former, [NodeId(4)])).await;
 }

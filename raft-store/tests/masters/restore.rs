@@ -2,17 +2,16 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::time::Instant;
 
-use crate::common::{Cluster, DEADLINE, eventually, has};
+use crate::common::{Cluster, has};
 use regency_raft_store::members::decide::MembershipChange;
-use regency_raft_store::offline::OfflineError;
 use regency_raft_store::recover::{RecoverError, Recovery};
 use regency_raft_store::{
     EngineKind, IdentityError, RestoreError, RestoreRequest, SnapshotSummary, StartError,
     inspect_snapshot, restore_snapshot, verify_snapshot,
 };
 use regency_runtime::RandomIds;
+use regency_testkit::wait::until;
 
 /// Saves what master `i` has.
 async fn save(cluster: &Cluster, i: usize, path: &Path) -> SnapshotSummary {
@@ -52,21 +51,6 @@ async fn grow(cluster: &mut Cluster, new: [usize; 2]) {
     }
     let changed = master.change_members(&change, &BTreeSet::new()).await;
     changed.expect("promoted");
-}
-
-/// Plans the recovery of a directory once its last user has released it.
-async fn plan(dir: &Path) -> Recovery {
-    let deadline = Instant::now() + DEADLINE;
-    loop {
-        match Recovery::plan(dir) {
-            Err(RecoverError::Offline(OfflineError::Identity(IdentityError::Locked(_))))
-                if Instant::now() < deadline =>
-            {
-                tokio::time::sleep(std::time::Duration::from_millis(20)).await;
-            }
-            other => return other.expect("can be recovered"),
-        }
-    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -159,7 +143,8 @@ async fn the_last_of_three_goes_on_alone_with_all_it_had_and_grows_again() {
             cluster.kill(i);
         }
         let dir = cluster.dir(0);
-        let recovery = plan(&dir).await;
+        cluster.wait_for_unlock(0).await;
+        let recovery = Recovery::plan(&dir).expect("can be recovered");
         let facts = recovery.facts().clone();
         assert_eq!((facts.cluster, facts.voter), (old, true));
         let dropped: Vec<_> = facts.drops.iter().map(|m| m.node.0).collect();
@@ -171,14 +156,9 @@ async fn the_last_of_three_goes_on_alone_with_all_it_had_and_grows_again() {
 
         // The dropped masters restart: they are a separate cluster now, and continue as one.
         for i in [1, 2] {
-            eventually("its directory is free", || {
-                let lock = std::fs::File::open(cluster.dir(i).join("lock")).ok()?;
-                lock.try_lock().ok()
-            })
-            .await;
             cluster.start(i).await;
         }
-        eventually("the others found each other", || {
+        until("the others found each other", || async {
             let leads = |i| cluster.master(i).leadership().borrow().is_leader();
             [1, 2].into_iter().find(|i| leads(*i))
         })
@@ -219,27 +199,14 @@ async fn a_master_that_is_alone_already_or_has_no_cluster_is_not_recovered() {
     cluster.bootstrap = false;
     cluster.start(0).await;
     cluster.kill(0);
-    let deadline = Instant::now() + DEADLINE;
-    let check = |wanted: fn(&RecoverError) -> bool| loop {
-        let error = Recovery::plan(&cluster.dir(0)).expect_err("nothing to recover");
-        if wanted(&error) {
-            break;
-        }
-        assert!(Instant::now() < deadline, "{error}");
-        std::thread::sleep(std::time::Duration::from_millis(20));
-    };
-    check(|error| matches!(error, RecoverError::NoCluster(_)));
+    cluster.wait_for_unlock(0).await;
+    let error = Recovery::plan(&cluster.dir(0)).expect_err("nothing to recover");
+    assert!(matches!(error, RecoverError::NoCluster(_)), "{error}");
     cluster.bootstrap = true;
     cluster.start(0).await;
     cluster.write(1).await;
     cluster.kill(0);
-    let check = |wanted: fn(&RecoverError) -> bool| loop {
-        let error = Recovery::plan(&cluster.dir(0)).expect_err("nothing to recover");
-        if wanted(&error) {
-            break;
-        }
-        assert!(Instant::now() < deadline, "{error}");
-        std::thread::sleep(std::time::Duration::from_millis(20));
-    };
-    check(|error| matches!(error, RecoverError::Alone { .. }));
+    cluster.wait_for_unlock(0).await;
+    let error = Recovery::plan(&cluster.dir(0)).expect_err("nothing to recover");
+    assert!(matches!(error, RecoverError::Alone { .. }), "{error}");
 }

@@ -4,13 +4,13 @@ use std::path::Path;
 
 use regency_raft_store::StartError;
 use regency_raft_store::members::decide::MemberFault;
+use regency_testkit::wait::{PATIENCE, until, until_true};
 use regency_types::NodeId;
 
-use crate::common::{Cluster, PATIENT, eventually};
+use crate::common::Cluster;
 
 /// Two masters and a third one that does not run, with a copy of its directory from before the last writes.
 async fn copied(mut cluster: Cluster) -> Cluster {
-    cluster.timing = PATIENT;
     for i in 0..3 {
         cluster.start(i).await;
     }
@@ -24,10 +24,10 @@ async fn copied(mut cluster: Cluster) -> Cluster {
     }
     cluster.sees(2, [11]).await;
     // It has confirmed them, and the others know.
-    eventually("the others know how far it is", || {
+    until_true("the others know how far it is", || {
         let index = cluster.master(2).state().get().index;
         let others = [0, 1].map(|i| cluster.master(i).high_water_of(NodeId(3)));
-        others.iter().all(|at| *at >= Some(index)).then_some(())
+        others.iter().all(|at| *at >= Some(index))
     })
     .await;
     stop(&mut cluster, 2).await;
@@ -39,11 +39,7 @@ async fn copied(mut cluster: Cluster) -> Cluster {
 async fn stop(cluster: &mut Cluster, i: usize) {
     cluster.master(i).shutdown().await;
     cluster.kill(i);
-    let lock = cluster.dir(i).join("lock");
-    eventually("the directory is free", || {
-        std::fs::File::open(&lock).ok()?.try_lock().ok()
-    })
-    .await;
+    cluster.wait_for_unlock(i).await;
 }
 
 fn copy(from: &Path, to: &Path) {
@@ -74,7 +70,7 @@ async fn a_rolled_back_master_does_not_start_even_after_a_leader_change() {
     assert!(matches!(error, StartError::RolledBack { .. }), "{error}");
     let text = error.to_string();
     assert!(text.contains("node 3") && !text.contains('\n'), "{text}");
-    eventually("it counts as lost", || {
+    until("it counts as lost", || async {
         let leader = cluster
             .masters()
             .find(|(_, m)| m.leadership().borrow().is_leader())?;
@@ -92,7 +88,7 @@ async fn a_rolled_back_master_that_started_alone_halts_when_it_learns_of_the_rol
     cluster.start(2).await;
     let third = cluster.master(2).clone();
     cluster.links().touching(2).for_each(|link| link.heal());
-    let why = tokio::time::timeout(crate::common::DEADLINE, third.halted());
+    let why = tokio::time::timeout(PATIENCE, third.halted());
     let why = why.await.expect("it halts");
     assert!(why.contains("older copy"), "{why}");
     cluster.write(20).await;

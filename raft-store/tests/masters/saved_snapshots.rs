@@ -1,7 +1,8 @@
 //! Tests of on-demand snapshots from running masters: with a quorum, without one, and without a cluster.
 
-use crate::common::{Cluster, DEADLINE};
+use crate::common::{Cluster, FAILING_READ_TIMEOUT};
 use regency_raft_store::{SaveError, SavedSnapshot, inspect_snapshot, verify_snapshot};
+use regency_testkit::wait::PATIENCE;
 
 async fn download(saved: &SavedSnapshot, path: &std::path::Path) {
     let mut bytes = Vec::new();
@@ -21,7 +22,7 @@ async fn every_master_gives_a_snapshot_with_all_that_was_committed_before() {
         let epoch = i as u128 + 1;
         cluster.write(epoch).await;
         let written = cluster.master(leader).state().get().index;
-        let saving = tokio::time::timeout(DEADLINE, master.saved_snapshot(true));
+        let saving = tokio::time::timeout(PATIENCE, master.saved_snapshot(true));
         let saved = saving.await.expect("in time").expect("a majority runs");
         assert!(saved.index() >= written, "{} < {written}", saved.index());
 
@@ -37,13 +38,18 @@ async fn every_master_gives_a_snapshot_with_all_that_was_committed_before() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_master_alone_gives_what_it_has_and_confirms_nothing() {
-    let mut cluster = Cluster::started(3).await;
+    let mut cluster = Cluster::new(3);
+    cluster.limits.read_timeout = FAILING_READ_TIMEOUT;
+    cluster.start_all().await;
     cluster.write(1).await;
     let leader = cluster.leader().await;
     let left = (leader + 1) % 3;
     cluster.sees(left, [1]).await;
-    cluster.kill(leader);
-    cluster.kill((leader + 2) % 3);
+    // The follower first, or it could elect the one that is left.
+    for i in [(leader + 2) % 3, leader] {
+        cluster.kill(i);
+        cluster.wait_for_unlock(i).await;
+    }
     let master = cluster.master(left);
     let error = master.saved_snapshot(true).await.expect_err("no majority");
     assert!(matches!(error, SaveError::NotConfirmed(_)), "{error}");

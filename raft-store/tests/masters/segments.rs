@@ -1,7 +1,8 @@
 //! Tests of clusters on the segment engine: restarts after kills, damaged logs, and a mismatched engine.
 
-use crate::common::{Cluster, eventually};
+use crate::common::Cluster;
 use regency_raft_store::{EngineError, EngineKind, IdentityError, StartError};
+use regency_testkit::wait::{eventually, until};
 
 fn with_segments(n: usize) -> Cluster {
     let mut cluster = Cluster::new(n);
@@ -23,7 +24,7 @@ async fn killed_masters_come_back_with_everything_also_behind_snapshots_and_purg
         cluster.write(epoch).await;
     }
     let leader = cluster.leader().await;
-    let purged = eventually("the leader purged its log", || {
+    let purged = until("the leader purged its log", || async {
         let status = cluster.master(leader).status();
         status.purged_index.filter(|at| *at > 200)
     })
@@ -31,8 +32,11 @@ async fn killed_masters_come_back_with_everything_also_behind_snapshots_and_purg
     // The master needs a snapshot, and its log continues after a gap.
     cluster.start(away).await;
     cluster.sees(away, 1..=500).await;
-    let status = cluster.master(away).status();
-    assert!(status.snapshot_index >= Some(purged), "{status:?}");
+    eventually(async || {
+        let status = cluster.master(away).status();
+        assert!(status.snapshot_index >= Some(purged), "{status:?}");
+    })
+    .await;
     for i in 0..3 {
         cluster.kill(i);
     }
@@ -69,7 +73,7 @@ async fn a_master_with_a_damaged_log_or_another_engine_fails_to_start_with_the_r
 
     cluster.log.engine = EngineKind::Segment;
     let dir = cluster.dir(0).join("log");
-    let segment = eventually("there is a segment", || {
+    let segment = until("there is a segment", || async {
         let mut paths = std::fs::read_dir(&dir).ok()?.flatten().map(|e| e.path());
         paths.find(|path| path.extension().is_some_and(|ext| ext == "segment"))
     })

@@ -1,12 +1,13 @@
 //! Tests of interrupted snapshot transfers: broken connections, a dead receiver, damaged parts, leader changes.
 
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use crate::common::{Cluster, DEADLINE, eventually, register_with};
+use crate::common::Cluster;
 use bytes::Bytes;
-use regency_raft_store::{EngineKind, Profile, ProposeError};
+use regency_raft_store::{EngineKind, Profile};
 use regency_testkit::Rng;
+use regency_testkit::wait::{PATIENCE, until, until_true};
 use tokio::sync::{Mutex, MutexGuard};
 
 /// Each test moves tens of megabytes through the disks of several masters.
@@ -52,10 +53,8 @@ impl LaggingCluster {
         cluster.log.engine = EngineKind::Segment;
         // Snapshots only when a test triggers one.
         cluster.log.snapshot_every_entries = 1_000_000;
-        cluster.limits.propose_timeout = Duration::from_secs(10);
-        // A slow disk of the machine is no reason to change the leader.
+        cluster.limits.propose_timeout = PATIENCE;
         cluster.timing = Profile::Wan.timing();
-        cluster.limits.disk_stall_max = DEADLINE;
         for i in 0..3 {
             cluster.start(i).await;
         }
@@ -85,29 +84,11 @@ impl LaggingCluster {
 
     /// Writes a large state, and more entries than one purge batch.
     async fn fill(&self, from: u128) {
-        let large = (from..from + AGENTS).map(|epoch| self.register(epoch, noise(epoch as u64)));
+        let large =
+            (from..from + AGENTS).map(|epoch| self.cluster.write_with(epoch, noise(epoch as u64)));
         futures::future::join_all(large).await;
-        let small = (0..SMALL).map(|n| self.register(from * 1_000_000 + n, Bytes::new()));
+        let small = (0..SMALL).map(|n| self.cluster.write_with(from * 1_000_000 + n, Bytes::new()));
         futures::future::join_all(small).await;
-    }
-
-    /// Registers an agent through the current leader.
-    async fn register(&self, epoch: u128, info: Bytes) {
-        let deadline = Instant::now() + DEADLINE;
-        loop {
-            let leader = self.cluster.leader().await;
-            let command = register_with(epoch, info.clone());
-            match self.cluster.master(leader).propose(command).await {
-                Ok(verdict) => {
-                    verdict.expect("accepted");
-                    return;
-                }
-                // Registering may be repeated.
-                Err(ProposeError::NotLeader { .. } | ProposeError::Unknown)
-                    if Instant::now() < deadline => {}
-                Err(error) => panic!("not written: {error}"),
-            }
-        }
     }
 
     /// Looks again who leads.
@@ -121,12 +102,9 @@ impl LaggingCluster {
         let all = self.cluster.master(self.leader).state().get().index;
         for i in masters {
             let master = self.cluster.master(i);
-            eventually("all is applied", || {
-                (master.state().get().index >= all).then_some(())
-            })
-            .await;
+            until_true("all is applied", || master.state().get().index >= all).await;
             master.snapshot().await;
-            eventually("the log is purged", || {
+            until("the log is purged", || async {
                 (master.status().purged_index? + KEEP_ENTRIES >= all).then_some(())
             })
             .await;
@@ -147,7 +125,7 @@ impl LaggingCluster {
     /// Waits until a part of the snapshot has arrived that is larger than what gets lost.
     async fn half_way(&self) -> PathBuf {
         let half = self.file_bytes() / 2;
-        eventually("half a snapshot has arrived", || {
+        until("half a snapshot has arrived", || async {
             let part = files(&self.dir(), "received").pop()?;
             (std::fs::metadata(&part).ok()?.len() >= half).then_some(part)
         })
@@ -157,9 +135,8 @@ impl LaggingCluster {
     /// Waits until the follower has everything, and nothing half is left.
     async fn arrived(&self) {
         self.cluster.sees(self.away, 1..2 + AGENTS).await;
-        eventually("nothing half is left", || {
-            (files(&self.dir(), "received").is_empty() && files(&self.dir(), "complete").is_empty())
-                .then_some(())
+        until_true("nothing half is left", || {
+            files(&self.dir(), "received").is_empty() && files(&self.dir(), "complete").is_empty()
         })
         .await;
     }
@@ -209,8 +186,8 @@ async fn a_transfer_goes_on_after_its_connection_broke_though_there_is_a_newer_s
         f.cluster.write(epoch).await;
     }
     master.snapshot().await;
-    eventually("there is a newer snapshot", || {
-        (master.status().snapshot_index > before).then_some(())
+    until_true("there is a newer snapshot", || {
+        master.status().snapshot_index > before
     })
     .await;
     link.heal();
@@ -219,9 +196,9 @@ async fn a_transfer_goes_on_after_its_connection_broke_though_there_is_a_newer_s
     let carried = f.carried();
     assert!(carried >= whole, "{carried} of {whole}");
     assert!(carried < whole + IN_FLIGHT, "{carried} of {whole}");
-    eventually("it is over on both sides", || {
+    until_true("it is over on both sides", || {
         let receiving = f.cluster.master(f.away).status().snapshot_receiving;
-        (master.snapshot_sending(node).is_none() && receiving.is_none()).then_some(())
+        master.snapshot_sending(node).is_none() && receiving.is_none()
     })
     .await;
 }
@@ -233,13 +210,13 @@ async fn what_is_written_during_a_transfer_needs_no_other_snapshot() {
     f.cluster.start(f.away).await;
     f.half_way().await;
     // More than one purge batch.
-    let small = (0..2 * SMALL).map(|n| f.register(5_000_000 + n, Bytes::new()));
+    let small = (0..2 * SMALL).map(|n| f.cluster.write_with(5_000_000 + n, Bytes::new()));
     futures::future::join_all(small).await;
     let master = f.cluster.master(f.leader).clone();
     let before = master.status().snapshot_index;
     master.snapshot().await;
-    eventually("there is a newer snapshot", || {
-        (master.status().snapshot_index > before).then_some(())
+    until_true("there is a newer snapshot", || {
+        master.status().snapshot_index > before
     })
     .await;
     f.arrived().await;
@@ -247,7 +224,7 @@ async fn what_is_written_during_a_transfer_needs_no_other_snapshot() {
     let carried = f.carried();
     assert!(carried < whole + IN_FLIGHT, "{carried} of {whole}");
     // Later they go as all others do.
-    eventually("the log is purged", || {
+    until("the log is purged", || async {
         (master.status().purged_index? > before?).then_some(())
     })
     .await;
@@ -273,6 +250,7 @@ async fn a_damaged_part_is_noticed_and_sent_again_from_the_beginning() {
     f.cluster.start(f.away).await;
     let part = f.half_way().await;
     f.cluster.kill(f.away);
+    f.cluster.wait_for_unlock(f.away).await;
     let mut bytes = std::fs::read(&part).expect("readable");
     let at = bytes.len() / 3;
     bytes[at] ^= 1;

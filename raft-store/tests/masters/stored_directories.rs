@@ -10,9 +10,10 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::common::{Cluster, eventually};
+use crate::common::Cluster;
 use regency_raft_store::EngineKind;
 use regency_raft_store::offline::DataDir;
+use regency_testkit::wait::until;
 use regency_types::NodeId;
 
 /// The one written by the command above.
@@ -36,14 +37,6 @@ fn pack(dir: &Path) -> Vec<u8> {
 pub(crate) fn unpack(packed: &[u8], dir: &Path) {
     let tar = zstd::decode_all(packed).expect("compressed");
     tar::Archive::new(&tar[..]).unpack(dir).expect("unpacked");
-}
-
-async fn is_free(dir: &Path) {
-    eventually("the directory is free", || {
-        let lock = std::fs::File::open(dir.join("lock")).ok()?;
-        lock.try_lock().ok()
-    })
-    .await;
 }
 
 /// Opens a packed directory, offline and with a master, and checks that nothing is missing.
@@ -96,11 +89,14 @@ async fn a_directory_of_today_makes_such_a_fixture() {
             cluster.write(epoch).await;
         }
         let master = cluster.master(0).clone();
-        eventually("its log is purged", || master.status().purged_index).await;
+        until("its log is purged", || async {
+            master.status().purged_index
+        })
+        .await;
         master.shutdown().await;
         drop(master);
         cluster.kill(0);
-        is_free(&cluster.dir(0)).await;
+        cluster.wait_for_unlock(0).await;
         let packed = pack(&cluster.dir(0));
         check(&packed, engine).await;
         if let Some(dir) = std::env::var_os("REGENCY_FIXTURES") {

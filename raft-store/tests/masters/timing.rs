@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use crate::common::{Cluster, eventually};
+use crate::common::{Cluster, PATIENT};
 use regency_raft_store::{MemberError, Profile, Timing};
+use regency_testkit::wait::until_true;
 use regency_types::NodeId;
 
 /// A timing that differs from the default and is safe to mix with it.
@@ -16,22 +17,23 @@ fn slower() -> Timing {
 
 #[tokio::test]
 async fn a_rolling_change_of_the_timing_is_reported_until_it_is_done() {
-    let mut cluster = Cluster::started(3).await;
+    let mut cluster = Cluster::new(3);
+    cluster.timing = Timing::default();
+    cluster.start_all().await;
     cluster.write(1).await;
     let all_agree = |cluster: &Cluster| {
         let mut masters = cluster.masters();
-        let agree = masters.all(|(_, master)| master.timing_disagreements().is_empty());
-        agree.then_some(())
+        masters.all(|(_, master)| master.timing_disagreements().is_empty())
     };
     cluster.timing = slower();
     cluster.kill(2);
     cluster.start(2).await;
-    eventually("the first two see the third's new times", || {
+    until_true("the first two see the third's new times", || {
         let said = |i: usize| {
             let said = cluster.master(i).timing_disagreements();
             said.get(&NodeId(3)) == Some(&slower()) && said.len() == 1
         };
-        (said(0) && said(1)).then_some(())
+        said(0) && said(1)
     })
     .await;
     let seen = cluster.master(2).timing_disagreements();
@@ -42,7 +44,7 @@ async fn a_rolling_change_of_the_timing_is_reported_until_it_is_done() {
         cluster.start(i).await;
     }
     cluster.write(3).await;
-    eventually("all have the same times again", || all_agree(&cluster)).await;
+    until_true("all have the same times again", || all_agree(&cluster)).await;
 }
 
 #[tokio::test]
@@ -63,8 +65,8 @@ async fn a_master_with_other_times_is_not_added() {
         panic!("{refused:?}");
     };
     let text = error.to_string();
-    assert!(text.contains("250ms") && text.contains("50ms"), "{text}");
-    cluster.timing = Timing::default();
+    assert!(text.contains("250ms") && text.contains("100ms"), "{text}");
+    cluster.timing = PATIENT;
     cluster.kill(3);
     cluster.start(3).await;
     let leader = cluster.leader().await;

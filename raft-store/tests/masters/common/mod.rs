@@ -4,10 +4,11 @@
 
 mod links;
 
+use std::fs::File;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use regency_raft_store::{
@@ -18,14 +19,16 @@ use regency_rpc::Listener;
 use regency_runtime::SystemClock;
 use regency_state::model::AgentSpec;
 use regency_state::{Command, RegisterAgent, State};
+use regency_testkit::loopback::unique_address;
+use regency_testkit::wait::{PATIENCE, eventually_blocking, until, until_true, within};
 use regency_types::{AgentEpoch, BootId, NodeId};
 
 pub use links::Links;
 
-/// Longest wait for anything that must happen.
-pub const DEADLINE: Duration = Duration::from_secs(20);
+/// The read timeout of tests that wait for a read to fail.
+pub const FAILING_READ_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Long timeouts that a busy machine can meet, for tests that are not about failover speed.
+/// The default of a [`Cluster`]: long timeouts that a busy machine can meet, so that only the test causes elections.
 pub const PATIENT: Timing = Timing {
     heartbeat: Duration::from_millis(100),
     election_min: Duration::from_millis(500),
@@ -70,16 +73,17 @@ impl Cluster {
             running: Vec::new(),
             links: Links::default(),
             log: LogConfig::default(),
-            timing: Timing::default(),
+            timing: PATIENT,
             limits: Limits {
-                propose_timeout: Duration::from_secs(3),
+                // A slow disk of the machine is no reason to change the leader.
+                disk_stall_max: PATIENCE,
                 ..Limits::default()
             },
             bootstrap: true,
             autopilot: AutopilotConfig::default(),
         };
         for id in 1..=n as u64 {
-            let listener = Listener::bind(([127, 0, 0, 1], 0).into()).expect("loopback");
+            let listener = Listener::bind((unique_address(), 0).into()).expect("loopback");
             let port = listener.local_addr().expect("bound");
             cluster.peers.push(PeerSpec {
                 id: NodeId(id),
@@ -109,10 +113,14 @@ impl Cluster {
     /// `n` running masters.
     pub async fn started(n: usize) -> Self {
         let mut cluster = Self::new(n);
-        for i in 0..n {
-            cluster.start(i).await;
-        }
+        cluster.start_all().await;
         cluster
+    }
+
+    pub async fn start_all(&mut self) {
+        for i in 0..self.running.len() {
+            self.start(i).await;
+        }
     }
 
     pub fn dir(&self, i: usize) -> PathBuf {
@@ -130,7 +138,7 @@ impl Cluster {
 
     /// Gives a stopped master another address. Only masters started from now on are configured with it.
     pub fn move_master(&mut self, i: usize) {
-        let listener = Listener::bind(([127, 0, 0, 1], 0).into()).expect("loopback");
+        let listener = Listener::bind((unique_address(), 0).into()).expect("loopback");
         self.ports[i] = listener.local_addr().expect("bound");
         self.peers[i].raft = self.ports[i].to_string();
         self.peers[i].http = format!("moved{}:5050", i + 1);
@@ -141,7 +149,7 @@ impl Cluster {
         let listener = match self.spare[i].take() {
             Some(listener) => listener,
             // Its former user may not have let go of it yet.
-            None => eventually_sync("the port is free", || Listener::bind(self.ports[i]).ok()),
+            None => eventually_blocking(|| Listener::bind(self.ports[i]).expect("a free port")),
         };
         Config {
             node: NodeId(i as u64 + 1),
@@ -164,23 +172,11 @@ impl Cluster {
     }
 
     pub async fn try_start(&mut self, i: usize) -> Result<(), StartError> {
-        let deadline = Instant::now() + DEADLINE;
-        loop {
-            let config = self.config(i);
-            match Consensus::start(config, Arc::new(SystemClock::default())).await {
-                Ok(consensus) => {
-                    self.running[i] = Some(consensus);
-                    return Ok(());
-                }
-                // A killed master lets go of its directory a little later.
-                Err(StartError::Identity(regency_raft_store::IdentityError::Locked(_)))
-                    if Instant::now() < deadline =>
-                {
-                    tokio::time::sleep(Duration::from_millis(20)).await;
-                }
-                Err(error) => return Err(error),
-            }
-        }
+        self.wait_for_unlock(i).await;
+        let config = self.config(i);
+        let consensus = Consensus::start(config, Arc::new(SystemClock::default())).await?;
+        self.running[i] = Some(consensus);
+        Ok(())
     }
 
     pub async fn start(&mut self, i: usize) {
@@ -190,6 +186,26 @@ impl Cluster {
     /// Ends a master without any farewell.
     pub fn kill(&mut self, i: usize) {
         self.running[i] = None;
+    }
+
+    /// Waits until no master holds directory `i`. A killed master unlocks it in the background.
+    pub async fn wait_for_unlock(&self, i: usize) {
+        let path = self.dir(i).join("lock");
+        until_true("the directory is unlocked", || {
+            !path.exists() || File::open(&path).is_ok_and(|lock| lock.try_lock().is_ok())
+        })
+        .await;
+    }
+
+    /// Waits until all running masters but the leader would notice its death by a broken connection.
+    pub async fn wait_for_leader_watches(&self) {
+        until_true("all followers watch the leader", || {
+            let watchers = self
+                .masters()
+                .filter(|(_, m)| m.watches_leader_connection());
+            watchers.count() + 1 == self.masters().count()
+        })
+        .await;
     }
 
     pub fn wipe(&mut self, i: usize) {
@@ -209,7 +225,7 @@ impl Cluster {
 
     /// Waits until one of the running masters leads and serves.
     pub async fn leader(&self) -> usize {
-        eventually("somebody leads", || {
+        until("somebody leads", || async {
             let mut leaders = self
                 .masters()
                 .filter(|(_, master)| master.leadership().borrow().is_leader());
@@ -220,29 +236,31 @@ impl Cluster {
 
     /// Registers an agent through the current leader, retrying until a verdict is known.
     pub async fn write(&self, epoch: u128) {
-        let deadline = Instant::now() + DEADLINE;
-        loop {
+        self.write_with(epoch, Bytes::new()).await;
+    }
+
+    /// As [`Self::write`], with the agent's info.
+    pub async fn write_with(&self, epoch: u128, info: Bytes) {
+        let verdict = until("the write has a verdict", || async {
             let leader = self.leader().await;
-            match self.master(leader).propose(register(epoch)).await {
-                Ok(verdict) => {
-                    verdict.expect("accepted");
-                    return;
-                }
+            let command = register_with(epoch, info.clone());
+            match self.master(leader).propose(command).await {
+                Ok(verdict) => Some(verdict),
                 // Registering is idempotent: it may be repeated even when the outcome is unknown.
-                Err(ProposeError::NotLeader { .. } | ProposeError::Unknown)
-                    if Instant::now() < deadline => {}
+                Err(ProposeError::NotLeader { .. } | ProposeError::Unknown) => None,
                 Err(error) => panic!("not written: {error}"),
             }
-        }
+        });
+        verdict.await.expect("accepted");
     }
 
     /// Waits until master `i` has applied the registration of these agents.
     pub async fn sees(&self, i: usize, epochs: impl IntoIterator<Item = u128> + Clone) {
         let reader = self.master(i).state();
-        eventually("all writes are applied", || {
+        until_true("all writes are applied", || {
             let state = reader.get();
             let mut epochs = epochs.clone().into_iter();
-            epochs.all(|epoch| has(&state.state, epoch)).then_some(())
+            epochs.all(|epoch| has(&state.state, epoch))
         })
         .await;
     }
@@ -271,27 +289,15 @@ pub fn register_with(epoch: u128, info: Bytes) -> Command {
     })
 }
 
-/// Polls until there is something, and fails the test when there is nothing for too long.
-pub async fn eventually<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + DEADLINE;
-    loop {
-        if let Some(found) = look() {
-            return found;
-        }
-        assert!(Instant::now() < deadline, "timed out: {what}");
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
-}
-
-pub fn eventually_sync<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + DEADLINE;
-    loop {
-        if let Some(found) = look() {
-            return found;
-        }
-        assert!(Instant::now() < deadline, "timed out: {what}");
-        std::thread::sleep(Duration::from_millis(5));
-    }
+/// Checks a condition repeatedly for `period`; it must hold each time. A slow machine cannot make this fail.
+pub async fn assert_holds_throughout(
+    period: Duration,
+    what: &str,
+    mut holds: impl FnMut() -> bool,
+) {
+    let probe = || std::future::ready((!holds()).then_some(()));
+    let violation = within(period, Duration::from_millis(10), probe).await;
+    assert!(violation.is_none(), "{what}");
 }
 
 /// Waits until `master` sees a leadership that fits.
@@ -301,7 +307,7 @@ pub async fn leadership(
     fits: impl FnMut(&Leadership) -> bool,
 ) -> Leadership {
     let mut watch = master.leadership();
-    let found = tokio::time::timeout(DEADLINE, watch.wait_for(fits)).await;
+    let found = tokio::time::timeout(PATIENCE, watch.wait_for(fits)).await;
     found
         .unwrap_or_else(|_| panic!("timed out: {what}"))
         .expect("runs")
