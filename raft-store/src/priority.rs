@@ -95,7 +95,7 @@ fn set_nice(nice: i32) -> rustix::io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use std::time::{Duration, Instant};
+    use regency_testkit::wait::eventually_blocking;
 
     use super::*;
 
@@ -121,11 +121,11 @@ mod tests {
             .expect("a thread");
         let expected = if permitted { wanted } else { ordinary };
         let runtime = runtime(2, wanted).expect("threads");
-        let deadline = Instant::now() + Duration::from_secs(20);
         // A worker may not have slept yet.
-        while runtime.block_on(runtime.spawn(async { own_nice() })).ok() != Some(expected) {
-            assert!(Instant::now() < deadline, "no worker has {expected}");
-        }
+        eventually_blocking(|| {
+            let nice = runtime.block_on(runtime.spawn(async { own_nice() }));
+            assert_eq!(nice.ok(), Some(expected));
+        });
         for _ in 0..100 {
             let blocking = async { tokio::task::spawn_blocking(own_nice).await };
             let blocking = runtime.block_on(runtime.spawn(blocking));

@@ -186,6 +186,8 @@ mod tests {
         assert!(!evidence.holds(&new));
         // On its way when the connection broke.
         contact.note_contact();
+        let arrival = contact.last_contact().expect("heard");
+        evidence.hold(old, arrival - Duration::from_millis(1));
         std::thread::sleep(Duration::from_millis(12));
         assert!(evidence.holds(&old));
         contact.note_contact();

@@ -300,17 +300,19 @@ async fn refused(address: &str, patience: Duration) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use regency_testkit::loopback::unique_address;
+    use regency_testkit::wait::PATIENCE;
+
     use super::*;
 
     #[tokio::test]
     async fn only_a_refused_connection_is_refused() {
-        let patience = Duration::from_secs(1);
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0")
+        let listener = tokio::net::TcpListener::bind((unique_address(), 0))
             .await
             .expect("loopback");
         let address = listener.local_addr().expect("bound").to_string();
-        assert!(!refused(&address, patience).await);
+        assert!(!refused(&address, PATIENCE).await);
         drop(listener);
-        assert!(refused(&address, patience).await);
+        assert!(refused(&address, PATIENCE).await);
     }
 }

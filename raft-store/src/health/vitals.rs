@@ -291,11 +291,12 @@ mod tests {
         let disk = Arc::<DiskWatch>::default();
         let vitals = Vitals::new(timing(Duration::from_micros(500)), Arc::clone(&disk));
         vitals.quorum_answered(Some(Duration::ZERO));
-        assert_eq!(vitals.unfit_reason(now()), None);
+        let now = now();
+        assert_eq!(vitals.unfit_reason(now), None);
         disk.write_requested();
         std::thread::sleep(Duration::from_millis(2));
-        assert_eq!(vitals.unfit_reason(now()), Some(UnfitReason::DiskStalled));
+        assert_eq!(vitals.unfit_reason(now), Some(UnfitReason::DiskStalled));
         disk.end(false);
-        assert_eq!(vitals.unfit_reason(now()), None);
+        assert_eq!(vitals.unfit_reason(now), None);
     }
 }

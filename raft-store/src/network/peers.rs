@@ -272,7 +272,7 @@ mod tests {
         let connected = tokio::select! {
             _ = client.identify(request) => false,
             accepted = listener.accept() => accepted.is_ok(),
-            () = tokio::time::sleep(std::time::Duration::from_secs(20)) => false,
+            () = tokio::time::sleep(regency_testkit::wait::PATIENCE) => false,
         };
         blocked.shutdown_background();
         assert!(connected);

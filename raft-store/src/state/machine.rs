@@ -405,6 +405,7 @@ mod tests {
     use regency_log_engine::EngineKind;
     use regency_runtime::CountingIds;
     use regency_state::{BeginTerm, ExpireFilters, MasterInfo, ReportStateHash};
+    use regency_testkit::wait::until_true;
     use regency_types::{ClusterId, ClusterTime, Incarnation, NodeId, WallTime};
 
     use super::*;
@@ -570,11 +571,7 @@ mod tests {
         apply(&mut machine, entries.collect())
             .await
             .expect("applied");
-        let deadline = tokio::time::Instant::now() + std::time::Duration::from_secs(20);
-        while machine.audit.digest(AUDIT_EVERY).is_none() {
-            assert!(tokio::time::Instant::now() < deadline, "no digest");
-            tokio::task::yield_now().await;
-        }
+        until_true("a digest", || machine.audit.digest(AUDIT_EVERY).is_some()).await;
         let digest = regency_stored::RunningDigest::default().digest(machine.state.clone());
         assert_eq!(machine.audit.digest(AUDIT_EVERY), Some(digest));
         (machine, digest)

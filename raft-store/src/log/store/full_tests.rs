@@ -1,13 +1,14 @@
 //! Tests of the log store on a disk that is intermittently full, with both engines: no write is lost.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use openraft::RaftLogReader as _;
 use openraft::storage::RaftLogStorageExt as _;
 use openraft::type_config::TypeConfigExt as _;
 use regency_log_engine as engine;
 use regency_log_engine::{EngineError, EngineKind, LogBytes, LogRead, Record};
+use regency_testkit::wait::until_true;
 
 use super::*;
 use crate::disk::DiskMonitor;
@@ -208,14 +209,10 @@ async fn while_there_is_no_room_the_core_waits_for_votes_only() {
     )
     .await
     .expect("queued");
-    let deadline = Instant::now() + Duration::from_secs(10);
-    while !space.is_full() {
-        assert!(
-            Instant::now() < deadline,
-            "nobody said that the disk is full"
-        );
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
+    until_true("the writer waits for the full disk", || {
+        space.is_full() && log.watch().waits_for_room()
+    })
+    .await;
     // The full disk is not mistaken for a stalled one, and the core continues.
     assert_eq!(log.watch().busy_for(), Duration::ZERO);
     log.truncate_after(Some(log_id(1, 2))).await.expect("noted");

@@ -11,6 +11,7 @@ use openraft::{RaftLogReader as _, StorageError};
 use regency_log_engine as engine;
 use regency_log_engine::{EngineKind, LogBytes, LogRead, Record};
 use regency_runtime::RandomIds;
+use regency_testkit::wait::{PATIENCE, until_true};
 use regency_types::{ClusterId, NodeId};
 
 use super::*;
@@ -395,20 +396,16 @@ async fn appends_that_wait_together_share_a_sync_and_end_in_order() {
     assert!(waiting.last_mut().expect("some").try_recv().is_err());
     // The blocked sync shows as a disk stall until it completes.
     let watch = log.watch();
-    let deadline = std::time::Instant::now() + Duration::from_secs(10);
-    while watch.busy_for() < Duration::from_millis(20) {
-        assert!(std::time::Instant::now() < deadline);
-        tokio::time::sleep(Duration::from_millis(1)).await;
-    }
+    until_true("the disk stalls", || {
+        watch.busy_for() >= Duration::from_millis(20)
+    })
+    .await;
     drop(open_gate);
     for rx in waiting {
         rx.await.expect("told").expect("durable");
     }
     assert!(syncs.load(Ordering::SeqCst) <= 3, "{syncs:?}");
-    while watch.busy_for() > Duration::ZERO {
-        assert!(std::time::Instant::now() < deadline);
-        tokio::time::sleep(Duration::from_millis(1)).await;
-    }
+    until_true("the disk is idle", || watch.busy_for().is_zero()).await;
 }
 
 #[tokio::test]
@@ -420,7 +417,7 @@ async fn a_purge_waits_for_nothing_that_is_being_written() {
     log.append(entries, IOFlushed::signal(tx))
         .await
         .expect("queued");
-    let purged = tokio::time::timeout(Duration::from_secs(10), log.purge(log_id(1, 1))).await;
+    let purged = tokio::time::timeout(PATIENCE, log.purge(log_id(1, 1))).await;
     purged.expect("at once").expect("noted");
     assert!(durable.try_recv().is_err(), "the disk is still busy");
     assert_eq!(range(&mut log, 0..3).await, [2]);

@@ -2,7 +2,6 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use regency_log_engine as engine;
@@ -11,6 +10,7 @@ use regency_rpc::Listener;
 use regency_runtime::SystemClock;
 use regency_state::model::AgentSpec;
 use regency_state::{Command, RegisterAgent};
+use regency_testkit::wait::{PATIENCE, until_true};
 use regency_types::{AgentEpoch, BootId, NodeId};
 
 use super::*;
@@ -21,57 +21,43 @@ use crate::offline::OfflineError;
 use crate::startup::StartError;
 use crate::timing::Timing;
 
-const DEADLINE: Duration = Duration::from_secs(20);
-
 /// A cluster of one.
 async fn start(dir: &Path, engine: EngineKind) -> Consensus {
-    let deadline = Instant::now() + DEADLINE;
-    loop {
-        let listener = Listener::bind(([127, 0, 0, 1], 0).into()).expect("loopback");
-        let config = Config {
-            node: NodeId(1),
-            data_dir: dir.to_path_buf(),
-            peers: vec![PeerSpec {
-                id: NodeId(1),
-                raft: listener.local_addr().expect("bound").to_string(),
-                http: "m:5050".into(),
-                agent: "m:5061".into(),
-            }],
-            listener,
-            hostname: "m".into(),
-            ip: None,
-            listens: None,
-            bootstrap: true,
-            process: 1,
-            version: "test".into(),
-            timing: Timing::default(),
-            log: LogConfig {
-                engine,
-                ..LogConfig::default()
-            },
-            limits: Limits::default(),
-            autopilot: Default::default(),
-            threads: 1,
-        };
-        match Consensus::start(config, Arc::new(SystemClock::default())).await {
-            Err(StartError::Identity(IdentityError::Locked(_))) if Instant::now() < deadline => {
-                tokio::time::sleep(Duration::from_millis(20)).await;
-            }
-            other => return other.expect("starts"),
-        }
-    }
-}
-
-async fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + DEADLINE;
-    while !holds() {
-        assert!(Instant::now() < deadline, "timed out: {what}");
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
+    let listener = Listener::bind(([127, 0, 0, 1], 0).into()).expect("loopback");
+    let config = Config {
+        node: NodeId(1),
+        data_dir: dir.to_path_buf(),
+        peers: vec![PeerSpec {
+            id: NodeId(1),
+            raft: listener.local_addr().expect("bound").to_string(),
+            http: "m:5050".into(),
+            agent: "m:5061".into(),
+        }],
+        listener,
+        hostname: "m".into(),
+        ip: None,
+        listens: None,
+        bootstrap: true,
+        process: 1,
+        version: "test".into(),
+        timing: Timing::default(),
+        log: LogConfig {
+            engine,
+            ..LogConfig::default()
+        },
+        limits: Limits {
+            disk_stall_max: PATIENCE,
+            ..Limits::default()
+        },
+        autopilot: Default::default(),
+        threads: 1,
+    };
+    let master = Consensus::start(config, Arc::new(SystemClock::default())).await;
+    master.expect("starts")
 }
 
 async fn register(master: &Consensus, epoch: u128) {
-    until("it leads", || master.leadership().borrow().is_leader()).await;
+    until_true("it leads", || master.leadership().borrow().is_leader()).await;
     let command = Command::RegisterAgent(RegisterAgent {
         epoch: AgentEpoch(epoch),
         boot: BootId(1),
@@ -91,7 +77,7 @@ async fn register(master: &Consensus, epoch: u128) {
 async fn stop(master: Consensus, dir: &Path) {
     master.shutdown().await;
     drop(master);
-    until("the directory is free", || {
+    until_true("the directory is free", || {
         identity::lock(dir, false).is_ok()
     })
     .await;
@@ -127,7 +113,7 @@ async fn an_entry_that_stops_a_master_is_left_out_and_it_goes_on() {
         let index = poison(dir, engine, b"\xff\xff");
 
         let master = start(dir, engine).await;
-        let why = tokio::time::timeout(DEADLINE, master.halted()).await;
+        let why = tokio::time::timeout(PATIENCE, master.halted()).await;
         assert!(why.expect("it halts").contains(&format!("entry {index}")));
         stop(master, dir).await;
 

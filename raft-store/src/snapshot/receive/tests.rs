@@ -248,7 +248,7 @@ fn progress_can_be_read_while_the_disk_is_stalled() {
     let (told, answer) = std::sync::mpsc::channel();
     let asked = store.clone();
     std::thread::spawn(move || told.send(asked.receiving()));
-    let answer = answer.recv_timeout(std::time::Duration::from_secs(10));
+    let answer = answer.recv_timeout(regency_testkit::wait::PATIENCE);
     drop(writing);
     assert_eq!(answer.expect("at once"), Some(progress));
 }
