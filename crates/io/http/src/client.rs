@@ -307,6 +307,9 @@ pub fn redirected_to(headers: &HeaderMap) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use regency_testkit::loopback::unique_address;
+    use regency_testkit::wait::PATIENCE;
+
     use super::*;
 
     #[test]
@@ -326,11 +329,11 @@ mod tests {
 
     #[tokio::test]
     async fn a_refused_connection_was_not_sent() {
-        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let listener = std::net::TcpListener::bind((unique_address(), 0)).unwrap();
         let address = listener.local_addr().unwrap().to_string();
         drop(listener);
         let error = Http::default()
-            .get(&address, "/", Duration::from_secs(5))
+            .get(&address, "/", PATIENCE)
             .await
             .unwrap_err();
         assert!(error.was_not_sent(), "{error:?}");

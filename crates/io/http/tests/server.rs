@@ -12,6 +12,7 @@ use http_body_util::{BodyExt as _, Full, StreamBody};
 use hyper::body::Frame;
 use regency_http::server::{ConnectionTimeouts, RequestBody, serve};
 use regency_runtime::net::TcpListener;
+use regency_testkit::wait::PATIENCE;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
@@ -20,7 +21,6 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 
 /// A body size that exceeds the socket buffers of both sides.
 const LARGE: usize = 24 * 1024 * 1024;
-const DEADLINE: Duration = Duration::from_secs(30);
 const LONG: Duration = Duration::from_secs(3600);
 const SHORT: Duration = Duration::from_millis(100);
 
@@ -85,7 +85,7 @@ async fn connect(address: SocketAddr, text: impl AsRef<[u8]>) -> TcpStream {
 /// Everything until the server closes the connection.
 async fn read_until_closed(mut stream: TcpStream) -> Vec<u8> {
     let mut bytes = Vec::new();
-    let read = tokio::time::timeout(DEADLINE, stream.read_to_end(&mut bytes)).await;
+    let read = tokio::time::timeout(PATIENCE, stream.read_to_end(&mut bytes)).await;
     read.expect("in time").expect("not reset");
     bytes
 }
@@ -99,7 +99,7 @@ async fn a_large_response_arrives_whole_although_the_request_body_is_unread() {
         );
         let mut stream = connect(address, head).await;
         // The answer has begun before the body comes.
-        let first = tokio::time::timeout(DEADLINE, stream.read_u8()).await;
+        let first = tokio::time::timeout(PATIENCE, stream.read_u8()).await;
         first.expect("in time").expect("an answer");
         stream.write_all(&vec![b'b'; length]).await.expect("sent");
         let bytes = read_until_closed(stream).await;
@@ -168,7 +168,7 @@ async fn a_body_that_trickles_or_calls_itself_a_stream_has_a_time_limit_too() {
         }
     });
     let mut status = [0; 12];
-    let answered = tokio::time::timeout(DEADLINE, read.read_exact(&mut status)).await;
+    let answered = tokio::time::timeout(PATIENCE, read.read_exact(&mut status)).await;
     answered.expect("in time").expect("an answer");
     assert_eq!(&status, b"HTTP/1.1 400");
 }
@@ -197,7 +197,7 @@ async fn an_idle_connection_ends_and_a_quiet_stream_does_not() {
         .expect("it is open");
     let mut text = Vec::new();
     while !text.ends_with(b"event\r\n") {
-        let byte = tokio::time::timeout(DEADLINE, quiet.read_u8()).await;
+        let byte = tokio::time::timeout(PATIENCE, quiet.read_u8()).await;
         text.push(byte.expect("in time").expect("it is open"));
     }
 }
@@ -212,7 +212,7 @@ async fn a_client_that_does_not_read_is_disconnected() {
     let _deaf = connect(address, "GET /events HTTP/1.1\r\nHost: h\r\n\r\n").await;
     let events = opened.recv().await.expect("a stream");
     events.send(vec![b'x'; LARGE].into()).expect("it is open");
-    let dropped = tokio::time::timeout(DEADLINE, events.closed()).await;
+    let dropped = tokio::time::timeout(PATIENCE, events.closed()).await;
     dropped.expect("the stream is dropped, with what waited for it");
 }
 

@@ -12,16 +12,16 @@ use http_body_util::Full;
 use regency_http::server::{ConnectionTimeouts, HttpCapacity, Listener, RequestBody, serve};
 use regency_http::{Denial, Http};
 use regency_runtime::net::TcpListener;
+use regency_testkit::wait::{PATIENCE, eventually, eventually_within, until_true, within};
 use regency_tls::Mode::{Off, Offer, Require};
 use regency_tls::issue::{Authority, Validity};
 use regency_tls::{EXPIRY_GRACE, Files, Identity, KeyFiles, Mode, Port, Tls, TlsFlags, Transport};
 use tempfile::TempDir;
 
-const DEADLINE: Duration = Duration::from_secs(60);
 const LIMITS: ConnectionTimeouts = ConnectionTimeouts {
-    request: DEADLINE,
-    idle: DEADLINE,
-    unread: DEADLINE,
+    request: PATIENCE,
+    idle: PATIENCE,
+    unread: PATIENCE,
     closed: "closed_total",
 };
 const MASTER: Identity = Identity::Master(1);
@@ -107,7 +107,7 @@ async fn server_with(tls: &Tls, capacity: HttpCapacity) -> String {
 /// The response that `client` gets from `server`, or the reason for its denial.
 async fn call(client: &Tls, server: &Tls) -> String {
     let address = server_with(server, HttpCapacity::default()).await;
-    let answer = Http::new(client).get(&address, "/", DEADLINE).await;
+    let answer = Http::new(client).get(&address, "/", PATIENCE).await;
     Denial::of(&answer).map_or_else(
         || answer.expect("an answer").text(),
         |denial| denial.to_string(),
@@ -122,17 +122,6 @@ async fn expect(client: &Tls, server: &Tls, part: &str) {
         client.mode(),
         server.mode()
     );
-}
-
-async fn until(mut holds: impl AsyncFnMut() -> bool) {
-    let waiting = async {
-        while !holds().await {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    };
-    tokio::time::timeout(DEADLINE, waiting)
-        .await
-        .expect("in time");
 }
 
 #[tokio::test]
@@ -244,7 +233,7 @@ async fn members_accept_an_expired_certificate_until_the_grace_period_ends() {
     );
     let not_after = SystemTime::now() - EXPIRY_GRACE + Duration::from_secs(8);
     let validity = Validity {
-        not_before: not_after - DEADLINE,
+        not_before: not_after - PATIENCE,
         not_after,
     };
     let expired = master(
@@ -253,12 +242,14 @@ async fn members_accept_an_expired_certificate_until_the_grace_period_ends() {
     );
     expect(&agent, &expired, "Agent").await;
     expect(&ops, &expired, "its certificate expired at").await;
-    until(async || {
-        call(&agent, &expired)
-            .await
+    // Each call takes a listener and a handshake, hence the long interval.
+    let denial = within(PATIENCE, Duration::from_millis(250), || async {
+        let response = call(&agent, &expired).await;
+        response
             .contains("its certificate expired at")
-    })
-    .await;
+            .then_some(())
+    });
+    denial.await.expect("the grace period ends");
 }
 
 #[tokio::test]
@@ -272,7 +263,7 @@ async fn files_that_do_not_fit_leave_the_previous_ones_in_use() {
         ("rm agent-a.pem", "cannot read"),
     ] {
         sh(cas.1.path(), change);
-        until(async || {
+        until_true(reported, || {
             agent
                 .status()
                 .files_invalid
@@ -308,18 +299,18 @@ async fn connections_and_heads_are_limited() {
     };
     let address = server_with(&Tls::default(), capacity).await;
     let first = Http::default();
-    let another = async || Http::default().get(&address, "/", DEADLINE).await.is_ok();
+    let another = async || Http::default().get(&address, "/", PATIENCE).await.is_ok();
     first
-        .get(&address, "/", DEADLINE)
+        .get(&address, "/", PATIENCE)
         .await
         .expect("room for one");
     assert!(!another().await);
     let long = "x".repeat(20_000);
     let answer = first
-        .get_with(&address, "/", &[("x-long", &long)], DEADLINE)
+        .get_with(&address, "/", &[("x-long", &long)], PATIENCE)
         .await;
     assert_eq!(answer.expect("an answer").status, 431);
-    until(another).await;
+    eventually(async || assert!(another().await)).await;
 }
 
 #[tokio::test]
@@ -330,10 +321,9 @@ async fn a_leaked_connection_makes_room_for_a_new_one() {
     };
     let address = server_with(&Tls::default(), capacity).await;
     let leaked = Http::default();
-    let answer = leaked.get(&address, "/", DEADLINE).await;
+    let answer = leaked.get(&address, "/", PATIENCE).await;
     answer.expect("room for one");
-    let another = async || Http::default().get(&address, "/", DEADLINE).await.is_ok();
-    tokio::time::timeout(LIMITS.idle / 2, until(another))
-        .await
-        .expect("long before it is closed for being idle");
+    let another = async || Http::default().get(&address, "/", PATIENCE).await.is_ok();
+    // Long before it is closed for being idle.
+    eventually_within(LIMITS.idle / 2, async || assert!(another().await)).await;
 }

@@ -171,9 +171,7 @@ fn flip_and_reopen(log: Scenario, flips: usize, seed: u64) -> FlipOutcomes {
 #[test]
 #[allow(clippy::print_stdout, reason = "a failure is repeated with the seed")]
 fn a_flipped_bit_is_noticed_or_changes_nothing() {
-    let seed = std::time::SystemTime::UNIX_EPOCH
-        .elapsed()
-        .map_or(1, |since| since.as_nanos() as u64);
+    let seed = regency_testkit::prerequisites::seed();
     for (log, flips) in [
         (Scenario::Closed, 100),
         (Scenario::Killed, 100),

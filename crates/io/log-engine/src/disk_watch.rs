@@ -94,19 +94,26 @@ impl DiskWatch {
 mod tests {
     use super::*;
 
+    const HOUR: Duration = Duration::from_secs(3600);
+
+    /// Advances the clock of a watch.
+    fn advance(watch: &mut DiskWatch, time: Duration) {
+        watch.origin -= time;
+    }
+
     #[test]
     fn only_a_write_in_progress_grows_old() {
-        let watch = DiskWatch::default();
+        let mut watch = DiskWatch::default();
         assert_eq!(watch.busy_for(), Duration::ZERO);
         watch.write_requested();
-        std::thread::sleep(Duration::from_millis(2));
+        advance(&mut watch, 2 * HOUR);
         watch.write_requested();
-        assert!(watch.busy_for() >= Duration::from_millis(2));
+        assert!(watch.busy_for() >= HOUR);
         let mark = watch.mark();
         watch.note_progress();
         assert!(watch.mark() > mark, "a part of it is done");
         let mark = watch.mark();
-        std::thread::sleep(Duration::from_millis(1));
+        advance(&mut watch, HOUR);
         watch.end(true);
         assert!(watch.mark() > mark, "the next group began");
         watch.end(false);
@@ -116,15 +123,15 @@ mod tests {
 
     #[test]
     fn nothing_grows_old_for_want_of_room() {
-        let watch = DiskWatch::default();
+        let mut watch = DiskWatch::default();
         watch.write_requested();
         watch.set_waits_for_room(true);
         watch.write_requested();
-        std::thread::sleep(Duration::from_millis(20));
+        advance(&mut watch, HOUR);
         assert_eq!(watch.busy_for(), Duration::ZERO);
         watch.set_waits_for_room(false);
         let waited = watch.busy_for();
-        assert!(waited < Duration::from_millis(20), "{waited:?}");
+        assert!(waited < HOUR, "{waited:?}");
         assert_ne!(watch.mark(), 0, "the group is written now");
     }
 }

@@ -66,6 +66,8 @@ fn chain<'a>(status: &'a Status) -> impl Iterator<Item = &'a (dyn Error + 'stati
 
 #[cfg(test)]
 mod tests {
+    use regency_testkit::loopback::unique_address;
+
     use super::*;
     use crate::proto::regency::raft::v1::IdentifyRequest;
     use crate::proto::regency::raft::v1::raft_client::RaftClient;
@@ -73,7 +75,7 @@ mod tests {
     #[tokio::test]
     async fn a_closed_port_is_distinguished_from_a_broken_connection() {
         // Bound and dropped immediately, so nothing listens on this address.
-        let address = std::net::TcpListener::bind("127.0.0.1:0")
+        let address = std::net::TcpListener::bind((unique_address(), 0))
             .and_then(|listener| listener.local_addr())
             .expect("loopback");
         let channel =

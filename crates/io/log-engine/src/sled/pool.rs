@@ -82,6 +82,8 @@ pub(super) fn park_idle_threads(db: &Db) {
 mod tests {
     use std::time::Instant;
 
+    use regency_testkit::wait::{PATIENCE, eventually_blocking};
+
     use super::*;
 
     #[test]
@@ -107,10 +109,7 @@ mod tests {
         let begun = Instant::now();
         while NAPS.load(Relaxed) < NAPS_MAX {
             park_idle_threads(&db);
-            assert!(
-                begun.elapsed() < Duration::from_secs(30),
-                "they do not sleep"
-            );
+            assert!(begun.elapsed() < PATIENCE, "they do not sleep");
         }
         for i in 0..1000_u32 {
             park_idle_threads(&db);
@@ -119,7 +118,8 @@ mod tests {
             db.flush().expect("flushes");
         }
         drop(db);
-        let db = sled::open(dir.path()).expect("opens again");
+        // A database releases its lock in the background.
+        let db = eventually_blocking(|| sled::open(dir.path()).expect("opens again"));
         assert_eq!(db.len(), 1000);
     }
 }
