@@ -9,12 +9,13 @@ mod fake;
 
 use std::time::Duration;
 
-use fake::{FakeMaster, RaftRole, WAIT_TIMEOUT};
+use fake::{FakeMaster, RaftRole};
 use regency_client::v1::scheduler::call::Type;
 use regency_client::v1::{self, AgentId, OfferId, TaskId, TaskState, TaskStatus, scheduler};
 use regency_client::{
     Acknowledge, Break, CallError, ContentType, Event, Events, Framework, FrameworkBuilder,
 };
+use regency_testkit::wait::PATIENCE;
 
 fn framework(masters: &[&FakeMaster]) -> FrameworkBuilder {
     Framework::builder("test")
@@ -23,7 +24,7 @@ fn framework(masters: &[&FakeMaster]) -> FrameworkBuilder {
 }
 
 async fn next(events: &mut Events) -> Event {
-    tokio::time::timeout(WAIT_TIMEOUT, events.next())
+    tokio::time::timeout(PATIENCE, events.next())
         .await
         .expect("an event should come")
         .expect("the stream of events goes on")
@@ -492,7 +493,7 @@ async fn a_scheduler_is_called_until_its_framework_ends_and_its_offers_are_not_k
         assert_eq!(master.next_call().await.call.r#type(), Type::Teardown);
     };
     let run = regency_client::run(&mut scheduler, &framework, &mut events);
-    let (ended, ()) = tokio::time::timeout(WAIT_TIMEOUT, async { tokio::join!(run, script) })
+    let (ended, ()) = tokio::time::timeout(PATIENCE, async { tokio::join!(run, script) })
         .await
         .unwrap();
     ended.unwrap();

@@ -2,19 +2,17 @@
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use regency_client::v1::scheduler::{Call, Event};
 use regency_client::v1::{FrameworkId, MasterInfo};
+use regency_testkit::loopback::unique_address;
+use regency_testkit::wait::PATIENCE;
 use regency_wire::recordio::frame;
 use regency_wire::{ContentType, decode, encode};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
-
-/// Timeout of every wait in a test.
-pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Role of the master.
 #[derive(Clone)]
@@ -49,7 +47,7 @@ pub(crate) struct FakeMaster {
 
 impl FakeMaster {
     pub(crate) async fn start(part: RaftRole) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let listener = TcpListener::bind((unique_address(), 0)).await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let script = Arc::new(Mutex::new(Script {
             part,
@@ -106,7 +104,7 @@ impl FakeMaster {
 
     /// The next call other than those already taken.
     pub(crate) async fn next_call(&mut self) -> ReceivedCall {
-        tokio::time::timeout(WAIT_TIMEOUT, self.arrived.recv())
+        tokio::time::timeout(PATIENCE, self.arrived.recv())
             .await
             .expect("a call should arrive")
             .expect("the master is alive")
