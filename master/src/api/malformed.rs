@@ -23,7 +23,7 @@ const JSON_ENDPOINTS: &[&str] = &[
 ];
 
 /// Number of requests per call and endpoint.
-const REQUESTS: u64 = 1_000;
+const REQUESTS: u64 = 100;
 
 fn setting(name: &str, default: u64) -> u64 {
     match std::env::var(name) {

@@ -1,7 +1,6 @@
 //! Test scenario that takes a framework through its life cycle, so that it receives every kind of event.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use regency_resources::{
     DiskInfo, Persistence, Reservation, ResourceKey, Value, Volume, VolumeMode,
@@ -12,13 +11,11 @@ use regency_state::{
     MarkAgentUnreachable, RescindOffers, ResourceOperation, SuspectAgents, UpdateMaintenance,
 };
 use regency_testkit::malformed::Request;
+use regency_testkit::wait::until;
 use regency_types::{AgentId, ExecutorId, FrameworkId, TaskId, TaskKey, TaskState, UpdateUuid};
 
-use super::{TIMEOUT, TestMaster, offer, propose, scheduler_call};
+use super::{TestMaster, offer, propose, scheduler_call};
 use crate::query::fixture::{Cluster, WALL, resources};
-
-/// Interval of polling.
-const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 impl TestMaster {
     /// Makes a call that is answered 202; `part` is what it has beside type and framework.
@@ -81,23 +78,17 @@ impl TestMaster {
             headers: Vec::new(),
             body: Vec::new(),
         };
-        let sent = async {
-            loop {
-                let (_, text) = self.send(&request).await;
-                let counters: BTreeMap<String, f64> = serde_json::from_str(&text).expect("JSON");
-                let is_counted = |(key, n): (&String, &f64)| {
-                    key.contains(&self.ids.framework)
-                        && key.ends_with(&format!("/events/{event}"))
-                        && *n >= f64::from(n_events)
-                };
-                if counters.iter().any(is_counted) {
-                    return;
-                }
-                tokio::time::sleep(POLL_INTERVAL).await;
-            }
-        };
-        let sent = tokio::time::timeout(TIMEOUT, sent).await;
-        sent.unwrap_or_else(|_| panic!("{event} is not sent"));
+        until(&format!("{event} is sent"), || async {
+            let (_, text) = self.send(&request).await;
+            let counters: BTreeMap<String, f64> = serde_json::from_str(&text).expect("JSON");
+            let is_counted = |(key, n): (&String, &f64)| {
+                key.contains(&self.ids.framework)
+                    && key.ends_with(&format!("/events/{event}"))
+                    && *n >= f64::from(n_events)
+            };
+            counters.iter().any(is_counted).then_some(())
+        })
+        .await;
     }
 
     /// Brings about one of each kind of event but ERROR; the last one is that the agent is lost.

@@ -6,7 +6,6 @@ mod lifecycle;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::Router;
 use axum::body::Body;
@@ -14,7 +13,9 @@ use axum::http::{HeaderValue, Request as HttpRequest, Response};
 use clap::Parser;
 use http_body_util::BodyExt as _;
 use prost::Message as _;
-use regency_raft_store::{AutopilotConfig, Config, Consensus, Limits, LogConfig, PeerSpec, Timing};
+use regency_raft_store::{
+    AutopilotConfig, Config, Consensus, Limits, LogConfig, PeerSpec, Profile, Timing,
+};
 use regency_resources::Resources;
 use regency_rpc::Listener;
 use regency_runtime::{RandomIds, SystemClock};
@@ -25,6 +26,7 @@ use regency_state::{
 };
 use regency_testkit::malformed::Request;
 use regency_testkit::malformed::calls::Ids;
+use regency_testkit::wait::PATIENCE;
 use regency_types::{AgentEpoch, AgentId, BootId, FrameworkId, NodeId, WallTime};
 use regency_wire::content::{APPLICATION_JSON, APPLICATION_PROTOBUF};
 use regency_wire::{recordio, v1};
@@ -42,8 +44,6 @@ use crate::query::fixture::{identity, resources};
 
 /// Longest body that this master takes.
 pub(crate) const BODY_BYTES_MAX: usize = 32 * 1024;
-/// How long anything may take before the test gives up. Generous: the machine may be busy.
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Parser)]
 struct Cli {
@@ -98,12 +98,19 @@ impl TestMaster {
             bootstrap: true,
             process: 1,
             version: "test".into(),
-            timing: Timing::default(),
+            // Neither a busy machine nor its disk may end the leader's session.
+            timing: Timing {
+                heartbeat: Timing::default().heartbeat,
+                ..Profile::Wan.timing()
+            },
             log: LogConfig {
                 state_hash_every_entries: u64::MAX,
                 ..LogConfig::default()
             },
-            limits: Limits::default(),
+            limits: Limits {
+                disk_stall_max: PATIENCE,
+                ..Limits::default()
+            },
             threads: 1,
         };
         let consensus = Consensus::start(config, Arc::clone(&clock) as _).await;
@@ -168,7 +175,7 @@ impl TestMaster {
         let router = crate::http_server::router(cx, events);
         let mut leader = leader;
         let leads = leader.wait_for(|leader| leader.is_some());
-        let leads = tokio::time::timeout(TIMEOUT, leads).await;
+        let leads = tokio::time::timeout(PATIENCE, leads).await;
         let leader = leads
             .expect("it leads in time")
             .expect("it goes on")
@@ -265,7 +272,7 @@ pub(crate) async fn first_record(body: &mut Body) -> String {
 
 /// The next record of a stream: one chunk is one record.
 async fn first_record_bytes(body: &mut Body) -> Vec<u8> {
-    let frame = tokio::time::timeout(TIMEOUT, body.frame()).await;
+    let frame = tokio::time::timeout(PATIENCE, body.frame()).await;
     let frame = frame
         .expect("a record in time")
         .expect("the stream goes on");
@@ -287,7 +294,7 @@ async fn respond(router: &Router, request: &Request) -> Response<Body> {
     let body = Body::from(request.body.clone());
     let http = http.body(body).expect("a request that HTTP can say");
     let answer = router.clone().oneshot(http);
-    let answer = tokio::time::timeout(TIMEOUT, answer).await;
+    let answer = tokio::time::timeout(PATIENCE, answer).await;
     answer
         .expect("an answer in time")
         .expect("a router answers whatever happens")
