@@ -1,8 +1,10 @@
 //! The test harness for clusters: masters and agents as real processes, which a test can kill, freeze and restart.
 
-use std::fs::OpenOptions;
+use std::cell::RefCell;
+use std::fs::{File, OpenOptions};
 use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Stdio};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
@@ -15,14 +17,25 @@ use regency_local::{ClusterInfo, LocalProcess, MemberInfo};
 use regency_tls::issue::Authority;
 use serde_json::Value;
 use tempfile::TempDir;
-use tokio::sync::{Mutex as TurnMutex, MutexGuard as TurnGuard};
+use tokio::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use crate::binary;
-use regency_testkit::wait::{PATIENCE, until, until_true};
+use regency_testkit::wait::{PATIENCE, eventually_blocking, until, until_true};
 
-/// One cluster at a time: test machines are small, and a starved leader loses its lease.
-static TURN: TurnMutex<()> = TurnMutex::const_new(());
+/// Ordinary clusters share this lock; one that needs all processors holds it alone.
+static TURN: RwLock<()> = RwLock::const_new(());
 
+thread_local! {
+    /// The turn of the test on this thread, while it has a cluster.
+    static CURRENT_TURN: RefCell<Weak<Turn>> = const { RefCell::new(Weak::new()) };
+}
+
+/// The flags that leave frameworks and restarts to the test.
+const MEMBERS_ONLY: [&str; 2] = ["--no-demo", "--no-restart"];
+/// Timing under which a busy machine causes no election. Every release knows it.
+const DEFAULT_TIMING: &str = "--timing=wan";
+/// The file with the standard error of `regency local`.
+const STDERR_FILE: &str = "local.stderr";
 /// How long a master may take to return its status.
 const STATUS_TIMEOUT: Duration = Duration::from_millis(500);
 /// The number of lines shown from each log when a test fails.
@@ -37,6 +50,47 @@ pub enum Member {
     Agent(u64),
 }
 
+/// Whether the clusters of other tests may run at the same time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum LockMode {
+    Shared,
+    Exclusive,
+}
+
+/// A test's hold on [`TURN`].
+#[derive(Debug)]
+enum Turn {
+    Shared {
+        _guard: RwLockReadGuard<'static, ()>,
+    },
+    Exclusive {
+        _guard: RwLockWriteGuard<'static, ()>,
+    },
+}
+
+impl Turn {
+    async fn acquire(mode: LockMode) -> Arc<Self> {
+        // A test's second cluster must not queue behind a writer that waits for its first.
+        if let Some(turn) = CURRENT_TURN.with_borrow(Weak::upgrade) {
+            assert!(
+                mode == LockMode::Shared || matches!(*turn, Self::Exclusive { .. }),
+                "a test must start its exclusive cluster first"
+            );
+            return turn;
+        }
+        let turn = Arc::new(match mode {
+            LockMode::Shared => Self::Shared {
+                _guard: TURN.read().await,
+            },
+            LockMode::Exclusive => Self::Exclusive {
+                _guard: TURN.write().await,
+            },
+        });
+        CURRENT_TURN.set(Arc::downgrade(&turn));
+        turn
+    }
+}
+
 /// A running `regency local`. Dropping it ends every process of it.
 #[derive(Debug)]
 pub struct Cluster {
@@ -49,21 +103,30 @@ pub struct Cluster {
     http: Http,
     /// The parent of the directory that `regency local` creates and does not always remove.
     tmp: TempDir,
-    _turn: TurnGuard<'static, ()>,
+    _turn: Arc<Turn>,
 }
 
 impl Cluster {
     /// Starts masters and agents, three and two unless `flags` say otherwise, and nothing else;
-    /// waits until a leader serves and all agents are attached.
+    /// waits until a leader serves and all agents are attached. The timing is `wan` unless `flags` set a profile, a
+    /// heartbeat interval or an election timeout.
     ///
     /// # Panics
     /// When they do not start.
     pub async fn start(flags: &[&str]) -> Self {
-        let hands_off = ["--no-demo", "--no-restart"];
-        Self::start_local(&[&hands_off, flags].concat()).await
+        Self::start_local(&[&MEMBERS_ONLY[..], flags].concat()).await
     }
 
-    /// Starts `regency local` with exactly these flags, on free ports.
+    /// Like [`Self::start`], but no other test of this process has a cluster at the same time. For tests that send as
+    /// much traffic as their cluster takes, or whose subject is a short timeout.
+    ///
+    /// # Panics
+    /// When it does not start, or the test already has an ordinary cluster.
+    pub async fn start_exclusive(flags: &[&str]) -> Self {
+        Self::start_local_exclusive(&[&MEMBERS_ONLY[..], flags].concat()).await
+    }
+
+    /// Starts `regency local` with these flags, on free ports and with the timing of [`Self::start`].
     ///
     /// # Panics
     /// When it does not start.
@@ -71,21 +134,37 @@ impl Cluster {
         Self::start_program(binary::regency(), flags).await
     }
 
-    /// Starts a cluster from another program, such as an earlier release.
+    /// Like [`Self::start_local`], but alone, as [`Self::start_exclusive`] is.
+    ///
+    /// # Panics
+    /// When it does not start, or the test already has an ordinary cluster.
+    pub async fn start_local_exclusive(flags: &[&str]) -> Self {
+        Self::spawn(binary::regency(), flags, LockMode::Exclusive).await
+    }
+
+    /// Like [`Self::start_local`], from another program, such as an earlier release.
     ///
     /// # Panics
     /// When the cluster does not start.
     pub async fn start_program(program: &Path, flags: &[&str]) -> Self {
-        let turn = TURN.lock().await;
+        Self::spawn(program, flags, LockMode::Shared).await
+    }
+
+    async fn spawn(program: &Path, flags: &[&str], mode: LockMode) -> Self {
+        let turn = Turn::acquire(mode).await;
         let tmp = tempfile::tempdir().expect("a directory");
         let mut command = LocalProcess::command(program);
+        command.stderr(File::create(tmp.path().join(STDERR_FILE)).expect("a writable directory"));
+        if !flags.iter().copied().any(is_timing_flag) {
+            command.arg(DEFAULT_TIMING);
+        }
         let child = command.env("TMPDIR", tmp.path()).args(flags).spawn();
         let attached = LocalProcess::attach(child.expect("regency local starts"));
         let (local, ready) = tokio::time::timeout(PATIENCE * 2, attached)
             .await
             .context("regency local says nothing")
             .and_then(|attached| attached)
-            .expect("a first line that tells who is there");
+            .unwrap_or_else(|error| panic!("{error:#}\n{}", read_stderr(tmp.path())));
         Self {
             local,
             http: ready.admin_http().expect("the files of admin"),
@@ -183,6 +262,12 @@ impl Cluster {
         self.local.event_lines().iter().map(parse).collect()
     }
 
+    /// What `regency local` wrote to standard error so far.
+    #[must_use]
+    pub fn stderr(&self) -> String {
+        read_stderr(self.tmp.path())
+    }
+
     /// Returns a master's status; `None` when it does not respond.
     pub async fn status(&self, id: u64) -> Option<MasterStatus> {
         let address = &self.info(Member::Master(id)).http;
@@ -269,11 +354,12 @@ impl Cluster {
         kill(Pid::from_raw(pid), Signal::SIGSTOP).expect("a process to freeze");
         self.frozen.push(pid);
         // Until the thread that gets the signal is scheduled, the other threads keep responding.
-        let deadline = Instant::now() + PATIENCE;
-        while observe(pid) == ProcessState::Runs {
-            assert!(Instant::now() < deadline, "{member:?} does not stop");
-            std::thread::sleep(Duration::from_millis(1));
-        }
+        eventually_blocking(|| {
+            assert!(
+                observe(pid) != ProcessState::Runs,
+                "{member:?} does not stop"
+            )
+        });
     }
 
     /// Sends SIGCONT: the process continues as if no time had passed.
@@ -392,6 +478,7 @@ impl Cluster {
             // Best effort: the test fails anyway.
             let _ = writeln!(stderr, "--- {}\n{}", info.log.display(), tail.join("\n"));
         }
+        let _ = writeln!(stderr, "--- regency local\n{}", self.stderr());
     }
 }
 
@@ -418,6 +505,17 @@ impl Drop for Cluster {
             let _ = child.wait();
         }
     }
+}
+
+/// Whether an argument sets one of the times that all masters of a cluster must share.
+pub(crate) fn is_timing_flag(argument: &str) -> bool {
+    let flag = argument.strip_prefix("--master-flag=").unwrap_or(argument);
+    let prefixes = ["--timing", "--heartbeat-interval", "--election-timeout-"];
+    prefixes.into_iter().any(|prefix| flag.starts_with(prefix))
+}
+
+fn read_stderr(dir: &Path) -> String {
+    std::fs::read_to_string(dir.join(STDERR_FILE)).unwrap_or_default()
 }
 
 fn pid_of(child: &Child) -> Pid {

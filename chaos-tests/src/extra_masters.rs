@@ -5,7 +5,7 @@ use std::process::{Child, Command, Stdio};
 
 use regency_client::Http;
 
-use crate::cluster::{Cluster, Member};
+use crate::cluster::{Cluster, Member, is_timing_flag};
 use regency_testkit::wait::{PATIENCE, until, until_true};
 
 const HOST: &str = "127.0.0.1";
@@ -17,6 +17,8 @@ pub struct MasterSlots {
     ports: [u16; 3],
     /// The binary.
     program: String,
+    /// The timing of the cluster, which all its voters must share.
+    timing_flags: Vec<String>,
 }
 
 impl MasterSlots {
@@ -36,6 +38,11 @@ impl MasterSlots {
         Self {
             ports: [raft, http, agent],
             program: argv[0].clone(),
+            timing_flags: argv
+                .iter()
+                .filter(|arg| is_timing_flag(arg))
+                .cloned()
+                .collect(),
         }
     }
 
@@ -94,6 +101,7 @@ impl MasterSlots {
             .args(["--raft-port", &raft.to_string()])
             .args(["--port", &http.to_string()])
             .args(["--agent-port", &agent.to_string()])
+            .args(&self.timing_flags)
             .args(flags)
             .stdin(Stdio::null())
             .stdout(Stdio::null())

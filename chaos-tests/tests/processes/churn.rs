@@ -16,7 +16,7 @@ const N_MASTERS: u16 = 10;
 #[allow(clippy::print_stderr, reason = "the figures are part of what it shows")]
 async fn one_three_five_three_masters_all_replaced_under_writes_lose_nothing() {
     let dir = tempfile::tempdir().expect("a directory");
-    let cluster = Cluster::start(&["--masters", "1", "--agents", "0"]).await;
+    let mut cluster = Cluster::start_exclusive(&["--masters", "1", "--agents", "0"]).await;
     let all = MasterSlots::beside(&cluster);
     let addresses: Vec<String> = (1..=N_MASTERS).map(|id| all.http(id)).collect();
     let operator = Operator::for_masters(addresses.clone());
@@ -85,12 +85,12 @@ async fn one_three_five_three_masters_all_replaced_under_writes_lose_nothing() {
         written.len()
     );
 
+    // Their ports are reserved only while the cluster runs.
+    drop(masters);
     // Its only master ended, so it takes itself for failed and keeps everything.
-    let kept = cluster.dir().to_owned();
-    drop(cluster);
-    if kept.exists() {
-        std::fs::remove_dir_all(kept).expect("a directory to remove");
-    }
+    cluster.interrupt().await;
+    let stderr = cluster.stderr();
+    assert!(stderr.contains("data and logs are kept"), "{stderr}");
 }
 
 /// Waits until a removed master has exited cleanly on its own.

@@ -10,8 +10,7 @@ const MASTERS: [u64; 3] = [1, 2, 3];
 
 #[tokio::test]
 async fn a_change_of_leader_is_reported_by_every_master_and_outlives_the_new_leader() {
-    // So that a starved machine causes no election.
-    let mut cluster = Cluster::start(&["--timing", "wan"]).await;
+    let mut cluster = Cluster::start(&[]).await;
     let first = cluster.agreed_leader().await;
     let began = recorded(&cluster, 0).await;
     assert!(began["reason"].is_string(), "{began}");

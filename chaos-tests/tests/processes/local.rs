@@ -58,8 +58,8 @@ async fn masters_agents_and_their_tasks_end_when_regency_local_is_killed() {
 
 #[tokio::test]
 async fn leaders_are_killed_and_nothing_is_lost() {
-    let flags = ["--kill-leader-every", "4s", "--for", "14s"];
-    let mut cluster = Cluster::start_local(&flags).await;
+    let flags = ["--timing=lan", "--kill-leader-every", "4s", "--for", "14s"];
+    let mut cluster = Cluster::start_local_exclusive(&flags).await;
     let status = cluster.ended().await;
     let events = cluster.events();
     let summary = events.last().expect("events");

@@ -154,8 +154,7 @@ async fn assert_build_is_exported(address: &str) {
 async fn masters_and_agents_emit_what_is_listed() {
     let dir = tempfile::tempdir().expect("a directory");
     let ledger = Ledger::new(dir.path());
-    // Nothing here is about elections.
-    let cluster = Cluster::start(&["--agents", "1", "--timing", "wan"]).await;
+    let cluster = Cluster::start(&["--agents", "1"]).await;
     let mut scheduler = Scheduler::start("measured", &cluster.masters()).await;
     let offer = scheduler.take_offer().await;
     let task = ledger.waiting_task("measured").on(&offer);

@@ -19,7 +19,8 @@ const ABORT: &str = "--master-flag=--stall-abort-timeout=3s";
 async fn stall(threads: &str, part: &str) {
     let dir = tempfile::tempdir().expect("a directory");
     let ledger = Ledger::new(dir.path());
-    let mut cluster = Cluster::start(&["--agents", "1", ABORT]).await;
+    // The election must come before the abort.
+    let mut cluster = Cluster::start_exclusive(&["--agents", "1", "--timing=lan", ABORT]).await;
     let mut scheduler = Scheduler::start("stalled", &cluster.masters()).await;
     let old = cluster.agreed_leader().await;
     let info = cluster.info(Member::Master(old.node_id)).clone();
