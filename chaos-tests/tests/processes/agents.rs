@@ -11,7 +11,7 @@ use regency_testkit::wait::until_true;
 async fn running_tasks_survive_a_killed_agent_and_are_reported_with_and_without_checkpointing() {
     let dir = tempfile::tempdir().expect("a directory");
     let ledger = Ledger::new(dir.path());
-    let mut cluster = Cluster::start(&["--agents", "1"]).await;
+    let mut cluster = Cluster::start(&["--masters", "1", "--agents", "1"]).await;
     for checkpoint in [false, true] {
         let (ends_late, ends_early) = if checkpoint {
             ("c1", "c2")

@@ -218,7 +218,7 @@ fn send_raw(address: &str, case: &Case) -> (String, String) {
 
 #[tokio::test]
 async fn wrong_inputs_get_the_answers_of_mesos() {
-    let cluster = Cluster::start(&["--agents", "0"]).await;
+    let cluster = Cluster::start(&["--masters", "1", "--agents", "0"]).await;
     let leader = cluster.agreed_leader().await;
     let address = cluster.info(Member::Master(leader.node_id)).http.clone();
     let mut wrong = Vec::new();

@@ -178,7 +178,12 @@ async fn any_master_takes_what_only_the_leader_can_do() {
 
 #[tokio::test]
 async fn a_framework_that_holds_all_offers_does_not_stop_others() {
-    let cluster = Cluster::start(&["--agents", "1", "--master-flag=--offer-timeout=1s"]).await;
+    let cluster = Cluster::start(&[
+        "--masters=1",
+        "--agents=1",
+        "--master-flag=--offer-timeout=1s",
+    ])
+    .await;
     let masters = cluster.masters();
     let (_holder, mut events) = Framework::builder("holder")
         .masters(masters.clone())

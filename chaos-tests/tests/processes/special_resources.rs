@@ -82,7 +82,7 @@ fn take(scheduler: &mut Scheduler, agent: &str) -> Offer {
 
 #[tokio::test]
 async fn gpus_and_revocable_resources_go_only_to_frameworks_with_the_capability() {
-    let mut cluster = Cluster::start(&["--agents", "2"]).await;
+    let mut cluster = Cluster::start(&["--masters", "1", "--agents", "2"]).await;
     let firm = [
         scalar_json("cpus", 2.0),
         scalar_json("mem", 256.0),

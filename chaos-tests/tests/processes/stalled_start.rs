@@ -8,7 +8,7 @@ const LIMIT: &str = "--start-abort-timeout=2s";
 
 #[tokio::test]
 async fn a_stalled_start_aborts_and_reports_where() {
-    let mut cluster = Cluster::start(&["--agents", "1"]).await;
+    let mut cluster = Cluster::start(&["--agents", "0"]).await;
     let leader = cluster.agreed_leader().await.node_id;
     let id = leader % 3 + 1;
     let member = Member::Master(id);

@@ -42,8 +42,8 @@ struct Fixture {
 }
 
 impl Fixture {
-    async fn start() -> Self {
-        let cluster = Cluster::start(&["--agents", "1"]).await;
+    async fn start(n_masters: u16) -> Self {
+        let cluster = Cluster::start(&["--masters", &n_masters.to_string(), "--agents", "1"]).await;
         let scheduler = Scheduler::start("groups", &cluster.masters()).await;
         Self { cluster, scheduler }
     }
@@ -92,7 +92,7 @@ impl Fixture {
 async fn a_failing_health_check_ends_a_group_as_mesos_documents() {
     let dir = tempfile::tempdir().expect("a directory");
     let ledger = Ledger::new(dir.path());
-    let mut world = Fixture::start().await;
+    let mut world = Fixture::start(3).await;
     let offer = world.scheduler.take_offer().await;
     let health: HealthCheck = read(json!({
         "type": "COMMAND", "command": {"value": format!("! [ -e {}/sick ]", dir.path().display())},
@@ -152,7 +152,7 @@ async fn a_failing_health_check_ends_a_group_as_mesos_documents() {
 async fn a_group_outlives_its_agent_and_a_kill_of_one_ends_all() {
     let dir = tempfile::tempdir().expect("a directory");
     let ledger = Ledger::new(dir.path());
-    let mut world = Fixture::start().await;
+    let mut world = Fixture::start(1).await;
     let offer = world.scheduler.take_offer().await;
     let member = |id| task(id, SLEEPS, dir.path()).on(&offer);
     let tasks = vec![member("a"), member("b"), member("c")];
@@ -188,7 +188,7 @@ async fn a_group_outlives_its_agent_and_a_kill_of_one_ends_all() {
 #[tokio::test]
 async fn an_invalid_task_fails_its_group_and_a_kill_before_the_launch_drops_all() {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut world = Fixture::start().await;
+    let mut world = Fixture::start(1).await;
     let offer = world.scheduler.take_offer().await;
     let member = |id: &str| task(id, SLEEPS, dir.path()).on(&offer);
     let large = task("large", "true", dir.path()).cpus(1e6).on(&offer);
