@@ -345,6 +345,21 @@ impl Cluster {
         .await;
     }
 
+    /// Kills all agents and waits until the leader has noticed, so that [`Self::agreed_leader`] counts only agents that
+    /// were restarted.
+    ///
+    /// # Panics
+    /// When one stays attached.
+    pub async fn kill_agents(&mut self) {
+        let mut agents = self.members();
+        agents.retain(|member| matches!(member, Member::Agent(_)));
+        self.kill_all(&agents).await;
+        until("a leader without agents", || async {
+            (self.leader().await.agents_attached == 0).then_some(())
+        })
+        .await;
+    }
+
     /// Sends SIGSTOP, and waits until the process is stopped: it keeps all its connections open, and sends nothing.
     ///
     /// # Panics

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use regency_client::TaskBuilder;
+use regency_testkit::wait::until_true;
 
 /// The ledger file, and builders of tasks that write to it.
 #[derive(Debug, Clone)]
@@ -64,6 +65,27 @@ impl Ledger {
         let entries = std::fs::read_dir("/proc").into_iter().flatten().flatten();
         let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
         pids.filter(|pid| is_marked(*pid)).collect()
+    }
+
+    /// Whether the shell of a task runs.
+    #[must_use]
+    pub fn is_running(&self, id: &str) -> bool {
+        self.processes(id).into_iter().any(|pid| {
+            let name = std::fs::read_to_string(format!("/proc/{pid}/comm"));
+            name.is_ok_and(|name| name.trim() == "sh")
+        })
+    }
+
+    /// Waits until these tasks have recorded their start, which may be after `TASK_RUNNING`.
+    ///
+    /// # Panics
+    /// When one does not.
+    pub async fn until_started(&self, ids: &[&str]) {
+        until_true(&format!("{ids:?} are in the ledger"), || {
+            let runs = self.runs();
+            ids.iter().all(|id| runs.contains_key(*id))
+        })
+        .await;
     }
 
     /// Returns how often each task ran.

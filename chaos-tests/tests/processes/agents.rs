@@ -28,22 +28,18 @@ async fn running_tasks_survive_a_killed_agent_and_are_reported_with_and_without_
         scheduler
             .until_all_are(TaskState::TaskRunning, &[ends_late, ends_early])
             .await;
+        ledger.until_started(&[ends_late, ends_early]).await;
 
         cluster.kill(Member::Agent(1)).await;
         // This task exits while the agent is down: only its exit status on disk records that.
         ledger.release(ends_early);
-        let marker = format!("release-{ends_early}");
         until_true("the released task is gone", || {
-            !shells()
-                .iter()
-                .any(|environment| environment.contains(&format!("TASK={ends_early}")))
+            !ledger.is_running(ends_early)
         })
         .await;
         assert!(
-            shells()
-                .iter()
-                .any(|environment| environment.contains(&format!("TASK={ends_late}"))),
-            "the other task runs on without its agent ({marker} was written)"
+            ledger.is_running(ends_late),
+            "the other task runs on without its agent"
         );
         cluster.restart(Member::Agent(1));
         scheduler
@@ -57,15 +53,4 @@ async fn running_tasks_survive_a_killed_agent_and_are_reported_with_and_without_
         scheduler.framework.teardown().await.expect("an answer");
     }
     ledger.assert_ran_once(["n1", "n2", "c1", "c2"]);
-}
-
-/// The environments of all shells on this machine.
-fn shells() -> Vec<String> {
-    let entries = std::fs::read_dir("/proc").into_iter().flatten().flatten();
-    let readable = entries.filter_map(|entry| {
-        let name = std::fs::read_to_string(entry.path().join("comm")).ok()?;
-        let environment = std::fs::read(entry.path().join("environ")).ok()?;
-        (name.trim() == "sh").then(|| String::from_utf8_lossy(&environment).into_owned())
-    });
-    readable.collect()
 }

@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use regency_chaos_tests::cluster::{Cluster, Member};
-use regency_testkit::wait::PATIENCE;
+use regency_testkit::wait::{PATIENCE, eventually, until};
 
 const SUBSCRIBE: &str =
     r#"{"type": "SUBSCRIBE", "subscribe": {"framework_info": {"user": "root", "name": "e"}}}"#;
@@ -237,12 +237,8 @@ async fn wrong_inputs_get_the_answers_of_mesos() {
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 
     // Everything above left the master as it was.
-    assert!(
-        cluster
-            .status(leader.node_id)
-            .await
-            .is_some_and(|status| status.leads())
-    );
+    let status = until("a status", || cluster.status(leader.node_id)).await;
+    assert!(status.leads(), "{status:?}");
 }
 
 #[tokio::test]
@@ -314,15 +310,15 @@ async fn without_a_leader_only_a_subscription_is_held_up() {
         "",
     );
     // The master redirects to its last known leader until that leader has been silent for long enough.
-    regency_testkit::wait::until_true("the master knows of no leader", || {
-        send_raw(&address, &revive).0.starts_with("HTTP/1.1 503")
+    // A call that is held always takes five seconds, so one quick response proves that this one is not.
+    eventually(async || {
+        let begun = std::time::Instant::now();
+        let (head, body) = send_raw(&address, &revive);
+        assert!(head.starts_with("HTTP/1.1 503"), "{head}");
+        assert_eq!(body, "No leader elected");
+        assert!(begun.elapsed() < Duration::from_secs(3), "it was held up");
     })
     .await;
-    let begun = std::time::Instant::now();
-    let (head, body) = send_raw(&address, &revive);
-    assert!(head.starts_with("HTTP/1.1 503"), "{head}");
-    assert_eq!(body, "No leader elected");
-    assert!(begun.elapsed() < Duration::from_secs(3), "it was held up");
     let subscribe = case(("POST", SCHEDULER), both, SUBSCRIBE, 503, "");
     let begun = std::time::Instant::now();
     let (head, body) = send_raw(&address, &subscribe);

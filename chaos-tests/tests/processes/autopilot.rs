@@ -5,7 +5,7 @@ use regency_chaos_tests::cluster::Cluster;
 use regency_chaos_tests::extra_masters::MasterSlots;
 use regency_chaos_tests::operator::{Operator, text};
 use regency_client::Http;
-use regency_testkit::wait::{PATIENCE, until};
+use regency_testkit::wait::{PATIENCE, eventually, until};
 use serde_json::Value;
 
 /// A short stabilization time, so that the test is quick.
@@ -31,16 +31,16 @@ async fn one_of_five_dies_and_the_one_that_was_added_takes_over_its_vote() {
     .await;
 
     masters[3].kill();
-    let health = until("the loss is noticed", || async {
+    eventually(async || {
         let output = operator.run(&["health", "--json"]).await;
-        let health: Value = serde_json::from_slice(&output.stdout).ok()?;
-        let lost = health["failure_tolerance"] == 1;
-        (output.status.code() == Some(1) && lost).then_some(health)
+        let health: Value = serde_json::from_slice(&output.stdout).expect("JSON");
+        assert_eq!(output.status.code(), Some(1), "{health}");
+        assert_eq!(health["failure_tolerance"], 1, "{health}");
+        let dead = &health["members"][4];
+        assert_eq!(dead["healthy"], false, "{health}");
+        assert_eq!(dead["reason"], "does not answer", "{health}");
     })
     .await;
-    let dead = &health["members"][4];
-    assert_eq!(dead["healthy"], false, "{health}");
-    assert_eq!(dead["reason"], "does not answer", "{health}");
     until("it is in the figures", || {
         has_autopilot_metrics(&all, 2, [0.0, 1.0])
     })

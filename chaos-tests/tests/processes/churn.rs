@@ -7,7 +7,7 @@ use regency_chaos_tests::cluster::{Cluster, Member, is_running};
 use regency_chaos_tests::extra_masters::{Master, MasterSlots};
 use regency_chaos_tests::operator::{Operator, text};
 use regency_chaos_tests::writes::{Writes, framework_ids_at};
-use regency_testkit::wait::{until, until_true};
+use regency_testkit::wait::{eventually, until, until_true};
 
 const WRITERS: usize = 3;
 const N_MASTERS: u16 = 10;
@@ -68,6 +68,7 @@ async fn one_three_five_three_masters_all_replaced_under_writes_lose_nothing() {
     operator.healthy().await;
 
     // Every writer got every answer, none of them was untrue, and all masters agree.
+    writes.reach(51).await;
     let written = writes.stop().await;
     assert!(written.len() > 50, "{}", written.len());
     let places: Vec<String> = (6..=N_MASTERS)
@@ -109,20 +110,19 @@ async fn ended(cluster: &Cluster, masters: &mut [Master], id: u16) {
 /// Waits until all have applied the same entries, and compares the digests of their states. Gives it.
 async fn states_agree(places: &[String], dir: &Path) -> String {
     let mut n_saved = 0;
-    let mut saved = Vec::new();
     // Little is written any more, and one may be some entries ahead of another.
-    let digests = loop {
-        saved.clear();
+    let digests = eventually(async || {
+        let mut saved = Vec::new();
         for place in places {
             let path = dir.join(format!("{n_saved}.snapshot"));
             n_saved += 1;
             saved.push(index_and_digest(place, &path.to_string_lossy()).await);
         }
-        if saved.windows(2).all(|two| two[0].0 == two[1].0) {
-            break saved;
-        }
-        assert!(n_saved < 100, "never at the same entry: {saved:?}");
-    };
+        let at_same_entry = saved.windows(2).all(|two| two[0].0 == two[1].0);
+        assert!(at_same_entry, "{saved:?}");
+        saved
+    })
+    .await;
     let (index, first) = &digests[0];
     for (_, digest) in &digests {
         assert_eq!(digest, first, "after entry {index}: {digests:?}");

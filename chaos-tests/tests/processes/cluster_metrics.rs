@@ -6,7 +6,7 @@ use regency_chaos_tests::cluster::{Cluster, Member};
 use regency_chaos_tests::scheduler::Scheduler;
 use regency_client::v1::TaskState;
 use regency_client::{Http, TaskBuilder};
-use regency_testkit::wait::{PATIENCE, until};
+use regency_testkit::wait::{PATIENCE, eventually, until};
 
 /// The metrics of the cluster and of roles at one master, except those that grow with time.
 async fn cluster_series(master: &str) -> Option<BTreeSet<String>> {
@@ -45,7 +45,7 @@ async fn all_masters_report_the_same_cluster_metrics() {
     let mut cluster = Cluster::start(&[
         "--agents=1",
         "--master-flag=--agent-ping-timeout=2s",
-        "--master-flag=--max-agent-ping-timeouts=2",
+        "--master-flag=--max-agent-ping-timeouts=3",
     ])
     .await;
     let mut scheduler = Scheduler::start("counted", &cluster.masters()).await;
@@ -96,7 +96,10 @@ async fn all_masters_report_the_same_cluster_metrics() {
     // Nothing is left of a role that is gone.
     scheduler.framework.teardown().await.expect("an answer");
     let killed = r#"regency_cluster_tasks_ended_total{state="killed"} 1"#;
-    let told = until_all_report(&cluster, &[killed]).await;
-    let of_role = told.iter().find(|line| line.contains("chaos"));
-    assert_eq!(of_role, None);
+    eventually(async || {
+        let told = until_all_report(&cluster, &[killed]).await;
+        let of_role = told.iter().find(|line| line.contains("chaos"));
+        assert_eq!(of_role, None);
+    })
+    .await;
 }

@@ -7,9 +7,7 @@ use std::time::{Duration, Instant};
 
 use regency_chaos_tests::binary;
 use regency_chaos_tests::cluster::{Cluster, Member};
-
-/// Time limit for an invalid command line to fail.
-const LIMIT: Duration = Duration::from_secs(30);
+use regency_testkit::wait::PATIENCE;
 
 fn run(args: &[&str]) -> Output {
     let mut child = Command::new(binary::regency())
@@ -20,7 +18,7 @@ fn run(args: &[&str]) -> Output {
         .stderr(Stdio::piped())
         .spawn()
         .expect("the binary runs");
-    let deadline = Instant::now() + LIMIT;
+    let deadline = Instant::now() + PATIENCE;
     while child.try_wait().expect("a child of ours").is_none() {
         if Instant::now() > deadline {
             child.kill().expect("it can be killed");
@@ -176,6 +174,7 @@ async fn the_data_directory_of_another_cluster_is_refused() {
     let _kept = first.interrupt_and_keep().await;
     // A cluster of three in which master 1 is replaced by a master of another cluster.
     let mut second = Cluster::start(&["--agents", "0"]).await;
+    second.agreed_leader().await;
     second.kill(Member::Master(1)).await;
     let info = second.info(Member::Master(1)).clone();
     let own = info.dir.to_str().expect("UTF-8");

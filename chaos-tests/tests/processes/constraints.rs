@@ -7,7 +7,7 @@ use regency_chaos_tests::scheduler::Scheduler;
 use regency_client::v1::scheduler::OfferConstraints;
 use regency_client::v1::{FrameworkInfo, Offer};
 use regency_client::{CallError, Framework, FrameworkBuilder, Http};
-use regency_testkit::wait::{PATIENCE, until};
+use regency_testkit::wait::{PATIENCE, eventually};
 use serde_json::{Value, json};
 
 /// A role that has no constraints.
@@ -62,8 +62,8 @@ async fn refusal(scheduler: &Scheduler, change: impl FnOnce(&mut FrameworkInfo))
 #[tokio::test]
 async fn constraints_hold_across_a_leader_that_dies_and_offers_that_do_not_fit_go() {
     let mut cluster = Cluster::start(&["--agents", "2"]).await;
+    cluster.kill_agents().await;
     for (agent, rack) in [(1, "r1"), (2, "r2")] {
-        cluster.kill(Member::Agent(agent)).await;
         cluster.restart_with(Member::Agent(agent), |argv| {
             argv.push(format!("--attributes=rack:{rack}"));
         });
@@ -107,24 +107,23 @@ async fn constraints_hold_across_a_leader_that_dies_and_offers_that_do_not_fit_g
     cluster.agreed_leader().await;
     assert!(only(&scheduler, "r2"), "{:#?}", scheduler.offers);
     for master in cluster.masters() {
-        let shown = until("the constraints at every master", || async {
-            let frameworks = get(&master, "/frameworks").await?;
-            let shown = frameworks["frameworks"][0]["offer_constraints"].clone();
-            (!shown.is_null()).then_some(shown)
+        eventually(async || {
+            let frameworks = get(&master, "/frameworks").await.expect("JSON");
+            let shown = &frameworks["frameworks"][0]["offer_constraints"];
+            let pattern = "/role_constraints/chaos/groups/0/attribute_constraints/0/predicate";
+            assert_eq!(
+                shown.pointer(pattern),
+                Some(&json!({"text_matches": {"regex": "r[23]"}}))
+            );
+            let debug = get(&master, "/allocator/offer_constraints_debug").await;
+            let excluded = &debug.expect("JSON")["frameworks"][&id.value]["roles"]["chaos"];
+            assert_eq!(
+                excluded["excluded_agents"].as_array().map(Vec::len),
+                Some(1),
+                "{excluded}"
+            );
         })
         .await;
-        let pattern = "/role_constraints/chaos/groups/0/attribute_constraints/0/predicate";
-        assert_eq!(
-            shown.pointer(pattern),
-            Some(&json!({"text_matches": {"regex": "r[23]"}}))
-        );
-        let debug = get(&master, "/allocator/offer_constraints_debug").await;
-        let excluded = &debug.expect("JSON")["frameworks"][&id.value]["roles"]["chaos"];
-        assert_eq!(
-            excluded["excluded_agents"].as_array().map(Vec::len),
-            Some(1),
-            "{excluded}"
-        );
     }
 
     // Suppressed it was through the change of leader; now it is not.

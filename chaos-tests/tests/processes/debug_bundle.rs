@@ -10,6 +10,8 @@ use regency_chaos_tests::cluster::{Cluster, Member};
 use regency_chaos_tests::scheduler::Scheduler;
 use regency_client::v1::{Label, Labels, TaskState};
 use regency_client::{Framework, Http, TaskBuilder};
+use regency_testkit::loopback::unique_address;
+use regency_testkit::wait::{PATIENCE, eventually};
 use serde_json::Value;
 
 /// A marker in every value that must not be in the bundle.
@@ -56,6 +58,14 @@ async fn a_bundle_has_what_helps_and_no_secret_of_those_who_use_the_cluster() {
     scheduler
         .until_all_are(TaskState::TaskRunning, &["task"])
         .await;
+    eventually(async || {
+        let http = cluster.http();
+        let master = &cluster.info(Member::Master(1)).http;
+        let metrics = http.get(master, "/metrics", PATIENCE).await;
+        let metrics = metrics.expect("an answer").text();
+        assert!(metrics.contains("regency_raft_is_leader 1"), "{metrics}");
+    })
+    .await;
     // The log has what a library might write.
     let log = &cluster.info(Member::Master(1)).log;
     let mut log = std::fs::File::options()
@@ -72,7 +82,7 @@ async fn a_bundle_has_what_helps_and_no_secret_of_those_who_use_the_cluster() {
     }
 
     // Another master is dead.
-    let dead = TcpListener::bind("127.0.0.1:0").and_then(|port| port.local_addr());
+    let dead = TcpListener::bind((unique_address(), 0)).and_then(|port| port.local_addr());
     let mut masters = cluster.masters();
     masters.push(dead.expect("a free port").to_string());
     let dir = tempfile::tempdir().expect("a directory");
@@ -148,6 +158,6 @@ async fn a_bundle_has_what_helps_and_no_secret_of_those_who_use_the_cluster() {
     // What was searched for is really there.
     let agent = &cluster.info(Member::Agent(1)).http;
     let http = Http::default();
-    let raw = http.get(agent, "/flags", std::time::Duration::from_secs(10));
+    let raw = http.get(agent, "/flags", PATIENCE);
     assert!(raw.await.expect("an answer").text().contains(PLANTED));
 }

@@ -6,8 +6,9 @@ use regency_chaos_tests::binary;
 use regency_chaos_tests::cluster::{Cluster, Member};
 use regency_chaos_tests::doc_commands::{PageRunner, checkout};
 use regency_chaos_tests::extra_masters::MasterSlots;
+use regency_chaos_tests::writes::framework_ids_at;
 use regency_client::Http;
-use regency_testkit::wait::until;
+use regency_testkit::wait::{PATIENCE, until};
 use serde_json::Value;
 
 const RUNBOOKS: &str = "deploy/runbooks";
@@ -18,7 +19,6 @@ const OPERATIONS: [&str; 4] = [
     "restore-a-backup.md",
     "rolling-upgrade.md",
 ];
-const DEADLINE: std::time::Duration = std::time::Duration::from_secs(60);
 
 /// For the operating page: commands to run before each block that contains the given text.
 const BEFORE: &[(&str, &str)] = &[
@@ -81,13 +81,13 @@ async fn the_commands_of_the_pages_work() {
     let found = until("an agent shows the container of the task", || async {
         for agent in [Member::Agent(1), Member::Agent(2)] {
             let address = cluster.info(agent).http.clone();
-            let answer = http.get(&address, "/containers", DEADLINE).await.ok()?;
+            let answer = http.get(&address, "/containers", PATIENCE).await.ok()?;
             let containers: Vec<Value> = serde_json::from_slice(&answer.body).ok()?;
             let container = containers
                 .into_iter()
                 .find(|one| one["executor_id"] == *task);
             if let Some(container) = container {
-                let state = http.get(&address, "/state", DEADLINE).await.ok()?;
+                let state = http.get(&address, "/state", PATIENCE).await.ok()?;
                 let state: Value = serde_json::from_slice(&state.body).ok()?;
                 return Some((address, container, state["id"].as_str()?.to_owned()));
             }
@@ -165,6 +165,7 @@ async fn the_commands_of_the_pages_work() {
     let new = ("4=m4.example:5060:5050:5061".to_owned(), places.spec(4));
     operator.replace.push(new);
     cluster.kill(Member::Master(3)).await;
+    cluster.leader().await;
     let _four = places.start(4, &[1, 2], dir.path(), &[]);
     places.wait_until_responding(4).await;
     let ran = operator
@@ -173,6 +174,8 @@ async fn the_commands_of_the_pages_work() {
     ran.unwrap_or_else(|error| panic!("{error:#}"));
     cluster.kill(Member::Master(2)).await;
     cluster.restart(Member::Master(2));
+    // The runbook begins with a consistent read, which needs a leader.
+    framework_ids_at(&masters[0]).await;
     let ran = operator
         .run(&format!("{RUNBOOKS}/rolling-upgrade.md"))
         .await;

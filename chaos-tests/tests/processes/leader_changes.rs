@@ -3,7 +3,7 @@
 use regency_chaos_tests::cluster::{Cluster, Member};
 use regency_chaos_tests::operator::{Operator, text};
 use regency_client::Http;
-use regency_testkit::wait::{PATIENCE, until};
+use regency_testkit::wait::{PATIENCE, eventually, until};
 use serde_json::Value;
 
 const MASTERS: [u64; 3] = [1, 2, 3];
@@ -45,14 +45,17 @@ async fn a_change_of_leader_is_reported_by_every_master_and_outlives_the_new_lea
     let shown = |line: &str| line.contains(&from) && line.contains(&reason);
     assert!(listed.lines().any(shown), "{listed}");
 
-    let metrics = get(&cluster, first.node_id, "/metrics").await;
-    let metrics = text(&metrics);
-    for series in [
-        "regency_cluster_leader_info{node=",
-        "regency_cluster_leader_change_seconds{stage=\"first_commit\"}",
-    ] {
-        assert!(metrics.contains(series), "no '{series}' in {metrics}");
-    }
+    eventually(async || {
+        let metrics = get(&cluster, first.node_id, "/metrics").await;
+        let metrics = text(&metrics);
+        for series in [
+            "regency_cluster_leader_info{node=",
+            "regency_cluster_leader_change_seconds{stage=\"first_commit\"}",
+        ] {
+            assert!(metrics.contains(series), "no '{series}' in {metrics}");
+        }
+    })
+    .await;
 }
 
 /// The first change of leader after this term, when all masters that run know it.

@@ -5,18 +5,32 @@ use regency_chaos_tests::cluster::{Cluster, Member};
 use regency_chaos_tests::ledger::Ledger;
 use regency_chaos_tests::scheduler::Scheduler;
 use regency_client::v1::TaskState;
-use regency_testkit::wait::until_true;
+use regency_testkit::wait::{eventually, until_true};
 use serde_json::Value;
+
+/// The last event of a run that has ended. Its output may still be in the pipe.
+async fn read_summary(cluster: &Cluster) -> Value {
+    eventually(async || {
+        let last = cluster.events().pop().expect("events");
+        assert_eq!(last["event"], "summary");
+        last
+    })
+    .await
+}
 
 #[tokio::test]
 async fn ctrl_c_leaves_no_process_and_no_directory_behind() {
     let mut cluster = Cluster::start_local(&[]).await;
-    until_true("tasks of the demonstration run", || {
+    eventually(async || {
         let started = |event: &Value| event["running"].as_u64().is_some_and(|n| n > 0);
-        cluster.events().iter().any(started)
+        assert!(
+            cluster.events().iter().any(started),
+            "no task of the demo runs"
+        );
+        let processes = cluster.processes();
+        assert!(processes.len() > 5, "{processes:#?}");
     })
     .await;
-    assert!(cluster.processes().len() > 5, "{:#?}", cluster.processes());
 
     let status = cluster.interrupt().await;
 
@@ -28,9 +42,7 @@ async fn ctrl_c_leaves_no_process_and_no_directory_behind() {
         "{} is left",
         cluster.dir().display()
     );
-    let events = cluster.events();
-    let summary = events.last().expect("events");
-    assert_eq!(summary["event"], "summary");
+    let summary = read_summary(&cluster).await;
     assert_eq!(summary["ok"], true, "{summary:#}");
     assert_eq!(summary["demo"]["tasks_lost"], 0, "{summary:#}");
 }
@@ -49,6 +61,8 @@ async fn masters_agents_and_their_tasks_end_when_regency_local_is_killed() {
         .until_all_are(TaskState::TaskRunning, &["t"])
         .await;
 
+    // It would subscribe at the next cluster that gets these ports.
+    drop(scheduler);
     kill(cluster.local_pid(), Signal::SIGKILL).expect("it runs");
     assert!(!cluster.ended().await.success());
 
@@ -61,8 +75,7 @@ async fn leaders_are_killed_and_nothing_is_lost() {
     let flags = ["--timing=lan", "--kill-leader-every", "4s", "--for", "14s"];
     let mut cluster = Cluster::start_local_exclusive(&flags).await;
     let status = cluster.ended().await;
-    let events = cluster.events();
-    let summary = events.last().expect("events");
+    let summary = read_summary(&cluster).await;
     assert!(status.success(), "{status}: {summary:#}");
     let failovers = summary["failovers"].as_array().expect("a list");
     assert!(failovers.len() >= 2, "{summary:#}");

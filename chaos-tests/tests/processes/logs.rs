@@ -45,9 +45,9 @@ async fn what_happens_to_an_agent_is_one_line_of_json_each() {
         "--masters=1",
         "--agents=1",
         "--log-format=json",
-        // Lost after two seconds.
-        "--master-flag=--agent-ping-timeout=1s",
-        "--master-flag=--max-agent-ping-timeouts=2",
+        // Lost after three ping intervals, so that a late response is not enough.
+        "--master-flag=--agent-ping-timeout=2s",
+        "--master-flag=--max-agent-ping-timeouts=3",
     ];
     let mut cluster = Cluster::start(&flags).await;
     until_logged(&cluster, "leader_elected", |_, _| true).await;

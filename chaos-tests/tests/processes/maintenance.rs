@@ -1,7 +1,6 @@
 //! Tests of maintenance across a leader failover: draining, deactivating and removing agents, and machine schedules.
 
 use std::collections::BTreeSet;
-use std::path::Path;
 use std::time::Duration;
 
 use regency_chaos_tests::cluster::{Cluster, Member};
@@ -12,10 +11,8 @@ use regency_client::v1::framework_info::capability::Type;
 use regency_client::v1::task_status::Reason;
 use regency_client::v1::{Offer, OfferId, TaskState, TaskStatus};
 use regency_client::{Framework, Http, TaskBuilder};
-use regency_testkit::wait::{until, until_true};
+use regency_testkit::wait::{PATIENCE, eventually, until, until_true};
 use serde_json::{Value, json};
-
-const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Makes a call at the leader, which must accept it, and returns the response.
 async fn call(cluster: &Cluster, call: Value) -> Value {
@@ -26,13 +23,7 @@ async fn call(cluster: &Cluster, call: Value) -> Value {
         let address = &cluster.info(Member::Master(leader.node_id)).http;
         let headers = [("content-type", "application/json")];
         let answer = http
-            .post(
-                address,
-                "/api/v1",
-                &headers,
-                body.clone().into(),
-                CALL_TIMEOUT,
-            )
+            .post(address, "/api/v1", &headers, body.clone().into(), PATIENCE)
             .await
             .ok()?;
         // Who does not lead any more sends on; the next look finds who does.
@@ -62,7 +53,7 @@ async fn own_state(cluster: &Cluster, id: &str) -> Option<Value> {
     for member in cluster.members() {
         if let Member::Agent(_) = member {
             let address = &cluster.info(member).http;
-            let answer = http.get(address, "/state", CALL_TIMEOUT).await.ok()?;
+            let answer = http.get(address, "/state", PATIENCE).await.ok()?;
             let state: Value = serde_json::from_slice(&answer.body).ok()?;
             if state["id"] == id {
                 return Some(state);
@@ -76,7 +67,7 @@ async fn own_state(cluster: &Cluster, id: &str) -> Option<Value> {
 async fn own_id(cluster: &Cluster, n: u64) -> String {
     let address = cluster.info(Member::Agent(n)).http.clone();
     until("an agent with an id", || async {
-        let answer = Http::default().get(&address, "/state", CALL_TIMEOUT).await;
+        let answer = Http::default().get(&address, "/state", PATIENCE).await;
         let state: Value = serde_json::from_slice(&answer.ok()?.body).ok()?;
         state["id"]
             .as_str()
@@ -93,7 +84,7 @@ async fn answer(cluster: &Cluster, call: Value) -> Option<(u16, String)> {
     let headers = [("content-type", "application/json")];
     let body = call.to_string().into();
     let http = Http::default();
-    let answer = http.post(address, "/api/v1", &headers, body, CALL_TIMEOUT);
+    let answer = http.post(address, "/api/v1", &headers, body, PATIENCE);
     let answer = answer.await.ok()?;
     Some((answer.status.as_u16(), answer.text()))
 }
@@ -123,6 +114,7 @@ async fn start_with_task(name: &str, ledger: &Ledger) -> (Cluster, Scheduler, Of
     scheduler
         .until_all_are(TaskState::TaskRunning, &["task"])
         .await;
+    ledger.until_started(&["task"]).await;
     (cluster, scheduler, offer)
 }
 
@@ -148,6 +140,7 @@ async fn a_drain_goes_on_at_the_next_leader() {
     scheduler
         .until_all_are(TaskState::TaskRunning, &["polite", "stubborn"])
         .await;
+    ledger.until_started(&["polite"]).await;
 
     let drain = json!({"type": "DRAIN_AGENT", "drain_agent": {
         "agent_id": {"value": id}, "max_grace_period": {"seconds": 2}}});
@@ -196,13 +189,16 @@ async fn a_drain_goes_on_at_the_next_leader() {
     );
 
     let operator = Operator::for_masters(cluster.masters());
-    let listed = operator.regency("agents", &["list"]).await;
-    let listed = text(&listed.stdout);
-    let line = listed
-        .lines()
-        .find(|line| line.contains(&id))
-        .expect(&listed);
-    assert!(line.ends_with("drained"), "{listed}");
+    eventually(async || {
+        let listed = operator.regency("agents", &["list"]).await;
+        let listed = text(&listed.stdout);
+        let line = listed
+            .lines()
+            .find(|line| line.contains(&id))
+            .expect(&listed);
+        assert!(line.ends_with("drained"), "{listed}");
+    })
+    .await;
     let reactivated = operator.regency("agents", &["reactivate", &id]).await;
     assert!(
         reactivated.status.success(),
@@ -274,7 +270,7 @@ async fn a_machine_is_announced_goes_down_and_comes_up_across_failovers() {
         .until_all_are(TaskState::TaskLost, &["task"])
         .await;
     until_true("the agent has ended", || !cluster.runs(Member::Agent(1))).await;
-    until_true("its task has, too", || !runs_task(dir.path(), "task")).await;
+    until_true("its task has, too", || !ledger.is_running("task")).await;
     // It is refused for as long as its machine is down.
     cluster.restart(Member::Agent(1));
     until_true("the agent has ended again", || {
@@ -336,7 +332,7 @@ async fn an_agent_that_is_gone_is_refused_when_it_comes_back_and_its_tasks_are_k
 
     cluster.kill(Member::Agent(1)).await;
     assert!(
-        runs_task(dir.path(), "task"),
+        ledger.is_running("task"),
         "the task runs on without its agent"
     );
     call(&cluster, agent_call("MARK_AGENT_GONE", &id)).await;
@@ -348,14 +344,11 @@ async fn an_agent_that_is_gone_is_refused_when_it_comes_back_and_its_tasks_are_k
         last(&scheduler, "task").reason(),
         Reason::AgentRemovedByOperator
     );
-    assert!(
-        runs_task(dir.path(), "task"),
-        "nobody could tell the machine"
-    );
+    assert!(ledger.is_running("task"), "nobody could tell the machine");
 
     cluster.restart(Member::Agent(1));
     until_true("the agent has ended", || !cluster.runs(Member::Agent(1))).await;
-    until_true("its task has, too", || !runs_task(dir.path(), "task")).await;
+    until_true("its task has, too", || !ledger.is_running("task")).await;
     assert_eq!(agent(&cluster, &id).await, None);
     ledger.assert_ran_once(["task"]);
 }
@@ -422,7 +415,7 @@ async fn agents_that_were_forgotten_stay_forgotten_across_failovers() {
         })
         .await;
     }
-    until_true("its task has, too", || !runs_task(dir.path(), "task")).await;
+    until_true("its task has, too", || !ledger.is_running("task")).await;
     scheduler.kill_leader(&mut cluster).await;
     for id in [&away, &gone] {
         assert_eq!(agent(&cluster, id).await, None);
@@ -444,19 +437,4 @@ async fn agents_that_were_forgotten_stay_forgotten_across_failovers() {
         })
         .await;
     ledger.assert_ran_once(["task"]);
-}
-
-/// Whether a shell of this task runs on this machine, of the test with this directory.
-fn runs_task(dir: &Path, task: &str) -> bool {
-    let (task, dir) = (format!("TASK={task}"), format!("DIR={}", dir.display()));
-    let entries = std::fs::read_dir("/proc").into_iter().flatten().flatten();
-    let mut environments = entries.filter_map(|entry| {
-        let name = std::fs::read_to_string(entry.path().join("comm")).ok()?;
-        let environment = std::fs::read(entry.path().join("environ")).ok()?;
-        (name.trim() == "sh").then(|| String::from_utf8_lossy(&environment).into_owned())
-    });
-    environments.any(|environment| {
-        let has = |wanted: &str| environment.split('\0').any(|variable| variable == wanted);
-        has(&task) && has(&dir)
-    })
 }

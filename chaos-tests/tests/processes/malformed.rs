@@ -1,5 +1,5 @@
 //! Tests of malformed requests against real masters and agents: each is refused with its defect, nothing changes, and
-//! no process dies. They send fewer than the thousand per call of the test of the master's router.
+//! no process dies.
 //!
 //! `REGENCY_MALFORMED_SEED=N` begins with that seed, `REGENCY_MALFORMED_REQUESTS=N` sends so many to each.
 
@@ -10,10 +10,10 @@ use regency_chaos_tests::cluster::{Cluster, Member};
 use regency_testkit::Rng;
 use regency_testkit::malformed::calls::{self, Ids};
 use regency_testkit::malformed::{Request, ValidRequest};
-use regency_testkit::wait::PATIENCE;
+use regency_testkit::wait::{PATIENCE, eventually, until};
 
 /// Requests to each call of each endpoint.
-const REQUESTS: u64 = 25;
+const REQUESTS: u64 = 100;
 
 fn setting(name: &str, default: u64) -> u64 {
     match std::env::var(name) {
@@ -157,8 +157,11 @@ async fn malformed_requests_are_refused_and_change_nothing() {
     let leader = cluster.agreed_leader().await;
     let address = cluster.info(Member::Master(leader.node_id)).http.clone();
     let agent = cluster.info(Member::Agent(1)).http.clone();
-    let status = get(&address, "/regency/status");
-    assert_eq!(status["feature_level"], status["feature_level_max"]);
+    eventually(async || {
+        let status = get(&address, "/regency/status");
+        assert_eq!(status["feature_level"], status["feature_level_max"]);
+    })
+    .await;
     let (_subscription, mut ids) = subscribe(&address);
     let agents: serde_json::Value =
         serde_json::from_str(&call(&address, "GET_AGENTS")).expect("JSON");
@@ -194,10 +197,8 @@ async fn bytes_that_are_not_http_do_no_harm() {
     let leader = cluster.agreed_leader().await;
     let master = cluster.info(Member::Master(leader.node_id)).http.clone();
     let agent = cluster.info(Member::Agent(1)).http.clone();
-    let process = cluster
-        .status(leader.node_id)
+    let process = until("a status", || cluster.status(leader.node_id))
         .await
-        .expect("it lives")
         .process;
     let long = format!("GET /state HTTP/1.1\r\nx: {}\r\n\r\n", "y".repeat(1 << 20));
     let many = format!("GET /state HTTP/1.1\r\n{}\r\n", "a: b\r\n".repeat(10_000));
@@ -233,7 +234,7 @@ async fn bytes_that_are_not_http_do_no_harm() {
         };
         assert_eq!(send_raw(address, &health).expect("an answer").0, 200);
     }
-    let now = cluster.status(leader.node_id).await.expect("it lives");
+    let now = until("a status", || cluster.status(leader.node_id)).await;
     assert!(
         now.leads() && now.process == process,
         "it is the same process"

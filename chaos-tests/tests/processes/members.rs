@@ -78,6 +78,7 @@ async fn one_master_becomes_three_and_members_are_replaced_and_removed_under_wri
     assert_eq!(two.ended().await, Some(0), "{}", two.log());
 
     // What was acknowledged is known to the newest master, which takes reads of its own.
+    writes.reach(11).await;
     let written = writes.stop().await;
     assert!(written.len() > 10, "{written:?}");
     let known = framework_ids_at(&all.http(4)).await;

@@ -1,7 +1,6 @@
 //! Test of the Prometheus metrics: masters and agents emit exactly those that `docs/metrics.md` lists.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use regency_chaos_tests::binary;
 use regency_chaos_tests::cluster::{Cluster, Member};
@@ -11,7 +10,7 @@ use regency_chaos_tests::operator::Operator;
 use regency_chaos_tests::scheduler::Scheduler;
 use regency_client::Http;
 use regency_client::v1::TaskState;
-use regency_testkit::wait::PATIENCE;
+use regency_testkit::wait::{PATIENCE, eventually};
 
 /// Gauges and counters that a healthy cluster does not emit, and why.
 const RARE: [(&str, &str); 10] = [
@@ -99,23 +98,16 @@ fn mismatches(catalogue: &Catalogue, scraped: &[Scrape]) -> Vec<String> {
 
 /// Waits until everything that is listed is emitted, and finds nothing else.
 async fn assert_all_emitted(catalogue: &Catalogue, addresses: &[String]) {
-    let mut last = Vec::new();
-    let all = async {
-        loop {
-            let mut scraped = Vec::new();
-            for address in addresses {
-                scraped.push(Scrape::from(address).await);
-            }
-            last = mismatches(catalogue, &scraped);
-            if last.is_empty() {
-                return scraped;
-            }
-            // Some metrics are updated once a second.
-            tokio::time::sleep(Duration::from_millis(200)).await;
+    let scraped = eventually(async || {
+        let mut scraped = Vec::new();
+        for address in addresses {
+            scraped.push(Scrape::from(address).await);
         }
-    };
-    let scraped = tokio::time::timeout(PATIENCE, all).await;
-    let scraped = scraped.unwrap_or_else(|_| panic!("of {addresses:?}: {last:#?}"));
+        let amiss = mismatches(catalogue, &scraped);
+        assert!(amiss.is_empty(), "of {addresses:?}: {amiss:#?}");
+        scraped
+    })
+    .await;
     for (mention, _) in scraped.iter().flat_map(|one| &one.series) {
         if let Err(why) = catalogue.check(mention) {
             panic!("docs/metrics.md does not list what is emitted: {why}");

@@ -7,7 +7,7 @@ use regency_chaos_tests::ledger::Ledger;
 use regency_chaos_tests::scheduler::Scheduler;
 use regency_client::Http;
 use regency_client::v1::TaskState;
-use regency_testkit::wait::{PATIENCE, until};
+use regency_testkit::wait::{PATIENCE, eventually, until};
 use serde_json::Value;
 
 async fn status(address: &str) -> Option<Value> {
@@ -79,10 +79,13 @@ async fn masters_that_all_stall_hold_no_election_and_stretch_their_timing() {
     }
 
     assert_eq!(cluster.agreed_leader().await.term, leader.term);
-    let timing = status(&address).await.expect("a status")["timing"].clone();
-    assert!(
-        timing["election_timeout_max_ms"].as_u64() > Some(300),
-        "{timing}"
-    );
-    assert!(timing["stretched_by"].is_string(), "{timing}");
+    eventually(async || {
+        let timing = status(&address).await.expect("a status")["timing"].clone();
+        assert!(
+            timing["election_timeout_max_ms"].as_u64() > Some(300),
+            "{timing}"
+        );
+        assert!(timing["stretched_by"].is_string(), "{timing}");
+    })
+    .await;
 }

@@ -1,5 +1,7 @@
 //! Test of an agent whose executable is replaced or removed while it runs: tasks still start.
 
+use std::process::Command;
+
 use regency_chaos_tests::binary::regency;
 use regency_chaos_tests::cluster::{Cluster, Member};
 use regency_chaos_tests::scheduler::Scheduler;
@@ -10,8 +12,12 @@ use regency_client::v1::TaskState;
 async fn tasks_start_although_the_program_file_was_replaced_or_removed() {
     let mut cluster = Cluster::start(&["--masters", "1", "--agents", "1"]).await;
     let file = cluster.dir().join("program");
-    std::fs::copy(regency(), &file).expect("a copy of the program");
-    cluster.kill(Member::Agent(1)).await;
+    if std::fs::hard_link(regency(), &file).is_err() {
+        // If this process wrote the file, the child of another test could inherit it and make exec fail with ETXTBSY.
+        let copied = Command::new("cp").arg(regency()).arg(&file).status();
+        assert!(copied.expect("there is cp").success());
+    }
+    cluster.kill_agents().await;
     cluster.restart_with(Member::Agent(1), |argv| {
         argv[0] = file.to_string_lossy().into_owned();
     });

@@ -7,7 +7,7 @@ use regency_chaos_tests::operator::{Operator, text};
 use regency_chaos_tests::scheduler::Scheduler;
 use regency_client::v1::Offer;
 use regency_client::{Framework, Http, TaskBuilder};
-use regency_testkit::wait::{self, PATIENCE};
+use regency_testkit::wait::{self, PATIENCE, eventually};
 use serde_json::{Value, json};
 
 /// The role of the tests' schedulers.
@@ -89,21 +89,18 @@ async fn a_quota_and_a_weight_are_there_and_in_force_at_the_next_leader() {
 
     for master in cluster.masters() {
         // A master that was started again answers once it has caught up.
-        let quota = wait::until("the quota is shown", || async {
-            let shown = call(&master, &json!({"type": "GET_QUOTA"})).await?;
-            let holds = shown["get_quota"]["status"]["configs"].is_array();
-            holds.then_some(shown)
+        eventually(async || {
+            let quota = call(&master, &json!({"type": "GET_QUOTA"})).await;
+            let quota = quota.expect("the quota");
+            let config = &quota["get_quota"]["status"]["configs"][0];
+            assert_eq!(config["role"], ROLE, "{master}: {quota}");
+            assert_eq!(config["limits"]["cpus"]["value"], 1.0, "{quota}");
+            let weights = call(&master, &json!({"type": "GET_WEIGHTS"})).await;
+            let weights = weights.expect("the weights");
+            let weight = &weights["get_weights"]["weight_infos"][0];
+            assert_eq!(weight, &json!({"role": ROLE, "weight": 2.5}));
         })
         .await;
-        let config = &quota["get_quota"]["status"]["configs"][0];
-        assert_eq!(config["role"], ROLE, "{master}: {quota}");
-        assert_eq!(config["limits"]["cpus"]["value"], 1.0, "{quota}");
-        let weights = wait::until("the weight is shown", || async {
-            call(&master, &json!({"type": "GET_WEIGHTS"})).await
-        })
-        .await;
-        let weight = &weights["get_weights"]["weight_infos"][0];
-        assert_eq!(weight, &json!({"role": ROLE, "weight": 2.5}));
         let prefix = format!("allocator/mesos/quota/roles/{ROLE}/resources/cpus");
         wait::until("what is used and offered is counted", || async {
             let path = "/metrics/snapshot";

@@ -6,7 +6,7 @@ use std::process::{Child, Command, Output, Stdio};
 use regency_chaos_tests::binary;
 use regency_chaos_tests::cluster::{Cluster, Member};
 use regency_client::{Event, Framework, Http};
-use regency_testkit::wait::until;
+use regency_testkit::wait::{eventually, until};
 use serde_json::{Value, json};
 
 fn command(masters: &str, args: &[&str]) -> Command {
@@ -108,13 +108,16 @@ async fn a_detached_run_is_there_until_it_is_killed() {
 
     let killed = printed(&masters, &["kill", "long"]).await;
     assert!(killed.contains("TASK_KILLED"), "{killed}");
-    let status = printed(&masters, &["status", "--json"]).await;
-    let status: Value = serde_json::from_str(&status).expect("JSON");
-    assert_eq!(
-        (&status["frameworks"], &status["tasks_active"]),
-        (&json!(0), &json!(0))
-    );
-    assert!(printed(&masters, &["ps", "--all"]).await.contains("killed"));
+    eventually(async || {
+        let status = printed(&masters, &["status", "--json"]).await;
+        let status: Value = serde_json::from_str(&status).expect("JSON");
+        assert_eq!(
+            (&status["frameworks"], &status["tasks_active"]),
+            (&json!(0), &json!(0))
+        );
+        assert!(printed(&masters, &["ps", "--all"]).await.contains("killed"));
+    })
+    .await;
 }
 
 #[tokio::test]

@@ -108,7 +108,7 @@ async fn a_task_is_found_read_page_by_page_and_looked_into() {
     let mut scheduler = Scheduler::start("looked-after", &cluster.masters()).await;
     let offer = scheduler.take_offer().await;
     let script = "i=0; while [ $i -lt 300 ]; do echo line $i; i=$((i+1)); done; \
-                  echo secret > note; exec sleep 1000";
+                  echo secret > draft; mv draft note; exec sleep 1000";
     let task = TaskBuilder::shell("shown", script).cpus(0.1).mem_mb(32.0);
     scheduler
         .launch(offer.id.clone(), vec![task.on(&offer)])

@@ -31,7 +31,7 @@ async fn a_follower_gives_the_whole_state_of_a_busy_cluster_and_so_does_a_surviv
         .until_all_are(TaskState::TaskRunning, &["a"])
         .await;
 
-    let leader = cluster.leader().await;
+    let leader = cluster.agreed_leader().await;
     let masters = cluster.masters();
     let own = usize::try_from(leader.node_id - 1).expect("a small number");
     let follower = masters[(own + 1) % masters.len()].clone();

@@ -91,8 +91,8 @@ async fn gpus_and_revocable_resources_go_only_to_frameworks_with_the_capability(
     let gpus = [&firm[..], &[scalar_json("gpus", 2.0)]].concat();
     let spare = json!(revocable("cpus", 3.0));
     let spare = [&firm[..], &[spare]].concat();
+    cluster.kill_agents().await;
     for (agent, name, resources) in [(1, "gpus", gpus), (2, "spare", spare)] {
-        cluster.kill(Member::Agent(agent)).await;
         cluster.restart_with(Member::Agent(agent), |argv| {
             let at = argv.iter().position(|arg| arg == "--resources");
             argv[at.expect("it is told what it has") + 1] = json!(resources).to_string();

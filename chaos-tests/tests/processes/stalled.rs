@@ -22,11 +22,11 @@ async fn stall(threads: &str, part: &str) {
     // The election must come before the abort.
     let mut cluster = Cluster::start_exclusive(&["--agents", "1", "--timing=lan", ABORT]).await;
     let mut scheduler = Scheduler::start("stalled", &cluster.masters()).await;
+    let declined_offer = scheduler.take_offer().await.id;
     let old = cluster.agreed_leader().await;
     let info = cluster.info(Member::Master(old.node_id)).clone();
     let pid = cluster.pid(Member::Master(old.node_id));
 
-    let declined_offer = scheduler.take_offer().await.id;
     let stopped = StoppedThreads::stop_named(pid, threads);
 
     let begun = Instant::now();
@@ -91,10 +91,8 @@ async fn a_leader_whose_disk_stalls_is_replaced_and_aborts() {
     stall("raft-log", "the disk of the data directory").await;
 }
 
-/// Sends a raw request, and returns the whole response.
-async fn send_raw(address: &str, request: String) -> String {
-    let mut stream = TcpStream::connect(address).await.expect("it listens");
-    stream.write_all(request.as_bytes()).await.expect("a port");
+/// Reads the whole response to a raw request.
+async fn read_response(mut stream: TcpStream) -> String {
     let mut answer = Vec::new();
     // An end without an answer is one, too.
     let _ = stream.read_to_end(&mut answer).await;
@@ -134,17 +132,15 @@ async fn a_frozen_leader_answers_nothing_from_the_past_when_it_wakes_up() {
                 subscribe.len()
             )
         };
-        let address = address.clone();
-        asked.push(tokio::spawn(
-            async move { send_raw(&address, request).await },
-        ));
+        let mut stream = TcpStream::connect(&address).await.expect("it listens");
+        stream.write_all(request.as_bytes()).await.expect("a port");
+        asked.push(stream);
     }
-    tokio::time::sleep(Duration::from_millis(100)).await;
 
     cluster.thaw(member);
 
-    for answer in asked {
-        let answer = answer.await.expect("asked");
+    for stream in asked {
+        let answer = read_response(stream).await;
         assert!(!answer.contains("\"serving\":true"), "{answer}");
         assert!(!answer.contains("SUBSCRIBED"), "{answer}");
     }

@@ -110,6 +110,7 @@ async fn a_failing_health_check_ends_a_group_as_mesos_documents() {
             sick.is_some_and(healthy) && s.state("other") == Some(TaskState::TaskRunning)
         })
         .await;
+    ledger.until_started(&["sick", "other"]).await;
     world.kill_leader().await;
     std::fs::write(dir.path().join("sick"), "").expect("written");
     world
@@ -169,6 +170,7 @@ async fn a_group_outlives_its_agent_and_a_kill_of_one_ends_all() {
     let second = task("d", &wait, dir.path()).on(&offer);
     world.launch(&offer, vec![second]).await;
     world.all_are(TaskState::TaskRunning, &["d"]).await;
+    ledger.until_started(&["a", "b", "c", "d"]).await;
     world.cluster.kill(Member::Agent(1)).await;
     world.cluster.restart(Member::Agent(1));
 

@@ -4,7 +4,7 @@ use regency_chaos_tests::cluster::{Cluster, Member};
 use regency_chaos_tests::operator::Operator;
 use regency_chaos_tests::writes::{Writes, framework_ids_at};
 use regency_client::{Http, Role};
-use regency_testkit::wait::{PATIENCE, until};
+use regency_testkit::wait::{PATIENCE, eventually, until};
 use serde_json::Value;
 
 /// The flag that makes a master appear to others as an earlier version.
@@ -50,19 +50,18 @@ async fn the_level_rises_when_the_last_master_is_upgraded_and_no_write_is_lost()
         .await;
     }
     let leader = cluster.agreed_leader().await;
-    let listed = until("the leader knows what all run", || async {
+    eventually(async || {
         let listed = operator.run_ok(&["list", "--json"]).await;
         let listed: Value = serde_json::from_str(&listed).expect("JSON");
-        let all = listed["members"].as_array().expect("members");
-        let known = all.iter().all(|member| member["version"].is_string());
-        known.then_some(listed)
+        assert_eq!(listed["feature_level"], LEVEL, "{listed}");
+        for member in listed["members"].as_array().expect("members") {
+            assert!(member["version"].is_string(), "{member}");
+            assert_eq!(member["feature_level_max"], LEVEL, "{member}");
+        }
     })
     .await;
-    assert_eq!(listed["feature_level"], LEVEL, "{listed}");
-    for member in listed["members"].as_array().expect("members") {
-        assert_eq!(member["feature_level_max"], LEVEL, "{member}");
-    }
 
+    writes.reach(21).await;
     let written = writes.stop().await;
     assert!(written.len() > 20, "{}", written.len());
     for id in MASTERS {
@@ -103,7 +102,7 @@ async fn stop(cluster: &mut Cluster, id: u64) {
     let others = MASTERS.into_iter().filter(|other| *other != id);
     let mut leads = Vec::new();
     for other in others {
-        let status = cluster.status(other).await.expect("it runs");
+        let status = until("a status", || cluster.status(other)).await;
         leads.extend((status.role == Role::Leader).then_some(other));
     }
     assert_eq!(leads.len(), 1, "{leads:?}");
