@@ -25,14 +25,20 @@ impl Fixture {
         Self::with(&["--agent-flag=--switch-user=false"]).await
     }
 
+    /// For tests without forwarding or failover: `follower` is the leader too.
+    pub(crate) async fn with_one_master() -> Self {
+        Self::with(&["--masters=1", "--agent-flag=--switch-user=false"]).await
+    }
+
     /// Starts the cluster with further flags of `regency local`.
     pub(crate) async fn with(flags: &[&str]) -> Self {
         let usual = ["--tls", "--timing=wan", "--zk-facade", "--agents", "1"];
         let cluster = Cluster::start(&[&usual, flags].concat()).await;
         let leader = cluster.agreed_leader().await.node_id;
+        let follower = leader % cluster.masters().len() as u64 + 1;
         let world = Self {
             leader: cluster.info(Member::Master(leader)).http.clone(),
-            follower: cluster.info(Member::Master(leader % 3 + 1)).http.clone(),
+            follower: cluster.info(Member::Master(follower)).http.clone(),
             admin: cluster.http(),
             team: Http::new(&certified(&cluster, &Identity::Client("team".into()))),
             cluster,

@@ -93,7 +93,8 @@ async fn the_worst_bodies_are_refused_and_commits_go_on() {
     if !has_programs(&["prlimit"]) {
         return;
     }
-    let mut cluster = Cluster::start(&["--masters=1", "--agents=1", "--timing=wan"]).await;
+    let mut cluster =
+        Cluster::start_exclusive(&["--masters=1", "--agents=1", "--timing=wan"]).await;
     let (master, agent) = (Member::Master(1), Member::Agent(1));
     for member in [master, agent] {
         cluster.kill(member).await;
@@ -225,7 +226,7 @@ async fn the_worst_bodies_are_refused_and_commits_go_on() {
 
 #[tokio::test]
 async fn a_large_body_is_not_read_for_a_principal_without_rights() {
-    let world = Fixture::start().await;
+    let world = Fixture::with_one_master().await;
     let guest = Http::new(&crate::fixture::certified(
         &world.cluster,
         &regency_tls::Identity::Client("guest".into()),

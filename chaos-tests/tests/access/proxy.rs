@@ -3,6 +3,7 @@
 use std::net::{TcpListener, TcpStream};
 
 use regency_chaos_tests::cluster::{Cluster, Member};
+use regency_testkit::loopback::unique_address;
 use regency_testkit::prerequisites::has_programs;
 use regency_testkit::wait::{until, until_true};
 use serde_json::json;
@@ -16,7 +17,7 @@ async fn every_stream_arrives_through_nginx_as_it_is_sent() {
     }
     let cluster = Cluster::start(&["--masters=1", "--agents=1"]).await;
     let (dir, http) = (tempfile::tempdir().unwrap(), cluster.http());
-    let proxy = TcpListener::bind("127.0.0.1:0")
+    let proxy = TcpListener::bind((unique_address(), 0))
         .unwrap()
         .local_addr()
         .unwrap()

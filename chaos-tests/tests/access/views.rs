@@ -134,7 +134,7 @@ async fn views_events_and_files_leave_out_what_is_not_allowed() {
 async fn a_secret_is_never_exposed_and_leaves_the_state_with_its_task() {
     const SECRET: &str = "opensesame42";
     const IN_BASE64: &str = "b3BlbnNlc2FtZTQy";
-    let world = Fixture::start().await;
+    let world = Fixture::with_one_master().await;
     let (admin, master) = (&world.admin, &*world.leader);
     let mut scheduler = world.framework(admin, "shop", "root").await;
     let variable = json!({"name": "KEY", "type": "SECRET", "secret": {"type": "VALUE", "value": {"data": IN_BASE64}}});

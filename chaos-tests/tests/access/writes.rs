@@ -3,7 +3,7 @@
 use regency_chaos_tests::cluster::Member;
 use regency_client::v1::TaskState;
 use regency_client::v1::task_status::Reason;
-use regency_testkit::wait::PATIENCE;
+use regency_testkit::wait::{PATIENCE, eventually};
 use serde_json::{Value, json};
 
 use crate::fixture::{Fixture, JSON, body, call, quota, read, run, task};
@@ -134,7 +134,8 @@ async fn each_write_is_refused_to_one_and_recorded_for_the_other() {
     world.state().await;
     let leader = world.cluster.leader().await.node_id;
     world.cluster.kill(Member::Master(leader)).await;
-    let audit = read(&world.admin, &world.follower, "/regency/audit").await;
+    let audit =
+        eventually(async || read(&world.admin, &world.follower, "/regency/audit").await).await;
     let (first, rest) = audit["records"].as_array().unwrap().split_first().unwrap();
     assert_eq!(
         [&first["principal"], &first["action"], &first["object"]],
@@ -155,7 +156,7 @@ async fn each_write_is_refused_to_one_and_recorded_for_the_other() {
 
 #[tokio::test]
 async fn a_task_of_another_user_is_refused_and_its_neighbour_runs() {
-    let world = Fixture::start().await;
+    let world = Fixture::with_one_master().await;
     // No user is that of the agent.
     let mut scheduler = world.framework(&world.team, "team", "").await;
     let offer = scheduler.take_offer().await;

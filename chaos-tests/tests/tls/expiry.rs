@@ -4,7 +4,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use regency_chaos_tests::cluster::{Cluster, Member};
 use regency_client::{Credentials, Http};
-use regency_testkit::wait::{until, until_true};
+use regency_testkit::wait::{eventually, until, until_true};
 use regency_tls::issue::Validity;
 use regency_tls::{Identity, Mode, TlsFlags};
 
@@ -79,6 +79,9 @@ async fn expired_certificates_raise_an_alarm_and_the_quorum_remains() {
         issue(&authority, &identity(member), Validity::days(3));
     }
     until_all(&cluster, "renewed", |tls| tls.expires_ms > Some(now * 1000)).await;
-    let (_, shown) = shell(&dir, &status).await;
-    assert!(shown.contains("certificate expires at"), "{shown}");
+    eventually(async || {
+        let (_, shown) = shell(&dir, &status).await;
+        assert!(shown.contains("certificate expires at"), "{shown}");
+    })
+    .await;
 }

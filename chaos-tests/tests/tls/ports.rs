@@ -30,6 +30,7 @@ fn address(cluster: &Cluster, flag: &str) -> String {
 fn connect(address: &str, tls: &Tls, expected: Expected) -> RaftClient<Channel> {
     let settings = ChannelSettings {
         connector: tls.connector(expected),
+        connect_timeout: PATIENCE,
         ..ChannelSettings::default()
     };
     RaftClient::new(channel(address, &settings).expect("an address"))
@@ -126,8 +127,8 @@ async fn a_silent_connection_holds_up_agents_only_until_the_handshake_times_out(
     ];
     let cluster = Cluster::start(&[&SMALL[..], &limits].concat()).await;
     let port = address(&cluster, "--agent-port");
-    let silent = TcpStream::connect(&port).await.expect("connected");
     let agent = client(cluster.authority().files(&Identity::Agent("1".to_owned())));
+    let silent = TcpStream::connect(&port).await.expect("connected");
     let answer = connect(&port, &agent, Expected::Master)
         .identify(proto::IdentifyRequest::default())
         .await;

@@ -64,7 +64,7 @@ fn renew_all(cluster: &Cluster, from: &Authority, days: u16) -> Option<u64> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn all_certificates_and_then_the_cas_change_without_a_failed_call() {
     // An election on a busy machine would fail calls for another reason.
-    let mut cluster = Cluster::start(&["--tls", "--timing=wan"]).await;
+    let mut cluster = Cluster::start_exclusive(&["--tls", "--timing=wan"]).await;
     let (old, new) = (
         cluster.authority(),
         authority(&cluster.dir().join("new"), "local"),

@@ -8,7 +8,7 @@ use regency_chaos_tests::ledger::Ledger;
 use regency_chaos_tests::scheduler::Scheduler;
 use regency_client::v1::{ExecutorId, ExecutorInfo, Filters, TaskId, TaskState};
 use regency_client::{Credentials, Denial, Event, Framework, FrameworkBuilder, Http};
-use regency_testkit::wait::PATIENCE;
+use regency_testkit::wait::{PATIENCE, eventually};
 use regency_tls::issue::Validity;
 use regency_tls::{Files, Mode, Tls};
 use serde_json::json;
@@ -117,7 +117,7 @@ async fn a_cluster_under_load_is_switched_without_losing_a_task_or_a_framework()
     let caller =
         |name| Http::new(&tls).with_credentials(&Credentials::basic(name, name).expect("a name"));
 
-    let mut cluster = Cluster::start(&["--timing=wan"]).await;
+    let mut cluster = Cluster::start_exclusive(&["--timing=wan"]).await;
     let masters = cluster.masters();
     let mut plain = Scheduler::with(framework(), &masters).await;
     let framework_id = plain.framework.id().expect("subscribed");
@@ -153,18 +153,21 @@ async fn a_cluster_under_load_is_switched_without_losing_a_task_or_a_framework()
             .receive_during(load.restart(&mut cluster, member, &flags))
             .await;
         if member == first {
-            let (_, status) = shell(
-                dir,
-                &format!("regency status --masters {}", masters.join(",")),
-            )
+            eventually(async || {
+                let (_, status) = shell(
+                    dir,
+                    &format!("regency status --masters {}", masters.join(",")),
+                )
+                .await;
+                for part in [
+                    "off (masters 2, 3), offer (master 1)",
+                    "127.0.0.1 (raft)",
+                    "ACLs differ",
+                ] {
+                    assert!(status.contains(part), "{status}");
+                }
+            })
             .await;
-            for part in [
-                "off (masters 2, 3), offer (master 1)",
-                "127.0.0.1 (raft)",
-                "ACLs differ",
-            ] {
-                assert!(status.contains(part), "{status}");
-            }
         }
     }
     until_all(&cluster, "only clients are plain", |tls| {
