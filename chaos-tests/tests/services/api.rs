@@ -2,7 +2,7 @@
 
 use regency_chaos_tests::cluster::{Cluster, Member};
 use regency_chaos_tests::docker::{Engine, IMAGE};
-use regency_testkit::wait::until_true;
+use regency_testkit::wait::{eventually, until_true};
 use serde_json::{Value, json};
 
 use crate::client::{Client, app};
@@ -280,5 +280,5 @@ async fn the_leader_abdicates_on_request() {
     let client = Client::new(&cluster.info(follower).http);
     let before = client.get("/v2/leader").await;
     client.ok("DELETE /v2/leader", Value::Null).await;
-    assert_ne!(client.get("/v2/leader").await, before);
+    eventually(async || assert_ne!(client.get("/v2/leader").await, before)).await;
 }

@@ -1,6 +1,7 @@
 //! Test of Marathon's own kinds of checks, as a real agent runs them.
 
 use regency_chaos_tests::cluster::Cluster;
+use regency_testkit::loopback::unique_address;
 use serde_json::json;
 
 use crate::client::{Client, app};
@@ -17,11 +18,14 @@ h.socketserver.TCPServer((os.environ["HOST"], int(os.environ["PORT0"])), Redirec
 
 #[tokio::test]
 async fn all_checks_reach_a_server_on_the_host_name_and_follow_no_redirect() {
+    if !regency_testkit::prerequisites::has_programs(&["python3"]) {
+        return;
+    }
     let cluster = Cluster::start(&[
         "--masters=1",
         "--timing=wan",
         "--agents=1",
-        "--agent-flag=--hostname=127.0.0.2",
+        &format!("--agent-flag=--hostname={}", unique_address()),
     ])
     .await;
     let client = Client::new(&cluster.masters()[0]);

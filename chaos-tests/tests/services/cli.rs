@@ -3,7 +3,7 @@
 
 use regency_chaos_tests::cluster::Cluster;
 use regency_chaos_tests::operator::{Operator, text};
-use regency_testkit::wait::until_true;
+use regency_testkit::wait::{eventually, until_true};
 use serde_json::json;
 
 use crate::client::{Client, app};
@@ -83,8 +83,11 @@ async fn a_broken_upgrade_fails_with_its_stderr_and_shows_in_the_status_and_on_t
         said.contains("no-such-program") && said.contains("1 old instance"),
         "{said}"
     );
-    let said = service(&cluster, &["logs", "web"], true).await;
-    assert!(said.contains("no-such-program"), "{said}");
+    eventually(async || {
+        let said = service(&cluster, &["logs", "web"], true).await;
+        assert!(said.contains("no-such-program"), "{said}");
+    })
+    .await;
 
     let (operator, client) = (
         Operator::for_masters([cluster.masters()[0].clone()]),
@@ -100,15 +103,21 @@ async fn a_broken_upgrade_fails_with_its_stderr_and_shows_in_the_status_and_on_t
         ("service", &["list"], "failing"),
         ("ps", &["--framework=marathon"], "web.instance-"),
     ] {
-        let output = operator.regency(command, args).await;
-        assert!(
-            output.status.success() && text(&output.stdout).contains(part),
-            "{output:?}"
-        );
+        eventually(async || {
+            let output = operator.regency(command, args).await;
+            assert!(
+                output.status.success() && text(&output.stdout).contains(part),
+                "{output:?}"
+            );
+        })
+        .await;
     }
     client.until_contains("/ui", "app /web keeps failing").await;
     let series = r#"regency_master_problem{problem="service-failing",subject="/web"} 1"#;
     client.until_contains("/metrics", series).await;
     service(&cluster, &["rollback", "web"], true).await;
-    assert_eq!(client.get("/regency/problems").await["problems"], json!([]));
+    eventually(async || {
+        assert_eq!(client.get("/regency/problems").await["problems"], json!([]));
+    })
+    .await;
 }

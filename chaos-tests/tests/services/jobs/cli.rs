@@ -2,9 +2,10 @@
 
 use regency_chaos_tests::cluster::Cluster;
 use regency_chaos_tests::operator::{Operator, text};
+use regency_testkit::wait::eventually;
 use serde_json::json;
 
-use super::{job, one_master};
+use super::{job, one_exclusive_master, one_master};
 
 /// Runs `regency job`, checks its exit status, and returns all its output.
 async fn run(cluster: &Cluster, args: &[&str], status: i32) -> String {
@@ -32,7 +33,7 @@ pub(super) fn assert_contains(output: &str, parts: &[&str]) {
 
 #[tokio::test]
 async fn the_first_file_of_the_manual_runs() {
-    let (cluster, client) = one_master(&[]).await;
+    let (cluster, client) = one_exclusive_master(&[]).await;
     let manual = include_str!("../../../../docs/jobs.md");
     let (file, _) = manual
         .split_once("```yaml\n")
@@ -119,11 +120,14 @@ async fn the_status_shows_progress_and_why_a_run_waits_until_they_are_stopped() 
     client
         .until_contains("/regency/jobs/long?progress=true", r#""progress":"3 of 8""#)
         .await;
-    assert_contains(&run(&cluster, &["status", "long"], 0).await, &["3 of 8"]);
-    assert_contains(
-        &run(&cluster, &["status", "huge"], 0).await,
-        &["waiting", "cpus"],
-    );
+    eventually(async || {
+        assert_contains(&run(&cluster, &["status", "long"], 0).await, &["3 of 8"]);
+        assert_contains(
+            &run(&cluster, &["status", "huge"], 0).await,
+            &["waiting", "cpus"],
+        );
+    })
+    .await;
     for id in ["long", "huge"] {
         run(&cluster, &["stop", id], 0).await;
         assert_eq!(client.ended_run(id).await["state"], "stopped");

@@ -6,9 +6,10 @@ use std::os::unix::fs::PermissionsExt as _;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use regency_chaos_tests::cluster::{Cluster, Member};
-use regency_testkit::wait::{until, until_true};
+use regency_testkit::wait::{eventually, until, until_true};
 use serde_json::json;
 
+use super::cli::assert_contains;
 use super::{job, one_master, regency};
 use crate::client::{Client, app};
 
@@ -101,7 +102,7 @@ async fn machines_come_and_go_once_although_the_leader_is_killed_at_each_step() 
     }
     until_true("the jobs run", || lines("starts").len() == 4).await;
     let serve = format!(
-        "cd {}; echo 1 >>web; trap 'echo -1 >>web; exit' TERM; sleep 1000 & wait",
+        "cd {}; trap 'echo -1 >>web; exit' TERM; echo 1 >>web; sleep 1000 & wait",
         dir.display()
     );
     let check = json!({"protocol": "COMMAND", "command": {"value": "sleep 0.5"}, "intervalSeconds": 1, "delaySeconds": 0});
@@ -146,11 +147,11 @@ async fn machines_come_and_go_once_although_the_leader_is_killed_at_each_step() 
         assert_eq!(client.ended_run(id).await["state"], "succeeded");
     }
     assert_eq!(lines("starts").len(), 4);
-    assert!(
-        regency(&cluster, "agents group list", 0)
-            .await
-            .contains("job misfit: fits no template")
-    );
+    eventually(async || {
+        let output = regency(&cluster, "agents group list", 0).await;
+        assert_contains(&output, &["job misfit: fits no template"]);
+    })
+    .await;
 }
 
 #[tokio::test]
@@ -237,11 +238,11 @@ async fn a_busy_app_grows_and_a_gentle_drain_moves_it() {
     client
         .until_contains("/ui/services/web", "needed by the load")
         .await;
-    assert!(
-        regency(&cluster, "service status web", 0)
-            .await
-            .contains("target for each")
-    );
+    eventually(async || {
+        let output = regency(&cluster, "service status web", 0).await;
+        assert_contains(&output, &["target for each"]);
+    })
+    .await;
 
     let agent = client.get("/v2/apps/web").await["app"]["tasks"][0]["slaveId"]
         .as_str()
@@ -261,9 +262,9 @@ async fn a_busy_app_grows_and_a_gentle_drain_moves_it() {
         web["app"]["tasksHealthy"] == 2 && !web.to_string().contains(&agent),
         "{web}"
     );
-    assert!(
-        regency(&cluster, "agents list", 0)
-            .await
-            .contains("drained (operator)")
-    );
+    eventually(async || {
+        let output = regency(&cluster, "agents list", 0).await;
+        assert_contains(&output, &["drained (operator)"]);
+    })
+    .await;
 }

@@ -14,9 +14,18 @@ use serde_json::{Value, json};
 
 use crate::client::Client;
 
+const ONE_MASTER: &[&str] = &["--masters=1", "--timing=wan", "--agents=1"];
+
 async fn one_master(flags: &[&str]) -> (Cluster, Client) {
-    let cluster =
-        Cluster::start(&[&["--masters=1", "--timing=wan", "--agents=1"], flags].concat()).await;
+    with_client(Cluster::start(&[ONE_MASTER, flags].concat()).await)
+}
+
+/// For tests that load their master fully.
+async fn one_exclusive_master(flags: &[&str]) -> (Cluster, Client) {
+    with_client(Cluster::start_exclusive(&[ONE_MASTER, flags].concat()).await)
+}
+
+fn with_client(cluster: Cluster) -> (Cluster, Client) {
     let client = Client::new(&cluster.masters()[0]);
     (cluster, client)
 }

@@ -1,10 +1,11 @@
 //! Tests of pools, preemption, gangs and bids through the real API and command line.
 
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 
 use regency_chaos_tests::cluster::Cluster;
 use regency_chaos_tests::scheduler::Scheduler;
-use regency_testkit::wait::{until, until_true};
+use regency_testkit::wait::{eventually, until, until_true};
 use serde_json::{Value, json};
 
 use super::cli::assert_contains;
@@ -26,6 +27,14 @@ impl Client {
             (run["state"] == "running").then(|| json!([run["pool"], run["price"]]))
         })
         .await
+    }
+
+    /// The ports that the first agent offers.
+    async fn task_ports(&self) -> RangeInclusive<u16> {
+        let agents = self.get("/slaves").await;
+        let ports = agents["slaves"][0]["resources"]["ports"].as_str().unwrap();
+        let (first, last) = ports.trim_matches(['[', ']']).split_once('-').unwrap();
+        first.parse().unwrap()..=last.parse().unwrap()
     }
 
     async fn stop(&self, jobs: [&str; 2]) {
@@ -92,23 +101,26 @@ async fn two_bidders_get_two_pools_at_the_floor_and_in_one_small_pool_the_higher
     client.ok("PUT /regency/jobs", bidders(&["first"])).await;
     client.ok("POST /regency/jobs/gate/runs", json!({})).await;
     assert_eq!(client.placement("t2").await, json!(["first", 2.0]));
-    let explanation = regency(&cluster, "explain job t1", 0).await;
-    assert_contains(
-        &explanation,
-        &[
-            "at the limit of pool 'first'",
-            "outbid",
-            "would have needed 5.001",
-        ],
-    );
-    assert_contains(
-        &regency(&cluster, "pool list first", 0).await,
-        &["price 2 for a cpu", "anonymous", "t2"],
-    );
-    assert_contains(
-        &regency(&cluster, "budget list", 0).await,
-        &["anonymous", " 6.000"],
-    );
+    eventually(async || {
+        let explanation = regency(&cluster, "explain job t1", 0).await;
+        assert_contains(
+            &explanation,
+            &[
+                "at the limit of pool 'first'",
+                "outbid",
+                "would have needed 5.001",
+            ],
+        );
+        assert_contains(
+            &regency(&cluster, "pool list first", 0).await,
+            &["price 2 for a cpu", "anonymous", "t2"],
+        );
+        assert_contains(
+            &regency(&cluster, "budget list", 0).await,
+            &["anonymous", " 6.000"],
+        );
+    })
+    .await;
     client.until_contains("/ui/pools", "anonymous").await;
     client
         .until_contains("/metrics", r#"regency_pool_price{pool="first"} 2"#)
@@ -196,19 +208,17 @@ async fn the_leader_dies_between_the_kills_and_the_launch_and_the_waiting_run_st
             .values()
             .all(|offer| offer.resources.iter().all(|it| it.name != "cpus"))
     );
-    let spot = client.get("/regency/jobs/spot/runs/latest").await;
-    assert_eq!(
-        (
-            n_lines("killed"),
-            &spot["launches"],
-            &spot["indexes"]["running"]
-        ),
-        (2, &json!(4), &json!(2))
-    );
-    assert_contains(
-        &spot["preemptions"].to_string(),
-        &["of urgent, whose priority 90 is above 50", r#""tasks":2"#],
-    );
+    let spot = eventually(async || {
+        let spot = client.get("/regency/jobs/spot/runs/latest").await;
+        assert_eq!(spot["indexes"]["running"], 2, "{spot}");
+        assert_contains(
+            &spot["preemptions"].to_string(),
+            &["of urgent, whose priority 90 is above 50", r#""tasks":2"#],
+        );
+        spot
+    })
+    .await;
+    assert_eq!((n_lines("killed"), &spot["launches"]), (2, &json!(4)));
     assert_eq!(
         client.get("/regency/jobs/huge/runs/latest").await["launches"],
         0
@@ -232,7 +242,11 @@ async fn the_members_of_a_gang_get_their_variables_and_an_app_preempts_it_whole(
         .await;
     let lines = || std::fs::read_to_string(&ledger).unwrap_or_default();
     until_true("both have started", || lines().lines().count() == 2).await;
-    assert_contains(&lines(), &["0/2 127.0.0.1:31", "1/2 127.0.0.1:31"]);
+    let port: u16 = lines().trim().rsplit_once(':').unwrap().1.parse().unwrap();
+    for rank in 0..2 {
+        assert_contains(&lines(), &[&format!("{rank}/2 127.0.0.1:{port}\n")]);
+    }
+    assert!(client.task_ports().await.contains(&port), "{port}");
     client
         .ok("PUT /v2/apps/web", crate::client::app(json!({})))
         .await;
@@ -242,10 +256,13 @@ async fn the_members_of_a_gang_get_their_variables_and_an_app_preempts_it_whole(
     client
         .until_contains("/regency/jobs/train/runs/latest", r#""running":0"#)
         .await;
-    assert_contains(
-        &regency(&cluster, "job history train", 0).await,
-        &["waiting", "/web"],
-    );
+    eventually(async || {
+        assert_contains(
+            &regency(&cluster, "job history train", 0).await,
+            &["waiting", "/web"],
+        );
+    })
+    .await;
 }
 
 #[tokio::test]
