@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::Write as _;
-use std::net::TcpListener;
+use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -13,10 +13,10 @@ use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use regency_chaos_tests::binary;
 use regency_chaos_tests::writes::{Writes, write};
 use regency_client::{Http, MasterStatus};
-use regency_testkit::wait::{PATIENCE, until};
+use regency_testkit::loopback::unique_address;
+use regency_testkit::wait::{PATIENCE, eventually, until};
 use serde_json::Value;
 
-const HOST: &str = "127.0.0.1";
 /// Size of each disk, and its reserve.
 const DISK_BYTES: u64 = 64 * 1024 * 1024;
 const RESERVE_BYTES: u64 = 8 * 1024 * 1024;
@@ -67,8 +67,11 @@ async fn full_disks(engine: &str) {
     );
     for id in [first, follower] {
         masters.is_not_ready(id).await;
-        let metrics = until("metrics", || masters.get(id, "/metrics")).await;
-        assert!(metrics.contains("regency_raft_is_leader 0"), "{metrics}");
+        eventually(async || {
+            let metrics = masters.get(id, "/metrics").await.expect("metrics");
+            assert!(metrics.contains("regency_raft_is_leader 0"), "{metrics}");
+        })
+        .await;
     }
     masters.start_again(third);
     written.insert(masters.write().await);
@@ -121,9 +124,12 @@ async fn full_disks(engine: &str) {
             .alarm(&format!("the disk of node {id} is full"))
             .await;
     }
-    let metrics = until("metrics", || masters.get(leader, "/metrics")).await;
-    assert!(metrics.contains("regency_raft_disk_full 1"), "{metrics}");
-    assert!(metrics.contains(r#"outcome="no_room""#), "{metrics}");
+    eventually(async || {
+        let metrics = masters.get(leader, "/metrics").await.expect("metrics");
+        assert!(metrics.contains("regency_raft_disk_full 1"), "{metrics}");
+        assert!(metrics.contains(r#"outcome="no_room""#), "{metrics}");
+    })
+    .await;
     masters.all_run();
     for id in masters.ids() {
         masters.free(id);
@@ -149,6 +155,7 @@ async fn full_disks(engine: &str) {
 struct Masters {
     root: tempfile::TempDir,
     engine: String,
+    host: Ipv4Addr,
     /// Ports for masters, clients and agents.
     ports: Vec<[u16; 3]>,
     running: Vec<Child>,
@@ -157,8 +164,9 @@ struct Masters {
 
 impl Masters {
     fn start(engine: &str) -> Self {
+        let host = unique_address();
         let free: Vec<TcpListener> = (0..9)
-            .map(|_| TcpListener::bind((HOST, 0)).expect("a port"))
+            .map(|_| TcpListener::bind((host, 0)).expect("a port"))
             .collect();
         let ports: Vec<u16> = free
             .iter()
@@ -168,6 +176,7 @@ impl Masters {
         let mut masters = Self {
             root: tempfile::tempdir().expect("a directory"),
             engine: engine.to_owned(),
+            host,
             ports: ports.chunks(3).map(|p| [p[0], p[1], p[2]]).collect(),
             running: Vec::new(),
             http: Http::default(),
@@ -192,7 +201,7 @@ impl Masters {
     fn peers(&self) -> String {
         let peers = self.ids().map(|id| {
             let [raft, http, agent] = self.ports(id);
-            format!("{id}={HOST}:{raft}:{http}:{agent}")
+            format!("{id}={}:{raft}:{http}:{agent}", self.host)
         });
         peers.collect::<Vec<String>>().join(",")
     }
@@ -218,8 +227,9 @@ impl Masters {
                 "info,openraft=warn",
                 "master",
                 "--bootstrap",
+                "--timing=wan",
             ])
-            .args(["--id", &id.to_string(), "--ip", HOST])
+            .args(["--id", &id.to_string(), "--ip", &self.host.to_string()])
             .arg("--data-dir")
             .arg(self.disk(id).join("data"))
             .args(["--log-engine", &self.engine])
@@ -290,7 +300,7 @@ impl Masters {
     }
 
     fn address(&self, id: u64) -> String {
-        format!("{HOST}:{}", self.ports(id)[1])
+        format!("{}:{}", self.host, self.ports(id)[1])
     }
 
     fn addresses(&self) -> Vec<String> {
@@ -323,7 +333,7 @@ impl Masters {
     }
 
     async fn status(&self, id: u64) -> Option<MasterStatus> {
-        MasterStatus::get(&self.http, &self.address(id), AT_ONCE)
+        MasterStatus::get(&self.http, &self.address(id), PATIENCE)
             .await
             .ok()
     }
@@ -401,7 +411,7 @@ impl Masters {
     async fn answers(&self, id: u64) -> bool {
         let answer = self
             .http
-            .get(&self.address(id), "/frameworks", AT_ONCE)
+            .get(&self.address(id), "/frameworks", PATIENCE)
             .await;
         answer.is_ok_and(|answer| answer.status.as_u16() == 200)
     }

@@ -8,10 +8,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 
 use regency_chaos_tests::binary;
-use regency_testkit::wait::until;
-
-/// Hosts of three masters and an agent, each with the default ports on an address of its own.
-const HOSTS: [&str; 4] = ["127.77.0.1", "127.77.0.2", "127.77.0.3", "127.77.0.4"];
+use regency_testkit::loopback::unique_address;
+use regency_testkit::wait::eventually;
 
 fn run_ok(command: &mut Command) -> String {
     let output = command.output().expect("it runs");
@@ -146,15 +144,23 @@ async fn the_package_runs_masters_and_agents_from_its_units() {
     let mut packages = packages.map(|entry| entry.path());
     let package = packages.find(|path| path.extension().is_some_and(|e| e == "deb"));
     let package = package.expect("a package");
+    // Three masters and an agent, each with the default ports on an address of its own.
+    let hosts = [(); 4].map(|()| unique_address().to_string());
     let certificates = dir.path().join("tls");
     tls(&certificates, &["ca", "--cluster", "production"]);
     tls(&certificates, &["cert", "--client", "admin"]);
-    run_cluster(&package, &dir.path().join("new"), Some(&certificates)).await;
-    run_cluster(&package, &dir.path().join("upgraded"), None).await;
+    run_cluster(
+        &package,
+        &hosts,
+        &dir.path().join("new"),
+        Some(&certificates),
+    )
+    .await;
+    run_cluster(&package, &hosts, &dir.path().join("upgraded"), None).await;
     let program = dir
         .path()
         .join("new")
-        .join(HOSTS[0])
+        .join(&hosts[0])
         .join("usr/bin/regency");
     assert_symbols_are_apart(&program, dir.path());
 }
@@ -171,25 +177,25 @@ fn assert_symbols_are_apart(program: &Path, out: &Path) {
     assert!(readelf("--sections", &symbols).contains(".symtab"));
 }
 
-async fn run_cluster(package: &Path, dir: &Path, certificates: Option<&Path>) {
+async fn run_cluster(package: &Path, hosts: &[String], dir: &Path, certificates: Option<&Path>) {
     let peers: Vec<String> = (1..=3)
-        .map(|id| format!("{id}={}:5060:5050:5061", HOSTS[id - 1]))
+        .map(|id| format!("{id}={}:5060:5050:5061", hosts[id - 1]))
         .collect();
-    let agents_at: Vec<String> = HOSTS[..3]
+    let agents_at: Vec<String> = hosts[..3]
         .iter()
         .map(|host| format!("{host}:5061"))
         .collect();
     let (peers, agents_at) = (peers.join(","), agents_at.join(","));
-    let roots: Vec<PathBuf> = HOSTS.iter().map(|host| dir.join(host)).collect();
+    let roots: Vec<PathBuf> = hosts.iter().map(|host| dir.join(host)).collect();
     let mut services = Vec::new();
-    for (at, (root, host)) in roots.iter().zip(HOSTS).enumerate() {
+    for (at, (root, host)) in roots.iter().zip(hosts).enumerate() {
         install(package, root);
         let id = (at + 1).to_string();
         let settings = [
             ("REGENCY_PEERS", peers.as_str()),
             ("REGENCY_AGENT_MASTERS", &agents_at),
             ("REGENCY_MASTER_ID", &id),
-            ("REGENCY_IP", host),
+            ("REGENCY_IP", host.as_str()),
         ];
         let unit = if at < 3 { "master" } else { "agent" };
         match certificates {
@@ -204,7 +210,7 @@ async fn run_cluster(package: &Path, dir: &Path, certificates: Option<&Path>) {
         let mut command = Command::new(&regency);
         command
             .args(args)
-            .env("REGENCY_MASTERS", format!("{}:5050", HOSTS[1]));
+            .env("REGENCY_MASTERS", format!("{}:5050", hosts[1]));
         for (name, file) in [
             ("CA", "ca.pem"),
             ("CERT", "client-admin.pem"),
@@ -218,19 +224,22 @@ async fn run_cluster(package: &Path, dir: &Path, certificates: Option<&Path>) {
                 .expect("waited for")
         }
     };
-    let healthy = until("all of them work", || async {
+    eventually(async || {
         let status: Output = run(&["status"]).await.expect("it runs");
-        let text = String::from_utf8_lossy(&status.stdout).into_owned();
-        (status.status.success() && text.contains("1 attached")).then_some(text)
-    });
-    assert!(healthy.await.contains("3 of 3 voters"));
+        assert!(status.status.success(), "{status:?}");
+        let text = String::from_utf8_lossy(&status.stdout);
+        for part in ["1 attached", "3 of 3 voters"] {
+            assert!(text.contains(part), "{text}");
+        }
+    })
+    .await;
     let hello = run(&["run", "--cpus", "0.1", "--", "echo", "hello"])
         .await
         .expect("it runs");
     assert_eq!(String::from_utf8_lossy(&hello.stdout), "hello\n");
     let mut stranger = Command::new(&regency);
     stranger
-        .args(["agents", "list", "--masters", &format!("{}:5050", HOSTS[1])])
+        .args(["agents", "list", "--masters", &format!("{}:5050", hosts[1])])
         .envs(certificates.map(|dir| ("REGENCY_TLS_CA", dir.join("ca.pem"))));
     let answer = stranger.output().expect("it runs");
     assert_eq!(

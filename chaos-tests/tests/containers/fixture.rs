@@ -26,7 +26,8 @@ impl Fixture {
         let dir = tempfile::tempdir().expect("a directory");
         // No spurious election must happen on a busy machine.
         let size = ["--agents", "1", "--masters", n_masters, "--timing", "wan"];
-        let cluster = Cluster::start(&[&size, flags].concat()).await;
+        // Tasks fill the memory and the processors of the machine.
+        let cluster = Cluster::start_exclusive(&[&size, flags].concat()).await;
         Self {
             scheduler: Scheduler::start("containers", &cluster.masters()).await,
             ledger: Ledger::new(dir.path()),
@@ -39,6 +40,11 @@ impl Fixture {
     pub(crate) async fn run(&mut self, ids: &[&str], tasks: impl FnOnce(&Offer) -> Vec<TaskInfo>) {
         self.launch(tasks).await;
         self.all_are(TaskState::TaskRunning, ids).await;
+        until_true("their starts are in the ledger", || {
+            let runs = self.ledger.runs();
+            ids.iter().all(|id| runs.contains_key(*id))
+        })
+        .await;
     }
 
     /// Waits for an offer of most of the agent: the resources of ended tasks may be offered separately.

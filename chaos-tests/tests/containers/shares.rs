@@ -42,7 +42,7 @@ async fn cpu_time_ratio(time: Duration) -> f64 {
     };
     world.run(&["one", "three"], tasks).await;
     let agent = world.cluster.info(Member::Agent(1)).http.clone();
-    let begun = cpu_seconds(&agent).await.expect("figures of both");
+    let begun = until("figures of both", || cpu_seconds(&agent)).await;
     std::fs::write(world.dir.path().join("go"), "").expect("written");
     until("enough processor time is used", || async {
         let now = cpu_seconds(&agent).await?;

@@ -7,7 +7,7 @@ use regency_chaos_tests::cluster::Member;
 use regency_chaos_tests::docker::IMAGE;
 use regency_chaos_tests::scheduler::Scheduler;
 use regency_client::v1::{ContainerInfo, Offer, TaskInfo, TaskState};
-use regency_testkit::wait::until_true;
+use regency_testkit::wait::{eventually, until_true};
 use serde_json::json;
 
 use super::{DockerFixture, in_container};
@@ -32,7 +32,9 @@ async fn containers_outlive_agent_leader_shim_and_daemon() {
     docker.finishes("leaderless").await;
 
     docker.run(&["alone"]).await;
-    kill(docker.only_shim(), Signal::SIGKILL).expect("a shim to kill");
+    // The shim of the previous task may not have exited yet.
+    let shim = eventually(async || docker.only_shim()).await;
+    kill(shim, Signal::SIGKILL).expect("a shim to kill");
     docker.finishes("alone").await;
 
     docker.run(&["restored", "unseen"]).await;

@@ -9,7 +9,7 @@ use regency_chaos_tests::operator::{Operator, text};
 use regency_chaos_tests::scheduler::Scheduler;
 use regency_client::v1::task_status::Reason;
 use regency_client::v1::{Offer, TaskState};
-use regency_testkit::wait::{until, until_true};
+use regency_testkit::wait::{eventually, until, until_true};
 use serde_json::json;
 
 use super::{DockerFixture, in_container, message};
@@ -127,8 +127,11 @@ async fn without_its_daemon_an_agent_is_not_offered_and_its_tasks_stay_healthy()
         .await;
     let operator = Operator::for_masters(docker.world.cluster.masters());
     for (command, words) in [("status", &[][..]), ("agents", &["list"])] {
-        let shown = text(&operator.regency(command, words).await.stdout);
-        assert!(shown.contains("docker-unreachable"), "{shown}");
+        eventually(async || {
+            let shown = text(&operator.regency(command, words).await.stdout);
+            assert!(shown.contains("docker-unreachable"), "{shown}");
+        })
+        .await;
     }
     docker.engine.start_again();
     docker
