@@ -345,10 +345,9 @@ fn has_open(pid: i32, wanted: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use regency_testkit::wait::{PATIENCE, until_true};
 
-    /// Generous, for busy machines.
-    const TIMEOUT: Duration = Duration::from_secs(30);
+    use super::*;
 
     /// An echo server behind a proxy. This process is the caller.
     async fn proxied_echo_server() -> (Arc<Links>, SocketAddr) {
@@ -375,20 +374,14 @@ mod tests {
         if stream.write_all(b"ping").await.is_err() {
             return false;
         }
-        let read = tokio::time::timeout(TIMEOUT, stream.read_exact(&mut answer)).await;
+        let read = tokio::time::timeout(PATIENCE, stream.read_exact(&mut answer)).await;
         read.expect("an answer, or an end").is_ok()
     }
 
     /// Sends data that should be lost: the rule takes effect, and there is no response.
     async fn assert_no_response(stream: &mut TcpStream, struck: &AtomicU64, times: u64) {
         stream.write_all(b"ping").await.expect("an open connection");
-        let strikes = async {
-            while struck.load(Relaxed) < times {
-                tokio::time::sleep(Duration::from_millis(1)).await;
-            }
-        };
-        let struck_in_time = tokio::time::timeout(TIMEOUT, strikes).await;
-        struck_in_time.expect("a rule that strikes");
+        until_true("the rule takes effect", || struck.load(Relaxed) >= times).await;
         assert_eq!(struck.load(Relaxed), times);
         let read = stream.try_read(&mut [0; 4]);
         let nothing = read.expect_err("silence, with the connection open");

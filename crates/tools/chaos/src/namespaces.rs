@@ -232,6 +232,7 @@ mod tests {
     use std::time::Duration;
 
     use regency_testkit::prerequisites;
+    use regency_testkit::wait::{PATIENCE, eventually_blocking};
 
     use super::*;
 
@@ -268,10 +269,9 @@ mod tests {
         there.write_all(b"x").expect("it is sent");
         let mut one = [0];
         assert!(here.read_exact(&mut one).is_err(), "it arrives");
-        assert!(cable.packets_sent().expect("a number") > before);
+        eventually_blocking(|| assert!(cable.packets_sent().expect("a number") > before));
         drop(pulled);
-        here.set_read_timeout(Some(Duration::from_secs(20)))
-            .expect("a limit");
+        here.set_read_timeout(Some(PATIENCE)).expect("a limit");
         here.read_exact(&mut one).expect("it is sent again");
         let bridge = all.bridge.clone();
         drop(all);

@@ -56,6 +56,7 @@ pub fn sched_stats(pid: u32) -> SchedStats {
 mod tests {
     use nix::sys::signal::{Signal, kill};
     use nix::unistd::Pid;
+    use regency_testkit::wait::eventually_blocking;
 
     use super::*;
 
@@ -66,19 +67,12 @@ mod tests {
             .spawn()
             .expect("a process");
         let pid = i32::try_from(child.id()).expect("a pid");
-        let until = |wanted: ProcessState| {
-            let end = std::time::Instant::now() + std::time::Duration::from_secs(10);
-            while observe(pid) != wanted {
-                assert!(std::time::Instant::now() < end, "never {wanted:?}");
-                std::thread::yield_now();
-            }
-        };
-        until(ProcessState::Runs);
+        eventually_blocking(|| assert_eq!(observe(pid), ProcessState::Runs));
         assert!(peak_bytes(pid).is_some_and(|bytes| bytes > 0));
         kill(Pid::from_raw(pid), Signal::SIGSTOP).expect("a child of ours");
-        until(ProcessState::Frozen);
+        eventually_blocking(|| assert_eq!(observe(pid), ProcessState::Frozen));
         child.kill().expect("a child of ours");
-        until(ProcessState::Gone);
+        eventually_blocking(|| assert_eq!(observe(pid), ProcessState::Gone));
         child.wait().expect("a child of ours");
         assert_eq!(observe(pid), ProcessState::Gone);
         assert_eq!(peak_bytes(pid), None);

@@ -203,6 +203,7 @@ mod tests {
 
     use regency_chaos::driver;
     use regency_chaos::process::observe;
+    use regency_testkit::wait::eventually;
 
     use super::*;
 
@@ -229,9 +230,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let mut crashed = member(dir.path(), "echo oh; exit 101");
         let pid = crashed.start().expect("a shell");
-        while observe(pid) != driver::ProcessState::Gone {
-            tokio::time::sleep(Duration::from_millis(1)).await;
-        }
+        eventually(async || assert_eq!(observe(pid), driver::ProcessState::Gone)).await;
         crashed.send_kill().expect("nobody looked yet");
         let exit = crashed.wait_killed().await.expect("it ended");
         let exit = exit.expect("not by the kill");

@@ -122,6 +122,8 @@ fn read_tail(path: &Path) -> std::io::Result<String> {
 
 #[cfg(test)]
 mod tests {
+    use regency_testkit::wait::eventually;
+
     use super::*;
 
     fn shell(folder: &Path, script: &str) -> LaunchSpec {
@@ -150,9 +152,7 @@ mod tests {
             "trap '' TERM; echo ready; while :; do sleep 1; done",
         );
         let mut process = launch.start().expect("a shell");
-        while launch.last_lines(1) != "ready" {
-            tokio::time::sleep(Duration::from_millis(1)).await;
-        }
+        eventually(async || assert_eq!(launch.last_lines(1), "ready")).await;
         let ended = process.stop(Duration::from_millis(50)).await;
         assert!(was_killed(ended.expect("it ends")));
     }

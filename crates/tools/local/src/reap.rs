@@ -147,6 +147,8 @@ impl ProcessEntry {
 mod tests {
     use std::process::{Child, Command, Stdio};
 
+    use regency_testkit::wait::eventually_blocking;
+
     use super::*;
 
     fn start(script: &str, args: &[&OsStr]) -> Child {
@@ -157,14 +159,6 @@ mod tests {
             .args(args)
             .stdin(Stdio::null());
         command.spawn().expect("a shell")
-    }
-
-    fn wait_for(what: &str, mut holds: impl FnMut() -> bool) {
-        let deadline = Instant::now() + Duration::from_secs(10);
-        while !holds() {
-            assert!(Instant::now() < deadline, "never: {what}");
-            thread::sleep(PAUSE);
-        }
     }
 
     #[test]
@@ -180,18 +174,18 @@ mod tests {
         };
         let (mut ours, mut other) = (shim(root.path()), shim(elsewhere.path()));
         let (pid, other_pid) = (ours.id() as i32, other.id() as i32);
-        wait_for("both have a child", || {
+        let child = eventually_blocking(|| {
             let table = ProcessTable::read();
-            [pid, other_pid]
-                .iter()
-                .all(|pid| table.descendants(*pid).len() == 1)
+            for pid in [pid, other_pid] {
+                assert_eq!(table.descendants(pid).len(), 1);
+            }
+            table.descendants(pid)[0]
         });
-        let child = ProcessTable::read().descendants(pid)[0];
 
         destroy_tasks(root.path());
 
         ours.wait().expect("it ended");
-        wait_for("the child is gone", || ProcessEntry::read(child).is_none());
+        eventually_blocking(|| assert!(ProcessEntry::read(child).is_none()));
         assert!(other.try_wait().expect("a child of ours").is_none());
         destroy_tasks(elsewhere.path());
         other.wait().expect("it ended");

@@ -138,6 +138,8 @@ fn lock(events: &Mutex<EventLog>) -> MutexGuard<'_, EventLog> {
 
 #[cfg(test)]
 mod tests {
+    use regency_testkit::wait::eventually;
+
     use super::*;
 
     /// A first line as release 0.1.0 prints it, without `tls`.
@@ -162,14 +164,7 @@ mod tests {
         let child = spawn_printing(&[ANNOUNCEMENT, events[0], events[1]]);
         let (local, info) = LocalProcess::attach(child).await.expect("an announcement");
         assert_eq!((info.masters[0].pid, info.uses_tls()), (Some(7), false));
-        let read = async {
-            while local.event_lines() != events {
-                tokio::time::sleep(EXIT_POLL_INTERVAL).await;
-            }
-        };
-        tokio::time::timeout(Duration::from_secs(30), read)
-            .await
-            .expect("both events");
+        eventually(async || assert_eq!(local.event_lines(), events)).await;
         assert_eq!(local.restarted_pid(MemberKind::Master, 1), Some(8));
         assert_eq!(local.restarted_pid(MemberKind::Agent, 1), None);
     }

@@ -5,6 +5,7 @@ use std::io::{Read as _, Seek as _, SeekFrom, Write as _};
 use std::sync::mpsc;
 
 use nix::sys::statvfs::statvfs;
+use regency_testkit::wait::eventually_blocking;
 
 use super::*;
 
@@ -98,9 +99,7 @@ fn a_sync_is_answered_when_the_stall_is_over() {
     let syncs = std::thread::spawn(move || {
         said.send(file.sync_data()).expect("somebody listens");
     });
-    while disk.affected_calls() == 0 {
-        std::thread::yield_now();
-    }
+    eventually_blocking(|| assert_ne!(disk.affected_calls(), 0));
     // Other calls work.
     std::fs::write(at.join("y"), "text").expect("a file");
     assert!(told.try_recv().is_err(), "it was not answered yet");

@@ -8,7 +8,6 @@ use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Child, Output, Stdio};
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -16,6 +15,7 @@ use regency_chaos::driver::ProcessState;
 use regency_chaos::process::observe;
 use regency_chaos::report::{Report, RunResult};
 use regency_chaos::scenario::Nemesis;
+use regency_testkit::wait::eventually_blocking;
 
 /// Long enough for all faults that the scenario `mixed` requires, with a margin.
 const MIXED_FOR: &str = "40s";
@@ -227,14 +227,6 @@ fn all_run(dir: &Path) -> bool {
     })
 }
 
-fn wait_for(what: &str, is: impl Fn() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while !is() {
-        assert!(Instant::now() < deadline, "{what}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
-}
-
 #[test]
 fn an_interrupted_run_leaves_no_process_dead_or_frozen() {
     let _turn = lock_cluster();
@@ -248,18 +240,22 @@ fn an_interrupted_run_leaves_no_process_dead_or_frozen() {
              [[nemesis]]\nkind = \"{kind}\"\nlasts = [\"50s\", \"50s\"]\n"
         );
         std::fs::write(path("scenario.toml"), scenario).expect("a file");
-        let mut run = program::command()
+        let run = program::command()
             .env("TMPDIR", dir.path())
             .args(["chaos", "run", "--scenario", &path("scenario.toml")])
             .args(["--cluster", &path("cluster.toml")])
             .stdout(Stdio::null())
+            .stderr(Stdio::piped())
             .spawn()
             .expect("the binary runs");
-        wait_for("it never strikes", || !all_run(dir.path()));
+        eventually_blocking(|| assert!(!all_run(dir.path()), "{kind} is not injected"));
         let pid = Pid::from_raw(i32::try_from(run.id()).expect("a pid"));
         kill(pid, Signal::SIGINT).expect("it runs");
-        assert_eq!(run.wait().expect("an end").code(), Some(1), "{kind}");
-        wait_for("somebody was left as it was", || all_run(dir.path()));
+        let output = run.wait_with_output().expect("an end");
+        let error = text(&output.stderr);
+        assert_eq!(output.status.code(), Some(1), "{kind}: {error}");
+        assert!(error.contains("interrupted by"), "{kind}: {error}");
+        eventually_blocking(|| assert!(all_run(dir.path()), "{kind} is not undone"));
     }
 }
 

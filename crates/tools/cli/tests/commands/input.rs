@@ -2,6 +2,8 @@
 
 use std::process::Output;
 
+use regency_testkit::loopback::unique_address;
+
 fn regency(args: &[&str], variables: &[(&str, &str)]) -> Output {
     crate::program::command()
         .args(args)
@@ -54,7 +56,7 @@ fn the_address_of_a_master_may_come_from_a_browser() {
     let file = dir.path().join("saved.snapshot");
     let file = file.to_str().expect("UTF-8");
     // An unused port: bound, and closed again.
-    let free = std::net::TcpListener::bind("127.0.0.1:0").expect("loopback");
+    let free = std::net::TcpListener::bind((unique_address(), 0)).expect("loopback");
     let address = free.local_addr().expect("bound").to_string();
     drop(free);
     let pasted = format!("http://{address}/, ");

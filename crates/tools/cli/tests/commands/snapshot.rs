@@ -3,6 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::process::Output;
 
+use regency_testkit::loopback::unique_address;
+
 fn regency(args: &[&str]) -> Output {
     crate::program::command()
         .args(args)
@@ -63,7 +65,7 @@ fn nothing_is_left_behind_when_no_master_answers() {
     let path = dir.path().join("saved.snapshot");
     let text = path.to_str().expect("a path in UTF-8");
     // An unused port: bound, and closed again.
-    let free = std::net::TcpListener::bind("127.0.0.1:0").expect("loopback");
+    let free = std::net::TcpListener::bind((unique_address(), 0)).expect("loopback");
     let address = free.local_addr().expect("bound").to_string();
     drop(free);
     let save = ["snapshot", "save", "--masters", &address, text];
