@@ -16,6 +16,7 @@ fn agents_attach_through_the_smallest_queues_and_only_killed_ones_become_unreach
         "--watch=100ms",
     ]);
     for flag in [
+        "--timing=wan",
         "--max-attaching-agents=1",
         "--max-reporting-agents=1",
         "--agent-ping-timeout=2secs",

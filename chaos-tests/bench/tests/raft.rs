@@ -3,16 +3,25 @@
 use std::io::{BufRead as _, BufReader};
 use std::path::Path;
 use std::process::{Command, Stdio};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use nix::sys::signal::Signal;
 use nix::unistd::Pid;
 use serde_json::Value;
+
+/// Allows one benchmark at a time: each loads the machine fully, and closes its ports while members restart.
+fn lock_machine() -> MutexGuard<'static, ()> {
+    static LOCK: Mutex<()> = Mutex::new(());
+    LOCK.lock().unwrap_or_else(PoisonError::into_inner)
+}
 
 /// The command for a benchmark that prints JSON, with its data in this directory.
 fn bench_command(args: &[&str], dir: &Path) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_regency-bench"));
     command.arg("raft").args(args).arg("--json");
     command.arg("--dir").arg(dir);
+    // An election on a busy machine would fail writes.
+    command.arg("--timing=wan");
     command
 }
 
@@ -22,6 +31,7 @@ fn is_empty(dir: &Path) -> bool {
 
 /// Runs a benchmark in a directory of its own, and returns its JSON.
 fn run_bench(args: &[&str]) -> Value {
+    let _turn = lock_machine();
     let dir = tempfile::tempdir().expect("temporary directory");
     let output = bench_command(args, dir.path()).output().expect("runs");
     let stderr = String::from_utf8_lossy(&output.stderr);
@@ -172,6 +182,7 @@ fn a_race_is_compared_with_the_targets_and_saves_its_results() {
 
 #[test]
 fn an_interrupted_race_cleans_up_and_reports_its_partial_results() {
+    let _turn = lock_machine();
     let dir = tempfile::tempdir().expect("temporary directory");
     let args = ["race", "--systems=segment", "--parts=restart", "--scale=50"];
     let mut command = bench_command(&args, dir.path());

@@ -71,8 +71,7 @@ pub(crate) async fn run(flags: &Flags) -> anyhow::Result<()> {
 }
 
 async fn measure(flags: &Flags, system: System) -> anyhow::Result<Measurement> {
-    let mut cluster =
-        Cluster::start(system, SnapshotPolicy::default(), &flags.common.dir()).await?;
+    let mut cluster = Cluster::start(system, SnapshotPolicy::default(), &flags.common).await?;
     cluster.wait_until_healthy().await?;
     let (_probes, mut acks) = Probes::start(&cluster, WRITE_EVERY);
     let first = acks.recv().await.context("nobody writes")?;

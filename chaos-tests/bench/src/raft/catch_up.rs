@@ -110,7 +110,7 @@ async fn measure_policy(
     } else {
         SnapshotPolicy::default()
     };
-    let mut cluster = Cluster::start(system, policy, &flags.common.dir()).await?;
+    let mut cluster = Cluster::start(system, policy, &flags.common).await?;
     let leader = cluster.wait_until_healthy().await?;
     let victim = (leader + 1) % MEMBERS;
     // Another leader would be seen as errors.

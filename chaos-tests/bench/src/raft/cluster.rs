@@ -9,10 +9,11 @@ use std::time::{Duration, Instant};
 use anyhow::Context as _;
 use bytes::Bytes;
 use nix::sys::signal::Signal;
-use regency_raft_store::LogConfig;
+use regency_raft_store::{LogConfig, Profile};
 
 use super::client::Client;
 use super::etcd::{self, Etcd};
+use super::flags::CommonFlags;
 use super::process::Process;
 use super::regency::{self, LeaderClient, RegencyClient};
 use super::system::{Product, System};
@@ -66,17 +67,18 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// Starts the members in a directory below `dir`, waits until one leads and all serve, and
+    /// Starts the members in a directory below `--dir`, waits until one leads and all serve, and
     /// makes all keys, so that from then on values are only overwritten.
     pub(crate) async fn start(
         system: System,
         policy: SnapshotPolicy,
-        dir: &Path,
+        flags: &CommonFlags,
     ) -> anyhow::Result<Self> {
+        let parent = flags.dir();
         let dir = tempfile::Builder::new()
             .prefix(&format!("regency-bench-{system}-"))
-            .tempdir_in(dir)
-            .with_context(|| format!("cannot make a directory in {}", dir.display()))?;
+            .tempdir_in(&parent)
+            .with_context(|| format!("cannot make a directory in {}", parent.display()))?;
         // One for clients of each member, and up to two for the members among themselves.
         let ports = free_ports(3 * MEMBERS)?;
         let (clients, peers) = ports.split_at(MEMBERS);
@@ -89,7 +91,8 @@ impl Cluster {
             let one_each = &peers[..MEMBERS];
             let program = match system.kind() {
                 Product::Regency(engine) => {
-                    regency::program(i, engine, tuned, policy, clients, one_each, &home)?
+                    let timing = if tuned { Profile::Fast } else { flags.timing };
+                    regency::program(i, engine, timing, policy, clients, one_each, &home)?
                 }
                 Product::Etcd => etcd::program(i, tuned, clients, one_each, &home),
                 Product::ZooKeeper => zookeeper::program(i, tuned, clients, peers, &home)?,

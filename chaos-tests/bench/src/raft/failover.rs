@@ -111,8 +111,7 @@ pub(crate) async fn measure(
     system: System,
     figures: &mut Vec<Measurement>,
 ) -> anyhow::Result<()> {
-    let mut cluster =
-        Cluster::start(system, SnapshotPolicy::default(), &flags.common.dir()).await?;
+    let mut cluster = Cluster::start(system, SnapshotPolicy::default(), &flags.common).await?;
     for &way in &flags.ways {
         if way == LeaderFault::HandOver && system.kind() == Product::ZooKeeper {
             continue;
@@ -135,8 +134,7 @@ pub(crate) async fn measure(
             ));
             if way == LeaderFault::Freeze && system.is_regency() {
                 // The election has stretched its timeouts for a while, which would be part of the next trial.
-                cluster =
-                    Cluster::start(system, SnapshotPolicy::default(), &flags.common.dir()).await?;
+                cluster = Cluster::start(system, SnapshotPolicy::default(), &flags.common).await?;
             }
             gaps.record(one.gap);
             unknown += one.unknown;

@@ -2,6 +2,8 @@
 
 use std::path::PathBuf;
 
+use regency_raft_store::Profile;
+
 use super::system::System;
 use super::table;
 
@@ -20,6 +22,10 @@ pub(crate) struct CommonFlags {
     /// temporary files.
     #[arg(long, value_name = "DIRECTORY")]
     pub(crate) dir: Option<PathBuf>,
+
+    /// Timing profile of the systems `sled` and `segment`: fast, lan or wan. Use wan if leaders change on a busy machine.
+    #[arg(long, value_name = "PROFILE", default_value_t)]
+    pub(crate) timing: Profile,
 
     /// Print JSON instead of tables.
     #[arg(long)]

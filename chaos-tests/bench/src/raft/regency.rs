@@ -18,21 +18,16 @@ use super::process::CommandLine;
 /// Replication threads in each member, as in a master.
 const THREADS: usize = 1;
 
-/// The command line of member `i`. With `fast` it uses the timing profile of that name.
+/// The command line of member `i`.
 pub(crate) fn program(
     i: usize,
     engine: &str,
-    fast: bool,
+    timing: Profile,
     policy: SnapshotPolicy,
     clients: &[SocketAddr],
     peers: &[SocketAddr],
     home: &Path,
 ) -> anyhow::Result<CommandLine> {
-    let timing = if fast {
-        Profile::Fast
-    } else {
-        Profile::default()
-    };
     let config = MemberConfig {
         node: i as u64 + 1,
         data_dir: home.join("data"),

@@ -79,7 +79,7 @@ async fn measure_policy(
     } else {
         SnapshotPolicy::default()
     };
-    let mut cluster = Cluster::start(system, policy, &flags.common.dir()).await?;
+    let mut cluster = Cluster::start(system, policy, &flags.common).await?;
     let what = if all_in_log { ", all in the log" } else { "" };
     table::progress(format_args!("{system}: {} commits{what}", flags.entries));
     let clients = cluster.leader_clients(CONNECTIONS).await?;

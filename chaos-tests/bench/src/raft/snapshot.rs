@@ -106,7 +106,7 @@ pub(crate) async fn measure(flags: &Flags, system: System) -> anyhow::Result<Mea
         tasks: flags.tasks,
         frameworks: flags.frameworks,
     };
-    let mut cluster = Cluster::start(system, SnapshotPolicy::NEVER, &flags.common.dir()).await?;
+    let mut cluster = Cluster::start(system, SnapshotPolicy::NEVER, &flags.common).await?;
     let leader = cluster.wait_until_healthy().await?;
     let client = cluster.connect_regency(leader).await?;
     table::progress(format_args!(

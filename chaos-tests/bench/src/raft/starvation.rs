@@ -64,7 +64,7 @@ pub(crate) async fn run(flags: &Flags) -> anyhow::Result<()> {
     }
     let mut contenders = Vec::new();
     for system in flags.common.systems() {
-        let mut cluster = Cluster::start(system, SnapshotPolicy::default(), &dir).await?;
+        let mut cluster = Cluster::start(system, SnapshotPolicy::default(), &flags.common).await?;
         let first_term = term(&mut cluster).await?;
         let (probes, acks) = Probes::start(&cluster, WRITE_EVERY);
         contenders.push(Contender {

@@ -95,8 +95,7 @@ pub(crate) async fn measure(
     run: u32,
     figures: &mut Vec<Measurement>,
 ) -> anyhow::Result<()> {
-    let mut cluster =
-        Cluster::start(system, SnapshotPolicy::default(), &flags.common.dir()).await?;
+    let mut cluster = Cluster::start(system, SnapshotPolicy::default(), &flags.common).await?;
     let mut most: Option<f64> = None;
     for &in_flight in &flags.concurrency {
         table::progress(format_args!("{system}: {in_flight} in flight, run {run}"));
