@@ -216,6 +216,8 @@ impl Constraint {
             Operator::Like(pattern) => pattern.is_match(value).is_ok_and(|it| it),
             Operator::Unlike(pattern) => pattern.is_match(value).is_ok_and(|it| !it),
             Operator::Cluster => here > 0 || placed.is_empty(),
+            // No new machine can add room to a host, so one that is full would stall all others for good.
+            Operator::GroupBy(None) if matches!(&*self.field, "hostname" | "@hostname") => true,
             Operator::GroupBy(n) => {
                 let is_least = placed.values().all(|there| here <= *there);
                 here == 0

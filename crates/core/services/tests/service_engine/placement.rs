@@ -207,3 +207,19 @@ fn volumes_outlive_tasks_until_they_are_wiped_or_their_app_is_deleted() {
     scene.submit(&Request::DeleteApp(id("db")), false).unwrap();
     assert!(volumes(&mut scene).is_empty());
 }
+
+#[test]
+fn a_full_agent_does_not_stall_an_app_that_is_grouped_by_host() {
+    let mut cluster = Fixture::new(&["a", "b", "c"]);
+    cluster.put(
+        "filler",
+        app(json!({"cpus": 3, "constraints": [["hostname", "IS", "c"]]})),
+    );
+    cluster.settle();
+    cluster.put(
+        "web",
+        app(json!({"instances": 7, "cpus": 1, "constraints": [["hostname", "GROUP_BY"]]})),
+    );
+    cluster.settle();
+    assert_eq!(racks(&cluster), "aaabbbc");
+}
