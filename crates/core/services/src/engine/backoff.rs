@@ -58,13 +58,12 @@ impl Backoffs {
             .iter()
             .filter(|it| it.counts().present < it.instances.len());
         for service in unsteady {
-            // A service that exits with 0 would otherwise be launched in a tight loop.
+            // A service that exits with 0 would otherwise be launched in a tight loop. Unlike in Marathon
+            // (`limitWorthy` in `NotifyRateLimiterStepImpl`) a kill by a health check counts, so that the queue shows it.
             let ended = service
                 .instances
                 .values()
-                .filter(|it| it.has_failed() || it.state() == TaskState::Finished)
-                // Its health check has waited already (`limitWorthy` in Marathon's `NotifyRateLimiterStepImpl`).
-                .filter(|it| it.state() != TaskState::Killed);
+                .filter(|it| it.has_failed() || it.state() == TaskState::Finished);
             for instance in ended {
                 let Some(definition) = service
                     .versions()
@@ -77,7 +76,7 @@ impl Backoffs {
                 }
                 // The state of a task may arrive before the status that has the message.
                 if let Some(backoff) = self.delays.get_mut(&key(definition)) {
-                    backoff.last = describe(instance.state(), &instance.message);
+                    backoff.last = describe(instance.state(), &instance.cause_of_end());
                 }
             }
         }

@@ -7,6 +7,9 @@ use regency_wire::v1::{self, check_info, health_check};
 use super::Launch;
 use crate::app::{Check, HealthCheck, IpProtocol, ReadinessCheck};
 
+/// The longest wait for the first of Marathon's own checks (`DefaultFirstHealthCheckAfter` in its `HealthCheck.scala`).
+const FIRST_CHECK_SECONDS_MAX: u32 = 5;
+
 impl Launch<'_> {
     /// The first health check. An agent has one rule for all, so it gets the most lenient of each setting.
     pub(super) fn first_health_check(&self) -> Option<v1::HealthCheck> {
@@ -85,8 +88,10 @@ impl Launch<'_> {
         let port = self.checked_port(check);
         let protocol = (check.ip_protocol == IpProtocol::IPv6).then_some(Protocol::IPv6 as i32);
         let delay_seconds = match check.is_external() {
-            // Who chose these did not expect the default delay of Mesos' checks.
-            true => check.delay_seconds.min(check.interval_seconds),
+            true => check
+                .delay_seconds
+                .min(check.interval_seconds)
+                .min(FIRST_CHECK_SECONDS_MAX),
             false => check.delay_seconds,
         };
         let mut info = v1::HealthCheck {

@@ -297,3 +297,32 @@ fn the_uptime_of_a_slow_instance_counts_from_its_first_passed_check() {
     scene.pass(1_000);
     assert_eq!(scene.tasks("web").len(), 1);
 }
+
+#[test]
+fn the_queue_names_the_health_check_that_killed_an_instance() {
+    let mut cluster = Fixture::new(&["a"]);
+    cluster.put("web", app(json!({"backoffSeconds": 60})));
+    cluster.settle();
+    cluster.report(&cluster.tasks("web")[0], TaskState::Killed, Some(false));
+    cluster.run();
+    let reason = cluster.reason().to_string();
+    assert!(
+        reason.contains("in 60 s") && reason.contains("health check failed"),
+        "{reason}"
+    );
+}
+
+#[test]
+fn only_the_checks_of_mesos_wait_for_its_default_delay() {
+    for (protocol, seconds) in [("HTTP", 5.0), ("TCP", 5.0), ("MESOS_HTTP", 15.0)] {
+        let mut cluster = Fixture::new(&["a"]);
+        cluster.put(
+            "web",
+            app(json!({"healthChecks": [{"protocol": protocol}]})),
+        );
+        cluster.run();
+        let info = regency_wire::v1::TaskInfo::decode(cluster.tasks("web")[0].info.clone());
+        let check = info.unwrap().health_check.unwrap();
+        assert_eq!(check.delay_seconds, Some(seconds), "{protocol}");
+    }
+}
