@@ -144,8 +144,15 @@ pub(crate) fn revocation_list_pem(der: &[u8]) -> String {
 
 impl Pem {
     pub(crate) fn read(path: &Path) -> Result<Self, TlsError> {
-        let text =
-            regency_runtime::text::read_file(path).map_err(|error| unreadable(path, &error))?;
+        let bytes = std::fs::read(path).map_err(|error| unreadable(path, &error))?;
+        let text = regency_runtime::text::decode_text(&bytes).or_else(|error| {
+            // Blocks are ASCII, and any data may stand around them (RFC 7468, section 2).
+            let text = String::from_utf8_lossy(&bytes);
+            match text.contains("-----BEGIN ") {
+                true => Ok(text.into_owned()),
+                false => Err(unreadable(path, &error)),
+            }
+        })?;
         // Pasted blocks are indented. Concatenated files have byte-order marks in the middle, or no line end.
         let text = text.replace("----------BEGIN", "-----\n-----BEGIN");
         let blank = |it: char| it.is_whitespace() || it == '\u{feff}';

@@ -204,6 +204,11 @@ const CASES: &[(&str, bool, Option<&str>)] = &[
     ),
     // We have these, too.
     (
+        "issue own ca $OWN; for f in ca.pem own.pem own.key; do { printf '# Soci\\351t\\351\\n'; cat $f; } > new; cat new > $f; done",
+        true,
+        None,
+    ),
+    (
         "KEY=${EC}P-521 issue top top $CA; issue mid top $CA; issue own mid $OWN; cat top.pem mid.pem > ca.pem",
         true,
         None,
