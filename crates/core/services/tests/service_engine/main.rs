@@ -9,6 +9,7 @@ mod evacuation;
 mod placement;
 mod random;
 mod requests;
+mod takeovers;
 
 use prost::Message as _;
 use regency_resources::parse;
