@@ -30,6 +30,7 @@ mod native_driver;
 mod overload;
 mod program_file;
 mod quota;
+mod released_data;
 mod restore;
 mod run;
 mod sandboxes;

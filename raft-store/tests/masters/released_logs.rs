@@ -13,19 +13,21 @@ use regency_stored::{DIGEST_VERSION, RunningDigest, decode_proposal};
 
 use crate::stored_directories::unpack;
 
-/// Release and engine.
-const LOGS: [(&str, EngineKind); 2] =
-    [("level-2", EngineKind::Sled), ("level-3", EngineKind::Sled)];
+/// Each archive, and the directory of its log.
+const LOGS: [(&str, &str); 3] = [
+    ("tests/fixtures/log-level-2.tar.zst", "log"),
+    ("tests/fixtures/log-level-3.tar.zst", "log"),
+    ("../chaos-tests/fixtures/0.3.0.tar.zst", "master/log"),
+];
 
 #[test]
 fn a_log_of_a_release_gives_the_states_whose_digests_are_in_it() {
-    let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures");
-    for (release, engine) in LOGS {
-        let path = fixtures.join(format!("log-{release}.tar.zst"));
+    for (archive, log_dir) in LOGS {
+        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(archive);
         let packed = std::fs::read(&path).unwrap_or_else(|e| panic!("{}: {e}", path.display()));
         let dir = tempfile::tempdir().expect("a directory");
         unpack(&packed, dir.path());
-        let opened = regency_log_engine::open(engine, &dir.path().join("log"));
+        let opened = regency_log_engine::open(EngineKind::Sled, &dir.path().join(log_dir));
         let (log, found) = opened.expect("it opens");
         assert_eq!(found.purged, None, "it begins with the cluster");
         let entries = log
