@@ -23,7 +23,9 @@ use crate::binary;
 use regency_testkit::wait::{PATIENCE, eventually_blocking, until, until_true};
 
 /// Ordinary clusters share this lock; one that needs all processors holds it alone.
-static TURN: RwLock<()> = RwLock::const_new(());
+static TURN: RwLock<()> = RwLock::const_with_max_readers((), CLUSTERS_MAX);
+/// A machine with many processors has more test threads than there are blocks of ports.
+const CLUSTERS_MAX: u32 = 8;
 
 thread_local! {
     /// The turn of the test on this thread, while it has a cluster.

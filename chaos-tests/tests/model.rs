@@ -4,15 +4,12 @@
 use std::time::Duration;
 
 use regency_chaos_tests::model::{N_STEPS_MAX, campaign, history, trace_of};
-
-fn setting(name: &str, default: u64) -> u64 {
-    std::env::var(name).map_or(default, |text| text.parse().expect("a number"))
-}
+use regency_testkit::prerequisites::setting;
 
 fn plan(n_seeds: u64, seconds_max: u64) -> campaign::Plan {
     campaign::Plan {
-        from: setting("REGENCY_MODEL_FROM", 0),
-        n_seeds: setting("REGENCY_MODEL_SEEDS", n_seeds),
+        from: setting::<u64>("REGENCY_MODEL_FROM", 0),
+        n_seeds: setting::<u64>("REGENCY_MODEL_SEEDS", n_seeds),
         n_threads: std::thread::available_parallelism().map_or(1, |n| n.get()),
         time_max: Duration::from_secs(seconds_max),
     }

@@ -9,6 +9,7 @@ use crate::common::master::{FRAMEWORK, Master};
 use crate::common::operator::{call, container_of};
 use regency_testkit::Rng;
 use regency_testkit::malformed::{MalformedRequest, Request, ValidRequest, calls};
+use regency_testkit::prerequisites::setting;
 use regency_wire::recordio;
 use serde_json::{Value as Json, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -16,13 +17,6 @@ use tokio::net::TcpStream;
 
 /// Requests of each call.
 const REQUESTS: u64 = 100;
-
-fn setting(name: &str, default: u64) -> u64 {
-    match std::env::var(name) {
-        Ok(text) => text.parse().expect("the setting is a number"),
-        Err(_) => default,
-    }
-}
 
 async fn send_request(address: &str, request: &Request) -> Result<(u16, String), String> {
     let mut stream = TcpStream::connect(address).await.expect("a listener");
@@ -54,8 +48,8 @@ async fn all_are_refused(
     endpoints: &[ValidRequest],
     as_sent: impl Fn(MalformedRequest) -> MalformedRequest,
 ) -> Vec<String> {
-    let first = setting("REGENCY_MALFORMED_SEED", 0);
-    let n = setting("REGENCY_MALFORMED_REQUESTS", REQUESTS);
+    let first = setting::<u64>("REGENCY_MALFORMED_SEED", 0);
+    let n = setting::<u64>("REGENCY_MALFORMED_REQUESTS", REQUESTS);
     let mut wrong = Vec::new();
     for valid in endpoints {
         for seed in first..first + n {

@@ -59,7 +59,7 @@ impl Proxy {
     /// # Errors
     /// When there is no port.
     pub fn start(target: SocketAddr) -> io::Result<Self> {
-        let listener = listen(SocketAddr::from(([127, 0, 0, 1], 0)))?;
+        let listener = listen(SocketAddr::from((crate::loopback::unique_address(), 0)))?;
         let address = listener.local_addr()?;
         let (state, seen) = watch::channel(State {
             mode: Mode::Healed,

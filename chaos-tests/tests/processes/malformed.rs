@@ -10,17 +10,11 @@ use regency_chaos_tests::cluster::{Cluster, Member};
 use regency_testkit::Rng;
 use regency_testkit::malformed::calls::{self, Ids};
 use regency_testkit::malformed::{Request, ValidRequest};
+use regency_testkit::prerequisites::setting;
 use regency_testkit::wait::{PATIENCE, eventually, until};
 
 /// Requests to each call of each endpoint.
 const REQUESTS: u64 = 100;
-
-fn setting(name: &str, default: u64) -> u64 {
-    match std::env::var(name) {
-        Ok(text) => text.parse().expect("the setting is a number"),
-        Err(_) => default,
-    }
-}
 
 fn connect(address: &str) -> TcpStream {
     let connection = TcpStream::connect(address).expect("it listens");
@@ -64,8 +58,8 @@ fn send_raw(address: &str, request: &Request) -> Result<(u16, String), String> {
 }
 
 fn all_are_refused(address: &str, endpoints: &[ValidRequest], wrong: &mut Vec<String>) {
-    let first = setting("REGENCY_MALFORMED_SEED", 0);
-    let n = setting("REGENCY_MALFORMED_REQUESTS", REQUESTS);
+    let first = setting::<u64>("REGENCY_MALFORMED_SEED", 0);
+    let n = setting::<u64>("REGENCY_MALFORMED_REQUESTS", REQUESTS);
     for valid in endpoints {
         for seed in first..first + n {
             let made = valid.malform(&mut Rng::new(seed));

@@ -35,7 +35,8 @@ print(urllib.request.urlopen(sys.argv[1], context=context).status, end="")'"#;
 #[tokio::test]
 async fn leaders_are_killed_and_nothing_is_lost() {
     let mut cluster =
-        Cluster::start_local(&["--tls", "--kill-leader-every", "5s", "--for", "30s"]).await;
+        Cluster::start_local_exclusive(&["--tls", "--kill-leader-every", "5s", "--for", "30s"])
+            .await;
     let status = cluster.ended().await;
     let events = cluster.events();
     let summary = events.last().expect("events");

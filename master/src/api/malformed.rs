@@ -10,6 +10,7 @@ use std::panic::AssertUnwindSafe;
 use futures::FutureExt as _;
 use regency_testkit::Rng;
 use regency_testkit::malformed::{MalformedRequest, ValidRequest, calls};
+use regency_testkit::prerequisites::setting;
 
 use super::testing::{BODY_BYTES_MAX, TestMaster};
 
@@ -25,17 +26,10 @@ const JSON_ENDPOINTS: &[&str] = &[
 /// Number of requests per call and endpoint.
 const REQUESTS: u64 = 100;
 
-fn setting(name: &str, default: u64) -> u64 {
-    match std::env::var(name) {
-        Ok(text) => text.parse().expect("the setting is a number"),
-        Err(_) => default,
-    }
-}
-
 /// Sends all requests, and reports one example of each kind of wrong response.
 async fn assert_all_refused(master: &mut TestMaster, endpoints: &[ValidRequest]) {
-    let first = setting("REGENCY_MALFORMED_SEED", 0);
-    let n = setting("REGENCY_MALFORMED_REQUESTS", REQUESTS);
+    let first = setting::<u64>("REGENCY_MALFORMED_SEED", 0);
+    let n = setting::<u64>("REGENCY_MALFORMED_REQUESTS", REQUESTS);
     let mut wrong: BTreeMap<(String, String), String> = BTreeMap::new();
     for valid in endpoints {
         let valid = ValidRequest {

@@ -8,6 +8,7 @@ mod maintenance;
 
 use regency_state::{ApplyResult, Proposal, State};
 use regency_stored::{RunningDigest, decode_proposal, decode_state, encode_proposal, encode_state};
+use regency_testkit::prerequisites::setting;
 use regency_testkit::rules::{self, Step};
 use regency_testkit::{Rng, Workload};
 use regency_types::TaskState;
@@ -151,21 +152,10 @@ fn check_replicas(log: &Log, seed: u64) -> Result<(), String> {
     }
 }
 
-#[allow(
-    clippy::disallowed_methods,
-    reason = "which histories a test runs is no part of the state machine"
-)]
-fn setting(name: &str, default: u64) -> u64 {
-    match std::env::var(name) {
-        Ok(text) => text.parse().expect("the setting is a number"),
-        Err(_) => default,
-    }
-}
-
 #[test]
 fn histories_keep_every_rule_and_replay_to_the_same_bytes() {
-    let first = setting("REGENCY_REPLAY_SEED", 0);
-    let n = setting("REGENCY_REPLAY_HISTORIES", N_HISTORIES);
+    let first = setting::<u64>("REGENCY_REPLAY_SEED", 0);
+    let n = setting::<u64>("REGENCY_REPLAY_HISTORIES", N_HISTORIES);
     let n_threads = std::thread::available_parallelism().map_or(1, |n| n.get() as u64);
     let failures: Vec<String> = std::thread::scope(|scope| {
         let threads: Vec<_> = (0..n_threads)
