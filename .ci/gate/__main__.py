@@ -20,7 +20,7 @@ LINES_FAILED = 600
 
 def main() -> int:
     root = Path.cwd()
-    all_steps = steps.all_steps(root)
+    all_steps = steps.all_steps()
     parser = argparse.ArgumentParser(
         prog=".ci/run",
         description="Runs the checks of every change. Logs are in target/ci; see docs/ci.md.",

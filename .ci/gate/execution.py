@@ -13,9 +13,8 @@ import traceback
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
-from xml.etree.ElementTree import ParseError
 
-from gate import nextest, retry
+from gate import retry
 from gate.model import Kind, Result, Status, Step
 
 # A step that takes this much longer than its budget hangs, and is stopped.
@@ -72,18 +71,17 @@ class Executor:
         self.log(step).write_bytes(b"")
         try:
             return self._run(step, started_s)
-        except (OSError, ValueError, ParseError):
+        except OSError:
             with self.log(step).open("a") as log:
                 traceback.print_exc(file=log)
             return Result(step, Status.FAILED, started_s, self.elapsed_s() - started_s)
 
     def _run(self, step: Step, started_s: float) -> Result:
-        attempts = [self._attempt(step, step.command)]
-        not_checked = _not_checked(step, attempts[0])
-        second = None if attempts[0].passed or attempts[0].stopped else retry.plan(step, attempts[0].output)
-        if second:
-            attempts.append(self._attempt(step, second.command))
-            not_checked += _not_checked(step, attempts[1])
+        attempts = [self._attempt(step)]
+        retry_reason = None if attempts[0].passed or attempts[0].stopped else retry.reason(step, attempts[0].output)
+        if retry_reason:
+            attempts.append(self._attempt(step))
+        not_checked = [line for attempt in attempts for line in NOT_CHECKED.findall(attempt.output)]
         return Result(
             step,
             Status.PASSED if attempts[-1].passed else Status.FAILED,
@@ -91,13 +89,12 @@ class Executor:
             wall_s=self.elapsed_s() - started_s,
             cpu_s=sum(attempt.cpu_s for attempt in attempts),
             not_checked=tuple(dict.fromkeys(not_checked)),
-            retried=second.reasons if second else (),
+            retried=(retry_reason,) if retry_reason else (),
             failures=() if attempts[-1].passed else _failures(attempts[-1].output),
         )
 
-    def _attempt(self, step: Step, command: str) -> Attempt:
-        if step.junit:
-            step.junit.unlink(missing_ok=True)
+    def _attempt(self, step: Step) -> Attempt:
+        command = step.command
         script = command if step.kind is Kind.REALTIME else IDLE_PRIORITY + command
         limit_s = HANG_FACTOR * step.budget_s + HANG_MARGIN_S
         with self.log(step).open("a+b", buffering=0) as log:
@@ -114,8 +111,6 @@ class Executor:
             cpu_s, stopped = self._wait(process, time.monotonic() + limit_s)
             # What it left running would keep resources that the next step gets.
             _signal_group(process, signal.SIGKILL)
-            if process.returncode == 0 and step.junit and not nextest.read(step.junit):
-                raise ValueError(f"{step.junit} reports no test")
             if stopped:
                 cause = "interrupted" if self._interrupted.is_set() else f"stopped after {limit_s} s"
                 log.write(f"\nerror: {cause}\n".encode())
@@ -149,9 +144,3 @@ def _failures(output: str) -> tuple[str, ...]:
     found = FAILURE.findall(output) + EXCEPTION.findall(output) or last_lines
     messages = dict.fromkeys(" ".join(text.split())[:FAILURE_CHARS_MAX] for text in found)
     return tuple(messages)[:FAILURES_MAX]
-
-
-def _not_checked(step: Step, attempt: Attempt) -> list[str]:
-    """The lines by which a command, or a test in it, reports that it left something out."""
-    outputs = [case.output for case in nextest.read(step.junit)] if step.junit else []
-    return [line for output in [attempt.output, *outputs] for line in NOT_CHECKED.findall(output)]

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import Enum
-from pathlib import Path
 
 
 class Kind(Enum):
@@ -35,8 +34,6 @@ class Step:
     """Held while it runs; see `scheduler.run_all`."""
     missing: tuple[str, ...] = ()
     """Prerequisites that this machine lacks."""
-    junit: Path | None = None
-    """The report of the command, if that is `cargo nextest run`."""
 
 
 class Status(Enum):

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import shutil
 from dataclasses import replace
 from pathlib import Path
 
@@ -15,18 +14,13 @@ CAPACITY = {
     "cargo": 1,
     # Clusters at the same time. More would starve each other on two processors.
     "clusters": 4,
-    # The tasks of all local clusters get the same ports.
-    "task ports": 1,
-    # Long computations that fill the time in which tests of clusters wait.
-    "background": 1,
     # apt and micromamba lock their caches.
     "package cache": 1,
 }
 CARGO = {"cargo": 1}
 SHIPPED = "target/shipped/debug/regency"
-# What nextest needs to run tests without cargo, which is busy with other steps then.
-TEST_BINARIES = "target/ci/test-binaries.json"
-CARGO_METADATA = "target/ci/cargo-metadata.json"
+# The test command of README.md.
+TESTS = "cargo test --workspace"
 TEST_BUILDS = (
     "cargo test --workspace --locked --no-run",
     "cargo test --workspace --locked --no-run --bench '*'",
@@ -39,20 +33,10 @@ def environment(root: Path, seed: int) -> dict[str, str]:
     defaults = {
         "CARGO_TERM_COLOR": "never",
         "CARGO_TERM_PROGRESS_WHEN": "never",
-        "CARGO_INCREMENTAL": "0",
-        # A panic names its line without it, and test programs link faster.
-        "CARGO_PROFILE_TEST_DEBUG": "false",
-        # Fewer units, and no optimization across them: a quarter less processor time for optimized crates.
-        "CARGO_PROFILE_DEV_CODEGEN_UNITS": str(os.cpu_count() or 1),
-        "CARGO_PROFILE_DEV_LTO": "off",
     }
     fixed = {
         "CARGO_TARGET_DIR": str(root / "target"),
-        "NEXTEST_RETRIES": "0",
         "PROPTEST_RNG_SEED": str(seed),
-        "REGENCY_BINARY": str(root / SHIPPED),
-        # Of each call. `cargo test`, and so .ci/nightly, sends a thousand.
-        "REGENCY_MALFORMED_REQUESTS": "100",
         "REGENCY_SEED": str(seed),
         # clippy-driver is a complete compiler, so the build of the tests lints too. `cargo clippy` would analyze all
         # code, and all dependencies, once more.
@@ -65,21 +49,16 @@ def environment(root: Path, seed: int) -> dict[str, str]:
     return {**defaults, **inherited, **fixed}
 
 
-def all_steps(root: Path) -> list[Step]:
-    return [*_builds(), *_downloads(), *_rust_tests(root), *_analysis(), *_black_box_tests(), *_unit_tests()]
+def all_steps() -> list[Step]:
+    return [*_builds(), *_downloads(), *_rust_tests(), *_analysis(), *_black_box_tests()]
 
 
 def _builds() -> list[Step]:
-    build_tests = "cargo build --profile test --workspace --locked --bins --examples --test '*'"
-    if shutil.which("cargo-nextest"):
-        build_tests += f"""
-cargo nextest list --workspace --locked --test '*' --list-type binaries-only --message-format json >{TEST_BINARIES}
-cargo metadata --locked --format-version 1 >{CARGO_METADATA}"""
     return [
         Step("format", "rustfmt", "cargo fmt --all --check", Kind.COMPUTE, 60),
         Step(
             "build-shipped",
-            "the program with the features that ship; process tests run it",
+            "the program with the features that ship; clients and chaos runs test it",
             # Alone, because `--workspace` would add the features of the simulator. Its own target directory keeps it
             # from replacing the program that is built with the tests.
             "RUSTC_WORKSPACE_WRAPPER= CARGO_BUILD_BUILD_DIR=$PWD/target CARGO_TARGET_DIR=$PWD/target/shipped "
@@ -88,7 +67,7 @@ cargo metadata --locked --format-version 1 >{CARGO_METADATA}"""
             600,
             resources=CARGO,
         ),
-        Step("build-tests", "integration tests and their tools", build_tests, Kind.COMPUTE, 900, resources=CARGO),
+        Step("build-tests", "tests and benchmarks", "\n".join(TEST_BUILDS), Kind.COMPUTE, 1200, resources=CARGO),
     ]
 
 
@@ -134,83 +113,46 @@ def _downloads() -> list[Step]:
     ]
 
 
-def _unit_tests() -> list[Step]:
-    """They are built last, because no test that waits needs them."""
-    build = Step(
-        "build-units",
-        "unit tests and benchmarks",
-        "\n".join(TEST_BUILDS),
-        Kind.COMPUTE,
-        900,
-        after=("build-tests",),
-        resources={**CARGO, "background": 1},
-    )
-    unit = Step(
-        "unit-tests",
-        "unit tests",
-        "cargo test --workspace --locked --no-fail-fast --lib --bins",
-        Kind.REALTIME,
-        240,
-        after=("build-units",),
-        resources={**CARGO, "clusters": 3},
-    )
-    return [build, unit]
-
-
-def _rust_tests(root: Path) -> list[Step]:
+def _rust_tests() -> list[Step]:
     built = ("build-tests", "build-shipped")
+    use_shipped = f"export REGENCY_BINARY=$PWD/{SHIPPED}\n"
     # Without nginx its test reports that it was not checked.
     get_nginx = () if has.installed_or(has.programs("apt-get"), "nginx") else ("get-nginx",)
-    nginx = "PATH=$PATH:$PWD/target/tools/nginx/usr/sbin\n"
-    cluster = Step(
-        "cluster-tests",
-        "integration tests with sockets and processes",
-        nginx + "cargo test --workspace --locked --no-fail-fast --test '*'",
+    tests = Step(
+        "tests",
+        f"`{TESTS}`, as in the README",
+        "PATH=$PATH:$PWD/target/tools/nginx/usr/sbin\n"
+        f"{TESTS} 2>&1 | tee target/ci/test-output\n"
+        "if grep '^error:' target/ci/test-output; then echo 'tests that pass must print no errors'; exit 1; fi",
         Kind.REALTIME,
-        900,
+        1500,
+        # Tests call cargo for the program, which must not wait for another build.
         after=(*built, *get_nginx),
-        resources={"clusters": 3, "task ports": 1},
+        resources={"clusters": 2},
     )
     privileged = Step(
         "root-tests",
         "full disks, the Debian package, limits of containers, Docker",
-        "cargo test --workspace --locked --no-fail-fast --test '*' -- --ignored --test-threads 1 "
+        f"{use_shipped}{TESTS} --locked --no-fail-fast --test '*' -- --ignored --test-threads 1 "
         "--skip on_an_idle_machine --skip a_starved_leader --skip ten_thousand_runs "
         "--skip members_are_upgraded --skip upgraded_agents --skip directories_that_a_power_failure_left",
         Kind.REALTIME,
         360,
         after=(*built, "get-docker"),
-        resources={"clusters": 2, "task ports": 1},
+        resources={"clusters": 2},
         missing=has.root() + has.control_groups() + has.programs("dpkg-deb", "objcopy", "readelf"),
     )
     drill = Step(
         "drill",
         "a real Prometheus shows each fault of a cluster",
-        "prometheus=$(.ci/prometheus)\nPATH=$prometheus:$PATH target/debug/drill --speed 20",
+        use_shipped + "prometheus=$(.ci/prometheus)\nPATH=$prometheus:$PATH target/debug/drill --speed 20",
         Kind.REALTIME,
         480,
         after=(*built, "get-prometheus"),
         resources={"clusters": 1},
         missing=has.root(),
     )
-    if not shutil.which("cargo-nextest"):
-        serial = [replace(step, resources={**step.resources, **CARGO}) for step in (cluster, privileged)]
-        return [drill, *serial]
-
-    def with_nextest(step: Step, profile: str, flags: str = "", before: str = "") -> Step:
-        command = (
-            f"{before}cargo nextest run --binaries-metadata {TEST_BINARIES} --cargo-metadata {CARGO_METADATA} "
-            f"--config-file .ci/nextest.toml --profile {profile} {flags}"
-        )
-        return replace(step, command=command, junit=root / "target/nextest" / profile / "junit.xml")
-
-    pure = Step("pure-tests", "integration tests that only compute", "", Kind.COMPUTE, 1020, after=("build-tests",))
-    return [
-        drill,
-        with_nextest(cluster, "cluster", before=nginx),
-        with_nextest(privileged, "root", "--run-ignored only"),
-        with_nextest(replace(pure, resources={"background": 1}), "pure"),
-    ]
+    return [tests, drill, privileged]
 
 
 def _analysis() -> list[Step]:
@@ -263,14 +205,6 @@ def _analysis() -> list[Step]:
             + "".join(f"{build} --message-format json\n" for build in TEST_BUILDS)
             + "} | python3 -B .ci/gate/diagnostics.py",
             60,
-            "build-units",
-            cargo=True,
-        ),
-        compute(
-            "doc-tests",
-            "examples in documentation",
-            "cargo test --workspace --locked --no-fail-fast --doc",
-            240,
             "build-tests",
             cargo=True,
         ),
@@ -290,11 +224,8 @@ def _black_box_tests() -> list[Step]:
     def test(name: str, description: str, command: str, budget_s: int, *after: str) -> Step:
         return Step(name, description, command, Kind.REALTIME, budget_s, ("build-shipped", *after), {"clusters": 2})
 
-    def with_task_ports(step: Step) -> Step:
-        return replace(step, resources={**step.resources, "task ports": 1})
-
     def late(step: Step) -> Step:
-        """Runs beside root-tests, which leave the processors idle, instead of delaying the build of the tests."""
+        """Runs beside the tests, which often leave the processors idle, instead of delaying the build of the tests."""
         return replace(step, after=(*step.after, "build-tests"))
 
     chaos = f'{SHIPPED} chaos run --seed "$REGENCY_SEED"'
@@ -331,17 +262,13 @@ def _black_box_tests() -> list[Step]:
                 ("openapi", "a generated client, and schemathesis"),
             ]
         ),
-        with_task_ports(
-            test("browser", "the web pages in Chromium", f"chaos-tests/browser/run {SHIPPED}", 240, "get-browser")
-        ),
-        with_task_ports(
-            test(
-                "marathon",
-                "its client, Traefik, Prometheus",
-                f"chaos-tests/clients/marathon/run {SHIPPED}",
-                240,
-                "get-marathon",
-            )
+        test("browser", "the web pages in Chromium", f"chaos-tests/browser/run {SHIPPED}", 240, "get-browser"),
+        test(
+            "marathon",
+            "its client, Traefik, Prometheus",
+            f"chaos-tests/clients/marathon/run {SHIPPED}",
+            240,
+            "get-marathon",
         ),
         test(
             "metronome",

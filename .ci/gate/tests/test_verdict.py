@@ -23,16 +23,6 @@ def step(command: str, kind: Kind = Kind.REALTIME) -> Step:
     return Step("a", "", command, kind, budget_s=60)
 
 
-def junit(**outputs: str) -> str:
-    """A report in which the tests with these names failed, and one more passed."""
-    failed = "".join(
-        f'<testcase classname="crate::bin" name="{name}"><failure/><system-err>{output}</system-err></testcase>'
-        for name, output in outputs.items()
-    )
-    passed = '<testcase classname="crate::bin" name="c"><system-err>NOT CHECKED: c: needs curl</system-err></testcase>'
-    return f"<testsuites><testsuite>{failed}{passed}</testsuite></testsuites>"
-
-
 class VerdictTest(unittest.TestCase):
     def setUp(self) -> None:
         directory = tempfile.TemporaryDirectory()
@@ -48,17 +38,6 @@ class VerdictTest(unittest.TestCase):
     def fails_once(self, output: str) -> str:
         (self.dir / "output").write_text(output)
         return self.script('[ "$(wc -l <"$DIR/attempts")" = 2 ] || { cat "$DIR/output"; exit 1; }')
-
-    def nextest(self, first_report: str, n_run: str = "3") -> Step:
-        """A step that fails with this report, and passes when it is given a filter."""
-        (self.dir / "first.xml").write_text(first_report)
-        (self.dir / "second.xml").write_text(junit())
-        command = self.script(
-            f"echo 'Summary [ 1.0s] {n_run} tests run'\n"
-            '[ $# -gt 0 ] || { cp "$DIR/first.xml" "$DIR/junit.xml"; exit 100; }\n'
-            'cp "$DIR/second.xml" "$DIR/junit.xml"'
-        )
-        return replace(step(command), junit=self.dir / "junit.xml")
 
     def attempts(self) -> list[str]:
         return (self.dir / "attempts").read_text().splitlines()
@@ -106,30 +85,6 @@ class VerdictTest(unittest.TestCase):
     def test_a_download_is_retried_and_named(self) -> None:
         result = self.executor.run(step(self.fails_once("connection reset"), Kind.DOWNLOAD))
         self.assertEqual((result.status, result.retried), (Status.PASSED, ("download failed",)))
-
-    def test_of_nextest_only_the_tests_with_a_setup_timeout_are_retried(self) -> None:
-        result = self.executor.run(self.nextest(junit(a=f"{TIMEOUT}\n{PANIC}")))
-        self.assertEqual(result.status, Status.PASSED)
-        self.assertEqual(self.attempts(), ["7", "7 --filterset (binary_id(=crate::bin) & test(=a))"])
-        self.assertEqual(result.not_checked, ("NOT CHECKED: c: needs curl",))
-
-    def test_nextest_is_not_retried_if_another_test_failed_too(self) -> None:
-        result = self.executor.run(self.nextest(junit(a=TIMEOUT, b=LOST)))
-        self.assertEqual((result.status, self.attempts()), (Status.FAILED, ["7"]))
-
-    def test_nextest_is_not_retried_without_a_failed_test(self) -> None:
-        self.assertIs(self.executor.run(self.nextest(junit())).status, Status.FAILED)
-
-    def test_nextest_is_not_retried_if_it_did_not_run_all_tests(self) -> None:
-        result = self.executor.run(self.nextest(junit(a=TIMEOUT), n_run="2/3"))
-        self.assertEqual((result.status, self.attempts()), (Status.FAILED, ["7"]))
-
-    def test_nextest_passes_only_with_a_readable_report(self) -> None:
-        for report, status in ((None, Status.FAILED), ("<", Status.FAILED), (junit() + "\uffff", Status.PASSED)):
-            with self.subTest(report):
-                (self.dir / "report").write_text(report or "", encoding="utf-8")
-                command = 'cp "$DIR/report" "$DIR/junit.xml"' if report else "true"
-                self.assertIs(self.executor.run(replace(step(command), junit=self.dir / "junit.xml")).status, status)
 
     def test_a_failure_before_the_last_line_of_a_command_counts(self) -> None:
         self.assertIs(self.executor.run(step("false | cat\ntrue")).status, Status.FAILED)
