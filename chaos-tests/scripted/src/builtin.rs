@@ -6,11 +6,11 @@ use prost::Message as _;
 use regency_resources::Resources;
 use regency_state::model::{Capabilities, FrameworkSpec};
 use regency_state::{
-    AcceptOffers, AcknowledgeUpdate, Command, ConversionSpec, DeclineOffers, FEATURE_LEVEL,
-    KillTask, LaunchSpec, Operation, RaiseFeatureLevel, ResourceOperation, ReviveOffers, State,
-    SubscribeFramework, SuppressOffers, TaskSpec, UpdateFramework, bounds,
+    AcceptOffers, AcknowledgeUpdate, Command, ConversionSpec, DeclineOffers, KillTask, LaunchSpec,
+    Operation, ResourceOperation, ReviveOffers, State, SubscribeFramework, SuppressOffers,
+    TaskSpec, UpdateFramework, bounds,
 };
-use regency_types::{AgentEpoch, DurationMs, StreamId, TaskKey};
+use regency_types::{DurationMs, StreamId, TaskKey};
 use regency_workload::framework::{self, BuiltinFramework};
 use regency_workload::{Accept, Call};
 use std::collections::BTreeSet;

@@ -1,24 +1,16 @@
 //! Inputs and outputs of the job engine, without a master.
 
-use regency_agent_core::{Exit, Input};
-use regency_api::jobs::{self as api, Submission};
-use regency_jobs::engine::{Engine, Inputs, Round};
-use regency_jobs::request::{Context, Request};
+use regency_jobs::engine::{Inputs, Round};
+use regency_jobs::request::Context;
 use regency_jobs::spec::Defaults;
 use regency_jobs::view::{Reader, View};
 use regency_jobs::{Catalog, JobId, Limits};
-use regency_state::model::AgentPhase;
-use regency_state::{
-    Command, MarkAgentGone, State, TeardownFramework, Transaction, WriteDocuments,
-};
-use regency_testkit::Rng;
-use regency_testkit::agent::ProcessPhase;
-use regency_types::{AgentId, ClusterTime, Term, WallTime};
+use regency_state::{Command, State, Transaction};
+use regency_types::{ClusterTime, WallTime};
 use regency_workload::document::StoreSize;
 use regency_workload::fit::AcceptedRoles;
 use regency_workload::framework::JOBS;
 use regency_workload::{Rights, RunAs, Unrestricted};
-use std::collections::BTreeMap;
 
 use crate::builtin;
 

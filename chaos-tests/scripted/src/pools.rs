@@ -5,36 +5,31 @@
 use std::collections::BTreeMap;
 
 use crate::builtin;
-use crate::job_engine::{LIMITS, Principal, commands_for, context, inputs, job_id, view};
+use crate::job_engine::{LIMITS, commands_for, inputs};
 use crate::service_engine;
 use regency_allocator::{Cycle, Options, allocate};
-use regency_api::jobs::{JobStatus, Run, RunState, Submission};
-use regency_api::pools::Pool;
+use regency_api::jobs::Run;
+use regency_api::pools::{Budget, Pool};
 use regency_jobs::engine::AppDemands;
 use regency_jobs::engine::{Engine, Inputs};
+use regency_jobs::request::Request;
 use regency_jobs::request::pools;
-use regency_jobs::request::{Context, Request, Subject};
-use regency_jobs::view::View;
-use regency_jobs::{Catalog, Limits, RunKey};
+use regency_jobs::{Catalog, Limits};
 use regency_leader_core::allocation;
-use regency_resources::{Milli, parse, role};
+use regency_resources::{Milli, parse};
 use regency_state::model::Framework;
 use regency_state::model::Task;
 use regency_state::{
     AcceptOffers, DeclineOffers, ExpireFilters, IssueOffers, LaunchSpec, Operation, SuppressOffers,
     bounds,
 };
-use regency_state::{
-    ChangeCluster, Command, InventoryTask, State, TakeInventory, TaskReport, TaskSpec,
-    WriteDocuments,
-};
-use regency_types::{ClusterId, DurationMs, StreamId, TaskState, WallTime};
+use regency_state::{Command, State, TaskSpec};
 use regency_types::{ClusterTime, FrameworkId, Generation};
+use regency_types::{DurationMs, StreamId, TaskState, WallTime};
 use regency_wire::v1::TaskStatus;
 use regency_workload::framework::JOBS;
 use regency_workload::framework::SERVICES;
 use regency_workload::pool::{AppDemand, PreemptibleUse};
-use regency_workload::{Error, Rights, Unrestricted};
 use serde_json::{Value, json};
 use std::sync::Arc;
 
@@ -404,6 +399,11 @@ impl Pools {
     /// The number of tasks that were killed, by their name.
     pub fn killed(&self) -> Value {
         json!(count(self.kills.keys().map(|it| &self.launches[it].name)))
+    }
+
+    /// The first budget.
+    pub fn budget(&self) -> Budget {
+        self.jobs.view().budgets(true).budgets.remove(0)
     }
 
     /// The newest run of a job.

@@ -1,14 +1,11 @@
 //! Inputs and outputs of the service engine, without a master.
 
-use regency_agent_core::Exit;
+use regency_services::Unrestricted;
 use regency_services::app::Defaults;
-use regency_services::engine::{Engine, Inputs, Round};
-use regency_services::request::{Context, Request, UpdateMode};
-use regency_services::{AcceptedRoles, Catalog, Change, PathId, Unrestricted};
-use regency_state::{Command, ExpireFilters, State, TeardownFramework, WriteDocuments};
-use regency_testkit::Rng;
-use regency_testkit::agent::ProcessPhase;
-use regency_types::{AgentId, ClusterTime, TaskKey, TaskState, Term, WallTime};
+use regency_services::engine::Round;
+use regency_services::request::Context;
+use regency_state::{Command, ExpireFilters, State, WriteDocuments};
+use regency_types::{ClusterTime, WallTime};
 use regency_workload::framework;
 
 use crate::builtin;

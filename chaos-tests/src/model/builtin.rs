@@ -2,19 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use bytes::Bytes;
-use prost::Message as _;
-use regency_resources::Resources;
 use regency_scripted::builtin::subscribe;
-use regency_state::model::{Capabilities, FrameworkSpec};
-use regency_state::{
-    AcceptOffers, AcknowledgeUpdate, Command, ConversionSpec, DeclineOffers, FEATURE_LEVEL,
-    KillTask, LaunchSpec, Operation, RaiseFeatureLevel, ResourceOperation, ReviveOffers, State,
-    SubscribeFramework, SuppressOffers, TaskSpec, UpdateFramework, bounds,
-};
-use regency_types::{AgentEpoch, DurationMs, StreamId, TaskKey};
-use regency_workload::framework::{self, BuiltinFramework};
-use regency_workload::{Accept, Call};
+use regency_state::{Command, FEATURE_LEVEL, RaiseFeatureLevel};
+use regency_types::{AgentEpoch, StreamId};
+use regency_workload::framework::BuiltinFramework;
 
 use super::agents::SimAgent;
 use super::leader::{Leader, OpenStream};

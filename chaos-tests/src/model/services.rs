@@ -4,17 +4,16 @@
 use regency_agent_core::Exit;
 use regency_scripted::service_engine::{commands_for, context};
 use regency_scripted::service_rules::{self, DesiredApp, Rules};
-use regency_services::app::Defaults;
-use regency_services::engine::{Engine, Inputs, Round};
+use regency_services::engine::{Engine, Inputs};
 use regency_services::request::{Context, Request, UpdateMode};
 use regency_services::{AcceptedRoles, Catalog, Change, PathId, Unrestricted};
-use regency_state::{Command, ExpireFilters, State, TeardownFramework, WriteDocuments};
+use regency_state::{Command, TeardownFramework, WriteDocuments};
 use regency_testkit::Rng;
 use regency_testkit::agent::ProcessPhase;
-use regency_types::{AgentId, ClusterTime, TaskKey, TaskState, Term, WallTime};
+use regency_types::{AgentId, TaskKey, TaskState, Term, WallTime};
 use regency_workload::framework;
 
-use super::{N_STEPS_MAX, World, builtin, history};
+use super::{N_STEPS_MAX, World, history};
 use crate::invariants::{CheckResult, Violation};
 
 /// Seconds without faults after which all apps must have converged.

@@ -9,31 +9,21 @@ use std::collections::BTreeMap;
 
 use regency_agent_core::{Exit, Input};
 use regency_api::jobs::{self as api, Submission};
-use regency_jobs::engine::{Engine, Inputs, Round};
+use regency_jobs::engine::{Engine, Inputs};
 use regency_jobs::request::{Context, Request};
-use regency_jobs::spec::Defaults;
-use regency_jobs::view::{Reader, View};
-use regency_jobs::{Catalog, JobId, Limits};
-use regency_scripted::job_engine::{
-    LIMITS, Principal, commands_for, context, inputs, job_id, view,
-};
+use regency_scripted::job_engine::{Principal, commands_for, context, inputs, job_id, view};
 use regency_state::model::AgentPhase;
-use regency_state::{
-    Command, MarkAgentGone, State, TeardownFramework, Transaction, WriteDocuments,
-};
+use regency_state::{Command, MarkAgentGone, TeardownFramework, WriteDocuments};
 use regency_testkit::Rng;
 use regency_testkit::agent::ProcessPhase;
 use regency_types::{AgentId, ClusterTime, Term, WallTime};
-use regency_workload::document::StoreSize;
-use regency_workload::fit::AcceptedRoles;
 use regency_workload::framework::JOBS;
-use regency_workload::{Rights, RunAs, Unrestricted};
 
 use self::ledger::Ledger;
 use self::replica::Replica;
 use self::workload::{SCHEDULED, SUBMITTED, Workload};
 use super::run::failure_of;
-use super::{Coverage, N_STEPS_MAX, Outcome, World, builtin, history};
+use super::{Coverage, N_STEPS_MAX, Outcome, World, history};
 use crate::invariants::{CheckResult, Violation};
 
 /// Seconds without faults after which all runs must have ended.

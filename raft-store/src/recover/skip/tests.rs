@@ -18,7 +18,6 @@ use crate::config::{Config, Limits, LogConfig, PeerSpec};
 use crate::consensus::Consensus;
 use crate::data_dir::identity::IdentityError;
 use crate::offline::OfflineError;
-use crate::startup::StartError;
 use crate::timing::Timing;
 
 /// A cluster of one.

@@ -6,53 +6,24 @@
 mod histories;
 mod rules;
 
-use regency_allocator::{Cycle, Options, allocate};
-use regency_api::jobs::{JobStatus, Run, RunState, Submission};
-use regency_api::pools::Pool;
+use regency_api::jobs::RunState;
 use regency_api::scaling::GroupList;
-use regency_jobs::engine::AppDemands;
-use regency_jobs::engine::{Engine, Inputs};
-use regency_jobs::request::pools;
-use regency_jobs::request::{Context, Request, Subject};
-use regency_jobs::view::View;
-use regency_jobs::{Catalog, Limits, RunKey};
-use regency_leader_core::allocation;
-use regency_resources::{Milli, parse, role};
+use regency_resources::parse;
 use regency_scaling::program::{Operation, ProgramCall, ProgramSettings};
 use regency_scaling::{Scaler, request};
-use regency_scripted::builtin;
 use regency_scripted::cluster::Fixture;
 use regency_scripted::cluster::agent_info;
 use regency_scripted::cluster::app;
-use regency_scripted::job_engine::{
-    LIMITS, Principal, commands_for, context, inputs, job_id, view,
-};
-use regency_scripted::jobs::{Jobs, child, job, submission};
-use regency_scripted::pools::{GRACE, Pools, WaitingApps, count};
-use regency_scripted::service_engine;
+use regency_scripted::pools::Pools;
 use regency_services::{AcceptedRoles, evacuation};
 use regency_state::RegisterAgent;
 use regency_state::model::AgentSpec;
-use regency_state::model::Framework;
-use regency_state::model::Task;
-use regency_state::{
-    AcceptOffers, DeclineOffers, ExpireFilters, IssueOffers, LaunchSpec, SuppressOffers, bounds,
-};
-use regency_state::{
-    ChangeCluster, Command, InventoryTask, State, TakeInventory, TaskReport, TaskSpec,
-    WriteDocuments,
-};
+use regency_state::{Command, WriteDocuments};
+use regency_types::ClusterTime;
 use regency_types::{AgentEpoch, AgentId, BootId};
-use regency_types::{ClusterId, DurationMs, StreamId, TaskState, WallTime};
-use regency_types::{ClusterTime, FrameworkId, Generation};
-use regency_wire::v1::TaskStatus;
-use regency_workload::framework::JOBS;
-use regency_workload::framework::SERVICES;
-use regency_workload::pool::{AppDemand, PreemptibleUse};
-use regency_workload::{Error, Rights, Unrestricted};
+use regency_types::{DurationMs, TaskState, WallTime};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 const ROUND_SECONDS: u64 = 5;
 const PROGRAM: ProgramSettings<'_> = ProgramSettings {

@@ -1,7 +1,5 @@
 //! Tests of bids, prices and budgets.
 
-use regency_api::pools::Budget;
-
 use super::*;
 
 pub(super) fn bidder(cpus: u64, bid: u64) -> Value {
@@ -16,12 +14,6 @@ pub(super) fn market(n_agents: usize, balance: u64) -> Pools {
     );
     it.set_budget("ann", json!({"refill": 0, "balance": balance}));
     it
-}
-
-impl Pools {
-    pub(super) fn budget(&self) -> Budget {
-        self.jobs.view().budgets(true).budgets.remove(0)
-    }
 }
 
 #[test]
