@@ -1,5 +1,6 @@
 //! The master's context: the handles that request handlers and background tasks share, and the leader's location.
 
+use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,8 +25,17 @@ use crate::services::{EngineDriver, Services};
 const LEADER_WAIT: Duration = Duration::from_secs(5);
 
 /// Shared by all handlers. Each layer of a route clones it for each request, so it is one reference count.
-#[derive(Debug, Clone)]
-pub(crate) struct MasterContext(Arc<MasterComponents>);
+///
+/// The components are behind a trait object to save build time: the compiler would otherwise walk all their fields to
+/// prove `Send` and `Sync`, again for each generic function of each handler.
+#[derive(Clone)]
+pub(crate) struct MasterContext(Arc<dyn std::borrow::Borrow<MasterComponents> + Send + Sync>);
+
+impl fmt::Debug for MasterContext {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        MasterComponents::fmt(self, f)
+    }
+}
 
 impl From<MasterComponents> for MasterContext {
     fn from(components: MasterComponents) -> Self {
@@ -37,7 +47,7 @@ impl std::ops::Deref for MasterContext {
     type Target = MasterComponents;
 
     fn deref(&self) -> &MasterComponents {
-        &self.0
+        (*self.0).borrow()
     }
 }
 

@@ -199,18 +199,18 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
         index,
         state,
     );
-    tokio::spawn(api::operator::events::follow_log(
+    regency_runtime::spawn(api::operator::events::follow_log(
         cx.clone(),
         Arc::clone(&events),
     ));
     let frameworks = cx.framework_duties();
-    tokio::spawn(crate::problems::report_process(cx.clone()));
-    tokio::spawn(Arc::clone(&cx.jobs).follow_log());
-    tokio::spawn(starvation::watch(cx.clone()));
+    regency_runtime::spawn(crate::problems::report_process(cx.clone()));
+    regency_runtime::spawn(Arc::clone(&cx.jobs).follow_log());
+    regency_runtime::spawn(starvation::watch(cx.clone()));
     let router = http_server::router(cx, events);
     let limits = flags.http.limits();
-    let http = tokio::spawn(http_server::serve(http, router, limits, leader, stopped));
-    let supervisor = tokio::spawn(supervise(
+    let http = regency_runtime::spawn(http_server::serve(http, router, limits, leader, stopped));
+    let supervisor = regency_runtime::spawn(supervise(
         consensus.clone(),
         clock,
         leader_config,
@@ -219,9 +219,9 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
     ));
     let mut autopilot = {
         let consensus = consensus.clone();
-        tokio::spawn(async move { consensus.autopilot().await })
+        regency_runtime::spawn(async move { consensus.autopilot().await })
     };
-    tokio::spawn(write_outage::watch(consensus.clone()));
+    regency_runtime::spawn(write_outage::watch(consensus.clone()));
     ClusterEvent::MasterStarted {
         node: flags.id,
         version: VERSION.to_owned(),

@@ -71,7 +71,7 @@ pub(crate) fn start(
         shown,
     };
     let limits = flags.limits();
-    tokio::spawn(async move {
+    regency_runtime::spawn(async move {
         tokio::select! {
             () = regency_zookeeper::serve(listener, master, flags.zk_facade_path, limits, stop) => {}
             () = follow(&cx, &publish) => {}

@@ -176,7 +176,7 @@ async fn call_driver<T>(
 /// The events as records, until either side ends.
 fn stream(mut events: mpsc::Receiver<Event>, content: ContentType) -> Response<Body> {
     let (records, body) = mpsc::channel::<Result<Bytes, std::convert::Infallible>>(AHEAD_MAX);
-    tokio::spawn(async move {
+    regency_runtime::spawn(async move {
         let begin = tokio::time::Instant::now() + HEARTBEAT_INTERVAL;
         let mut heartbeat = tokio::time::interval_at(begin, HEARTBEAT_INTERVAL);
         loop {

@@ -116,8 +116,8 @@ pub(crate) fn routes(cx: &MasterContext, events: Arc<EventHub>) -> ApiRoutes {
         ids: Arc::clone(&cx.ids),
     };
     let here = operator::LiveContext::new(cx.clone(), events);
-    tokio::spawn(here.clone().watch_catch_up());
-    tokio::spawn(jobs::collect_stderr(cx.clone()));
+    regency_runtime::spawn(here.clone().watch_catch_up());
+    regency_runtime::spawn(jobs::collect_stderr(cx.clone()));
     let forwarded = admin
         .merge(operator::routes().with_state(here))
         .layer(from_fn_with_state(forwarder, forward::to_leader));

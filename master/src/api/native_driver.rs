@@ -194,7 +194,7 @@ mod tests {
     async fn a_driver_gets_a_message_with_the_reason() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let port = listener.local_addr().expect("bound").port();
-        let driver = tokio::spawn(async move {
+        let driver = regency_runtime::spawn(async move {
             let (mut stream, _) = listener.accept().await.expect("a connection");
             let mut request = Vec::new();
             // The reason is the last field.

@@ -69,10 +69,10 @@ pub(crate) async fn spawn_on_read_pool<T: Send + 'static>(
         return regency_runtime::spawn_blocking(work).await;
     }
     let job = Job::begin();
-    let work = move || {
+    let work: Box<dyn FnOnce() -> T + Send> = Box::new(move || {
         let _job = job;
         work()
-    };
+    });
     match &*THREADS {
         Some(threads) => threads.spawn_blocking(work).await,
         None => regency_runtime::spawn_blocking(work).await,

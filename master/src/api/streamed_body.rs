@@ -95,7 +95,7 @@ pub(crate) async fn streamed_body(
         n_unread: Arc::clone(&n_unread),
     };
     let writing = spawn_on_read_pool(move || write(&mut writer).and_then(|()| writer.send(true)));
-    tokio::spawn(async move {
+    regency_runtime::spawn(async move {
         match writing.await.unwrap_or_else(|panic| Err(panic.into())) {
             Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
                 tracing::error!(%error, "cannot encode response");

@@ -136,7 +136,7 @@ mod tests {
             n_runs: AtomicUsize::new(0),
             restarts,
         });
-        let mut duty = tokio::spawn(run_with_restarts(Arc::clone(&work), master.leader));
+        let mut duty = regency_runtime::spawn(run_with_restarts(Arc::clone(&work), master.leader));
         for expected in [None, None, Some(2)] {
             tokio::select! {
                 ended = &mut duty => panic!("the duty ended: {ended:?}"),

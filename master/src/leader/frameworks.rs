@@ -48,7 +48,7 @@ pub(crate) async fn handle_stream_ends(
         tracing::debug!(framework_id = %departure.framework, "framework closed its stream");
         // Its own task: a proposal that waits for a quorum must not hold up the others.
         let leader = Arc::clone(&leader);
-        tokio::spawn(async move {
+        regency_runtime::spawn(async move {
             tokio::select! {
                 () = leader.term_ended() => {}
                 () = disconnect(&leader, &departure.framework, departure.stream) => {}

@@ -90,7 +90,7 @@ impl Leader {
             && stream.queue_reconciliation(call, bytes)
         {
             let leader = Arc::clone(self);
-            tokio::spawn(async move {
+            regency_runtime::spawn(async move {
                 tokio::select! {
                     () = leader.term_ended() => {}
                     () = answer_all(&leader, &stream) => {}

@@ -115,7 +115,7 @@ impl AttachService {
             Some(Identity::Agent(name)) => Some(name.clone()),
             _ => None,
         };
-        tokio::spawn(async move {
+        regency_runtime::spawn(async move {
             let caller = outgoing.clone();
             tokio::select! {
                 biased;

@@ -27,7 +27,7 @@ pub(crate) fn serve(
         Arc::clone(&service).attach(&transport, incoming)
     });
     let serve = async move {
-        tokio::spawn(monitor);
+        regency_runtime::spawn(monitor);
         let over = async move {
             // An error means that the master is gone, which also counts as a stop.
             let _ = stop.wait_for(|stop| *stop).await;
@@ -39,7 +39,7 @@ pub(crate) fn serve(
     };
     if regency_runtime::simulated() {
         // Which has one thread and one runtime.
-        tokio::spawn(serve);
+        regency_runtime::spawn(serve);
         return Ok(());
     }
     let n_processors = std::thread::available_parallelism().map_or(1, usize::from);

@@ -192,7 +192,7 @@ impl GroupDriver {
             .collect();
         call.environment
             .insert("MACHINE_MASTERS", masters.join(","));
-        tokio::spawn(async move {
+        regency_runtime::spawn(async move {
             let result = program.call(&call).await;
             // After the term, the next leader repeats the call.
             let _ = results.send((call.operation, result));

@@ -59,7 +59,7 @@ impl KeyFile {
                 error: None,
             }),
         };
-        tokio::spawn(file.clone().follow());
+        regency_runtime::spawn(file.clone().follow());
         Ok(file)
     }
 

@@ -85,7 +85,7 @@ pub(super) fn subscribe(
         return None;
     }
     let (news, receiver) = watch::channel(Bytes::new());
-    tokio::spawn(render_loop(pages.clone(), key.clone(), news.clone()));
+    regency_runtime::spawn(render_loop(pages.clone(), key.clone(), news.clone()));
     all.insert(key, Audience { news, visitor });
     ::metrics::gauge!(web::WATCHED).set(all.len() as f64);
     Some(receiver)

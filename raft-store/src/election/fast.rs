@@ -170,7 +170,7 @@ impl FastElection {
         let peers = Arc::clone(&self.networks.peers);
         let (own, lock) = (self.own, Arc::clone(lock));
         let (node, address) = (following.node, following.address.clone());
-        tokio::spawn(async move {
+        regency_runtime::spawn(async move {
             let deadline = Instant::now() + REPLACED_PROBE_PERIOD;
             while Instant::now() < deadline {
                 if let Ok(answer) =

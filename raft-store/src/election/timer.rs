@@ -142,7 +142,7 @@ impl ElectionTimer {
         let is_leased =
             vote.committed && contact.age().is_some_and(|age| age <= library.election_max);
         // Errors of triggers say that the core stopped.
-        tokio::spawn(async move {
+        regency_runtime::spawn(async move {
             if !is_leased {
                 // The library's own pre-vote also learns of higher terms.
                 let _ = raft.trigger().elect(true).await;

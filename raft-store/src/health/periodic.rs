@@ -25,7 +25,7 @@ impl PeriodicThread {
         let stop = Arc::new(AtomicBool::new(false));
         let stopped = Arc::clone(&stop);
         if regency_runtime::simulated() {
-            tokio::spawn(async move {
+            regency_runtime::spawn(async move {
                 while !stopped.load(Ordering::Acquire) {
                     tokio::time::sleep(every).await;
                     look(every);

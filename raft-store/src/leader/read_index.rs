@@ -35,7 +35,7 @@ impl ReadIndex {
             networks,
             own,
         };
-        tokio::spawn(async move {
+        regency_runtime::spawn(async move {
             let mut asking = Vec::new();
             // Reads that arrive during a round wait for the next one.
             while waiting.recv_many(&mut asking, usize::MAX).await > 0 {
@@ -96,7 +96,7 @@ impl QuorumRound {
             .filter(|voter| *voter != self.own)
             .filter_map(|voter| Some((voter, membership.get_node(&voter)?.clone())))
             // A task keeps running when it is no longer needed: cancelled calls count against a connection.
-            .map(|(voter, info)| tokio::spawn(self.confirm_with(voter, info, vote)))
+            .map(|(voter, info)| regency_runtime::spawn(self.confirm_with(voter, info, vote)))
             .collect();
         while !is_majority(membership.get_joint_config(), &agreed) {
             agreed.extend(answers.next().await?.ok()?);

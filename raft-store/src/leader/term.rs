@@ -360,7 +360,7 @@ impl TermTask {
         self.peers.set_transfer_reason(true);
         let raft = self.raft.clone();
         // The core itself may be blocked on the disk, so nothing else may wait for the core.
-        tokio::spawn(async move {
+        regency_runtime::spawn(async move {
             let _ = raft.trigger().transfer_leader(heir.0).await;
         });
     }

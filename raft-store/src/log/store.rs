@@ -85,7 +85,7 @@ impl LogStore {
         #[cfg(feature = "simulation")]
         if regency_runtime::simulated() {
             let writer = TaskWriter::new(writer, disk);
-            tokio::spawn(writer.clone().run());
+            regency_runtime::spawn(writer.clone().run());
             let store = Self {
                 shared,
                 io,

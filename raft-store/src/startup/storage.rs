@@ -39,9 +39,9 @@ impl Storage {
     ) -> Result<Self, StartError> {
         let identity = Arc::new(opened.identity);
         let space = DiskMonitor::new(&config.data_dir, config.log.disk_reserve_bytes);
-        tokio::spawn(Arc::clone(&space).run());
+        regency_runtime::spawn(Arc::clone(&space).run());
         if !regency_runtime::simulated() {
-            tokio::spawn(enable_huge_pages_when_large());
+            regency_runtime::spawn(enable_huge_pages_when_large());
         }
         let bounds = LogBounds {
             cache_bytes_max: config.log.cache_bytes_max,

@@ -44,7 +44,7 @@ pub(super) struct ServedStorage {
 pub(super) fn gauges(limits: &Limits, log: &LogStore, effects: &EffectSink) -> Arc<Semaphore> {
     let permits = (limits.in_flight_bytes_max / PERMIT_BYTES).clamp(1, Semaphore::MAX_PERMITS);
     let in_flight = Arc::new(Semaphore::new(permits));
-    tokio::spawn(
+    regency_runtime::spawn(
         GaugeUpdater {
             log: log.gauge(),
             effects: effects.clone(),
@@ -89,7 +89,7 @@ pub(super) struct LeadershipChannels {
 impl TaskContext {
     /// Sends heartbeats, and campaigns after a silence.
     pub(super) fn spawn_ticker(&self) {
-        tokio::spawn(
+        regency_runtime::spawn(
             Ticker {
                 raft: self.raft.clone(),
                 timing: Arc::clone(&self.timing),
@@ -111,7 +111,7 @@ impl TaskContext {
         if !self.timing.configured().fast_election {
             return;
         }
-        tokio::spawn(
+        regency_runtime::spawn(
             FastElection {
                 raft: self.raft.clone(),
                 own: self.identity.member(),
@@ -126,7 +126,7 @@ impl TaskContext {
     /// Spawns the task that periodically probes the status of the other members.
     pub(super) fn spawn_peer_probe(&self, state_hash_every_entries: u64) -> Arc<ConfigMismatches> {
         let disagreements = Arc::new(ConfigMismatches::default());
-        tokio::spawn(
+        regency_runtime::spawn(
             PeerProbe {
                 raft: self.raft.clone(),
                 own: self.identity.member(),
@@ -147,7 +147,7 @@ impl TaskContext {
 
     /// Removes from the log what is not needed any more.
     pub(super) fn spawn_log_purger(&self, log: LogGauge, bounds: RetentionLimits) {
-        tokio::spawn(
+        regency_runtime::spawn(
             LogPurger {
                 raft: self.raft.clone(),
                 log,
@@ -192,7 +192,7 @@ impl TaskContext {
             process,
         };
         let routes = tonic::service::Routes::new(service.into_server());
-        tokio::spawn(async move {
+        regency_runtime::spawn(async move {
             let stopped = async {
                 let _ = stopping.wait_for(|stopping| *stopping).await;
             };
@@ -214,7 +214,7 @@ impl TaskContext {
         let (session, session_rx) = watch::channel(None);
         let (halted, halted_rx) = watch::channel(None);
         let member = self.identity.member();
-        tokio::spawn(
+        regency_runtime::spawn(
             TermTask {
                 raft: self.raft.clone(),
                 identity: Arc::clone(&self.identity),
@@ -250,7 +250,7 @@ impl TaskContext {
 
     /// Founds a cluster or finds it.
     pub(super) fn bootstrap(&self, mint: Arc<dyn IdGenerator>, enabled: bool) {
-        tokio::spawn(
+        regency_runtime::spawn(
             Bootstrap {
                 identity: Arc::clone(&self.identity),
                 raft: self.raft.clone(),
@@ -273,7 +273,7 @@ impl TaskContext {
         let every = self.timing.configured().poll_interval();
         let own = self.identity.member().node;
         let vitals = &self.vitals;
-        tokio::spawn(probe_core(
+        regency_runtime::spawn(probe_core(
             self.raft.clone(),
             own,
             Arc::clone(vitals),

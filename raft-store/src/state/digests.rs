@@ -80,7 +80,7 @@ impl Digests {
             }
             work.busy = true;
         }
-        tokio::spawn(Arc::clone(self).digest_queued(index, state.clone()));
+        regency_runtime::spawn(Arc::clone(self).digest_queued(index, state.clone()));
     }
 
     /// Returns the priority of an index relative to others.

@@ -118,7 +118,7 @@ mod tests {
         );
         let waiting = {
             let reader = reader.clone();
-            tokio::spawn(async move { reader.wait_for(6, Duration::from_secs(10)).await })
+            regency_runtime::spawn(async move { reader.wait_for(6, Duration::from_secs(10)).await })
         };
         tx.send_replace(at(5));
         tx.send_replace(at(7));

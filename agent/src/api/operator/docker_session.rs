@@ -80,7 +80,7 @@ pub(super) async fn launch(
     };
     // The command outlives the client, so it is killed separately, also if the caller leaves during the launch.
     let (answers, (done, launched)) = (Arc::clone(answers), tokio::sync::oneshot::channel());
-    tokio::spawn(async move {
+    regency_runtime::spawn(async move {
         let outcome = answers.containers.launch(request).await;
         let has_begun = outcome.is_ok();
         // The caller may have disconnected.

@@ -189,7 +189,7 @@ fn stream(
             }
         }
     };
-    tokio::spawn(async move {
+    regency_runtime::spawn(async move {
         tokio::select! {
             () = copy => {}
             () = withdrawn => {}

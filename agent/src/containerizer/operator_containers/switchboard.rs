@@ -209,7 +209,7 @@ mod tests {
     async fn pair() -> (Arc<ContainerIo>, tokio::net::UnixStream) {
         let (ours, theirs) = tokio::net::UnixStream::pair().expect("a socket");
         let (talk, listening) = ContainerIo::begin(ours, None, 2);
-        tokio::spawn(listening);
+        regency_runtime::spawn(listening);
         (talk, theirs)
     }
 

@@ -53,7 +53,7 @@ pub(super) fn run(folder: &Path) -> anyhow::Result<()> {
         let start = Arc::new(StartCall::default());
         let output = ContainerOutput::start(&spec, outputs, Arc::clone(&start));
         let (told, stops) = mpsc::channel(STOPS_MAX);
-        tokio::spawn(pass_on(folder.to_owned(), signals, told));
+        regency_runtime::spawn(pass_on(folder.to_owned(), signals, told));
         let mut follower = ContainerWatcher::new(spec, start, stops, log_line);
         let mut socket = Some(socket);
         let Termination { exit, limitation } = loop {

@@ -26,4 +26,4 @@ pub use ids::CountingIds;
 pub use ids::{IdGenerator, RandomIds};
 pub use shutdown::{StopSignal, stop_signal};
 pub use simulation::{simulated, spawn_blocking};
-pub use tasks::{AsyncExitReason, AsyncTaskExit, TaskSet};
+pub use tasks::{AsyncExitReason, AsyncTaskExit, TaskSet, spawn};

@@ -37,11 +37,16 @@ pub fn simulate() {
 pub fn spawn_blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> JoinHandle<T> {
+    spawn_boxed_work(Box::new(work))
+}
+
+/// Takes a box for the reason that [`crate::spawn`] gives.
+fn spawn_boxed_work<T: Send + 'static>(work: Box<dyn FnOnce() -> T + Send>) -> JoinHandle<T> {
+    #[cfg(feature = "simulation")]
     if simulated() {
-        tokio::spawn(async move { work() })
-    } else {
-        tokio::task::spawn_blocking(work)
+        return crate::spawn(async move { work() });
     }
+    tokio::task::spawn_blocking(work)
 }
 
 #[cfg(test)]

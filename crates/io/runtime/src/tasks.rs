@@ -1,10 +1,21 @@
-//! Named async tasks with a common owner.
+//! Async tasks: single ones, and named ones with a common owner.
 
 use std::collections::HashMap;
 use std::fmt;
 use std::future::Future;
+use std::pin::Pin;
 
-use tokio::task::{Id, JoinError, JoinSet};
+use tokio::task::{Id, JoinError, JoinHandle, JoinSet};
+
+type BoxedTask<T> = Pin<Box<dyn Future<Output = T> + Send>>;
+
+/// Like [`tokio::spawn`], whose code is compiled for each type of future. With a box, that is once for each type of result.
+///
+/// # Panics
+/// When called outside of a tokio runtime.
+pub fn spawn<T: Send + 'static>(task: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
+    tokio::spawn(Box::pin(task) as BoxedTask<T>)
+}
 
 /// Async tasks owned by one value: dropping it stops all of them at their next await.
 ///
@@ -67,10 +78,10 @@ impl TaskSet {
         F: Future<Output = Result<(), E>> + Send + 'static,
         E: fmt::Display,
     {
-        let handle = self
-            .tasks
-            .spawn(async move { task.await.map_err(|error| error.to_string()) });
-        self.names.insert(handle.id(), name);
+        self.spawn_boxed(
+            name,
+            Box::pin(async move { task.await.map_err(|error| error.to_string()) }),
+        );
     }
 
     /// Starts a task that cannot fail on the current runtime.
@@ -81,10 +92,17 @@ impl TaskSet {
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        let handle = self.tasks.spawn(async move {
-            task.await;
-            Ok(())
-        });
+        self.spawn_boxed(
+            name,
+            Box::pin(async move {
+                task.await;
+                Ok(())
+            }),
+        );
+    }
+
+    fn spawn_boxed(&mut self, name: &'static str, task: BoxedTask<Result<(), String>>) {
+        let handle = self.tasks.spawn(task);
         self.names.insert(handle.id(), name);
     }
 

@@ -252,7 +252,7 @@ fn describe(change: &MembershipChange) -> String {
 async fn run_to_completion(
     change: impl Future<Output = Result<(), MemberError>> + Send + 'static,
 ) -> Result<(), MemberError> {
-    match tokio::spawn(change).await {
+    match regency_runtime::spawn(change).await {
         Ok(result) => result,
         Err(error) => Err(MemberError::OutcomeUnknown(error.to_string())),
     }

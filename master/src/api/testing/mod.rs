@@ -160,12 +160,12 @@ impl TestMaster {
             applied.index,
             applied.state.clone(),
         );
-        tokio::spawn(api::operator::events::follow_log(
+        regency_runtime::spawn(api::operator::events::follow_log(
             cx.clone(),
             Arc::clone(&events),
         ));
         let (clock, frameworks) = (Arc::clone(&cx.clock), cx.framework_duties());
-        tokio::spawn(supervise(
+        regency_runtime::spawn(supervise(
             consensus.clone(),
             clock,
             leader_config,
