@@ -308,11 +308,13 @@ async fn a_task_that_runs_too_long_has_failed_also_over_a_restart_of_the_agent()
     info.max_completion_time = Some(v1::DurationInfo {
         nanoseconds: 1_500_000_000,
     });
+    let launched = std::time::Instant::now();
     let generation = master.launch_info(info);
     let pid = agent.first_line("long").await.parse().expect("a number");
     master.wait_for("long", generation, "TASK_RUNNING").await;
     agent.crash().await;
-    assert!(lives(pid));
+    // On a busy machine its time may be over before the crash.
+    assert!(lives(pid) || launched.elapsed().as_millis() >= 1500);
     agent.start();
     let updates = master.wait_for("long", generation, "TASK_FAILED").await;
     let last = updates.last().expect("an update");

@@ -164,7 +164,11 @@ impl Run {
             None => Request::DeleteApp(id),
         };
         let refused = |error| Violation::new("no app forgotten", format!("{request:?}: {error}"));
-        let plan = request.plan(&self.catalog, cx).map_err(refused)?;
+        // Without force if possible, so that deployments are also taken over.
+        let unforced = request.plan(&self.catalog, Context { force: false, ..cx });
+        let plan = unforced
+            .or_else(|_| request.plan(&self.catalog, cx))
+            .map_err(refused)?;
         self.asked = Some((plan.deployment.id, name, wanted));
         let writes = plan.writes;
         self.propose(

@@ -118,11 +118,11 @@ async fn dockers_own_copy_of_the_output_is_limited_too() {
 #[tokio::test]
 #[ignore = "needs root and a Docker engine"]
 async fn fetched_files_are_readable_by_any_user_in_the_container_and_by_no_other_outside() {
-    const NOBODY: u32 = 65_534;
+    const IMAGE_UID: u32 = 65_534;
     let mut docker = DockerFixture::start().await;
     let file = docker.world.dir.path().join("app.conf");
     std::fs::write(&file, "fetched\n").expect("written");
-    let user = json!({"key": "user", "value": format!("{NOBODY}:{NOBODY}")});
+    let user = json!({"key": "user", "value": format!("{IMAGE_UID}:{IMAGE_UID}")});
     let container = docker.container(&json!({ "parameters": [user] }));
     let task = docker.world.ledger.task("reads", "");
     let launch = |offer: &_| {
@@ -140,7 +140,7 @@ async fn fetched_files_are_readable_by_any_user_in_the_container_and_by_no_other
     let agent = &docker.world.cluster.info(Member::Agent(1)).dir;
     let pattern = "slaves/*/frameworks/*/executors/reads";
     let script = format!(
-        "cd {pattern} && cat runs/latest/app.conf && ! setpriv --reuid {NOBODY} --regid {NOBODY} --clear-groups cat runs/latest/app.conf 2>&1"
+        "cd {pattern} && cat runs/latest/app.conf && ! setpriv --reuid {IMAGE_UID} --regid {IMAGE_UID} --clear-groups cat runs/latest/app.conf 2>&1"
     );
     let output = run(agent, &["sh", "-c", &script]);
     assert!(

@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn ping_is_json_for_a_client_that_asks_for_it() {
+    async fn ping_is_json_for_a_client_that_requests_it() {
         for (accept, expected) in [
             ("application/json", "\"pong\""),
             ("application/json; charset=utf-8, */*", "\"pong\""),

@@ -47,7 +47,13 @@ fn the_capacity_rule_holds_for_any_health_check_results_and_all_masters_agree() 
                         rng,
                         scene.rules.apps.get("web").and_then(Option::as_ref),
                     );
-                    scene.put("web", app(wanted.json()));
+                    // Without force if possible, so that deployments are also taken over.
+                    let request =
+                        Request::UpdateApp(id("web"), app(wanted.json()), UpdateMode::Merge);
+                    scene
+                        .submit(&request, false)
+                        .or_else(|_| scene.submit(&request, true))
+                        .unwrap();
                     scene.rules.apps.insert("web", Some(wanted));
                 }
                 (2, _) => {

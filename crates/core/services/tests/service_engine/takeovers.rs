@@ -73,7 +73,7 @@ fn an_app_is_scaled_once_its_tasks_run_and_is_deployed_only_after_their_uptime()
 }
 
 #[test]
-fn an_uptime_that_the_app_asks_for_holds_the_lock() {
+fn an_uptime_that_the_app_sets_holds_the_lock() {
     let mut cluster = Fixture::new(&["a"]);
     let mut web = unchecked("web");
     web["labels"] = json!({"REGENCY_MIN_UPTIME_SECONDS": "5"});
