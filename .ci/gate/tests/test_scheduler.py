@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import threading
 import unittest
-from pathlib import Path
 
 from gate import scheduler, steps
 from gate.model import Kind, Result, Status, Step
@@ -51,6 +50,6 @@ class SchedulerTest(unittest.TestCase):
         self.assertEqual([step.name for step in selected], ["a", "b", "c"])
 
     def test_every_step_of_the_gate_gets_a_result(self) -> None:
-        all_steps = steps.all_steps(Path())
+        all_steps = steps.all_steps()
         names = [result.step.name for result in scheduler.run_all(all_steps, steps.CAPACITY, passed)]
         self.assertCountEqual(names, {step.name for step in all_steps})
