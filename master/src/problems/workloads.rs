@@ -46,7 +46,7 @@ pub(super) fn service_problems(seen: &Observations<'_>) -> Vec<Problem> {
     }
     for deployment in deployments
         .iter()
-        .filter(|it| ages[&it.id] > DEPLOYMENT_TIME_MAX)
+        .filter(|it| ages[&it.id] > DEPLOYMENT_TIME_MAX && !it.is_handed_over())
     {
         let open = deployment
             .changes

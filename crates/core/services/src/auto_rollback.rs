@@ -5,7 +5,7 @@ use regency_types::{ClusterTime, DurationMs, WallTime};
 use serde_json::json;
 
 use crate::request::{Context, Plan, Request, UpdateMode};
-use crate::{Action, Catalog, Definition, Deployment, Error, Service, Status};
+use crate::{Catalog, Definition, Deployment, Error, Service, Status};
 
 /// Of the cause in a reason, which must fit into the room for the end of a deployment.
 const CAUSE_CHARS_MAX: usize = 120;
@@ -54,7 +54,7 @@ fn rollback<'a>(
         // A rollback has an earlier configuration, and so is never rolled back itself.
         let newest = service.definition().filter(|it| {
             it.config == deployment.version
-                || ((deployment.changes.len() == 1 || change.action == Action::Restart)
+                || ((deployment.changes.len() == 1 || change.is_takeover)
                     && is_scaled_upgrade(service, it))
         })?;
         let seconds = newest.app.rollback_after_seconds()?;

@@ -43,6 +43,9 @@ pub struct Change {
     /// before 0.4.0 ignore the field, and end both deployments when the app serves.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) successor: Option<String>,
+    /// Whether it took the app over before its instances served.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_takeover: bool,
 }
 
 /// The end of a deployment: its time and result.
@@ -67,6 +70,9 @@ pub struct Deployment {
     pub changes: Vec<Change>,
     /// `None` while it runs.
     pub end: Option<DeploymentEnd>,
+    /// Set once its own changes are done and it waits only for successors. Its apps are then free of it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_released_apps: bool,
     /// The author of the request.
     #[serde(skip)]
     pub author: Option<String>,
@@ -101,13 +107,19 @@ impl Deployment {
     /// The first step with an app that is not yet as it should be, from 0; `None` if all are.
     #[must_use]
     pub fn current_step(&self, catalog: &Catalog) -> Option<usize> {
-        let open = self.changes.iter().find(|change| !change.is_done(catalog));
+        let mut awaited = self
+            .changes
+            .iter()
+            .filter(|it| it.successor.is_some() || !self.has_released_apps);
+        let open = awaited.find(|change| !change.is_done(catalog));
         open.map(|change| change.step)
     }
 
-    /// The changes that no later deployment took over.
+    /// The changes of the apps that it has neither handed over nor released.
     pub fn own_changes(&self) -> impl Iterator<Item = &Change> {
-        self.changes.iter().filter(|it| it.successor.is_none())
+        self.changes
+            .iter()
+            .filter(|it| it.successor.is_none() && !self.has_released_apps)
     }
 
     /// The ids of the deployments that took some of its apps over, once for each app.
@@ -115,9 +127,17 @@ impl Deployment {
         self.changes.iter().filter_map(|it| it.successor.as_ref())
     }
 
-    /// Whether later deployments took all of its apps over.
-    pub(crate) fn is_handed_over(&self) -> bool {
+    /// Whether it has no apps left, and waits only for the deployments that took some over.
+    #[must_use]
+    pub fn is_handed_over(&self) -> bool {
         !self.changes.is_empty() && self.own_changes().next().is_none()
+    }
+
+    /// Whether it has apps that are done, and that only the wait for a successor would keep in a deployment.
+    pub(crate) fn can_release_apps(&self, catalog: &Catalog) -> bool {
+        self.successors().next().is_some()
+            && !self.is_handed_over()
+            && self.own_changes().all(|it| it.is_done(catalog))
     }
 
     /// The failure of a successor, which is its own too.
@@ -184,6 +204,7 @@ impl Change {
         let before = self.before.and_then(|version| service.version(version));
         // Who scales a failing app down does not wait for the rest to become healthy.
         let shrinks = self.action == Action::Scale
+            && !self.is_takeover
             && before.is_some_and(|it| it.app.instances > after.app.instances);
         counts.present <= wanted && (shrinks || counts.up_to_date == wanted)
     }

@@ -53,26 +53,26 @@ pub(super) fn writes(
     let successors: BTreeSet<_> = catalog.running().flat_map(Deployment::successors).collect();
     let deployments = catalog.deployments.values().filter_map(|deployment| {
         let key = || Key::Deployment(deployment.id.clone());
-        match &deployment.end {
-            Some(_) if successors.contains(&deployment.id) => None,
+        let updated = match &deployment.end {
             Some(end) => {
-                (inputs.now.since(end.at) > DEPLOYMENT_RETENTION).then(|| key().remove(state))
+                let is_expired = inputs.now.since(end.at) > DEPLOYMENT_RETENTION
+                    && !successors.contains(&deployment.id);
+                return is_expired.then(|| key().remove(state));
             }
-            None => deployment.is_done(catalog).then(|| {
-                let end = Some(DeploymentEnd {
+            None if deployment.is_done(catalog) => Deployment {
+                end: Some(DeploymentEnd {
                     at: inputs.now,
                     failure: deployment.shared_failure(catalog),
-                });
-                key().put(
-                    state,
-                    &Deployment {
-                        end,
-                        ..Deployment::clone(deployment)
-                    },
-                    deployment.author.as_deref(),
-                )
-            }),
-        }
+                }),
+                ..Deployment::clone(deployment)
+            },
+            None if deployment.can_release_apps(catalog) => Deployment {
+                has_released_apps: true,
+                ..Deployment::clone(deployment)
+            },
+            None => return None,
+        };
+        Some(key().put(state, &updated, deployment.author.as_deref()))
     });
     let versions = expired_versions(catalog, index, retention).into_iter();
     let versions = versions.map(|(version, id)| Key::App(id.clone(), version).remove(state));

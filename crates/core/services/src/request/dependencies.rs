@@ -113,6 +113,7 @@ pub(super) fn changes(draft: &Draft<'_>) -> Result<Vec<Change>, Error> {
             before: before.map(|it| it.version),
             step: 0,
             successor: None,
+            is_takeover: false,
         });
     }
     let numbered = steps.into_values().enumerate();

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use regency_api::short_id;
 
 use super::Draft;
-use crate::{Action, Deployment, Error};
+use crate::{Deployment, Error};
 
 impl Draft<'_> {
     pub(super) fn take_locks(&mut self) -> Result<(), Error> {
@@ -51,10 +51,7 @@ impl Draft<'_> {
             if !earlier.is_done(self.catalog) {
                 // The rollback of a creation deletes the app with its volumes, so that target is not inherited.
                 change.before = earlier.before.or(change.before);
-                // The instances have yet to serve, which scaling down alone would not wait for.
-                if change.action == Action::Scale {
-                    change.action = earlier.action;
-                }
+                change.is_takeover = true;
             }
             earlier.successor = Some(self.record.id.clone());
         }

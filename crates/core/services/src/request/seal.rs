@@ -30,7 +30,9 @@ impl Draft<'_> {
             .filter(|it| !it.is_handed_over())
             .count();
         let max = self.cx.deployments_max;
-        if n_running >= max && self.ended.is_empty() {
+        let replaces_one =
+            !self.ended.is_empty() || self.predecessors.iter().any(Deployment::is_handed_over);
+        if n_running >= max && !replaces_one {
             return Err(Error::Forbidden(format!(
                 "{n_running} deployments are running, and --max-running-deployments is {max}; wait for one, or cancel it"
             )));

@@ -41,7 +41,10 @@ pub fn status(catalog: &Catalog, deployment: &Deployment) -> Value {
     json!(DeploymentStatus {
         id: &deployment.id,
         version: deployment.version,
-        affected_apps: deployment.own_changes().map(|it| &it.app).collect(),
+        affected_apps: match deployment.end {
+            None => deployment.own_changes().map(|it| &it.app).collect(),
+            Some(_) => deployment.changes.iter().map(|it| &it.app).collect(),
+        },
         affected_pods: &[],
         steps: steps(deployment),
         current_actions: actions.collect(),

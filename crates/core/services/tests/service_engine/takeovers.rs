@@ -164,3 +164,31 @@ fn apps_stop_in_the_reverse_order_of_the_deployment_that_they_were_taken_from() 
         (0, false)
     );
 }
+
+#[test]
+fn a_stalled_successor_does_not_keep_the_other_apps_in_a_deployment() {
+    let mut cluster = Fixture::new(&["a"]);
+    let creation = update(&mut cluster, json!([unchecked("db"), unchecked("web")])).unwrap();
+    scale_web(&mut cluster, 100).unwrap();
+    pass_uptime(&mut cluster);
+    let (db, _) = cluster.catalog.app(&id("db"), &Unrestricted).unwrap();
+    assert_eq!(db.deployment, None);
+    assert_eq!(
+        roll_back(&mut cluster, &creation).unwrap_err().status(),
+        409
+    );
+}
+
+#[test]
+fn a_takeover_is_a_scaling_and_needs_no_room_below_the_limit_of_deployments() {
+    let mut cluster = Fixture::new(&["a"]);
+    update(&mut cluster, json!([unchecked("web")])).unwrap();
+    let request = Request::UpdateApp(id("web"), json!({"instances": 3}), UpdateMode::Merge);
+    let limited = Context {
+        force: false,
+        deployments_max: 1,
+        ..context(cluster.now, WallTime(0))
+    };
+    let scaling = cluster.submit_with(&request, limited).unwrap();
+    assert_eq!(scaling.changes[0].action, regency_services::Action::Scale);
+}
