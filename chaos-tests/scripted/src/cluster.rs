@@ -32,6 +32,8 @@ pub struct Fixture {
     pub engine: Engine,
     /// The agents that are connected to the leader.
     pub attached: BTreeSet<AgentId>,
+    /// Attached agents that make no offers, as while another framework holds them.
+    pub withheld: BTreeSet<AgentId>,
     /// Cluster time, which the wall clock shows too.
     pub now: ClusterTime,
     /// The invariants that each round is checked against.
@@ -167,18 +169,21 @@ impl Fixture {
             .difference(&framework.suppressed)
             .next()
         {
-            let plans = self.attached.iter().map(|agent| OfferPlan {
-                framework: framework.id.clone(),
-                role: role.clone(),
-                agent: agent.clone(),
-                resources: self
-                    .state
-                    .agent(agent)
-                    .unwrap()
-                    .available()
-                    .allocatable_to(role),
-                described: framework.described,
-            });
+            let plans = self
+                .attached
+                .difference(&self.withheld)
+                .map(|agent| OfferPlan {
+                    framework: framework.id.clone(),
+                    role: role.clone(),
+                    agent: agent.clone(),
+                    resources: self
+                        .state
+                        .agent(agent)
+                        .unwrap()
+                        .available()
+                        .allocatable_to(role),
+                    described: framework.described,
+                });
             self.commit(Command::IssueOffers(IssueOffers {
                 plans: plans.collect(),
                 timeout: None,

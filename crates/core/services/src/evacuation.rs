@@ -83,17 +83,21 @@ pub(crate) fn has_room(
     is_attached: &dyn Fn(&AgentId) -> bool,
 ) -> bool {
     let needs = AppRequirements::beside(catalog, definition, default_roles, region, |_| true);
-    let mut usable = catalog
+    catalog
         .state
         .agents()
-        .filter(|it| it.is_active() && it.spec.faults().next().is_none() && is_attached(&it.id));
-    usable.any(|agent| {
-        let free = agent.total.less(&agent.allocated);
-        catalog
-            .hosts
-            .get(&agent.id)
-            .is_some_and(|host| needs.fit(agent, host, &free, 0).is_ok())
-    })
+        .any(|it| is_attached(&it.id) && has_room_on(catalog, &needs, it))
+}
+
+/// Whether an agent takes new tasks, and has room for one more instance.
+pub(crate) fn has_room_on(catalog: &Catalog, needs: &AppRequirements<'_>, agent: &Agent) -> bool {
+    agent.is_active()
+        && agent.spec.faults().next().is_none()
+        && catalog.hosts.get(&agent.id).is_some_and(|host| {
+            needs
+                .fit(agent, host, &agent.total.less(&agent.allocated), 0)
+                .is_ok()
+        })
 }
 
 /// The work that is left on an evacuated agent, in words. Only apps that the reader may see are named.

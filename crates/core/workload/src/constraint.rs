@@ -141,6 +141,13 @@ impl Constraint {
         matches!(self.operator, Operator::GroupBy(_))
     }
 
+    /// Whether it is `hostname:GROUP_BY` without a number, which leaves out full hosts. Unlike a rack, a host gets no
+    /// room from a new machine.
+    #[must_use]
+    pub fn is_spread_over_hosts(&self) -> bool {
+        self.is_open_group_by() && matches!(&*self.field, "hostname" | "@hostname")
+    }
+
     /// Whether it is a GROUP_BY without a number, which any number of values satisfies.
     #[must_use]
     pub fn is_open_group_by(&self) -> bool {
@@ -216,8 +223,8 @@ impl Constraint {
             Operator::Like(pattern) => pattern.is_match(value).is_ok_and(|it| it),
             Operator::Unlike(pattern) => pattern.is_match(value).is_ok_and(|it| !it),
             Operator::Cluster => here > 0 || placed.is_empty(),
-            // No new machine can add room to a host, so one that is full would stall all others for good.
-            Operator::GroupBy(None) if matches!(&*self.field, "hostname" | "@hostname") => true,
+            // Placement spreads these, since it knows which hosts are full.
+            Operator::GroupBy(_) if self.is_spread_over_hosts() => true,
             Operator::GroupBy(n) => {
                 let is_least = placed.values().all(|there| here <= *there);
                 here == 0

@@ -15,12 +15,12 @@ use regency_workload::{Call, disk_of};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{Demand, Inputs, ROUND_MAX};
-use crate::Definition;
 use crate::fit::{AppRequirements, Fit, Volumes};
 use crate::id::derived_uuid;
 use crate::instance::{instance_id, task_id};
 use crate::task_info::Launch;
 use crate::volume::{self, VolumeSet};
+use crate::{Definition, evacuation};
 
 /// The order of the offers for one app; the least is taken first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -110,7 +110,9 @@ impl<'a> Placement<'a> {
         }
         let (catalog, definition) = (self.inputs.catalog, &*demand.definition);
         let mut needs = AppRequirements::new(catalog, demand, self.inputs.region);
-        let mut candidates = self.candidates(definition);
+        let own = self.instances_by_agent(definition);
+        let mut candidates = self.candidates(definition, &own);
+        let n_own_max = self.spread_limit(definition, &needs, own, &candidates);
         // Those that GROUP_BY may admit after the next instance was placed elsewhere.
         let mut deferred = Vec::new();
         let mut uuid = derived_uuid(seed, *n_launches);
@@ -118,6 +120,9 @@ impl<'a> Placement<'a> {
             && !self.is_full()
             && let Some(Reverse(rank)) = candidates.pop()
         {
+            if n_own_max.is_some_and(|max| rank.n_own > max) {
+                continue;
+            }
             let offered = &mut self.offered[rank.index];
             match needs.fit(
                 offered.agent,
@@ -152,8 +157,39 @@ impl<'a> Placement<'a> {
         tasks
     }
 
-    /// Ranks the offers to an app's role.
-    fn candidates(&self, definition: &Definition) -> BinaryHeap<Reverse<Rank>> {
+    /// For an app that is spread over hosts: the fewest instances on an agent that has room for another, but whose offer
+    /// has yet to come. Agents with more wait for it.
+    fn spread_limit(
+        &self,
+        definition: &Definition,
+        needs: &AppRequirements<'_>,
+        mut own: BTreeMap<&AgentId, usize>,
+        candidates: &BinaryHeap<Reverse<Rank>>,
+    ) -> Option<usize> {
+        if !definition
+            .constraints()
+            .ok()?
+            .iter()
+            .any(|it| it.is_spread_over_hosts())
+        {
+            return None;
+        }
+        for Reverse(rank) in candidates {
+            own.remove(&self.offered[rank.index].agent.id);
+        }
+        let catalog = self.inputs.catalog;
+        own.retain(|id, _| {
+            (self.inputs.is_attached)(id)
+                && catalog
+                    .state
+                    .agent(id)
+                    .is_some_and(|it| evacuation::has_room_on(catalog, needs, it))
+        });
+        own.into_values().min()
+    }
+
+    /// Counts the active instances of a configuration.
+    fn instances_by_agent(&self, definition: &Definition) -> BTreeMap<&'a AgentId, usize> {
         let mut own: BTreeMap<&AgentId, usize> = BTreeMap::new();
         let service = self.inputs.catalog.services.get(&definition.app.id);
         for instance in service.iter().flat_map(|it| it.instances.values()) {
@@ -161,6 +197,16 @@ impl<'a> Placement<'a> {
                 *own.entry(&instance.task.agent).or_default() += 1;
             }
         }
+        own
+    }
+
+    /// Ranks the offers to an app's role.
+    fn candidates(
+        &self,
+        definition: &Definition,
+        own: &BTreeMap<&AgentId, usize>,
+    ) -> BinaryHeap<Reverse<Rank>> {
+        let service = self.inputs.catalog.services.get(&definition.app.id);
         let in_role = self.offered.iter().enumerate().filter(|(at, it)| {
             it.accept.role == definition.app.role
                 && self.claimed_by[*at].is_none_or(|app| app == definition.app.id.as_str())

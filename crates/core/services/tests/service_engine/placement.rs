@@ -223,3 +223,20 @@ fn a_full_agent_does_not_stall_an_app_that_is_grouped_by_host() {
     cluster.settle();
     assert_eq!(racks(&cluster), "aaabbbc");
 }
+
+#[test]
+fn an_app_that_is_grouped_by_host_waits_for_the_offer_of_an_agent_with_room() {
+    let mut cluster = Fixture::new(&["a", "b"]);
+    cluster.put(
+        "web",
+        app(json!({"instances": 2, "constraints": [["hostname", "GROUP_BY"]]})),
+    );
+    cluster.settle();
+    cluster.withheld.extend(cluster.attached.last().cloned());
+    cluster.put("web", json!({"instances": 6}));
+    cluster.settle();
+    assert_eq!(racks(&cluster), "aab");
+    cluster.withheld.clear();
+    cluster.pass(5_000);
+    assert_eq!(racks(&cluster), "aaabbb");
+}
