@@ -42,7 +42,7 @@ fn a_log_of_a_release_gives_the_states_whose_digests_are_in_it() {
         for entry in entries {
             // Others are of the log itself: who its members are, and that a leader began.
             if let Ok(proposal) = decode_proposal(&entry.payload) {
-                state.apply(&proposal);
+                state.apply_at(entry.at.index, &proposal);
                 *commands.entry(proposal.command.name()).or_insert(0) += 1;
                 if let Command::ReportStateHash(report) = &proposal.command {
                     assert_eq!(report.schema, DIGEST_VERSION);
