@@ -128,7 +128,7 @@ def _rust_tests() -> list[Step]:
         1500,
         # Tests call cargo for the program, which must not wait for another build.
         after=(*built, *get_nginx),
-        resources={"clusters": 2},
+        resources={"clusters": 1},
     )
     privileged = Step(
         "root-tests",
