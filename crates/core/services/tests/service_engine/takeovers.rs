@@ -92,7 +92,8 @@ fn the_rollback_target_passes_through_more_takeovers_than_versions_are_kept() {
         .collect();
     // A new master reads the documents in another order than they were written in.
     cluster.catalog = Catalog::from_state(&cluster.state);
-    cluster.engine = Engine::default();
+    cluster.engine = Engine::new(1);
+    cluster.run();
     assert_eq!(
         roll_back(&mut cluster, &scalings[0]).unwrap_err().status(),
         409
@@ -103,11 +104,8 @@ fn the_rollback_target_passes_through_more_takeovers_than_versions_are_kept() {
         ["new", "serve"]
     );
     pass_uptime(&mut cluster);
-    assert!(
-        result(&cluster, &upgrade)
-            .to_string()
-            .contains("rolled back")
-    );
+    let outcome = result(&cluster, &upgrade).to_string();
+    assert!(outcome.contains("rolled back"), "{outcome}");
     assert!(!cluster.is_deploying());
 }
 
