@@ -12,9 +12,9 @@ mod write;
 use axum::Router;
 use axum::body::Bytes;
 use axum::extract::State;
+use axum::http::StatusCode;
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, StatusCode, header};
-use axum::response::{IntoResponse as _, Response};
+use axum::response::Response;
 use axum::routing::{any, get};
 use regency_auth::Caller;
 use regency_services::Catalog;
@@ -29,18 +29,8 @@ use crate::workload::WorkloadRights;
 /// Ids contain slashes, so [`route`] does the path matching.
 pub(super) fn routes() -> Router<MasterContext> {
     Router::new()
-        .route("/ping", get(ping))
+        .route("/ping", get(async || "pong"))
         .route("/v2/{*path}", any(handle))
-}
-
-/// Answers with JSON if that is the first type that the client names (`ping` in Marathon's `SystemResource`).
-async fn ping(headers: HeaderMap) -> Response {
-    let accept = headers.get(header::ACCEPT).and_then(|it| it.to_str().ok());
-    let first = accept.and_then(|it| it.split([',', ';']).next());
-    match first.is_some_and(|it| it.trim().eq_ignore_ascii_case("application/json")) {
-        true => reply::json(StatusCode::OK, json!("pong")),
-        false => "pong".into_response(),
-    }
 }
 
 async fn handle(
@@ -79,24 +69,5 @@ async fn handle(
 impl RequestContext {
     fn catalog(&self) -> Catalog {
         self.cx.services.catalog(&self.cx.consensus)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn ping_is_json_for_a_client_that_requests_it() {
-        for (accept, expected) in [
-            ("application/json", "\"pong\""),
-            ("application/json; charset=utf-8, */*", "\"pong\""),
-            ("text/plain, application/json", "pong"),
-            ("*/*", "pong"),
-        ] {
-            let headers = HeaderMap::from_iter([(header::ACCEPT, accept.parse().unwrap())]);
-            let body = axum::body::to_bytes(ping(headers).await.into_body(), 100).await;
-            assert_eq!(body.unwrap(), expected, "{accept}");
-        }
     }
 }
