@@ -50,7 +50,9 @@ impl Draft<'_> {
             };
             if !earlier.is_done(self.catalog) {
                 // The rollback of a creation deletes the app with its volumes, so that target is not inherited.
-                change.before = earlier.before.or(change.before);
+                if earlier.action != crate::Action::Scale || earlier.is_takeover {
+                    change.before = earlier.before.or(change.before);
+                }
                 change.is_takeover = true;
             }
             earlier.successor = Some(self.record.id.clone());
