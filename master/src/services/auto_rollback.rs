@@ -36,7 +36,7 @@ pub(super) async fn run(cx: &EngineDriver, leader: &Leader) -> Result<Infallible
         let plan = rollback.plan(
             &catalog,
             Context {
-                rights: &WorkloadRights(cx.access.caller(failed.author.as_deref())),
+                rights: &WorkloadRights(cx.access.caller(rollback.author)),
                 force: true,
                 idempotency_key: Some(&failed.id),
                 request_id: None,
@@ -52,7 +52,7 @@ pub(super) async fn run(cx: &EngineDriver, leader: &Leader) -> Result<Infallible
             Err(error) => error.to_string(),
             Ok(plan) => {
                 let command = Command::Audited(Audited {
-                    principal: failed.author.clone(),
+                    principal: rollback.author.map(str::to_owned),
                     action: "auto_roll_back".to_owned(),
                     object: audit::list(&plan.deployment.scope),
                     command: Some(Box::new(Command::WriteDocuments(WriteDocuments {

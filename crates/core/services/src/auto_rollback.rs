@@ -15,6 +15,8 @@ const CAUSE_CHARS_MAX: usize = 120;
 pub struct AutoRollback<'a> {
     /// The deployment that has failed.
     pub failed: &'a Deployment,
+    /// The principal in whose name it is made.
+    pub author: Option<&'a str>,
     /// The request that undoes it, with `force`.
     pub request: Request,
     /// The text that is stored with the restored versions, and as the result of the deployment.
@@ -44,7 +46,7 @@ pub fn due(
 }
 
 fn rollback<'a>(
-    catalog: &Catalog,
+    catalog: &'a Catalog,
     deployment: &'a Deployment,
     now: ClusterTime,
     wall: WallTime,
@@ -93,8 +95,13 @@ fn rollback<'a>(
     let failed_config = service.definition()?.config;
     let mut earlier = service.versions().filter(|it| it.config != failed_config);
     let serving = earlier.find(|it| service.is_served_by(it));
+    // A principal that scaled the app during its upgrade may have no right to the version before.
+    let upgrade = catalog
+        .running()
+        .find(|it| it.version == failed_config && deployment.changes.len() == 1);
     Some(AutoRollback {
         failed: deployment,
+        author: upgrade.unwrap_or(deployment).author.as_deref(),
         reason: format!(
             "rolled back automatically, because {:.100} {cause}",
             service.id.as_str()

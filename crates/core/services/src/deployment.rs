@@ -133,6 +133,12 @@ impl Deployment {
         !self.changes.is_empty() && self.own_changes().next().is_none()
     }
 
+    /// The id of a deployment that has its apps now, if it has handed them over.
+    pub(crate) fn last_successor<'a>(&'a self, catalog: &'a Catalog) -> Option<&'a String> {
+        let next = |it: &'a Self| it.successors().next().filter(|_| it.is_handed_over());
+        std::iter::successors(next(self), |id| next(catalog.deployments.get(*id)?)).last()
+    }
+
     /// Whether it has apps that are done, and that only the wait for a successor would keep in a deployment.
     pub(crate) fn can_release_apps(&self, catalog: &Catalog) -> bool {
         self.successors().next().is_some()

@@ -293,11 +293,7 @@ impl<'a> Draft<'a> {
 
     pub(super) fn roll_back(&mut self, id: &str) -> Result<(), Error> {
         let deployment = self.running(id)?;
-        if let Some(successor) = deployment
-            .successors()
-            .next()
-            .filter(|_| deployment.is_handed_over())
-        {
+        if let Some(successor) = deployment.last_successor(self.catalog) {
             return Err(Error::Conflict(format!(
                 "deployment {successor} has taken over the apps of {}; roll that one back",
                 deployment.id

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use regency_api::short_id;
 
 use super::Draft;
-use crate::{Deployment, Error};
+use crate::{Catalog, Change, Deployment, Error, Version};
 
 impl Draft<'_> {
     pub(super) fn take_locks(&mut self) -> Result<(), Error> {
@@ -49,14 +49,19 @@ impl Draft<'_> {
                 continue;
             };
             if !earlier.is_done(self.catalog) {
-                // The rollback of a creation deletes the app with its volumes, so that target is not inherited.
-                if earlier.action != crate::Action::Scale || earlier.is_takeover {
-                    change.before = earlier.before.or(change.before);
-                }
+                change.before = inherited_target(self.catalog, earlier).or(change.before);
                 change.is_takeover = true;
             }
             earlier.successor = Some(self.record.id.clone());
         }
         self.predecessors = predecessors;
     }
+}
+
+/// The version before an unfinished upgrade. Undoing a creation would delete the app with its volumes, and undoing a
+/// scaling would stop instances that have no fault, so their targets are not inherited.
+fn inherited_target(catalog: &Catalog, earlier: &Change) -> Option<Version> {
+    let service = catalog.services.get(&earlier.app)?;
+    let target = service.version(earlier.before?)?;
+    (target.config != service.definition()?.config).then_some(target.version)
 }

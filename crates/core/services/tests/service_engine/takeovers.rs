@@ -1,5 +1,6 @@
 //! Tests of requests that arrive while a deployment waits only for the default uptime.
 
+use regency_scripted::job_engine::Principal;
 use regency_services::auto_rollback;
 
 use super::*;
@@ -94,9 +95,11 @@ fn the_rollback_target_passes_through_more_takeovers_than_versions_are_kept() {
     cluster.catalog = Catalog::from_state(&cluster.state);
     cluster.engine = Engine::new(1);
     cluster.run();
-    assert_eq!(
-        roll_back(&mut cluster, &scalings[0]).unwrap_err().status(),
-        409
+    let refusal = roll_back(&mut cluster, &scalings[0]).unwrap_err();
+    assert_eq!(refusal.status(), 409);
+    assert!(
+        refusal.to_string().contains(&scalings.last().unwrap().id),
+        "{refusal}"
     );
     roll_back(&mut cluster, scalings.last().unwrap()).unwrap();
     assert_eq!(
@@ -136,6 +139,28 @@ fn an_upgrade_that_was_taken_over_is_still_rolled_back_automatically() {
 }
 
 #[test]
+fn an_automatic_rollback_is_in_the_name_of_the_principal_that_upgraded() {
+    let (mut cluster, _) = upgrading();
+    pass_uptime(&mut cluster);
+    for (principal, fields) in [
+        ("release", json!({"cmd": "newer"})),
+        ("scaler", json!({"instances": 100})),
+    ] {
+        let request = Request::UpdateApp(id("web"), fields, UpdateMode::Merge);
+        let as_principal = Context {
+            force: false,
+            rights: &Principal(principal),
+            ..context(cluster.now, WallTime(0))
+        };
+        cluster.submit_with(&request, as_principal).unwrap();
+        cluster.settle();
+    }
+    cluster.pass(60_000);
+    let due = auto_rollback::due(&cluster.catalog, cluster.now, WallTime(cluster.now.0));
+    assert_eq!(Vec::from_iter(due.map(|it| it.author)), [Some("release")]);
+}
+
+#[test]
 fn undoing_the_scaling_of_a_new_app_does_not_delete_it() {
     let mut cluster = Fixture::new(&["a"]);
     update(&mut cluster, json!([unchecked("web")])).unwrap();
@@ -143,6 +168,23 @@ fn undoing_the_scaling_of_a_new_app_does_not_delete_it() {
     roll_back(&mut cluster, &scaling).unwrap();
     pass_uptime(&mut cluster);
     assert_eq!(cluster.tasks("web").len(), 2);
+}
+
+#[test]
+fn undoing_an_upgrade_keeps_the_scalings_that_it_took_over() {
+    for counts in [&[4][..], &[3, 4]] {
+        let mut cluster = Fixture::new(&["a"]);
+        update(&mut cluster, json!([unchecked("web")])).unwrap();
+        pass_uptime(&mut cluster);
+        for &count in counts {
+            scale_web(&mut cluster, count).unwrap();
+        }
+        let upgrade = update(&mut cluster, json!([{"id": "web", "cmd": "new"}])).unwrap();
+        roll_back(&mut cluster, &upgrade).unwrap();
+        pass_uptime(&mut cluster);
+        assert_eq!(command(&cluster, "web"), "serve");
+        assert_eq!(cluster.tasks("web").len(), 4, "{counts:?}");
+    }
 }
 
 #[test]
