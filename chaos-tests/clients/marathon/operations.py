@@ -26,7 +26,7 @@ def spread(scene):
 def create(scene):
     """create"""
     client = scene.client
-    assert client.ping() == b'pong' and client.get_info().name == 'marathon'
+    assert client.ping() == b'"pong"' and client.get_info().name == 'marathon'
     app = scene.interrupted(client.create_app, 'web', scene.gated('web', instances=2, labels={'tier': 'front'}))
     assert [it.id for it in client.list_deployments()] == [app.deployments[0].id]
     with raises(ConflictError):

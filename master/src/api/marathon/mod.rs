@@ -4,6 +4,7 @@
 //! server they ask next. Writes and the queue are forwarded to the leader, never redirected.
 
 mod events;
+mod ping;
 mod queue;
 mod read;
 mod route;
@@ -29,7 +30,7 @@ use crate::workload::WorkloadRights;
 /// Ids contain slashes, so [`route`] does the path matching.
 pub(super) fn routes() -> Router<MasterContext> {
     Router::new()
-        .route("/ping", get(async || "pong"))
+        .route("/ping", get(ping::handle))
         .route("/v2/{*path}", any(handle))
 }
 
