@@ -3,7 +3,7 @@
 use std::fmt;
 
 use anyhow::Context as _;
-use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
+use serde::de::{Deserialize, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_json::Value;
 use serde_saphyr::Spanned;
 use serde_saphyr::options::NonFiniteFloatPolicy;
@@ -61,9 +61,13 @@ fn is_meant_as_json(text: &str) -> bool {
     let is_yaml_line = |line: &str| {
         line.starts_with("---") || line.trim_end() == "..." || line.trim_start().starts_with('#')
     };
+    let mut values = serde_json::Deserializer::from_str(text).into_iter::<IgnoredAny>();
+    let has_final_comment = matches!(values.next(), Some(Ok(_)))
+        && text[values.byte_offset()..].trim_start().starts_with('#');
     text.trim_start().starts_with(['{', '['])
+        && !has_final_comment
         && !inside.starts_with("id:")
-        && !text.lines().any(is_yaml_line)
+        && !text.split(['\n', '\r']).any(is_yaml_line)
 }
 
 fn yaml(text: &str) -> Result<Vec<Node>, serde_saphyr::Error> {
@@ -240,6 +244,7 @@ mod tests {
             "{\"id\": \"a\"}\n---\n{\"id\": \"b\"}",
             "{\"id\": \"a\"}\r\n--- # second\r\n\u{feff}{\"id\": \"b\"}\r\n---\r\n",
             "{\"id\": \"a\"}\n---\nid: b\n",
+            "{\"id\": \"a\"}\r---\r{\"id\": \"b\"}\r",
             "{\"id\": \"a\"}\n--- {\n\t\"id\":\"b\"\n}\n...\n",
         ] {
             let lines: Vec<_> = parse(text)
@@ -249,6 +254,14 @@ mod tests {
                 .collect();
             assert_eq!(lines, [Some(1), Some(3)], "{text}");
         }
+    }
+
+    #[test]
+    fn a_comment_may_follow_json() {
+        assert_eq!(
+            parse(r#"{"id": "a"} # web"#).unwrap(),
+            parse("id: a").unwrap()
+        );
     }
 
     #[test]
