@@ -2,11 +2,14 @@
 
 use std::collections::BTreeSet;
 use std::os::unix::fs::PermissionsExt as _;
+use std::process::Stdio;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use regency_chaos_tests::binary;
 use regency_chaos_tests::cluster::{Cluster, Member};
-use regency_testkit::wait::{eventually, until, until_true};
+use regency_testkit::Latch;
+use regency_testkit::wait::{PATIENCE, eventually, until, until_true};
 use serde_json::json;
 
 use super::cli::assert_contains;
@@ -215,12 +218,19 @@ async fn a_busy_app_grows_and_a_gentle_drain_moves_it() {
     .await;
     let client = Client::new(&cluster.masters()[0]);
     let busy = "while :; do n=0; while [ $n -lt 5000 ]; do n=$((n + 1)); done; sleep 0.1; done";
-    let check = json!({"protocol": "COMMAND", "command": {"value": "true"}, "intervalSeconds": 1, "delaySeconds": 0});
+    // The third instance is the replacement, which becomes healthy once the drain has reported that it waits.
+    let replacement = Latch::closed();
+    let command = format!(
+        "mkdir {0}/first || mkdir {0}/second || {1}; touch ready; {busy}",
+        cluster.dir().display(),
+        replacement.wait_command()
+    );
+    let check = json!({"protocol": "COMMAND", "command": {"value": "test -e ready"}, "intervalSeconds": 1, "delaySeconds": 0});
     let autoscale = json!({"max": 2, "cpuPercent": 1, "warmUpSeconds": 0});
     client
         .deploy(
             "PUT /v2/apps/web",
-            app(json!({"cmd": busy, "healthChecks": [check], "autoscale": autoscale})),
+            app(json!({"cmd": command, "healthChecks": [check], "autoscale": autoscale})),
         )
         .await;
     client
@@ -248,15 +258,23 @@ async fn a_busy_app_grows_and_a_gentle_drain_moves_it() {
         .as_str()
         .unwrap()
         .to_owned();
-    assert!(
-        regency(
-            &cluster,
-            &format!("agents drain --gently --wait {agent}"),
-            0
-        )
-        .await
-        .contains("of /web to be replaced")
-    );
+    let progress = cluster.dir().join("drain.log");
+    let mut drain = tokio::process::Command::new(binary::regency())
+        .args(["agents", "drain", "--gently", "--wait", &agent, "--masters"])
+        .args(cluster.masters())
+        .stdout(Stdio::null())
+        .stderr(std::fs::File::create(&progress).unwrap())
+        .kill_on_drop(true)
+        .spawn()
+        .unwrap();
+    eventually(async || {
+        let output = std::fs::read_to_string(&progress).unwrap();
+        assert_contains(&output, &["of /web to be replaced"]);
+    })
+    .await;
+    replacement.release();
+    let exit = tokio::time::timeout(PATIENCE, drain.wait()).await;
+    assert!(exit.expect("the drain ends").unwrap().success());
     let web = client.get("/v2/apps/web").await;
     assert!(
         web["app"]["tasksHealthy"] == 2 && !web.to_string().contains(&agent),
