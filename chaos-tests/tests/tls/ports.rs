@@ -137,8 +137,10 @@ async fn a_silent_connection_holds_up_agents_only_until_the_handshake_times_out(
         Some(Code::Unimplemented),
         "its turn came"
     );
+    // Tokio's `try_read` does not call the kernel until the runtime has seen the socket's readiness.
+    let silent = silent.into_std().expect("a socket");
     assert_eq!(
-        silent.try_read(&mut [0]).ok(),
+        silent.peek(&mut [0]).ok(),
         Some(0),
         "the silent one was closed before"
     );
