@@ -10,11 +10,10 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use crate::demo::SubscriptionTimes;
+use crate::polling::status_timeout;
 
 /// Polling interval during a failover: the error of detection and election times.
 const PAUSE: Duration = Duration::from_millis(3);
-/// Timeout for a master's response.
-const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// One failover, in milliseconds since the leader was killed.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -122,7 +121,9 @@ impl FailoverMeasurement<'_> {
         };
         while self.killed_at.elapsed() < limit {
             for address in &self.survivors {
-                if let Ok(status) = MasterStatus::get(self.http, address, ANSWER_TIMEOUT).await {
+                if let Ok(status) =
+                    MasterStatus::get(self.http, address, status_timeout(self.killed_at)).await
+                {
                     record_status(&mut failover, &self, &status, ms(self.killed_at.elapsed()));
                 }
             }

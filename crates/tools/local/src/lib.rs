@@ -31,6 +31,7 @@ mod machines;
 mod member;
 mod monitor;
 mod netns;
+mod polling;
 mod ports;
 mod process;
 mod reap;

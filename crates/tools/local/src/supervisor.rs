@@ -7,7 +7,6 @@ use std::time::Duration;
 use anyhow::Context;
 use regency_client::{Http, MasterStatus, Role};
 use tokio::sync::watch;
-use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, sleep_until, timeout};
 
 use crate::cluster::Cluster;
@@ -16,12 +15,10 @@ use crate::event::Event;
 use crate::failover::FailoverMeasurement;
 use crate::member::{MemberExit, MemberKind};
 use crate::monitor::Monitor;
+use crate::polling::{AWAIT_PAUSE, await_leader, poll_statuses, status_timeout};
 
-/// Timeout for the status of a master.
-const STATUS_TIMEOUT: Duration = Duration::from_millis(500);
-/// Intervals at which masters are polled: normally, and while waiting for a change.
+/// Interval at which masters are polled for the view.
 const STATUS_INTERVAL: Duration = Duration::from_millis(250);
-const AWAIT_PAUSE: Duration = Duration::from_millis(20);
 /// Interval of the check for exited processes.
 const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Timeout from the cluster's start until it has a leader with all agents.
@@ -62,7 +59,7 @@ pub(crate) struct Supervisor {
 pub(crate) async fn await_ready(cluster: &mut Cluster, http: &Http) -> anyhow::Result<()> {
     let addresses: Vec<String> = cluster.masters.iter().map(|m| m.http.clone()).collect();
     let n_agents = cluster.agents.len() as u64;
-    let deadline = Instant::now() + READY_LIMIT;
+    let started = Instant::now();
     loop {
         if let Some(exit) = cluster.next_exit()? {
             anyhow::bail!(
@@ -74,12 +71,12 @@ pub(crate) async fn await_ready(cluster: &mut Cluster, http: &Http) -> anyhow::R
                 exit.last_lines
             );
         }
-        let statuses = poll_statuses(http, &addresses).await;
+        let statuses = poll_statuses(http, &addresses, started).await;
         let mut statuses = statuses.iter().flatten();
         if statuses.any(|status| status.leads() && status.agents_attached >= n_agents) {
             return Ok(());
         }
-        if Instant::now() >= deadline {
+        if started.elapsed() >= READY_LIMIT {
             // `.ci/gate/retry.py` recognizes a timeout of a test's set-up by this text.
             anyhow::bail!(Timeout(format!(
                 "no leader with {n_agents} agents within {} s; see the logs next to {}",
@@ -267,8 +264,10 @@ impl Supervisor {
             .member_mut(MemberKind::Master, id)
             .context("an unknown master")?;
         let address = master.http.clone();
+        let started = Instant::now();
         loop {
-            if let Ok(status) = MasterStatus::get(&self.http, &address, STATUS_TIMEOUT).await
+            if let Ok(status) =
+                MasterStatus::get(&self.http, &address, status_timeout(started)).await
                 && status.leader.is_some()
                 && matches!(status.role, Role::Follower | Role::Leader)
                 && status.applied_index >= committed
@@ -294,17 +293,7 @@ impl Supervisor {
             .iter()
             .map(|master| master.http.clone())
             .collect();
-        let found = timeout(FAILOVER_LIMIT, async {
-            loop {
-                let statuses = poll_statuses(&self.http, &addresses).await;
-                let leaders = statuses.into_iter().flatten().filter(MasterStatus::leads);
-                if let Some(leader) = leaders.max_by_key(|status| status.term) {
-                    return leader;
-                }
-                sleep(AWAIT_PAUSE).await;
-            }
-        });
-        found
+        timeout(FAILOVER_LIMIT, await_leader(&self.http, &addresses))
             .await
             .with_context(|| Timeout(format!("no leader for {} s", FAILOVER_LIMIT.as_secs())))
     }
@@ -320,8 +309,12 @@ async fn sleep_until_if_set(when: Option<Instant>) {
 /// Updates the statuses, and reports new leaders. Never returns.
 pub(crate) async fn observe(http: Http, addresses: Vec<String>, monitor: Arc<Monitor>) {
     let mut known: Option<(u64, u64)> = None;
+    let mut last_response = Instant::now();
     loop {
-        let statuses = poll_statuses(&http, &addresses).await;
+        let statuses = poll_statuses(&http, &addresses, last_response).await;
+        if statuses.iter().any(Option::is_some) {
+            last_response = Instant::now();
+        }
         let leader = {
             let mut state = monitor.state();
             state.statuses = statuses;
@@ -342,25 +335,4 @@ pub(crate) async fn observe(http: Http, addresses: Vec<String>, monitor: Arc<Mon
         }
         sleep(STATUS_INTERVAL).await;
     }
-}
-
-/// Polls all masters concurrently; the results are in the order of the addresses.
-async fn poll_statuses(http: &Http, addresses: &[String]) -> Vec<Option<MasterStatus>> {
-    let mut asked = JoinSet::new();
-    for (i, address) in addresses.iter().enumerate() {
-        let (http, address) = (http.clone(), address.clone());
-        asked.spawn(async move {
-            (
-                i,
-                MasterStatus::get(&http, &address, STATUS_TIMEOUT)
-                    .await
-                    .ok(),
-            )
-        });
-    }
-    let mut statuses = vec![None; addresses.len()];
-    while let Some(Ok((i, status))) = asked.join_next().await {
-        statuses[i] = status;
-    }
-    statuses
 }
