@@ -44,6 +44,13 @@ pub(crate) fn hunt(flags: &Flags, options: Options) -> anyhow::Result<ExitCode> 
             return Err(trouble);
         }
         let rule = report.found.and_then(|(_, outcome)| outcome.violation);
+        if let Some((rule, message)) = &rule {
+            anyhow::ensure!(
+                rule != crate::run::TIME_LIMIT_RULE,
+                "{} is undecided: {message}; use an optimized build on an idle machine",
+                mutant.name()
+            );
+        }
         n += 1;
         n_found += usize::from(rule.is_some());
         println!(

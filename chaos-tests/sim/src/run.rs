@@ -20,6 +20,8 @@ use crate::world::{Options, World, WorldKind};
 
 /// Limit of a run in real time.
 const REAL_TIME_MAX: Duration = Duration::from_secs(600);
+/// The rule that a run breaks by exceeding that limit.
+pub(crate) const TIME_LIMIT_RULE: &str = "ends";
 
 /// The outcome of a run.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -194,7 +196,7 @@ fn in_child_process_of(
             child.wait()?;
             return Ok(Outcome {
                 violation: Some((
-                    "ends".to_owned(),
+                    TIME_LIMIT_RULE.to_owned(),
                     format!("the run did not end within {REAL_TIME_MAX:?}"),
                 )),
                 ..Outcome::default()
