@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use regency_state::State;
-use regency_types::{FrameworkId, TaskState};
+use regency_types::{ClusterId, FrameworkId, TaskState};
 use regency_wire::v1::offer::operation::Type as OperationType;
 use regency_wire::v1::scheduler::call::Type as CallType;
 use regency_wire::v1::scheduler::event::Type as EventType;
@@ -113,17 +113,20 @@ pub(crate) struct FrameworkCounters {
     offers: [AtomicU64; OFFERS.len()],
 }
 
-/// Bounded: adding a framework drops the counters of removed ones.
-static FRAMEWORKS: Mutex<BTreeMap<FrameworkId, Arc<FrameworkCounters>>> =
-    Mutex::new(BTreeMap::new());
+/// By cluster, because tests run the masters of several clusters in one process.
+type CounterTable = BTreeMap<Option<ClusterId>, BTreeMap<FrameworkId, Arc<FrameworkCounters>>>;
 
-fn lock() -> MutexGuard<'static, BTreeMap<FrameworkId, Arc<FrameworkCounters>>> {
+/// Bounded: adding a framework drops the counters of removed ones.
+static FRAMEWORKS: Mutex<CounterTable> = Mutex::new(BTreeMap::new());
+
+fn lock() -> MutexGuard<'static, CounterTable> {
     FRAMEWORKS.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// The counters of a framework; for one that is not in the state, counters that are not exported.
 pub(crate) fn framework_counters(id: &FrameworkId, state: &State) -> Arc<FrameworkCounters> {
-    let mut all = lock();
+    let mut table = lock();
+    let all = table.entry(state.cluster()).or_default();
     if let Some(counts) = all.get(id) {
         return Arc::clone(counts);
     }
@@ -220,7 +223,7 @@ impl FrameworkCounters {
 
 /// The keys of all frameworks that have not ended: what was counted, and what there is.
 pub(super) fn write(state: &State, keys: &mut BTreeMap<String, f64>) {
-    let all = lock().clone();
+    let all = lock().get(&state.cluster()).cloned().unwrap_or_default();
     let none = FrameworkCounters::default();
     for framework in state.frameworks() {
         let prefix = format!(
