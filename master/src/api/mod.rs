@@ -56,6 +56,8 @@ mod tokens;
 mod usage;
 mod versions;
 mod workload;
+#[cfg(test)]
+mod write_tests;
 
 use std::sync::Arc;
 
@@ -73,6 +75,7 @@ pub(crate) use index::overview_for_browsers;
 pub(crate) use latency::record_latency;
 pub(crate) use read_pool::{respond_on_read_pool, spawn_on_read_pool};
 pub(crate) use responses::text;
+pub(crate) use workload::guard_dry_run;
 
 /// The routes of the APIs, without the middleware that all routes share.
 pub(crate) struct ApiRoutes {

@@ -30,6 +30,7 @@ pub(crate) fn router(cx: MasterContext, events: Arc<EventHub>) -> Router {
         .fallback(operator::not_found)
         .layer(DefaultBodyLimit::disable())
         .layer(from_fn_with_state(cx, api::record_log_level))
+        .layer(from_fn(api::guard_dry_run))
         .layer(map_request_with_state(gate, hold_in_doubt))
         .layer(from_fn(api::record_latency));
     // Around all routes, so that it comes before one is chosen.

@@ -1,7 +1,6 @@
 //! The routes of `/regency/pools` and `/regency/budgets`, which [`regency_api::pools`] lists.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::response::Response;
 use regency_api::pools::{Pool, PoolList};
@@ -15,11 +14,7 @@ use super::JobRequest;
 use super::native::ok;
 use crate::access::{audit, permissions};
 use crate::api::spawn_on_read_pool;
-use crate::api::workload::{RequestContext, WorkloadError};
-
-/// How often a change is made again of a pool that another request has changed meanwhile.
-const ATTEMPTS_MAX: usize = 10;
-const LEVEL_TIMEOUT: Duration = Duration::from_secs(5);
+use crate::api::workload::{RequestContext, WorkloadError, WriteRules};
 
 pub(super) async fn answer_pools(
     request: &JobRequest,
@@ -65,59 +60,27 @@ pub(super) async fn answer_pools(
 }
 
 async fn change(
-    asked: &RequestContext,
+    request: &RequestContext,
     name: &str,
     plan: impl Fn(&State) -> Result<UpdatePool, Error>,
 ) -> Result<(), WorkloadError> {
-    let (caller, consensus) = (&asked.rights.0, &asked.cx.consensus);
-    let denied = |denied: regency_auth::AccessDenied| Error::Forbidden(denied.to_string());
-    caller
-        .authorize(Action::UpdateQuotas, Some(name))
-        .map_err(denied)?;
-    for _ in 0..ATTEMPTS_MAX {
-        asked.leader().await?;
-        asked.read_barrier().await?;
-        await_level(asked).await;
-        let state = consensus.state().get().state.clone();
-        let level = state.feature_level();
-        if level < FEATURE_LEVEL_POOLS {
-            return Err(Error::Conflict(format!(
-                "pools need feature level {FEATURE_LEVEL_POOLS}, and the cluster has {level}; upgrade all masters, and remove --feature-level-max"
-            ))
-            .into());
-        }
-        let command = Command::UpdatePool(plan(&state)?);
-        permissions::authorize_command(caller, &state, &command).map_err(denied)?;
-        let verdict = consensus
-            .propose(audit::with_audit_record(
-                &state,
-                caller.principal(),
-                command,
-            ))
-            .await;
-        match verdict.map_err(WorkloadError::unavailable)? {
-            Ok(_) => return Ok(()),
-            Err(Refusal::PoolChanged(_)) => {}
-            Err(Refusal::QuotaOvercommitted(why)) => return Err(Error::Conflict(why).into()),
-            Err(refusal) => return Err(Error::invalid("/", refusal.to_string()).into()),
-        }
-    }
-    Err(Error::Conflict(format!(
-        "Pool '{name}' is being changed by other requests; try again"
-    ))
-    .into())
-}
-
-/// A new cluster takes a moment to raise its level.
-async fn await_level(asked: &RequestContext) {
-    let mut states = asked.cx.consensus.state();
-    let raised = async {
-        while states.get().state.feature_level() < FEATURE_LEVEL_POOLS
-            && states.changed().await.is_ok()
-        {}
+    let caller = &request.rights.0;
+    caller.authorize(Action::UpdateQuotas, Some(name))?;
+    let rules = WriteRules {
+        feature_level: Some(("pools", FEATURE_LEVEL_POOLS)),
+        refusal_error: |refusal| match refusal {
+            Refusal::QuotaOvercommitted(reason) => Error::Conflict(reason),
+            other => Error::invalid("/", other.to_string()),
+        },
+        ..WriteRules::default()
     };
-    // The caller reports a level that stays too low.
-    let _ = tokio::time::timeout(LEVEL_TIMEOUT, raised).await;
+    let authorized_plan = |_| async {
+        let applied = request.cx.consensus.state().get();
+        let command = Command::UpdatePool(plan(&applied.state)?);
+        permissions::authorize_command(caller, &applied.state, &command)?;
+        Ok(audit::with_audit_record(&applied.state, caller.principal(), command).into())
+    };
+    request.write(rules, authorized_plan).await.map(drop)
 }
 
 pub(super) async fn answer_budgets(

@@ -56,8 +56,11 @@ impl Operation<'_> {
     }
 
     fn plans(self) -> Self {
-        self.forces()
-            .query::<bool>("dryRun", "Change nothing, and return the steps.")
+        self.forces().previews()
+    }
+
+    fn previews(self) -> Self {
+        self.query::<bool>("dryRun", "Change nothing, and return the steps.")
             .query::<bool>(
                 "plan",
                 "With dryRun, also return the changed fields, and whether it fits.",
@@ -81,6 +84,7 @@ impl Operation<'_> {
             .query::<bool>("scale", "Do not replace the instances.")
             .query::<bool>("wipe", "Destroy their persistent volumes.")
             .returns::<DeploymentResult<'_>>(200)
+            .previews()
     }
 
     fn lists_tasks(self) -> Self {
@@ -284,6 +288,7 @@ fn deployments(api: &mut OpenApiBuilder) {
     )
     .query::<bool>("force", "Only cancel it.")
     .returns::<DeploymentResult<'_>>(200)
+    .previews()
     .returns_nothing(202);
     api.add(
         "GET /v2/queue",

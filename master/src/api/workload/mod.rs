@@ -1,7 +1,9 @@
-//! The parts that the HTTP APIs of services and jobs share: the context of a request, parameters and errors.
+//! The parts that the HTTP APIs of services and jobs share: the context of a request, parameters, writes and errors.
 
+mod dry_run;
 mod parameters;
 pub(super) mod reply;
+mod write;
 
 use std::sync::Arc;
 
@@ -9,19 +11,18 @@ use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
 use regency_auth::Caller;
-use regency_state::{Audited, Command, Refusal, State};
+use regency_state::{Audited, Command};
 use regency_workload::Error;
 use regency_workload::json::deserialize_with_path;
 use serde::de::DeserializeOwned;
 
+pub(crate) use self::dry_run::guard_dry_run;
 pub(super) use self::parameters::Parameters;
 pub(super) use self::reply::WorkloadError;
+pub(super) use self::write::{WritePlan, WriteRules};
 use crate::context::{CurrentLeader, MasterContext};
 use crate::leader::Leader;
 use crate::workload::WorkloadRights;
-
-/// How often a change is planned again whose documents another write has changed.
-const ATTEMPTS_MAX: usize = 10;
 
 /// Reads the body of a request. A byte order mark is not JSON, but editors write one.
 pub(super) fn json_body(body: &[u8]) -> Result<serde_json::Value, Error> {
@@ -81,39 +82,6 @@ impl FromRequestParts<MasterContext> for RequestContext {
 }
 
 impl RequestContext {
-    /// Commits what `plan` makes of the newest state, with an audit record. It is for the leader.
-    pub(super) async fn commit(
-        &self,
-        action: &str,
-        object: &str,
-        plan: impl Fn(&State) -> Result<Command, Error>,
-    ) -> Result<(), WorkloadError> {
-        for _ in 0..ATTEMPTS_MAX {
-            let leader = self.leader().await?;
-            self.read_barrier().await?;
-            let command = Command::Audited(Audited {
-                principal: self.rights.0.principal().map(str::to_owned),
-                action: action.to_owned(),
-                object: object.to_owned(),
-                command: Some(Box::new(plan(&leader.state().state)?)),
-            });
-            match leader
-                .consensus
-                .propose(command)
-                .await
-                .map_err(WorkloadError::unavailable)?
-            {
-                Ok(_) => return Ok(()),
-                Err(Refusal::DocumentChanged(_)) => {}
-                Err(refusal) => return Err(Error::Conflict(refusal.to_string()).into()),
-            }
-        }
-        Err(Error::Conflict(format!(
-            "'{object}' is being changed by other requests; try again"
-        ))
-        .into())
-    }
-
     /// Waits until this master has every write that was answered before, and returns the index of the last.
     pub(super) async fn read_barrier(&self) -> Result<u64, WorkloadError> {
         self.cx

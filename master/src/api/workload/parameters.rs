@@ -14,6 +14,10 @@ impl Parameters {
         Ok(Self(pairs))
     }
 
+    pub(super) fn names(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().map(|(name, _)| name.trim_end_matches("[]"))
+    }
+
     /// Each value of a parameter that may be repeated.
     pub(in crate::api) fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
         let named = self
