@@ -582,6 +582,25 @@ async fn a_session_runs_in_the_task_and_ends_with_its_connection() {
 }
 
 #[tokio::test]
+async fn the_environment_of_a_session_is_in_no_file() {
+    let (master, agent) = pair();
+    let (_, root) = running(&master, &agent, "t", "exec sleep 1000").await;
+    let id = nested(&root, "debug");
+    let mut launch = session(&id, "echo $PASSWORD");
+    launch["launch_nested_container_session"]["command"]["environment"] =
+        json!({"variables": [{"name": "PASSWORD", "value": "swordfish"}]});
+    let mut output = Output::open(&agent, &master, launch).await;
+    assert_eq!(output.rest().await.0, "swordfish\n");
+    assert_eq!(wait(&master, &agent, &id).await, 0);
+    let mut grep = tokio::process::Command::new("grep");
+    let search = grep
+        .args(["-rl", "swordfish"])
+        .arg(agent.work_dir().join("meta/containers"));
+    let search = search.output().await.expect("grep runs");
+    assert_eq!(search.status.code(), Some(1), "{search:?}");
+}
+
+#[tokio::test]
 async fn a_session_with_a_terminal_has_a_size_and_job_control() {
     let (master, agent) = pair();
     let (_, root) = running(&master, &agent, "t", "exec sleep 1000").await;

@@ -40,6 +40,17 @@ pub(super) struct State {
     pub(super) killed: bool,
 }
 
+impl State {
+    /// Drops what only a running container needs: its process, its socket, and its environment with any secrets.
+    pub(super) fn release(&mut self) {
+        self.shim = None;
+        self.talk = None;
+        if let Some(config) = &mut self.config {
+            config.environment = Vec::new();
+        }
+    }
+}
+
 impl Entry {
     pub(super) fn new(name: ContainerName, folder: ShimFolder, resources: Resources) -> Arc<Self> {
         Arc::new(Self {

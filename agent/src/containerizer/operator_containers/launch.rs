@@ -178,7 +178,7 @@ impl Containers {
         let forgotten = {
             let mut table = self.table();
             entry.phase.send_replace(Phase::Ended(end));
-            entry.state().shim = None;
+            entry.state().release();
             let is_known = table.entries.contains_key(&entry.name);
             if is_known {
                 table.ended.push_back(entry.name.clone());
@@ -294,12 +294,18 @@ fn write_record(
     io: &Io,
     resources: String,
 ) -> anyhow::Result<()> {
+    let tied = !matches!(io, Io::Files);
+    let mut config = config.clone();
+    if tied {
+        // It may have secrets, and nothing inherits it after a restart, which ends such a container.
+        config.environment.clear();
+    }
     let record = Record {
         version: Version::default(),
         name: name.clone(),
         epoch: context.epoch,
-        tied: !matches!(io, Io::Files),
-        config: config.clone(),
+        tied,
+        config,
         resources,
     };
     // Files left by an earlier container with this id would be mistaken for this one's exit.
