@@ -75,6 +75,12 @@ impl Service {
         successor.definition()?.previous_outcome
     }
 
+    /// The newest version that is not known to have failed or to be unfinished.
+    pub(crate) fn last_good_version(&self, now: WallTime) -> Option<Version> {
+        let mut versions = self.versions().map(|it| it.version);
+        versions.find(|it| !self.outcome(*it, now).is_some_and(VersionOutcome::is_bad))
+    }
+
     /// The version that a rollback should return to: the one that still serves if the newest does not, or else the
     /// last that differs, a stable one first.
     #[must_use]

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::cleanup::{self, Retention};
+use super::cleanup;
 use crate::{Catalog, PathId, Service, Version};
 
 /// Sets of apps, kept up to date from the changes of the catalog.
@@ -13,6 +13,8 @@ pub(super) struct AppIndex {
     pub(super) unsettled: BTreeSet<PathId>,
     /// Apps with more versions than are kept.
     pub(super) expiring: BTreeSet<PathId>,
+    /// Apps with versions that a nearly full store could do without.
+    pub(super) with_spare_versions: BTreeSet<PathId>,
     /// Deleted apps of which only versions are left, by the version of their deletion.
     pub(super) deleted: BTreeSet<(Version, PathId)>,
     /// The number of apps in each role.
@@ -24,15 +26,15 @@ pub(super) struct AppIndex {
 pub(super) struct AppTracker {
     index: AppIndex,
     seen: Catalog,
-    retention: Retention,
+    versions_max: usize,
 }
 
 impl AppTracker {
     /// The index of `catalog`.
-    pub(super) fn follow(&mut self, catalog: &Catalog, retention: Retention) -> &AppIndex {
-        if retention != self.retention {
+    pub(super) fn follow(&mut self, catalog: &Catalog, versions_max: usize) -> &AppIndex {
+        if versions_max != self.versions_max {
             *self = Self {
-                retention,
+                versions_max,
                 ..Self::default()
             };
         }
@@ -42,12 +44,12 @@ impl AppTracker {
                 self.index.remove(service);
             }
             if let Some(service) = catalog.services.get(id) {
-                self.index.insert(service, retention);
+                self.index.insert(service, versions_max);
             }
         }
         debug_assert_eq!(
             self.index,
-            AppIndex::from_services(catalog.services.values(), retention)
+            AppIndex::from_services(catalog.services.values(), versions_max)
         );
         &self.index
     }
@@ -56,14 +58,14 @@ impl AppTracker {
 impl AppIndex {
     fn from_services<'a>(
         services: impl Iterator<Item = &'a Arc<Service>>,
-        retention: Retention,
+        versions_max: usize,
     ) -> Self {
         let mut index = Self::default();
-        services.for_each(|service| index.insert(service, retention));
+        services.for_each(|service| index.insert(service, versions_max));
         index
     }
 
-    fn insert(&mut self, service: &Service, retention: Retention) {
+    fn insert(&mut self, service: &Service, versions_max: usize) {
         let id = || service.id.clone();
         if !service.is_steady() || service.idle_volumes().next().is_some() {
             self.unsettled.insert(id());
@@ -73,11 +75,14 @@ impl AppIndex {
             .filter(|_| cleanup::has_only_versions(service))
         {
             self.deleted.insert((version, id()));
-        } else if cleanup::versions_beyond_limits(service, retention)
+        } else if cleanup::versions_beyond_limits(service, versions_max)
             .next()
             .is_some()
         {
             self.expiring.insert(id());
+        }
+        if cleanup::versions_beyond_limits(service, 1).next().is_some() {
+            self.with_spare_versions.insert(id());
         }
         if let Some(definition) = service.definition() {
             *self.roles.entry(definition.app.role.clone()).or_default() += 1;
@@ -87,6 +92,7 @@ impl AppIndex {
     fn remove(&mut self, service: &Service) {
         self.unsettled.remove(&service.id);
         self.expiring.remove(&service.id);
+        self.with_spare_versions.remove(&service.id);
         if let Some(version) = service.deleted() {
             self.deleted.remove(&(version, service.id.clone()));
         }

@@ -1,54 +1,24 @@
 //! Cleanup by the service engine: ends completed deployments, and removes old deployments and app versions.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, BinaryHeap};
 
 use regency_state::{DocumentWrite, bounds};
 use regency_types::{BatchLimit, split_into_batches};
-use regency_workload::document;
+use regency_workload::document::{self, StoreSize};
 
 use super::Inputs;
 use super::app_index::AppIndex;
 use crate::deployment::DEPLOYMENT_RETENTION;
 use crate::document::Key;
-use crate::{Catalog, Deployment, DeploymentEnd, PathId, Service, Version};
+use crate::{Deployment, DeploymentEnd, PathId, Service, Version};
 
 /// Most bytes in the versions of one app: a large app keeps fewer.
 const HISTORY_BYTES_MAX: usize = 1024 * 1024;
 /// Most deletions whose apps keep their versions, for the rollback of their groups.
 const DELETED_MAX: usize = 100;
 
-/// How much history is kept.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Retention {
-    versions_max: usize,
-    deleted_max: usize,
-}
-
-impl Retention {
-    /// A store that is nearly full keeps the least.
-    pub(super) fn new(catalog: &Catalog, versions_max: usize) -> Self {
-        match catalog
-            .store_used()
-            .exceeds(catalog.store_capacity().share(3, 4))
-        {
-            true => Self {
-                versions_max: 1,
-                deleted_max: 0,
-            },
-            false => Self {
-                versions_max,
-                deleted_max: DELETED_MAX,
-            },
-        }
-    }
-}
-
 /// The cleanup writes that fit into one entry; the next round does the rest.
-pub(super) fn writes(
-    inputs: Inputs<'_>,
-    index: &AppIndex,
-    retention: Retention,
-) -> Vec<DocumentWrite> {
+pub(super) fn writes(inputs: Inputs<'_>, index: &AppIndex) -> Vec<DocumentWrite> {
     let (catalog, state) = (inputs.catalog, &inputs.catalog.state);
     let successors: BTreeSet<_> = catalog.running().flat_map(Deployment::successors).collect();
     let deployments = catalog.deployments.values().filter_map(|deployment| {
@@ -74,8 +44,17 @@ pub(super) fn writes(
         };
         Some(key().put(state, &updated, deployment.author.as_deref()))
     });
-    let versions = expired_versions(catalog, index, retention).into_iter();
-    let versions = versions.map(|(version, id)| Key::App(id.clone(), version).remove(state));
+    let is_tight = catalog
+        .store_used()
+        .exceeds(catalog.store_capacity().share(3, 4));
+    let deleted_max = if is_tight { 0 } else { DELETED_MAX };
+    let mut versions = Vec::from_iter(expired_versions(inputs, index, deleted_max));
+    if is_tight && versions.is_empty() {
+        versions = versions_pruned_for_room(inputs, index);
+    }
+    let versions = versions
+        .into_iter()
+        .map(|(version, id)| Key::App(id.clone(), version).remove(state));
     let all: Vec<_> = deployments
         .chain(versions)
         .take(bounds::DocumentLimits::FIRST.writes)
@@ -88,18 +67,19 @@ pub(super) fn writes(
 
 /// The oldest first, so that a deletion is never removed before the definitions that it hides.
 fn expired_versions<'a>(
-    catalog: &Catalog,
+    inputs: Inputs<'_>,
     index: &'a AppIndex,
-    retention: Retention,
+    deleted_max: usize,
 ) -> BTreeSet<(Version, &'a PathId)> {
+    let catalog = inputs.catalog;
     let mut expired = BTreeSet::new();
     for id in &index.expiring {
-        let versions = versions_beyond_limits(&catalog.services[id], retention);
+        let versions = versions_beyond_limits(&catalog.services[id], inputs.versions_max);
         expired.extend(versions.map(|version| (version, id)));
     }
     let deleted: Vec<_> = index.deleted.iter().collect();
     let deletions = deleted.chunk_by(|a, b| a.0 == b.0).rev();
-    for (_, id) in deletions.skip(retention.deleted_max).flatten() {
+    for (_, id) in deletions.skip(deleted_max).flatten() {
         expired.extend(
             catalog.services[id]
                 .history
@@ -110,15 +90,51 @@ fn expired_versions<'a>(
     expired
 }
 
+/// The versions that a nearly full store gives up, in order: always the oldest of the app that keeps most.
+fn versions_pruned_for_room<'a>(
+    inputs: Inputs<'_>,
+    index: &'a AppIndex,
+) -> Vec<(Version, &'a PathId)> {
+    let catalog = inputs.catalog;
+    // Somewhat below the threshold, so that the next change does not cause another search.
+    let target = catalog.store_capacity().share(73, 100);
+    let mut used = catalog.store_used();
+    let mut candidates = BinaryHeap::new();
+    for id in &index.with_spare_versions {
+        let service = &catalog.services[id];
+        let last_good = service.last_good_version(inputs.wall);
+        let spare = versions_beyond_limits(service, 1)
+            .filter(|version| last_good.is_none_or(|it| *version < it));
+        let mut kept = StoreSize::default();
+        for version in spare {
+            let bytes = service.version(version).map_or(0, |it| it.bytes);
+            kept = kept + StoreSize::from_document(Some(bytes));
+            let rank = match used.documents > target.documents {
+                true => (kept.documents, kept.bytes),
+                false => (kept.bytes, kept.documents),
+            };
+            candidates.push((rank, version, id, bytes));
+        }
+    }
+    let mut pruned = Vec::new();
+    while used.exceeds(target)
+        && let Some((_, version, id, bytes)) = candidates.pop()
+    {
+        used = used - StoreSize::from_document(Some(bytes));
+        pruned.push((version, id));
+    }
+    pruned
+}
+
 /// Whether no deployment, instance or volume of an app is left.
 pub(super) fn has_only_versions(service: &Service) -> bool {
     service.deployment.is_none() && service.instances.is_empty() && service.volumes.is_empty()
 }
 
-/// The versions of an app beyond the limits.
+/// The versions of an app beyond the limits, the newest first.
 pub(super) fn versions_beyond_limits(
     service: &Service,
-    retention: Retention,
+    versions_max: usize,
 ) -> impl Iterator<Item = Version> {
     // The second newest version identifies the owner of a deleted app.
     let n_needed = if service.definition().is_none() { 2 } else { 1 };
@@ -132,7 +148,6 @@ pub(super) fn versions_beyond_limits(
             bytes += revision.definition().map_or(0, |it| it.bytes);
             let is_needed =
                 n < n_needed || service.rollback_target.is_some_and(|it| it <= *version);
-            (!is_needed && (n >= retention.versions_max || bytes > HISTORY_BYTES_MAX))
-                .then_some(*version)
+            (!is_needed && (n >= versions_max || bytes > HISTORY_BYTES_MAX)).then_some(*version)
         })
 }

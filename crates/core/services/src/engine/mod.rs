@@ -23,7 +23,6 @@ use regency_workload::framework;
 
 use self::app_index::AppTracker;
 use self::backoff::Backoffs;
-use self::cleanup::Retention;
 use self::demand::DeploymentDirectives;
 pub use self::demand::{Demand, LaunchHold};
 use self::placement::Placement;
@@ -111,8 +110,7 @@ impl Engine {
         self.first_round.get_or_insert(inputs.now);
         // After a panic it is rebuilt.
         let mut apps = std::mem::take(&mut self.apps);
-        let retention = Retention::new(catalog, inputs.versions_max);
-        let index = apps.follow(catalog, retention);
+        let index = apps.follow(catalog, inputs.versions_max);
         let orders = DeploymentDirectives::from_catalog(catalog);
         let unsettled: BTreeSet<_> = index
             .unsettled
@@ -150,7 +148,7 @@ impl Engine {
         }
         calls.extend(kills.into_iter().take(ROUND_MAX));
         calls.extend(acknowledgements(catalog));
-        let writes = cleanup::writes(inputs, index, retention);
+        let writes = cleanup::writes(inputs, index);
         self.apps = apps;
         let oldest = catalog.warming.get_min();
         Round {

@@ -9,6 +9,7 @@ mod evacuation;
 mod placement;
 mod random;
 mod requests;
+mod store;
 mod takeovers;
 
 use prost::Message as _;

@@ -245,38 +245,6 @@ fn old_versions_and_deleted_apps_are_forgotten() {
     );
 }
 
-#[test]
-fn a_full_store_refuses_apps_and_can_be_emptied() {
-    let mut scene = Fixture::new(&[]);
-    // Documents of an unknown kind, which need no parsing.
-    let value = Some(bytes::Bytes::from(vec![0; 250_000]));
-    for n in 0..251 {
-        let write = DocumentWrite {
-            key: format!("services/other/{n}"),
-            expected: None,
-            value: value.clone(),
-            principal: None,
-        };
-        scene.commit(Command::WriteDocuments(WriteDocuments {
-            writes: vec![write],
-        }));
-    }
-    let large = |name| Request::CreateApp(app(json!({"id": name, "cmd": "x".repeat(100_000)})));
-    scene.submit(&large("first"), false).unwrap();
-    assert!(
-        scene
-            .submit(&large("second"), false)
-            .unwrap_err()
-            .to_string()
-            .contains("store is full")
-    );
-    scene
-        .submit(&Request::DeleteApp(id("first")), true)
-        .unwrap();
-    scene.run();
-    scene.submit(&large("second"), false).unwrap();
-}
-
 /// Later releases must read these as this one does.
 #[test]
 fn documents_of_format_1_are_read() {
