@@ -14,6 +14,7 @@ use regency_workload::document::StoreSize;
 use regency_workload::framework;
 use serde::{Deserialize, Serialize};
 
+use crate::app::ServicePorts;
 use crate::{Definition, Deployment, Error, Instance, PathId, Rights, Service, Version};
 
 /// An explicitly defined group. Other groups exist only as long as they contain something.
@@ -63,6 +64,8 @@ pub struct Catalog {
     pub(crate) unacknowledged: OrdSet<TaskKey>,
     /// Instances in their warm-up, by its end.
     pub(crate) warming: OrdSet<(WallTime, TaskId)>,
+    /// Those of the newest definitions.
+    pub(crate) service_ports: ServicePorts,
     unreadable: OrdMap<String, String>,
     store_used: StoreSize,
 }
@@ -196,6 +199,12 @@ impl Catalog {
 
     pub(crate) fn definition(&self, id: &PathId) -> Option<&Arc<Definition>> {
         self.services.get(id)?.definition()
+    }
+
+    pub(crate) fn service_ports_of(&self, id: &PathId) -> Vec<u16> {
+        self.definition(id)
+            .map(|it| it.app.service_ports())
+            .unwrap_or_default()
     }
 
     /// The services at and below a path.

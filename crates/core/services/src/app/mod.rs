@@ -10,6 +10,7 @@ mod legacy;
 mod port;
 mod read;
 pub mod schema;
+mod service_ports;
 #[cfg(test)]
 mod tests;
 mod validate;
@@ -29,6 +30,7 @@ use self::port::PortDefinition;
 pub use self::port::SERVICE_PORTS;
 pub use self::read::Defaults;
 pub(crate) use self::read::read;
+pub(crate) use self::service_ports::ServicePorts;
 use crate::{PathId, RunAs};
 
 /// Marks an app of which only one instance may run (`Apps.LabelSingleInstanceApp` of Marathon).

@@ -8,6 +8,7 @@ use regency_workload::Violations;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::service_ports::ServicePorts;
 use super::{App, Labels, NetworkMode};
 use crate::Error;
 use crate::id::is_dns_label;
@@ -156,10 +157,10 @@ impl App {
     pub(crate) fn assign_service_ports(
         &mut self,
         before: &[u16],
-        taken: &mut BTreeSet<u16>,
+        taken: &mut ServicePorts,
     ) -> Result<(), Error> {
         let given = self.service_ports();
-        taken.extend(&given);
+        taken.reserve(&given);
         let defined = self
             .port_definitions
             .iter_mut()
@@ -170,10 +171,9 @@ impl App {
             .iter_mut()
             .flat_map(|it| &mut it.port_mappings);
         let ports = defined.chain(mappings.flatten().map(|it| &mut it.service_port));
-        let mut free = SERVICE_PORTS.filter(|port| taken.insert(*port));
         for (n, port) in ports.enumerate().filter(|(_, port)| **port == 0) {
             let kept = before.get(n).copied().filter(|port| !given.contains(port));
-            *port = kept.or_else(|| free.next()).ok_or_else(|| {
+            *port = kept.or_else(|| taken.assign()).ok_or_else(|| {
                 let (first, last) = SERVICE_PORTS.into_inner();
                 Error::invalid(
                     "/",

@@ -130,10 +130,14 @@ impl Catalog {
                     Some(None) => Revision::Deleted,
                     None => Revision::Unreadable,
                 });
+                for port in self.service_ports_of(&id) {
+                    self.service_ports.remove(port);
+                }
                 self.edit(&id, |service| {
                     service.history = service.history.alter(|_| revision, version);
                     service.apply_scaled_count();
                 });
+                self.service_ports.reserve(&self.service_ports_of(&id));
             }
             Some(Key::Count(id)) => {
                 let count = self.read(document);

@@ -3,28 +3,47 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Draft;
-use crate::{Action, Change, Error, PathId};
+use crate::{Action, Catalog, Change, Definition, Error, Group, PathId};
 
-/// The dependencies that apps and groups declare.
+/// The dependencies that apps and groups declare: those of the catalog, overlaid by changes.
 struct Graph<'a> {
-    apps: BTreeMap<&'a PathId, &'a [PathId]>,
-    groups: BTreeMap<&'a PathId, &'a [PathId]>,
+    catalog: &'a Catalog,
+    /// `None` deletes, as in the draft.
+    apps: &'a BTreeMap<PathId, Option<Definition>>,
+    groups: &'a BTreeMap<PathId, Option<Group>>,
 }
 
 impl<'a> Graph<'a> {
+    fn app(&self, id: &PathId) -> Option<&'a Definition> {
+        let stored = || self.catalog.definition(id).map(|it| &**it);
+        self.apps.get(id).map_or_else(stored, Option::as_ref)
+    }
+
+    fn group(&self, id: &PathId) -> Option<&'a Group> {
+        let stored = || self.catalog.groups.get(id);
+        self.groups.get(id).map_or_else(stored, Option::as_ref)
+    }
+
     /// The apps at and below a path. A dependency on what does not exist has none, and holds nothing up.
-    fn within(&self, path: &'a PathId) -> impl Iterator<Item = &'a PathId> {
-        let from = self.apps.range::<&PathId, _>(path..).map(|(id, _)| *id);
-        from.take_while(|id| id.as_str().starts_with(path.as_str()))
-            .filter(|id| id.is_within(path))
+    fn within(&self, path: &'a PathId) -> BTreeSet<&'a PathId> {
+        let changed = self.apps.range::<PathId, _>(path..).map(|(id, _)| id);
+        let changed = changed
+            .take_while(|id| id.as_str().starts_with(path.as_str()))
+            .filter(|id| id.is_within(path));
+        let stored = self.catalog.within(path).map(|service| &service.id);
+        stored
+            .chain(changed)
+            .filter(|id| self.app(id).is_some())
+            .collect()
     }
 
     /// The apps that one depends on, itself or through the groups around it.
     fn needs(&self, app: &PathId) -> BTreeSet<&'a PathId> {
         let inherited = app
             .ancestors()
-            .filter_map(|group| self.groups.get(&group).copied());
-        let declared = inherited.chain(self.apps.get(app).copied()).flatten();
+            .filter_map(|id| Some(&self.group(&id)?.dependencies));
+        let own = self.app(app).map(|it| &it.app.dependencies);
+        let declared = inherited.chain(own).flatten();
         declared.flat_map(|path| self.within(path)).collect()
     }
 
@@ -66,30 +85,18 @@ impl<'a> Graph<'a> {
 /// The changes of a request, in steps. Deleted apps come first, which frees their resources.
 pub(super) fn changes(draft: &Draft<'_>) -> Result<Vec<Change>, Error> {
     let catalog = draft.catalog;
-    let apps = catalog
-        .services
-        .iter()
-        .filter_map(|(id, it)| Some((id, &it.definition()?.app.dependencies[..])));
-    let mut graph = Graph {
-        apps: apps.collect(),
-        groups: catalog
-            .groups
-            .iter()
-            .map(|(id, it)| (id, &it.dependencies[..]))
-            .collect(),
+    let graph_before = Graph {
+        catalog,
+        apps: &BTreeMap::new(),
+        groups: &BTreeMap::new(),
     };
     let deleted = draft.apps.iter().filter(|(_, it)| it.is_none());
-    let depths_before = graph.depths(deleted.map(|(id, _)| id))?;
-    for (id, definition) in &draft.apps {
-        match definition {
-            Some(definition) => graph.apps.insert(id, &definition.app.dependencies),
-            None => graph.apps.remove(id),
-        };
-    }
-    for (id, group) in &draft.groups {
-        let dependencies = group.as_ref().map(|it| &it.dependencies[..]);
-        graph.groups.insert(id, dependencies.unwrap_or_default());
-    }
+    let depths_before = graph_before.depths(deleted.map(|(id, _)| id))?;
+    let graph = Graph {
+        catalog,
+        apps: &draft.apps,
+        groups: &draft.groups,
+    };
     // A new cycle passes through something that changed.
     let changed = draft.apps.keys().chain(draft.groups.keys());
     let depths = graph.depths(changed.flat_map(|path| graph.within(path)))?;

@@ -9,7 +9,7 @@ use regency_api::short_id;
 use regency_state::{FEATURE_LEVEL_AUTOSCALING, FEATURE_LEVEL_SECRETS};
 
 use super::Context;
-use crate::app::App;
+use crate::app::{App, ServicePorts};
 use crate::id::derived_uuid;
 use crate::{Catalog, Definition, Deployment, Error, Group, PathId, RunAs, Version};
 
@@ -32,8 +32,8 @@ pub(super) struct Draft<'a> {
     pub(super) rollback_reason: Option<&'a str>,
     /// Whether the caller was allowed anything.
     pub(super) is_authorized: Cell<bool>,
-    /// The service ports in use, computed on first need.
-    service_ports: Option<BTreeSet<u16>>,
+    /// The service ports in use, with those of this request.
+    service_ports: ServicePorts,
 }
 
 impl<'a> Draft<'a> {
@@ -61,7 +61,7 @@ impl<'a> Draft<'a> {
             predecessors: Vec::new(),
             rollback_reason: None,
             is_authorized: Cell::new(false),
-            service_ports: None,
+            service_ports: catalog.service_ports.clone(),
         }
     }
 
@@ -115,16 +115,7 @@ impl<'a> Draft<'a> {
             Error::require_level("a secret", FEATURE_LEVEL_SECRETS, catalog.feature_level)?;
         }
         self.keep_count(&mut app)?;
-        if !app.service_ports().is_empty() {
-            let taken = self.service_ports.get_or_insert_with(|| {
-                let all = catalog.services.values().filter_map(|it| it.definition());
-                all.flat_map(|it| it.app.service_ports()).collect()
-            });
-            app.assign_service_ports(
-                &before.map(|it| it.app.service_ports()).unwrap_or_default(),
-                taken,
-            )?;
-        }
+        app.assign_service_ports(&catalog.service_ports_of(&app.id), &mut self.service_ports)?;
         let unchanged = before
             .filter(|it| it.app.has_config_of(&app))
             .map(|it| it.config);
