@@ -35,6 +35,8 @@ pub struct Limits {
 /// removals, so that a full store can be emptied.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Admission {
+    /// Scheduled runs of a job that has many unfinished ones. They stop before other jobs lose history.
+    Backlog = 22,
     Stderr = 28,
     Request = 30,
     Schedule = 31,
@@ -82,6 +84,11 @@ impl<'a> Draft<'a> {
     /// Whether further changes should wait for the next entry.
     pub(crate) fn is_full(&self) -> bool {
         self.writes.len() >= WRITES_MAX || self.bytes >= BYTES_MAX
+    }
+
+    /// The part of the store that jobs take, with the changes of this draft.
+    pub(crate) fn store_used(&self) -> StoreSize {
+        self.store_used
     }
 
     pub(crate) fn is_changed(&self, key: &Key) -> bool {

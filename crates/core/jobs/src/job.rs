@@ -145,7 +145,9 @@ impl MissCause {
             }
             Self::Superseded => "a later due time had passed too, and missedPolicy is LATEST",
             Self::Overlap => "an earlier run had not ended, and concurrencyPolicy is FORBID",
-            Self::StoreFull => "the job store was full",
+            Self::StoreFull => {
+                "the job store was full, or unfinished runs of this job took too much of it"
+            }
             Self::Restore => "it was before the restore of the cluster, and may have run",
         }
     }

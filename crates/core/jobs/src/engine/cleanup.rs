@@ -1,5 +1,6 @@
 //! Cleanup by the job engine: removes old runs, versions that no run uses, and what is left of removed jobs.
 
+use std::cell::LazyCell;
 use std::collections::BTreeSet;
 
 use regency_types::DurationMs;
@@ -9,7 +10,7 @@ use crate::JobId;
 use crate::document::Key;
 use crate::draft::Draft;
 use crate::job::{Job, Revision};
-use crate::run::Run;
+use crate::run::{Outcome, Run, RunEnd};
 
 /// For how long a finished run is kept in any case, for clients that wait for it or repeat its submission.
 const RETENTION: DurationMs = DurationMs::from_secs(10 * 60);
@@ -24,7 +25,7 @@ const SALES_REMOVED_MAX: usize = 100;
 pub(super) struct Cleanup {
     /// Jobs that have changed, or have something that time alone may make removable.
     pub(super) candidates: BTreeSet<JobId>,
-    /// The number of runs that each job kept at the last cleanup.
+    /// The number of runs that each job was sure to keep at the last cleanup.
     kept: usize,
 }
 
@@ -32,9 +33,8 @@ impl Cleanup {
     /// Adds removals until the draft is full.
     pub(super) fn prune(&mut self, inputs: Inputs<'_>, draft: &mut Draft<'_>) {
         let catalog = inputs.catalog;
-        let is_tight = catalog
-            .store_used()
-            .exceeds(inputs.limits.store.share(3, 4));
+        let threshold = inputs.limits.store.share(3, 4);
+        let is_tight = catalog.store_used().exceeds(threshold);
         let (kept, retention) = match is_tight {
             true => (1, SHORT_RETENTION),
             false => (inputs.limits.runs_kept, RETENTION),
@@ -54,11 +54,19 @@ impl Cleanup {
                 return false;
             };
             if !draft.is_full() {
-                prune_runs(inputs, id, job, (kept, retention), draft);
+                prune_runs(inputs, id, job, (inputs.limits.runs_kept, retention), draft);
                 prune_versions(inputs, id, job, draft);
             }
             job.finished.len() > kept || job.versions.len() > 1 || job.definition().is_none()
         });
+        // The bound falls in steps, so that the jobs with the longest histories lose runs first.
+        let mut bound = inputs.limits.runs_kept;
+        while bound > kept && draft.store_used().exceeds(threshold) && !draft.is_full() {
+            bound -= bound.div_ceil(4);
+            for id in &self.candidates {
+                prune_runs(inputs, id, &catalog.jobs[id], (bound, retention), draft);
+            }
+        }
     }
 }
 
@@ -71,6 +79,15 @@ fn prune_runs(
 ) {
     let (catalog, removed) = (inputs.catalog, job.removed());
     let mut record = None;
+    let last_failure = LazyCell::new(|| {
+        let recent = job.finished.iter().rev().take(inputs.limits.runs_kept);
+        let mut recent = recent.filter_map(|(_, run)| catalog.run_of(id, run));
+        let is_failure =
+            |end: RunEnd| !matches!(end.outcome, Outcome::Succeeded | Outcome::Skipped);
+        recent
+            .find(|run| run.end.is_some_and(is_failure))
+            .map(|run| &run.key)
+    });
     for (n, (sequence, run)) in job.finished.iter().enumerate() {
         let Some(run) = catalog.run_of(id, run) else {
             continue;
@@ -86,7 +103,10 @@ fn prune_runs(
         else {
             continue;
         };
-        if is_needed(inputs, run, draft) {
+        if draft.is_changed(&Key::Run(run.key.clone()))
+            || (is_current && *last_failure == Some(&run.key))
+            || is_needed(inputs, run, draft)
+        {
             continue;
         }
         draft.remove(Key::Run(run.key.clone()));

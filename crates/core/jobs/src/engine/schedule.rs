@@ -5,13 +5,13 @@ use regency_workload::document::StoreSize;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::Inputs;
-use crate::Definition;
 use crate::cron::Timetable;
 use crate::draft::{Admission, Draft};
 use crate::job::{MissCause, MissedTime, ScheduleRecord};
-use crate::run::{Due, Origin};
+use crate::run::{Due, Origin, Run};
 use crate::spec::{ConcurrencyPolicy, MissedPolicy, Schedule};
 use crate::workflow::{Graph, Trigger};
+use crate::{Definition, JobId};
 
 /// Most due times of one schedule that a round passes over.
 const MISSED_PER_ROUND_MAX: usize = 1_000;
@@ -143,11 +143,11 @@ fn start_workflow(
         wall: inputs.wall,
     };
     let runs = trigger.runs(draft);
-    let size = StoreSize {
-        documents: runs.len(),
-        bytes: runs.iter().map(|it| it.reserved).sum(),
-    };
-    if !draft.has_room(inputs.limits, Admission::Schedule, size) {
+    let size = reserved_size(&runs);
+    let is_crowding = policy != ConcurrencyPolicy::Replace
+        && !draft.has_room(inputs.limits, Admission::Backlog, size)
+        && has_large_backlog(inputs, workflow.iter().copied());
+    if is_crowding || !draft.has_room(inputs.limits, Admission::Schedule, size) {
         return Start::Missed(MissCause::StoreFull);
     }
     if policy == ConcurrencyPolicy::Replace
@@ -160,4 +160,19 @@ fn start_workflow(
     }
     runs.into_iter().for_each(|run| draft.put_run(run));
     Start::Started
+}
+
+/// Whether the unfinished runs of these jobs take over a quarter of the store.
+fn has_large_backlog<'a>(inputs: Inputs<'a>, jobs: impl IntoIterator<Item = &'a JobId>) -> bool {
+    let unfinished = jobs
+        .into_iter()
+        .flat_map(|id| inputs.catalog.unfinished_runs(id));
+    reserved_size(unfinished.map(|run| &**run)).exceeds(inputs.limits.store.share(1, 4))
+}
+
+fn reserved_size<'a>(runs: impl IntoIterator<Item = &'a Run>) -> StoreSize {
+    let sizes = runs
+        .into_iter()
+        .map(|run| StoreSize::from_document(Some(run.reserved)));
+    sizes.fold(StoreSize::default(), |sum, size| sum + size)
 }

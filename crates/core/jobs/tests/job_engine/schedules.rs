@@ -85,3 +85,14 @@ fn due_times_between_a_backup_and_its_restore_start_nothing() {
     jobs.pass(30);
     assert_eq!(due_times(&jobs), (vec![3], 2));
 }
+
+#[test]
+fn runs_that_pile_up_stop_before_the_store_is_nearly_full() {
+    let mut jobs = scheduled(json!({"concurrencyPolicy": "QUEUE"}));
+    jobs.limits.store.documents = 32;
+    (0..30).for_each(|_| jobs.pass(60));
+    let (started, missed) = due_times(&jobs);
+    assert_eq!(started.len() as u64 + missed, 30);
+    assert_eq!(jobs.catalog.store_used().documents, 22);
+    jobs.submit("tick");
+}

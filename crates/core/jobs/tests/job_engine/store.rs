@@ -23,6 +23,28 @@ fn pruning_keeps_the_newest_runs_and_the_totals() {
 }
 
 #[test]
+fn a_nearly_full_store_shortens_the_longest_history_and_keeps_its_last_failure() {
+    let mut jobs = Jobs::new(&[job("audit", json!({})), job("zones", json!({}))]);
+    for (name, status, count) in [("audit", 0, 5), ("zones", 1, 2), ("zones", 0, 18)] {
+        for _ in 0..count {
+            jobs.submit(name);
+            jobs.settle();
+            jobs.exit(status);
+        }
+    }
+    jobs.pass(60);
+    jobs.limits.store.documents = jobs.catalog.store_used().documents;
+    jobs.pass(60);
+    assert_eq!(jobs.runs("audit").len(), 5);
+    assert!((6..15).contains(&jobs.runs("zones").len()));
+    jobs.limits.store.documents = 1;
+    jobs.pass(60);
+    assert_eq!(jobs.states("zones"), [Failed, Succeeded]);
+    let summary = jobs.status("zones").summary;
+    assert_eq!((summary.succeeded_runs, summary.failed_runs), (18, 2));
+}
+
+#[test]
 fn a_full_store_refuses_submissions_and_records_the_longest_ends() {
     let retried =
         json!({"count": 4, "timeoutSeconds": 60, "retries": {"count": 1, "delaySeconds": 0}});
