@@ -47,9 +47,14 @@ impl Observation<'_> {
         if let Some((TaskState::Running, status)) = &head
             && self.timeout().is_some()
         {
+            // After a restore this update may be a repetition, whose time is not that of the start.
+            let run_start = self
+                .run
+                .started
+                .filter(|_| self.inputs.catalog.is_held(self.run));
             attempt.start.get_or_insert(AttemptStart {
                 at: self.inputs.now,
-                agent_wall: agent_wall(status),
+                agent_wall: run_start.unwrap_or_else(|| agent_wall(status)),
             });
         }
         match head.filter(|(state, _)| state.is_terminal()) {

@@ -128,7 +128,12 @@ fn an_exit_with_0_after_the_timeout_is_no_success_also_without_a_leader() {
 
 #[test]
 fn an_exit_with_0_after_the_timeout_is_no_success_if_a_backup_lacks_the_start() {
-    for (ran_seconds, expected) in [(9.0, Succeeded), (11.0, TimedOut)] {
+    for (ran_seconds, is_start_repeated, expected) in [
+        (9.0, false, Succeeded),
+        (9.0, true, Succeeded),
+        (11.0, false, TimedOut),
+        (11.0, true, TimedOut),
+    ] {
         let mut jobs = Jobs::new(&[job("limited", json!({"timeoutSeconds": 10}))]);
         jobs.submit("limited");
         jobs.settle();
@@ -140,6 +145,11 @@ fn an_exit_with_0_after_the_timeout_is_no_success_if_a_backup_lacks_the_start() 
             timestamp: Some(launched + ran_seconds),
             ..TaskStatus::default()
         };
+        if is_start_repeated {
+            jobs.cluster
+                .report_status(&jobs.tasks()[0], TaskState::Running, &status);
+            jobs.settle();
+        }
         jobs.cluster
             .report_status(&jobs.tasks()[0], TaskState::Finished, &status);
         jobs.settle();
