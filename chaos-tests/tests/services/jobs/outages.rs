@@ -73,11 +73,13 @@ async fn a_command_that_succeeds_in_time_while_its_agent_is_down_is_a_success() 
             .ok()
     })
     .await;
-    until("the masters have its start", || async {
-        let run = client.get("/regency/jobs/work/runs/latest").await;
-        let status = client.get("/regency/status").await;
-        (run["attempts"][0]["startedMs"].is_u64() && status["updates_unacknowledged"] == 0)
-            .then_some(())
+    // The state RUNNING can arrive with the update STARTING, but only its own update starts the timeout.
+    until("the masters have the update of its start", || async {
+        let call = json!({"type": "GET_TASKS"});
+        let response = client.ok("POST /api/v1", call).await;
+        let statuses = response["get_tasks"]["tasks"][0]["statuses"].as_array()?;
+        let newest = statuses.last()?;
+        (newest["state"] == "TASK_RUNNING" && newest["uuid"].is_string()).then_some(())
     })
     .await;
 
