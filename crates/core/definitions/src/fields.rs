@@ -91,7 +91,7 @@ pub fn convert(node: &Node, kind: &Kind, path: &str, remarks: &mut Vec<FieldWarn
                 }
             }
             let json = Value::Object(json);
-            if std::ptr::eq(kind, &raw const APP) {
+            if std::ptr::eq(kind, &raw const *APP) {
                 remarks.extend(ineffective_fields(members, &json));
             }
             json
@@ -104,10 +104,10 @@ fn hint(key: &str, kind: &Kind) -> String {
         return String::new();
     };
     let plain = |text: &str| text.to_lowercase().replace(['_', '-'], "");
-    let mut names = fields.iter().map(|it| it.0);
+    let mut names = fields.keys().map(String::as_str);
     let near =
         names.find(|name| key.len() > 3 && strsim::osa_distance(&plain(key), &plain(name)) <= 1);
-    let has = |name: &str| fields.iter().any(|it| it.0 == name);
+    let has = |name: &str| fields.contains_key(name);
     let suggestions: &[_] = if has("run") || has("artifacts") {
         &JOB_FIELD_SUGGESTIONS
     } else if has("cmd") || has("docker") {

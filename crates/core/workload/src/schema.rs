@@ -1,12 +1,23 @@
 //! The description of the fields of a definition. APIs use it for the spelling of enumerations and to find unknown
 //! fields, and the command line to convert the values of YAML files.
+//!
+//! It is derived from the JSON schema of the definition's type. `#[schemars(extend(...))]` adds what types do not say:
+//!
+//! - `x-unit`: `cpus` or `MiB`.
+//! - `x-words`: the words that a `String` may be, or the aliases of an enum's variants.
+//! - `x-opaque`: the value is not inspected.
 
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
+use schemars::JsonSchema;
+use schemars::generate::SchemaSettings;
 use serde_json::Value;
 
-use self::Kind::{Any, List, Map, Object, Word};
+use self::Kind::{Any, Cpus, DefinitionList, List, Map, Mebibytes, Number, Object, Text, Word};
 
 /// The type of a field's value.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub enum Kind {
     /// Any value; it is not inspected.
     Any,
@@ -19,21 +30,94 @@ pub enum Kind {
     /// A size in MiB.
     Mebibytes,
     /// One of these words, in any case.
-    Word(&'static [&'static str]),
+    Word(Vec<String>),
     /// An array.
-    List(&'static Kind),
+    List(Box<Kind>),
+    /// An array of definitions, which may be of the type that contains it.
+    DefinitionList(&'static LazyLock<Kind>),
     /// An object with any keys.
-    Map(&'static Kind),
+    Map(Box<Kind>),
     /// An object with these keys.
-    Object(&'static [(&'static str, Kind)]),
+    Object(BTreeMap<String, Kind>),
+}
+
+/// Returns the name and the JSON schema of each field of the struct `T`, which must not contain itself.
+pub fn field_schemas<T: JsonSchema>() -> impl Iterator<Item = (String, Value)> {
+    let settings = SchemaSettings::default().with(|it| it.inline_subschemas = true);
+    let schema = T::json_schema(&mut settings.into_generator()).to_value();
+    let fields = schema["properties"].as_object().cloned();
+    fields.into_iter().flatten()
 }
 
 impl Kind {
+    /// Derives the description of the struct `T`.
+    #[must_use]
+    pub fn from_struct<T: JsonSchema>() -> Self {
+        Self::object(field_schemas::<T>().map(|(name, it)| (name, Self::from_schema(&it))))
+    }
+
+    /// Returns the type of an object with these fields.
+    pub fn object(fields: impl IntoIterator<Item = (impl Into<String>, Self)>) -> Self {
+        Object(fields.into_iter().map(|it| (it.0.into(), it.1)).collect())
+    }
+
+    fn from_schema(schema: &Value) -> Self {
+        let list = |keyword: &str| schema[keyword].as_array().into_iter().flatten();
+        let has_type = |name: &str| schema["type"] == name || list("type").any(|it| it == name);
+        let child = |keyword: &str| Box::new(Self::from_schema(&schema[keyword]));
+        let words = list("enum")
+            .chain(list("x-words"))
+            .chain([&schema["const"]]);
+        let mut words: Vec<_> = words.filter_map(Value::as_str).map(String::from).collect();
+        for variant in list("anyOf").chain(list("oneOf")) {
+            match Self::from_schema(variant) {
+                Any => {}
+                Word(more) => words.extend(more),
+                // An untagged enum counts as its first variant with data.
+                other => return other,
+            }
+        }
+        match schema["properties"].as_object() {
+            _ if schema["x-opaque"] == true => Any,
+            Some(fields) => Self::object(fields.iter().map(|it| (it.0, Self::from_schema(it.1)))),
+            None if !words.is_empty() => Word(words),
+            None if schema["x-unit"] == "cpus" => Cpus,
+            None if schema["x-unit"] == "MiB" => Mebibytes,
+            None if has_type("object") => Map(child("additionalProperties")),
+            None if has_type("array") => List(child("items")),
+            None if has_type("string") => Text,
+            None if has_type("number") || has_type("integer") => Number,
+            None => Any,
+        }
+    }
+
+    /// Adds or replaces the field at `path`, such as `fetch/outputFile`. Panics if its parent is no object.
+    pub fn insert(&mut self, path: &str, kind: Self) {
+        let (parent, name) = path.rsplit_once('/').unwrap_or(("", path));
+        self.fields_mut(parent).insert(name.to_owned(), kind);
+    }
+
+    /// Returns the fields of the object, or of the array's objects, at `path`.
+    ///
+    /// # Panics
+    /// If there is no such object.
+    pub fn fields_mut(&mut self, path: &str) -> &mut BTreeMap<String, Self> {
+        let (name, rest) = path.split_once('/').unwrap_or((path, ""));
+        match self {
+            List(element) => element.fields_mut(path),
+            Object(fields) => match name {
+                "" => fields,
+                _ => fields.get_mut(name).expect("a field").fields_mut(rest),
+            },
+            _ => unreachable!("paths are constants that name objects"),
+        }
+    }
+
     /// Returns the type of the member `key` of such an object; `None` if there is no such field.
     #[must_use]
     pub fn field(&self, key: &str) -> Option<&Self> {
         match self {
-            Object(fields) => fields.iter().find(|it| it.0 == key).map(|it| &it.1),
+            Object(fields) => fields.get(key),
             Map(kind) => Some(kind),
             _ => Some(&Any),
         }
@@ -44,6 +128,7 @@ impl Kind {
     pub fn element(&self) -> &Self {
         match self {
             List(kind) => kind,
+            DefinitionList(kind) => kind,
             _ => &Any,
         }
     }
@@ -53,15 +138,17 @@ impl Kind {
         match (self, value) {
             (Word(words), Value::String(text)) => {
                 if let Some(word) = words.iter().find(|it| it.eq_ignore_ascii_case(text)) {
-                    (*word).clone_into(text);
+                    word.clone_into(text);
                 }
             }
-            (List(kind), Value::Array(items)) => {
-                items.iter_mut().for_each(|it| kind.normalize_enum_case(it));
+            (List(_) | DefinitionList(_), Value::Array(items)) => {
+                items
+                    .iter_mut()
+                    .for_each(|it| self.element().normalize_enum_case(it));
             }
             (Object(fields), Value::Object(members)) => {
-                for (name, kind) in *fields {
-                    if let Some(member) = members.get_mut(*name) {
+                for (name, kind) in fields {
+                    if let Some(member) = members.get_mut(name) {
                         kind.normalize_enum_case(member);
                     }
                 }

@@ -36,7 +36,7 @@ impl Planner<'_> {
             .or_insert_with(|| json!(before.dependencies));
         if let Some(Value::Object(run)) = given.get_mut("run") {
             for field in ADDED_RUN_FIELDS
-                .into_iter()
+                .iter()
                 .filter(|it| !stored["run"][it].is_null())
             {
                 run.entry(field)

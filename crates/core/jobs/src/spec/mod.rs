@@ -142,9 +142,12 @@ pub(crate) enum MissedPolicy {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct RunSpec {
+    #[schemars(extend("x-unit" = "cpus"))]
     pub(crate) cpus: f64,
+    #[schemars(extend("x-unit" = "MiB"))]
     pub(crate) mem: f64,
     /// Disk of each task, in MiB.
+    #[schemars(extend("x-unit" = "MiB"))]
     pub(crate) disk: f64,
     /// GPUs of each task.
     #[serde(skip_serializing_if = "is_default")]
@@ -187,40 +190,52 @@ pub(crate) struct RunSpec {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) task_kill_grace_period_seconds: Option<u32>,
 
-    // The fields of `schema::ADDED_RUN_FIELDS`.
     /// Empty if it has `pools`.
     #[serde(skip_serializing_if = "String::is_empty")]
+    #[schemars(extend("x-metronome" = false))]
     pub(crate) role: String,
+    #[schemars(extend("x-metronome" = false))]
     pub(crate) priority: u8,
+    #[schemars(extend("x-metronome" = false))]
     pub(crate) count: u32,
     /// The tasks of an array that run at a time; all if absent.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("x-metronome" = false))]
     pub(crate) parallelism: Option<u32>,
     /// Of each attempt, from the start of its command.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("x-metronome" = false))]
     pub(crate) timeout_seconds: Option<u32>,
     /// Of the whole run, from its creation.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("x-metronome" = false))]
     pub(crate) deadline_seconds: Option<u32>,
     /// The repetition of failed attempts.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("x-metronome" = false))]
     pub(crate) retries: Option<Retries>,
     /// The time after which a task on an unreachable agent is repeated; never if absent.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("x-metronome" = false))]
     pub(crate) retry_lost_after_seconds: Option<u32>,
     /// The pools in which it may run.
     #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schemars(extend("x-metronome" = false))]
     pub(crate) pools: Vec<String>,
     /// Whether its tasks may be stopped for other work.
     #[serde(skip_serializing_if = "is_default")]
+    #[schemars(extend("x-metronome" = false))]
     pub(crate) preemptible: bool,
     /// The number of tasks that start together or not at all.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("x-metronome" = false))]
     pub(crate) gang: Option<u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("x-metronome" = false))]
     pub(crate) gang_start_seconds: Option<u32>,
     /// Credits for each task and hour.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("x-metronome" = false))]
     pub(crate) bid: Option<f64>,
 }
 
@@ -401,6 +416,7 @@ pub(crate) struct Volume {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) host_path: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("x-opaque" = true))]
     pub(crate) secret: Option<String>,
     #[serde(default)]
     pub(crate) mode: VolumeMode,

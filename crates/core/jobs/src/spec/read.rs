@@ -1,5 +1,7 @@
 //! Parsing of the JSON in a request into a complete job definition.
 
+use std::collections::BTreeMap;
+
 use regency_workload::json::{deserialize_with_path, object};
 use regency_workload::schema::Kind;
 use regency_workload::template::NetworkMode;
@@ -86,7 +88,7 @@ fn find_unknown(kind: &Kind, given: &Value, path: &str, wrong: &mut Violations) 
     }
 }
 
-fn unknown_field(key: &str, fields: &[(&str, Kind)]) -> String {
+fn unknown_field(key: &str, fields: &BTreeMap<String, Kind>) -> String {
     let plain: String = key
         .to_lowercase()
         .replace(['_', '-'], "")
@@ -98,7 +100,7 @@ fn unknown_field(key: &str, fields: &[(&str, Kind)]) -> String {
         strsim::osa_distance(&plain, &name) <= name.len() / 4
             || (plain.len() > 3 && name.starts_with(&plain))
     };
-    let names: Vec<&str> = fields.iter().map(|(name, _)| *name).collect();
+    let names: Vec<&str> = fields.keys().map(String::as_str).collect();
     match names.iter().copied().find(is_meant) {
         Some(meant) => format!("is not a field; did you mean '{meant}'?"),
         None => format!("is not a field; the fields here are {}", names.join(", ")),

@@ -68,6 +68,15 @@ fn errors_name_the_field_and_the_value() {
 }
 
 #[test]
+fn fields_that_only_apps_have_are_refused() {
+    let docker = json!({"image": "busybox", "pullConfig": {"secret": "registry"}});
+    let error = refusal(json!({"run": {"docker": docker}}));
+    assert!(error.starts_with("/run/docker/pullConfig is not a field"));
+    let error = refusal(json!({"run": {"artifacts": [{"uri": "/a", "destPath": "b"}]}}));
+    assert!(error.starts_with("/run/artifacts(0)/destPath is not a field"));
+}
+
+#[test]
 fn a_response_can_be_sent_back_unchanged() {
     let first = job(json!({
         "dependencies": ["extract", {"id": "load", "condition": "DONE"}],

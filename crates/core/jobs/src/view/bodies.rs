@@ -14,7 +14,7 @@ use crate::spec::{Dependency, RunSpec, Schedule};
 fn run_schema(generator: &mut SchemaGenerator) -> Schema {
     let mut schema = RunSpec::json_schema(generator);
     if let Some(Value::Object(fields)) = schema.get_mut("properties") {
-        fields.retain(|name, _| !ADDED_RUN_FIELDS.contains(&name.as_str()));
+        fields.retain(|name, _| !ADDED_RUN_FIELDS.contains(name));
         fields["docker"] = serde_json::json!({"type": "object", "required": ["image"], "properties": {"image": {"type": "string"}}});
     }
     if let Some(Value::Array(required)) = schema.get_mut("required") {

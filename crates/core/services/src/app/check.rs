@@ -127,6 +127,7 @@ pub(crate) struct ReadinessCheck {
     /// Its name in results.
     pub(crate) name: String,
     /// HTTP or HTTPS.
+    #[schemars(extend("x-words" = ["HTTP", "HTTPS"]))]
     pub(crate) protocol: String,
     /// The path of its request.
     pub(crate) path: String,
@@ -208,6 +209,7 @@ pub(crate) struct CheckTarget {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) path: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("x-words" = ["HTTP", "HTTPS"]))]
     pub(crate) scheme: Option<String>,
 }
 

@@ -39,14 +39,17 @@ pub(crate) struct Volume {
     persistent: Option<PersistentVolume>,
     /// The secret that is the content of this file.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("x-opaque" = true))]
     pub(crate) secret: Option<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 struct PersistentVolume {
     /// In MiB.
+    #[schemars(extend("x-unit" = "MiB"))]
     size: u32,
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("x-words" = ["root", "path", "mount"]))]
     r#type: Option<String>,
 }
 

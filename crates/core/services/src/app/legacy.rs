@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 use crate::Error;
 
 /// Fields that are refused unless they are empty. `*` stands for each member or element.
-const UNSUPPORTED: [(&str, &str); 7] = [
+pub(super) const UNSUPPORTED: [(&str, &str); 7] = [
     (
         "container/volumes/*/external",
         "external volumes are not supported",

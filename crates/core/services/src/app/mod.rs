@@ -63,10 +63,13 @@ pub struct App {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub autoscale: Option<Autoscale>,
     /// Processors of each instance.
+    #[schemars(extend("x-unit" = "cpus"))]
     pub cpus: f64,
     /// Memory of each instance, in MiB.
+    #[schemars(extend("x-unit" = "MiB"))]
     pub mem: f64,
     /// Disk of each sandbox, in MiB.
+    #[schemars(extend("x-unit" = "MiB"))]
     pub disk: f64,
     /// GPUs of each instance.
     pub gpus: u32,

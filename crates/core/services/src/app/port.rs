@@ -18,6 +18,7 @@ pub const SERVICE_PORTS: RangeInclusive<u16> = 10_000..=20_000;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
+#[schemars(extend("x-words" = ["tcp,udp"]))]
 enum Protocol {
     #[default]
     Tcp,

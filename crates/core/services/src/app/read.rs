@@ -1,7 +1,10 @@
 //! Parsing of the JSON in a request into a complete, valid app definition.
 
+use std::sync::LazyLock;
+
 use regency_workload::Violations;
 use regency_workload::json::{deserialize_with_path, object};
+use regency_workload::schema::field_schemas;
 use serde_json::{Value, json};
 
 use super::{
@@ -11,18 +14,16 @@ use super::{
 use crate::{Error, PathId};
 
 /// Fields that are absent from the JSON of an app that does not set them.
-const OPTIONAL: [&str; 10] = [
-    "acceptedResourceRoles",
-    "args",
-    "autoscale",
-    "cmd",
-    "container",
-    "portDefinitions",
-    "portMappings",
-    "resourceLimits",
-    "taskKillGracePeriodSeconds",
-    "user",
-];
+static OPTIONAL: LazyLock<Vec<String>> = LazyLock::new(|| {
+    let defaults = json!(App::default());
+    field_schemas::<App>()
+        .map(|(name, _)| name)
+        .filter(|name| defaults.get(name).is_none())
+        // These names are tried at every depth, where keys such as `secret` are no slips.
+        .filter(|name| !["check", "secrets", "tty"].contains(&name.as_str()))
+        .chain(["portMappings".to_owned()])
+        .collect()
+});
 
 /// Defaults from the masters' flags for fields that an app leaves out.
 #[derive(Debug, Clone, Copy)]
@@ -143,17 +144,12 @@ fn find_misspelt(path: &str, given: &Value, understood: &Value, wrong: &mut Viol
                     continue;
                 }
                 let plain = key.to_lowercase().replace(['_', '-'], "");
-                let is_meant = |field: &&str| {
-                    field != key
+                let is_meant = |field: &&String| {
+                    *field != key
                         && field.len().abs_diff(plain.len()) <= 1
                         && strsim::osa_distance(&plain, &field.to_lowercase()) <= 1
                 };
-                if let Some(meant) = understood
-                    .keys()
-                    .map(String::as_str)
-                    .chain(OPTIONAL)
-                    .find(is_meant)
-                {
+                if let Some(meant) = understood.keys().chain(&*OPTIONAL).find(is_meant) {
                     wrong.add(path, format!("is not a field; did you mean '{meant}'?"));
                 }
             }

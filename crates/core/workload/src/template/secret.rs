@@ -33,6 +33,7 @@ pub fn secret_name(given: &str) -> Result<&str, String> {
 /// The use of a secret.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[schemars(extend("x-opaque" = true))]
 pub struct SecretReference {
     /// A key of `secrets`. In a definition without that field, the name of a stored secret.
     pub secret: String,
@@ -118,6 +119,7 @@ struct SecretSource {
 /// The stored secrets that a definition uses, by keys of its own.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(transparent)]
+#[schemars(extend("x-opaque" = true))]
 pub struct SecretSources(BTreeMap<String, SecretSource>);
 
 impl SecretSources {

@@ -6,7 +6,7 @@ use anyhow::{bail, ensure};
 use http::Method;
 use regency_definitions::fields::{FieldWarning, convert};
 use regency_definitions::syntax::{self, Node};
-use regency_services::app::schema::{APP, APPS, GROUP};
+use regency_services::app::schema::{APP, GROUP};
 use serde_json::Value;
 
 use super::api::{DeploymentRequest, path};
@@ -74,7 +74,7 @@ fn parse(text: &str) -> anyhow::Result<DefinitionFile> {
             apps.extend(
                 items
                     .iter()
-                    .map(|it| (convert(it, APPS.element(), "", remarks), it.clone())),
+                    .map(|it| (convert(it, &APP, "", remarks), it.clone())),
             );
             is_list = true;
         } else if document.get("apps").or(document.get("groups")).is_some() {
