@@ -237,6 +237,10 @@ pub(crate) struct RunSpec {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(extend("x-metronome" = false))]
     pub(crate) bid: Option<f64>,
+    /// The time after the end of its last run at which the job is removed; never if absent.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("x-metronome" = false))]
+    pub(crate) remove_after_seconds: Option<u32>,
 }
 
 impl Default for RunSpec {
@@ -273,6 +277,7 @@ impl Default for RunSpec {
             gang: None,
             gang_start_seconds: None,
             bid: None,
+            remove_after_seconds: None,
         }
     }
 }

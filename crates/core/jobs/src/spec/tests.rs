@@ -77,6 +77,21 @@ fn fields_that_only_apps_have_are_refused() {
 }
 
 #[test]
+fn removal_needs_a_minute_and_a_job_without_schedules() {
+    let mut body = json!({"run": {"removeAfterSeconds": 60}});
+    assert_eq!(
+        job(body.clone()).unwrap().run.remove_after_seconds,
+        Some(60)
+    );
+    body["schedules"] = json!([{"id": "a", "cron": "* * * * *"}]);
+    assert!(refusal(body).starts_with("/run/removeAfterSeconds is not allowed"));
+    assert_eq!(
+        refusal(json!({"run": {"removeAfterSeconds": 59}})),
+        "/run/removeAfterSeconds got 59, expected 60 or more"
+    );
+}
+
+#[test]
 fn a_response_can_be_sent_back_unchanged() {
     let first = job(json!({
         "dependencies": ["extract", {"id": "load", "condition": "DONE"}],

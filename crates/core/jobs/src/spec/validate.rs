@@ -17,6 +17,7 @@ pub(crate) const PRIORITY_MAX: u8 = 100;
 /// Most indexes of an array. It bounds the list of failed ones in a run's document.
 const COUNT_MAX: u32 = 100_000;
 const BID_MAX: f64 = 1e9;
+const REMOVE_AFTER_SECONDS_MIN: f64 = 60.0;
 const SCHEDULES_MAX: usize = 16;
 const YEAR_SECONDS: f64 = 365.0 * 24.0 * 3600.0;
 
@@ -27,6 +28,12 @@ pub(crate) fn check(job: &JobSpec, before: Option<&JobSpec>, now: WallTime) -> R
     wrong.into_result().map_err(|error| error.below("/run"))?;
     let mut wrong = Violations::default();
     schedules(job, before, now, &mut wrong);
+    if job.run.remove_after_seconds.is_some() && !job.schedules.is_empty() {
+        wrong.add(
+            "/run/removeAfterSeconds",
+            "is not allowed in a job with 'schedules'; remove one of them",
+        );
+    }
     let mut parents = BTreeSet::new();
     for (n, dependency) in job.dependencies.iter().enumerate() {
         if !parents.insert(&dependency.id) {
@@ -160,6 +167,12 @@ fn numbers(run: &RunSpec, wrong: &mut Violations) {
             whole(run.gang_start_seconds),
             1.0,
             YEAR_SECONDS,
+        ),
+        (
+            "/removeAfterSeconds",
+            whole(run.remove_after_seconds),
+            REMOVE_AFTER_SECONDS_MIN,
+            f64::INFINITY,
         ),
         ("/bid", run.bid, 0.0, BID_MAX),
         ("/count", Some(run.count.into()), 1.0, COUNT_MAX.into()),
