@@ -123,7 +123,7 @@ pub fn status(service: &Service, newest: &Definition, embed: Embed) -> Value {
         deployments: service
             .deployment
             .iter()
-            .map(|id| DeploymentId { id })
+            .map(|id| DeploymentId { id: id.into() })
             .collect(),
         tasks: embed.tasks.then(|| task::app_tasks(service).collect()),
         readiness_check_results: embed.readiness.then(|| readiness(service)),
@@ -172,8 +172,8 @@ pub(super) fn readiness(service: &Service) -> Vec<ReadinessResult<'_>> {
     service
         .instances()
         .map(|it| ReadinessResult {
-            name: &check.name,
-            task_id: it.id().as_str(),
+            name: check.name.as_str().into(),
+            task_id: it.id().as_str().into(),
             ready: it.ready,
         })
         .collect()

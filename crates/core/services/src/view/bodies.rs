@@ -1,9 +1,15 @@
 //! The types of the responses of `/v2`, with Marathon's names. The views fill them, and `/openapi.json` describes them.
 //!
 //! A part that another view has encoded is a `Value` that names its type.
+//!
+//! The command line reads those with `Deserialize`, also from masters of other releases: a new field needs a default.
+
+#![expect(missing_docs, reason = "Marathon's API documents these names")]
+
+use std::borrow::Cow;
 
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::app::App;
@@ -52,154 +58,185 @@ pub struct AppStatus<'a> {
     pub(super) condition: Option<AppCondition<'a>>,
 }
 
-#[derive(Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct DeploymentId<'a> {
-    pub(super) id: &'a str,
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+pub struct DeploymentId<'a> {
+    pub id: Cow<'a, str>,
 }
 
-#[derive(Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
 pub(crate) struct ReadinessResult<'a> {
-    pub(super) name: &'a str,
-    pub(super) task_id: &'a str,
+    pub(super) name: Cow<'a, str>,
+    pub(super) task_id: Cow<'a, str>,
     pub(super) ready: bool,
 }
 
 /// The details of an app's state that Marathon lacks.
-#[derive(Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct AppCondition<'a> {
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+pub struct AppCondition<'a> {
     /// `running`, `deploying`, `waiting`, `unhealthy`, `failing` or `suspended`.
-    pub(super) status: &'a str,
+    pub status: Cow<'a, str>,
     /// The instances that pass their checks and have their minimum uptime.
-    pub(super) serving: usize,
+    pub serving: usize,
     /// Those of them with the newest configuration.
-    pub(super) up_to_date: usize,
+    pub up_to_date: usize,
     /// The ids of the tasks that serve.
-    pub(super) serving_tasks: Vec<&'a str>,
+    pub serving_tasks: Vec<Cow<'a, str>>,
     /// The failures of the newest configuration.
-    pub(super) failure_count: usize,
+    pub failure_count: usize,
     /// The last of them, newest first.
-    pub(super) failures: Vec<TaskFailure<'a>>,
+    pub failures: Vec<TaskFailure<'a>>,
     /// Why instances that were launched do not serve.
-    pub(super) obstacle: Option<String>,
+    pub obstacle: Option<String>,
     /// The number of the newest version.
-    pub(super) version_number: Option<u32>,
+    pub version_number: Option<u32>,
     /// The default target of a rollback.
-    pub(super) rollback_version: Option<Version>,
+    pub rollback_version: Option<Version>,
     /// Set if an automatic rollback wrote the newest version.
-    pub(super) rollback_reason: Option<String>,
+    pub rollback_reason: Option<String>,
     /// Why the app is stored but cannot run.
-    pub(super) unsupported: Option<&'a str>,
+    pub unsupported: Option<Cow<'a, str>>,
 }
 
-#[derive(Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct TaskFailure<'a> {
-    pub(super) app_id: &'a PathId,
-    pub(super) task_id: &'a str,
-    pub(super) version: Version,
-    pub(super) state: &'a str,
-    pub(super) message: String,
-    pub(super) host: &'a str,
-    pub(super) slave_id: &'a str,
-    pub(super) timestamp: Option<String>,
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+pub struct TaskFailure<'a> {
+    #[schemars(with = "PathId")]
+    pub app_id: Cow<'a, str>,
+    pub task_id: Cow<'a, str>,
+    pub version: Version,
+    pub state: Cow<'a, str>,
+    pub message: String,
+    pub host: Cow<'a, str>,
+    pub slave_id: Cow<'a, str>,
+    pub timestamp: Option<String>,
+}
+
+impl TaskFailure<'_> {
+    /// The cause in one line.
+    #[must_use]
+    pub fn cause(&self) -> &str {
+        self.message.lines().next().unwrap_or(&self.state)
+    }
 }
 
 /// The task of an instance.
-#[derive(Debug, Default, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
 pub struct AppTask<'a> {
-    pub(super) id: &'a str,
-    pub(super) app_id: &'a str,
-    pub(super) version: Version,
-    pub(super) state: &'a str,
-    pub(super) role: &'a str,
-    pub(super) slave_id: &'a str,
-    pub(super) host: &'a str,
-    pub(super) ports: &'a [u16],
-    pub(super) service_ports: Vec<u16>,
+    pub id: Cow<'a, str>,
+    pub app_id: Cow<'a, str>,
+    pub version: Version,
+    pub state: Cow<'a, str>,
+    pub role: Cow<'a, str>,
+    pub slave_id: Cow<'a, str>,
+    pub host: Cow<'a, str>,
+    pub ports: Cow<'a, [u16]>,
+    pub service_ports: Vec<u16>,
     pub(super) ip_addresses: Vec<IpAddress<'a>>,
-    pub(super) health_check_results: Vec<HealthResult<'a>>,
+    pub health_check_results: Vec<HealthResult<'a>>,
     pub(super) local_volumes: Vec<LocalVolume<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) staged_at: Option<String>,
+    pub staged_at: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) started_at: Option<String>,
+    pub started_at: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) region: Option<&'a str>,
+    pub region: Option<Cow<'a, str>>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) zone: Option<&'a str>,
+    pub zone: Option<Cow<'a, str>>,
     /// The result of the app's `check`, under `http`, `tcp` or `command`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) check_result: Option<Value>,
+    pub check_result: Option<Value>,
 }
 
-#[derive(Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
+impl AppTask<'_> {
+    /// The beginning of the UUID of its instance.
+    #[must_use]
+    pub fn short_id(&self) -> &str {
+        let uuid = self.id.rsplit_once(".instance-").map(|it| it.1);
+        uuid.and_then(|it| it.get(..8)).unwrap_or(&self.id)
+    }
+}
+
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
 pub(crate) struct IpAddress<'a> {
-    pub(super) ip_address: &'a str,
-    pub(super) protocol: &'a str,
+    pub(super) ip_address: Cow<'a, str>,
+    pub(super) protocol: Cow<'a, str>,
 }
 
-#[derive(Debug, Clone, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct HealthResult<'a> {
-    pub(super) alive: bool,
-    pub(super) consecutive_failures: u8,
-    pub(super) last_success: Option<&'a str>,
-    pub(super) last_failure: Option<&'a str>,
-    pub(super) instance_id: &'a str,
+#[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+pub struct HealthResult<'a> {
+    pub alive: bool,
+    pub consecutive_failures: u8,
+    pub last_success: Option<Cow<'a, str>>,
+    pub last_failure: Option<Cow<'a, str>>,
+    pub instance_id: Cow<'a, str>,
 }
 
-#[derive(Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
 pub(crate) struct LocalVolume<'a> {
-    pub(super) run_spec_id: &'a PathId,
-    pub(super) container_path: &'a str,
-    pub(super) persistence_id: &'a str,
+    #[schemars(with = "PathId")]
+    pub(super) run_spec_id: Cow<'a, str>,
+    pub(super) container_path: Cow<'a, str>,
+    pub(super) persistence_id: Cow<'a, str>,
 }
 
 /// The deployment that a request began.
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct DeploymentResult<'a> {
-    pub(super) deployment_id: &'a str,
-    pub(super) version: Version,
+    pub deployment_id: Cow<'a, str>,
+    pub version: Version,
 }
 
 /// A deployment with its progress.
-#[derive(Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
 pub struct DeploymentStatus<'a> {
-    pub(super) id: &'a str,
-    pub(super) version: Version,
-    pub(super) affected_apps: Vec<&'a PathId>,
-    pub(super) affected_pods: &'a [String],
-    pub(super) steps: Vec<DeploymentStep<'a>>,
-    pub(super) current_actions: Vec<DeploymentAction<'a>>,
-    pub(super) current_step: usize,
-    pub(super) total_steps: usize,
+    pub id: Cow<'a, str>,
+    pub version: Version,
+    #[schemars(with = "Vec<PathId>")]
+    pub affected_apps: Vec<Cow<'a, str>>,
+    pub affected_pods: Cow<'a, [String]>,
+    pub steps: Vec<DeploymentStep<'a>>,
+    pub current_actions: Vec<DeploymentAction<'a>>,
+    pub current_step: usize,
+    pub total_steps: usize,
     /// After its end: `succeeded`, or why it did not.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) result: Option<&'a str>,
+    pub result: Option<Cow<'a, str>>,
 }
 
 /// Changes that are made at the same time.
-#[derive(Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
 pub struct DeploymentStep<'a> {
-    pub(super) actions: Vec<DeploymentAction<'a>>,
+    pub actions: Vec<DeploymentAction<'a>>,
 }
 
-#[derive(Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct DeploymentAction<'a> {
-    pub(super) action: Action,
-    pub(super) app: &'a PathId,
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+pub struct DeploymentAction<'a> {
+    // Text, since a newer master may have other actions.
+    #[schemars(with = "Action")]
+    pub action: String,
+    #[schemars(with = "PathId")]
+    pub app: Cow<'a, str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) readiness_check_results: Option<Vec<ReadinessResult<'a>>>,
+}
+
+impl DeploymentAction<'_> {
+    /// Whether it deletes its app.
+    #[must_use]
+    pub fn is_stop(&self) -> bool {
+        self.action == Action::Stop.to_string()
+    }
 }
 
 /// A group with all that is in it. Unless it is an earlier version, its apps have the fields of their status too.
@@ -257,4 +294,18 @@ pub(crate) struct DeclineCount {
     pub(super) reason: &'static str,
     pub(super) declined: usize,
     pub(super) processed: usize,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_deployment_of_another_release_is_read() {
+        let json = r#"{"id": "d", "newer": 1, "steps": [{"actions": [
+            {"action": "StopApplication", "app": "/a"}, {"action": "Newer", "app": "/b"}]}]}"#;
+        let deployment: DeploymentStatus<'_> = serde_json::from_str(json).unwrap();
+        assert!(deployment.steps[0].actions[0].is_stop());
+        assert!(!deployment.steps[0].actions[1].is_stop());
+    }
 }

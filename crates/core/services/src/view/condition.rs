@@ -15,13 +15,13 @@ pub(super) fn condition<'a>(
     let (counts, failures) = (service.counts(), service.failures());
     let attempts = failures.iter().flat_map(|it| &it.attempts);
     AppCondition {
-        status: service.status(now).name(),
+        status: service.status(now).name().into(),
         serving: counts.serving,
         up_to_date: counts.up_to_date,
         serving_tasks: service
             .instances()
             .filter(|it| it.is_serving())
-            .map(|it| it.id().as_str())
+            .map(|it| it.id().as_str().into())
             .collect(),
         failure_count: failures.map_or(0, |it| it.count),
         failures: attempts.map(|it| task::failure(it)).collect(),
@@ -29,6 +29,6 @@ pub(super) fn condition<'a>(
         version_number: service.version_number(newest.version),
         rollback_version: service.rollback_version(),
         rollback_reason: newest.rollback_reason.clone(),
-        unsupported: newest.app.unsupported(),
+        unsupported: newest.app.unsupported().map(Into::into),
     }
 }

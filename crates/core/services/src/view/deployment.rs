@@ -1,19 +1,29 @@
 //! The JSON of deployments in `/v2/deployments` and in events.
 
+use std::fmt;
+
+use serde::Serialize as _;
 use serde_json::{Value, json};
 
 use super::app;
 use super::bodies::{DeploymentAction, DeploymentResult, DeploymentStatus, DeploymentStep};
-use crate::{Catalog, Change, Deployment};
+use crate::{Action, Catalog, Change, Deployment};
 
 /// Most changes whose steps are listed in an event's plan: each step has two events, and each of them has the plan.
 const PLAN_CHANGES_MAX: usize = 100;
+
+/// Its name in JSON.
+impl fmt::Display for Action {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.serialize(f)
+    }
+}
 
 /// The answer to the request that began it.
 #[must_use]
 pub fn result(deployment: &Deployment) -> Value {
     json!(DeploymentResult {
-        deployment_id: &deployment.id,
+        deployment_id: deployment.id.as_str().into(),
         version: deployment.version
     })
 }
@@ -39,21 +49,29 @@ pub fn status(catalog: &Catalog, deployment: &Deployment) -> Value {
             ..action(change)
         });
     json!(DeploymentStatus {
-        id: &deployment.id,
+        id: deployment.id.as_str().into(),
         version: deployment.version,
         affected_apps: match deployment.end {
-            None => deployment.own_changes().map(|it| &it.app).collect(),
-            Some(_) => deployment.changes.iter().map(|it| &it.app).collect(),
+            None => deployment
+                .own_changes()
+                .map(|it| it.app.as_str().into())
+                .collect(),
+            Some(_) => deployment
+                .changes
+                .iter()
+                .map(|it| it.app.as_str().into())
+                .collect(),
         },
-        affected_pods: &[],
+        affected_pods: Vec::new().into(),
         steps: steps(deployment),
         current_actions: actions.collect(),
         current_step: current.map_or(deployment.n_steps(), |step| step + 1),
         total_steps: deployment.n_steps(),
-        result: deployment
-            .end
-            .as_ref()
-            .map(|end| end.failure.as_deref().unwrap_or("succeeded"))
+        result: deployment.end.as_ref().map(|end| end
+            .failure
+            .as_deref()
+            .unwrap_or("succeeded")
+            .into())
     })
 }
 
@@ -72,8 +90,8 @@ pub(crate) fn step(changes: &[Change]) -> DeploymentStep<'_> {
 
 fn action(change: &Change) -> DeploymentAction<'_> {
     DeploymentAction {
-        action: change.action,
-        app: &change.app,
+        action: change.action.to_string(),
+        app: change.app.as_str().into(),
         readiness_check_results: None,
     }
 }

@@ -53,13 +53,13 @@ pub fn killed(catalog: &Catalog, request: &Deployment) -> impl Iterator<Item = V
 fn suspended(set: &VolumeSet, definition: &Definition) -> Option<Value> {
     set.serves(definition).then(|| {
         json!(AppTask {
-            id: &set.task_id(),
-            app_id: set.app.as_str(),
+            id: set.task_id().into(),
+            app_id: set.app.as_str().into(),
             version: definition.version,
-            state: TaskState::Finished.name(),
-            role: &set.role,
-            slave_id: set.agent.as_str(),
-            host: &set.hostname,
+            state: TaskState::Finished.name().into(),
+            role: (&*set.role).into(),
+            slave_id: set.agent.as_str().into(),
+            host: set.hostname.as_str().into(),
             local_volumes: volumes(&set.app, &set.resources),
             ..AppTask::default()
         })
@@ -70,9 +70,9 @@ fn volumes<'a>(app: &'a PathId, resources: &'a Resources) -> Vec<LocalVolume<'a>
     let volumes = resources.iter().filter_map(|(key, _)| {
         let disk = key.disk.as_ref()?;
         Some(LocalVolume {
-            run_spec_id: app,
-            container_path: &disk.volume.as_ref()?.container_path,
-            persistence_id: &disk.persistence.as_ref()?.id,
+            run_spec_id: app.as_str().into(),
+            container_path: disk.volume.as_ref()?.container_path.as_str().into(),
+            persistence_id: disk.persistence.as_ref()?.id.as_str().into(),
         })
     });
     volumes.collect()
@@ -94,20 +94,20 @@ fn task(instance: &Instance, definition: Option<&Definition>) -> Value {
     let health = instance.healthy.map(|alive| HealthResult {
         alive,
         consecutive_failures: u8::from(!alive),
-        last_success: alive.then_some(&reported),
-        last_failure: (!alive).then_some(&reported),
-        instance_id: instance_of(instance.id()),
+        last_success: alive.then_some(reported.as_str().into()),
+        last_failure: (!alive).then_some(reported.as_str().into()),
+        instance_id: instance_of(instance.id()).into(),
     });
     let n_checks = definition.map_or(0, |it| it.app.health_checks.len()).max(1);
     json!(AppTask {
-        id: instance.id().as_str(),
-        app_id: instance.app().as_str(),
+        id: instance.id().as_str().into(),
+        app_id: instance.app().as_str().into(),
         version: instance.version(),
-        state: instance.state().name(),
-        role: &instance.task.role,
-        slave_id: instance.task.agent.as_str(),
-        host: instance.hostname(),
-        ports: instance.ports(),
+        state: instance.state().name().into(),
+        role: (&*instance.task.role).into(),
+        slave_id: instance.task.agent.as_str().into(),
+        host: instance.hostname().into(),
+        ports: instance.ports().into(),
         service_ports: definition
             .map(|it| it.app.service_ports())
             .unwrap_or_default(),
@@ -116,8 +116,8 @@ fn task(instance: &Instance, definition: Option<&Definition>) -> Value {
         local_volumes: volumes(instance.app(), &instance.task.resources),
         staged_at: instance.task.statuses.first().map(|it| timestamp(it.wall)),
         started_at: instance.reached(TaskState::Running).map(timestamp),
-        region: instance.host.region.as_deref(),
-        zone: instance.host.zone.as_deref(),
+        region: instance.host.region.as_deref().map(Into::into),
+        zone: instance.host.zone.as_deref().map(Into::into),
         check_result: definition
             .filter(|it| it.app.check.is_some())
             .and_then(|_| check_result(instance))
@@ -136,21 +136,21 @@ pub(crate) fn addresses(instance: &Instance) -> Vec<IpAddress<'_>> {
         .addresses
         .iter()
         .map(|it| IpAddress {
-            ip_address: it,
-            protocol: protocol(it),
+            ip_address: it.as_str().into(),
+            protocol: protocol(it).into(),
         })
         .collect()
 }
 
 pub(super) fn failure(instance: &Instance) -> TaskFailure<'_> {
     TaskFailure {
-        app_id: instance.app(),
-        task_id: instance.id().as_str(),
+        app_id: instance.app().as_str().into(),
+        task_id: instance.id().as_str().into(),
         version: instance.version(),
-        state: instance.state().name(),
+        state: instance.state().name().into(),
         message: instance.cause_of_end(),
-        host: instance.hostname(),
-        slave_id: instance.task.agent.as_str(),
+        host: instance.hostname().into(),
+        slave_id: instance.task.agent.as_str().into(),
         timestamp: instance.reached(instance.state()).map(timestamp),
     }
 }

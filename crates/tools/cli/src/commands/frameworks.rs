@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use serde_json::Value;
+use serde::Deserialize;
 
 use super::QueryFlags;
 use super::execute::{block_on, print};
@@ -23,39 +23,52 @@ pub(crate) fn run(flags: &Flags) -> anyhow::Result<ExitCode> {
             .client()?
             .get_consistent("/state-summary")
             .await?;
-        match summary["frameworks"]
-            .as_array()
-            .filter(|all| !all.is_empty())
-        {
-            _ if flags.common.json => print(&summary["frameworks"]),
-            Some(all) => print(lines(
-                ["name", "state", "running", "cpus", "mem", "id"],
-                all.iter().map(row),
-            )),
-            None => print("no frameworks"),
+        let json = &summary["frameworks"];
+        if flags.common.json {
+            return print(json);
         }
+        let frameworks = Vec::<FrameworkSummary>::deserialize(json)?;
+        if frameworks.is_empty() {
+            return print("no frameworks");
+        }
+        let header = ["name", "state", "running", "cpus", "mem", "id"];
+        print(lines(header, frameworks.into_iter().map(row)))
     })
 }
 
-fn row(framework: &Value) -> [String; 6] {
-    let text = |field: &str| framework[field].as_str().unwrap_or_default().to_owned();
-    let used = |name: &str| {
-        framework["used_resources"][name]
-            .as_f64()
-            .unwrap_or_default()
-            .to_string()
-    };
-    let state = if framework["connected"] == true {
-        "connected"
-    } else {
-        "disconnected"
-    };
+/// A framework in `/state-summary`.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct FrameworkSummary {
+    id: String,
+    name: String,
+    connected: bool,
+    #[serde(rename = "TASK_RUNNING")]
+    running: u64,
+    used_resources: UsedResources,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct UsedResources {
+    cpus: f64,
+    mem: f64,
+}
+
+pub(super) fn connection_state(is_connected: bool) -> &'static str {
+    match is_connected {
+        true => "connected",
+        false => "disconnected",
+    }
+}
+
+fn row(framework: FrameworkSummary) -> [String; 6] {
     [
-        text("name"),
-        state.to_owned(),
-        framework["TASK_RUNNING"].to_string(),
-        used("cpus"),
-        used("mem"),
-        text("id"),
+        framework.name,
+        connection_state(framework.connected).to_owned(),
+        framework.running.to_string(),
+        framework.used_resources.cpus.to_string(),
+        framework.used_resources.mem.to_string(),
+        framework.id,
     ]
 }

@@ -9,7 +9,10 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use http_body_util::BodyExt as _;
 use regency_operator::OperatorClient;
 use regency_wire::recordio::Decoder;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
+
+use super::definitions::ApiRefusal;
 
 pub(super) const JSON_HEADERS: [(&str, &str); 2] = [
     ("content-type", "application/json"),
@@ -27,10 +30,10 @@ pub(super) struct StreamRefused(String);
 
 /// The `message` of an error response, or else its text.
 pub(super) fn error_message(body: &[u8]) -> String {
-    let json: Value = serde_json::from_slice(body).unwrap_or_default();
-    json["message"]
-        .as_str()
-        .map_or_else(|| String::from_utf8_lossy(body).into_owned(), str::to_owned)
+    serde_json::from_slice::<ApiRefusal>(body).map_or_else(
+        |_| String::from_utf8_lossy(body).into_owned(),
+        |it| it.message,
+    )
 }
 
 pub(super) struct RecordStream {
@@ -85,7 +88,7 @@ impl RecordStream {
     }
 
     /// `None` at the end of the stream.
-    pub(super) async fn next(&mut self) -> anyhow::Result<Option<Value>> {
+    pub(super) async fn next<T: DeserializeOwned>(&mut self) -> anyhow::Result<Option<T>> {
         loop {
             if let Some(record) = self.decoder.next_record()? {
                 return Ok(Some(serde_json::from_slice(&record)?));

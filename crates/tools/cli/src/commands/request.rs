@@ -1,12 +1,15 @@
-//! One JSON request to the masters, for commands that only print its response.
+//! Single JSON requests to the masters, with typed responses.
 
 use anyhow::{Context as _, ensure};
 use http::Method;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use regency_operator::OperatorClient;
-use serde::Serialize;
+use regency_operator::{OperatorClient, Parsed};
+use regency_wire::v1::master::Response;
+use regency_wire::v1::master::response::GetFrameworks;
+use regency_wire::v1::master::response::get_agents::Agent;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
+use serde::{Deserialize as _, Serialize};
+use serde_json::{Value, json};
 
 use super::QueryFlags;
 use super::definitions::readable_error;
@@ -31,6 +34,20 @@ pub(super) async fn send<T: DeserializeOwned>(
     let answer = client.request(&method, path, body.as_ref()).await;
     let answer = answer.map_err(|failure| readable_error(failure, &body.unwrap_or_default()))?;
     T::deserialize(answer).with_context(|| format!("unexpected response to {path}"))
+}
+
+/// The registered agents, with the whole response to GET_AGENTS.
+pub(super) async fn get_agents(client: &OperatorClient) -> anyhow::Result<Parsed<Vec<Agent>>> {
+    let json = client.read_call(&json!({"type": "GET_AGENTS"})).await?;
+    let response = Response::deserialize(&json).context("unexpected response to GET_AGENTS")?;
+    let body = response.get_agents.unwrap_or_default().agents;
+    Ok(Parsed { body, json })
+}
+
+pub(super) async fn get_frameworks(client: &OperatorClient) -> anyhow::Result<GetFrameworks> {
+    let json = client.read_call(&json!({"type": "GET_FRAMEWORKS"})).await?;
+    let response = Response::deserialize(json).context("unexpected response to GET_FRAMEWORKS")?;
+    Ok(response.get_frameworks.unwrap_or_default())
 }
 
 /// Sends a request, and prints its response.

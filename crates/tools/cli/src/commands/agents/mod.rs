@@ -11,13 +11,16 @@ use std::time::Duration;
 use clap::Subcommand;
 use regency_api::scaling::DrainStatus;
 use regency_api::targets::Target;
-use regency_operator::{CallError, OperatorClient};
+use regency_operator::{CallError, OperatorClient, Parsed};
 use regency_telemetry::printable;
+use regency_wire::v1::DrainState;
+use regency_wire::v1::master::response::get_agents::Agent;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::QueryFlags;
 use super::execute::{block_on, print};
+use super::request::get_agents;
 use super::tasks;
 use super::terminal::agent_name;
 
@@ -101,10 +104,10 @@ async fn run_action(action: Action) -> anyhow::Result<()> {
             let operator = common.masters.client()?;
             let answer = get_agents(&operator).await?;
             if common.json {
-                print(&answer)
+                print(&answer.json)
             } else {
                 print(table(
-                    &answer,
+                    &answer.body,
                     &targets(&operator).await?,
                     &gentle_drain::list(&operator).await?,
                 ))
@@ -145,11 +148,6 @@ async fn run_action(action: Action) -> anyhow::Result<()> {
         Action::Reactivate { one } => one.change("REACTIVATE_AGENT", "is active").await,
         Action::Gone { one } => one.change("MARK_AGENT_GONE", "is marked gone").await,
     }
-}
-
-/// The answer to GET_AGENTS.
-async fn get_agents(operator: &OperatorClient) -> Result<Value, CallError> {
-    operator.read_call(&json!({"type": "GET_AGENTS"})).await
 }
 
 /// The discovery targets. They include faults, and the agents that GET_AGENTS omits as in Mesos.
@@ -236,16 +234,18 @@ impl AgentArgs {
     }
 
     /// The agent as the master shows it; `None` if it is not listed.
-    async fn fetch(&self, operator: &OperatorClient) -> Result<Option<Value>, CallError> {
-        let answer = get_agents(operator).await?;
-        let mut agents = agents(&answer).iter();
-        let agent = agents.find(|agent| agent["agent_info"]["id"]["value"] == *self.agent);
-        Ok(agent.cloned())
+    async fn fetch(&self, operator: &OperatorClient) -> anyhow::Result<Option<Parsed<Agent>>> {
+        let mut answer = get_agents(operator).await?;
+        let index = answer.body.iter().position(|it| agent_id(it) == self.agent);
+        Ok(index.map(|index| Parsed {
+            body: answer.body.swap_remove(index),
+            json: answer.json["get_agents"]["agents"][index].take(),
+        }))
     }
 
-    async fn is_in_use(&self, operator: &OperatorClient) -> Result<bool, CallError> {
+    async fn is_in_use(&self, operator: &OperatorClient) -> anyhow::Result<bool> {
         let agent = self.fetch(operator).await?;
-        Ok(agent.is_some_and(|agent| agent["deactivated"] != true))
+        Ok(agent.is_some_and(|agent| !agent.body.deactivated()))
     }
 
     /// Waits until the agent is drained or gone.
@@ -254,7 +254,8 @@ impl AgentArgs {
         let mut look_at_tasks = Instant::now() + REPORT_AFTER;
         loop {
             let agent = self.fetch(operator).await?;
-            if agent.is_none_or(|agent| agent["drain_info"]["state"] != "DRAINING") {
+            let drain = agent.and_then(|it| it.body.drain_info);
+            if drain.is_none_or(|it| it.state() != DrainState::Draining) {
                 return Ok(());
             }
             if Instant::now() >= look_at_tasks {
@@ -272,7 +273,11 @@ impl AgentArgs {
     /// Prints what was done, or the agent as JSON.
     async fn print_result(&self, operator: &OperatorClient, done: &str) -> anyhow::Result<()> {
         if self.common.json {
-            print(self.fetch(operator).await?.unwrap_or_default())
+            print(
+                self.fetch(operator)
+                    .await?
+                    .map_or(Value::Null, |it| it.json),
+            )
         } else {
             print(format_args!("agent {} {done}", agent_name(&self.agent)))
         }
@@ -290,18 +295,15 @@ fn drain_progress(tasks: &[String]) -> String {
     }
 }
 
-fn agents(answer: &Value) -> &[Value] {
-    let agents = answer["get_agents"]["agents"].as_array();
-    agents.map_or(&[], Vec::as_slice)
+fn agent_id(agent: &Agent) -> &str {
+    agent.agent_info.id.as_ref().map_or("-", |id| &id.value)
 }
 
-fn table(answer: &Value, targets: &[Target], drains: &[DrainStatus]) -> String {
+fn table(agents: &[Agent], targets: &[Target], drains: &[DrainStatus]) -> String {
     let drains: BTreeMap<_, _> = drains.iter().map(|it| (&it.agent, it)).collect();
     let faults = faults_by_agent(targets);
-    let attached = agents(answer).iter().map(|agent| {
-        let info = &agent["agent_info"];
-        let text = |value: &Value| value.as_str().unwrap_or("-").to_owned();
-        let id = text(&info["id"]["value"]);
+    let attached = agents.iter().map(|agent| {
+        let id = agent_id(agent).to_owned();
         let state = drains
             .get(&id)
             .map_or_else(|| agent_state(agent), |it| gentle_drain::summary(it));
@@ -309,7 +311,7 @@ fn table(answer: &Value, targets: &[Target], drains: &[DrainStatus]) -> String {
             Some(faults) => format!("{state}, no new tasks: {faults}"),
             None => state,
         };
-        [id, text(&info["hostname"]), usage]
+        [id, agent.agent_info.hostname.clone(), usage]
     });
     super::table::lines(
         ["id", "hostname", "use"],
@@ -320,12 +322,12 @@ fn table(answer: &Value, targets: &[Target], drains: &[DrainStatus]) -> String {
 }
 
 /// State of an agent in one word.
-fn agent_state(agent: &Value) -> String {
-    if let Some(state) = agent["drain_info"]["state"].as_str() {
-        state.to_lowercase()
-    } else if agent["deactivated"] == true {
+fn agent_state(agent: &Agent) -> String {
+    if let Some(drain) = &agent.drain_info {
+        drain.state().as_str_name().to_lowercase()
+    } else if agent.deactivated() {
         "deactivated".to_owned()
-    } else if agent["active"] == true {
+    } else if agent.active {
         "active".to_owned()
     } else {
         "not connected".to_owned()
@@ -339,25 +341,29 @@ mod tests {
     #[test]
     fn the_table_has_the_state_of_each_agent() {
         let agent = |id: &str, more: Value| {
-            let mut agent = json!({"agent_info": {"hostname": "h", "id": {"value": id}}});
+            let mut agent = json!({"agent_info": {"hostname": "h", "id": {"value": id}},
+                "active": false, "version": "1.11.0"});
             for (key, value) in more.as_object().expect("an object") {
                 agent[key] = value.clone();
             }
-            agent
+            serde_json::from_value(agent).expect("an agent")
         };
-        let answer = json!({"get_agents": {"agents": [
+        let agents = [
             agent("S0", json!({"active": true, "deactivated": false})),
             agent("S1", json!({"active": false, "deactivated": false})),
             agent("S2", json!({"active": false, "deactivated": true})),
-            agent("S3", json!({"deactivated": true, "drain_info": {"state": "DRAINING"}})),
-        ]}});
+            agent(
+                "S3",
+                json!({"deactivated": true, "drain_info": {"state": "DRAINING", "config": {}}}),
+            ),
+        ];
         let state = |state: &str, id: &str| {
             json!({"labels": {"__meta_regency_agent_state": state, "__meta_regency_agent_id": id,
                 "__meta_regency_hostname": "h"}})
         };
         let targets = json!([state("active", "S0"), state("unreachable", "S4"), {"labels": {}}]);
         let targets: Vec<Target> = serde_json::from_value(targets).expect("targets");
-        let table = table(&answer, &targets, &[]);
+        let table = table(&agents, &targets, &[]);
         let uses: Vec<&str> = table
             .lines()
             .skip(1)

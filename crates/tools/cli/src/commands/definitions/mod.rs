@@ -9,7 +9,7 @@ use anyhow::{Context as _, ensure};
 use regency_definitions::fields::FieldWarning;
 use regency_telemetry::printable;
 
-pub(crate) use self::refusal::{RequestSource, readable_error};
+pub(crate) use self::refusal::{ApiRefusal, RequestSource, readable_error};
 
 /// Maximum number of warnings that are printed; the others are counted.
 const WARNINGS_MAX: usize = 50;

@@ -5,12 +5,17 @@ use std::path::PathBuf;
 
 use regency_definitions::syntax::Node;
 use regency_operator::CallError;
+use regency_services::view::bodies::DeploymentId;
 use serde::Deserialize;
 use serde_json::Value;
 
+/// The body of an error response.
 #[derive(Debug, Deserialize)]
-struct ApiRefusal {
-    message: String,
+pub(crate) struct ApiRefusal {
+    pub(crate) message: String,
+    /// The deployments whose locks caused it.
+    #[serde(default)]
+    pub(crate) deployments: Vec<DeploymentId<'static>>,
     #[serde(default)]
     details: Vec<InvalidField>,
 }

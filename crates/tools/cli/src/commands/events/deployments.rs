@@ -6,66 +6,73 @@ use http_body_util::BodyExt as _;
 use regency_api::plan::{AppVersion, VersionList};
 use regency_api::routes::VERSIONS;
 use regency_operator::{CallError, OperatorClient};
-use serde_json::Value;
+use regency_services::view::bodies::{DeploymentStatus, DeploymentStep};
+use serde::Deserialize;
 
-use super::{Event, Flags, RECONNECT_PAUSE, items, now, text};
+use super::{Event, Flags, RECONNECT_PAUSE, now};
 
 const STREAM: &str = "/v2/events?event_type=deployment_info&event_type=deployment_success&event_type=deployment_failed";
 /// Each takes a request.
 const HISTORIES_MAX: usize = 50;
 const SILENCE_MAX: Duration = Duration::from_secs(90);
 
-fn app_event(app: &Value, time: &Value, state: &str, message: String) -> Event {
-    let time = humantime::parse_rfc3339(&text(time))
+#[derive(Debug, Deserialize)]
+struct AppList {
+    apps: Vec<ListedApp>,
+}
+
+#[derive(Debug, Deserialize)]
+struct ListedApp {
+    id: String,
+    version: String,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+struct DeploymentEvent {
+    event_type: String,
+    timestamp: String,
+    reason: Option<String>,
+    current_step: DeploymentStep<'static>,
+    /// Without its progress.
+    plan: DeploymentStatus<'static>,
+}
+
+fn app_event(app: &str, time: &str, state: &str, message: String) -> Event {
+    let time = humantime::parse_rfc3339(time)
         .ok()
         .and_then(|it| it.duration_since(UNIX_EPOCH).ok());
     Event {
         time: time.map_or_else(now, |it| it.as_secs_f64()),
-        kind: "app",
-        id: text(app),
-        name: text(app),
-        state: state.to_owned(),
         message,
-        framework: String::new(),
+        ..Event::new("app", app.to_owned(), app.to_owned(), state)
     }
 }
 
 /// The versions of the apps that changed last, and the last change of the others.
 pub(super) async fn latest(client: &OperatorClient, flags: &Flags) -> anyhow::Result<Vec<Event>> {
-    let list = client.get("/v2/apps").await?;
-    let mut apps: Vec<_> = items(&list["apps"])
-        .filter(|it| text(&it["id"]).contains(flags.filter.trim_matches('/')))
-        .collect();
-    apps.sort_by_key(|it| it["version"].as_str());
+    let mut apps = AppList::deserialize(client.get("/v2/apps").await?)?.apps;
+    apps.retain(|it| it.id.contains(flags.filter.trim_matches('/')));
+    apps.sort_by(|a, b| a.version.cmp(&b.version));
     let mut events = Vec::new();
     for (n, app) in apps.into_iter().rev().enumerate() {
         let mut history = VersionList::default();
         if n < HISTORIES_MAX.min(flags.limit) {
-            match client.get(&format!("{VERSIONS}{}", text(&app["id"]))).await {
+            match client.get(&format!("{VERSIONS}{}", app.id)).await {
                 // It was removed in the meantime, or the masters are of an earlier release.
                 Err(CallError::Refused { .. } | CallError::UnexpectedResponse(_)) => {}
                 response => history = serde_json::from_value(response?)?,
             }
         }
-        events.extend(
-            history
-                .versions
-                .iter()
-                .map(|it| version_event(&app["id"], it)),
-        );
+        events.extend(history.versions.iter().map(|it| version_event(&app.id, it)));
         if history.versions.is_empty() {
-            events.push(app_event(
-                &app["id"],
-                &app["version"],
-                "changed",
-                String::new(),
-            ));
+            events.push(app_event(&app.id, &app.version, "changed", String::new()));
         }
     }
     Ok(events)
 }
 
-fn version_event(app: &Value, version: &AppVersion) -> Event {
+fn version_event(app: &str, version: &AppVersion) -> Event {
     let fields: Vec<_> = version
         .fields
         .iter()
@@ -80,33 +87,25 @@ fn version_event(app: &Value, version: &AppVersion) -> Event {
     };
     app_event(
         app,
-        &version.version.as_str().into(),
+        &version.version,
         state,
         format!("{}  {details}", version.name()),
     )
 }
 
-fn deployment_events(record: &Value) -> Vec<Event> {
-    let (state, steps): (_, Vec<_>) = match record["eventType"].as_str() {
-        Some("deployment_info") => ("deploying", vec![&record["currentStep"]]),
-        Some("deployment_success") => ("deployed", items(&record["plan"]["steps"]).collect()),
-        Some("deployment_failed") => ("not deployed", items(&record["plan"]["steps"]).collect()),
+fn deployment_events(record: DeploymentEvent) -> Vec<Event> {
+    let (state, steps) = match record.event_type.as_str() {
+        "deployment_info" => ("deploying", vec![record.current_step]),
+        "deployment_success" => ("deployed", record.plan.steps),
+        "deployment_failed" => ("not deployed", record.plan.steps),
         _ => return Vec::new(),
     };
-    let events = steps
-        .into_iter()
-        .flat_map(|it| items(&it["actions"]))
-        .map(|it| {
-            let action = text(&it["action"])
-                .trim_end_matches("Application")
-                .to_lowercase();
-            app_event(
-                &it["app"],
-                &record["timestamp"],
-                state,
-                format!("{action}  {}", text(&record["reason"])),
-            )
-        });
+    let reason = record.reason.unwrap_or_default();
+    let events = steps.iter().flat_map(|it| &it.actions).map(|it| {
+        let action = it.action.trim_end_matches("Application").to_lowercase();
+        let message = format!("{action}  {reason}");
+        app_event(&it.app, &record.timestamp, state, message)
+    });
     events.collect()
 }
 
@@ -130,10 +129,7 @@ pub(super) async fn follow(client: &OperatorClient, flags: &Flags) -> anyhow::Re
                     .split(|it| *it == b'\n')
                     .filter_map(|it| it.strip_prefix(b"data: "))
                 {
-                    flags.print(
-                        deployment_events(&serde_json::from_slice(data)?),
-                        usize::MAX,
-                    )?;
+                    flags.print(deployment_events(serde_json::from_slice(data)?), usize::MAX)?;
                 }
             }
         }

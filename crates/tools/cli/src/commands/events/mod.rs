@@ -14,11 +14,18 @@ use anyhow::Context as _;
 use regency_api::short_id;
 use regency_operator::OperatorClient;
 use regency_telemetry::printable;
+use regency_wire::v1::master::event::Type as EventType;
+use regency_wire::v1::master::response::GetState;
+use regency_wire::v1::master::response::get_frameworks::Framework;
+use regency_wire::v1::{
+    AgentInfo, FrameworkId, FrameworkInfo, TaskId, TaskState, TaskStatus, TimeInfo, master,
+};
 use serde::Serialize;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::QueryFlags;
 use super::execute::{block_on, print};
+use super::frameworks::connection_state;
 use super::records::{RecordStream, StreamRefused};
 
 const RECONNECT_PAUSE: Duration = Duration::from_millis(500);
@@ -57,14 +64,6 @@ struct Event {
     framework: String,
 }
 
-fn text(value: &Value) -> String {
-    value.as_str().unwrap_or_default().to_owned()
-}
-
-fn items(value: &Value) -> impl Iterator<Item = &Value> {
-    value.as_array().into_iter().flatten()
-}
-
 fn now() -> f64 {
     SystemTime::now()
         .duration_since(UNIX_EPOCH)
@@ -73,67 +72,85 @@ fn now() -> f64 {
 }
 
 impl Event {
-    fn new(kind: &'static str, id: &Value, name: &Value, state: &str, time: &Value) -> Self {
-        let time = time["nanoseconds"].as_f64().map_or_else(now, |it| it / 1e9);
+    fn new(kind: &'static str, id: String, name: String, state: &str) -> Self {
         Self {
-            time,
+            time: now(),
             kind,
-            id: text(&id["value"]),
-            name: text(name),
+            id,
+            name,
             state: state.to_owned(),
             message: String::new(),
             framework: String::new(),
         }
     }
 
-    fn from_status(framework: &Value, task: &Value, status: &Value) -> Self {
-        let (id, state) = (
-            text(&task["value"]),
-            text(&status["state"])
-                .trim_start_matches("TASK_")
-                .to_lowercase(),
-        );
+    fn with_time(mut self, time: Option<TimeInfo>) -> Self {
+        self.time = time.map_or(self.time, |it| it.nanoseconds as f64 / 1e9);
+        self
+    }
+
+    fn from_status(framework: &FrameworkId, task: &TaskId, status: &TaskStatus) -> Self {
+        let state = match (status.state(), status.healthy) {
+            (TaskState::TaskRunning, Some(true)) => "healthy",
+            (TaskState::TaskRunning, Some(false)) => "unhealthy",
+            (state, _) => state.as_str_name().trim_start_matches("TASK_"),
+        };
+        let time = status.timestamp.filter(|it| it.is_finite());
+        let first_line = status.message().lines().next();
         Self {
-            time: status["timestamp"].as_f64().unwrap_or_else(now),
+            time: time.unwrap_or_else(now),
             kind: "task",
-            name: short_id::task(&id),
-            id,
-            state: match status["healthy"].as_bool().filter(|_| state == "running") {
-                Some(is_healthy) => if is_healthy { "healthy" } else { "unhealthy" }.to_owned(),
-                None => state,
-            },
-            message: text(&status["message"])
-                .lines()
-                .next()
-                .unwrap_or_default()
-                .to_owned(),
-            framework: text(&framework["value"]),
+            id: task.value.clone(),
+            name: short_id::task(&task.value),
+            state: state.to_lowercase(),
+            message: first_line.unwrap_or_default().to_owned(),
+            framework: framework.value.clone(),
         }
     }
 
-    fn from_agent(agent: &Value, time: &Value) -> Self {
-        Self::new(
-            "agent",
-            &agent["agent_info"]["id"],
-            &agent["agent_info"]["hostname"],
-            "added",
-            time,
-        )
+    fn from_agent(agent: AgentInfo) -> Self {
+        let id = agent.id.unwrap_or_default();
+        Self::new("agent", id.value, agent.hostname, "added")
     }
 
-    fn from_framework(framework: &Value, time: &Value) -> Self {
-        let state = if framework["connected"] == true {
-            "connected"
-        } else {
-            "disconnected"
-        };
-        Self::new(
-            "framework",
-            &framework["framework_info"]["id"],
-            &framework["framework_info"]["name"],
-            state,
-            time,
-        )
+    fn from_framework(framework: FrameworkInfo, state: &str) -> Self {
+        let id = framework.id.unwrap_or_default();
+        Self::new("framework", id.value, framework.name, state)
+    }
+
+    fn from_connection(framework: Framework) -> Self {
+        let state = connection_state(framework.connected);
+        Self::from_framework(framework.framework_info, state)
+    }
+
+    fn from_record(record: master::Event) -> Option<Self> {
+        Some(match record.r#type() {
+            EventType::TaskAdded => {
+                let task = record.task_added?.task;
+                let status = TaskStatus {
+                    state: task.state,
+                    ..TaskStatus::default()
+                };
+                Self::from_status(&task.framework_id, &task.task_id, &status)
+            }
+            EventType::TaskUpdated => {
+                let update = record.task_updated?;
+                Self::from_status(&update.framework_id, &update.status.task_id, &update.status)
+            }
+            EventType::AgentAdded => Self::from_agent(record.agent_added?.agent.agent_info),
+            EventType::AgentRemoved => {
+                let id = record.agent_removed?.agent_id.value;
+                Self::new("agent", id.clone(), id, "removed")
+            }
+            EventType::FrameworkAdded => Self::from_connection(record.framework_added?.framework),
+            EventType::FrameworkUpdated => {
+                Self::from_connection(record.framework_updated?.framework)
+            }
+            EventType::FrameworkRemoved => {
+                Self::from_framework(record.framework_removed?.framework_info, "removed")
+            }
+            _ => return None,
+        })
     }
 
     fn key(&self) -> (&'static str, String, String) {
@@ -147,20 +164,23 @@ struct Timeline(BTreeMap<(&'static str, String, String), Event>);
 
 impl Timeline {
     /// The events that lead to a whole state, the oldest first.
-    fn catch_up(&mut self, state: &Value) -> Vec<Event> {
-        let tasks = ["completed_tasks", "unreachable_tasks", "tasks"]
-            .into_iter()
-            .flat_map(|list| items(&state["get_tasks"][list]));
-        let histories = tasks.map(|task| {
-            items(&task["statuses"])
-                .map(|it| Event::from_status(&task["framework_id"], &task["task_id"], it))
-                .collect::<Vec<_>>()
+    fn catch_up(&mut self, state: GetState) -> Vec<Event> {
+        let lists = state.get_tasks.unwrap_or_default();
+        let tasks = [lists.completed_tasks, lists.unreachable_tasks, lists.tasks];
+        let histories = tasks.iter().flatten().map(|task| {
+            let event = |status| Event::from_status(&task.framework_id, &task.task_id, status);
+            task.statuses.iter().map(event).collect::<Vec<_>>()
         });
-        let agents = items(&state["get_agents"]["agents"])
-            .map(|it| vec![Event::from_agent(it, &it["registered_time"])]);
-        let frameworks = items(&state["get_frameworks"]["frameworks"])
-            .map(|it| vec![Event::from_framework(it, &it["registered_time"])]);
-        let (mut before, mut all) = (std::mem::take(&mut self.0), Vec::new());
+        let agents = state.get_agents.unwrap_or_default().agents.into_iter();
+        let agents =
+            agents.map(|it| vec![Event::from_agent(it.agent_info).with_time(it.registered_time)]);
+        let frameworks = state.get_frameworks.unwrap_or_default().frameworks;
+        let frameworks = frameworks.into_iter().map(|framework| {
+            let time = framework.registered_time;
+            vec![Event::from_connection(framework).with_time(time)]
+        });
+        let mut before = std::mem::take(&mut self.0);
+        let mut all = Vec::new();
         for mut history in histories.chain(agents).chain(frameworks) {
             // The newest status has the agent's time, and earlier ones the later time of their commit.
             (1..history.len())
@@ -196,44 +216,13 @@ impl Timeline {
     }
 
     /// The event in a later record, unless it changes nothing.
-    fn follow(&mut self, record: &Value) -> Option<Event> {
-        let (kind, none) = (text(&record["type"]).to_lowercase(), &Value::Null);
-        let part = &record[&kind];
-        let mut event = match kind.as_str() {
-            "task_added" => Event::from_status(
-                &part["task"]["framework_id"],
-                &part["task"]["task_id"],
-                &part["task"],
-            ),
-            "task_updated" => Event::from_status(
-                &part["framework_id"],
-                &part["status"]["task_id"],
-                &part["status"],
-            ),
-            "agent_added" => Event::from_agent(&part["agent"], none),
-            "agent_removed" => Event::new(
-                "agent",
-                &part["agent_id"],
-                &part["agent_id"]["value"],
-                "removed",
-                none,
-            ),
-            "framework_added" | "framework_updated" => {
-                Event::from_framework(&part["framework"], none)
-            }
-            "framework_removed" => Event::new(
-                "framework",
-                &part["framework_info"]["id"],
-                &part["framework_info"]["name"],
-                "removed",
-                none,
-            ),
-            _ => return None,
-        };
+    fn follow(&mut self, record: master::Event) -> Option<Event> {
+        let task_state = record.task_updated.as_ref().map(|it| it.state());
+        let mut event = Event::from_record(record)?;
         if let Some(known) = self.0.get(&event.key()) {
             // The state of a task is ahead of its updates while one of those waits for its acknowledgement.
             if event.state == "starting"
-                && part["state"] != "TASK_STARTING"
+                && task_state != Some(TaskState::TaskStarting)
                 && known.state != "staging"
             {
                 return None;
@@ -287,19 +276,15 @@ async fn subscribe(
     timeline: &mut Timeline,
 ) -> anyhow::Result<(RecordStream, Vec<Event>)> {
     let mut records = RecordStream::open(client, "/api/v1", &json!({"type": "SUBSCRIBE"})).await?;
-    let first = records.next().await?.context("the stream ended")?;
-    Ok((
-        records,
-        timeline.catch_up(&first["subscribed"]["get_state"]),
-    ))
+    let first: master::Event = records.next().await?.context("the stream ended")?;
+    let state = first.subscribed.and_then(|it| it.get_state);
+    Ok((records, timeline.catch_up(state.unwrap_or_default())))
 }
 
 pub(crate) fn run(flags: &Flags) -> anyhow::Result<ExitCode> {
     block_on(async {
-        let (client, mut timeline) = (
-            flags.common.masters.client()?.with_all_members().await?,
-            Timeline::default(),
-        );
+        let client = flags.common.masters.client()?.with_all_members().await?;
+        let mut timeline = Timeline::default();
         let (records, mut events) = subscribe(&client, &mut timeline).await?;
         events.extend(deployments::latest(&client, flags).await?);
         events.sort_by(|a, b| a.time.total_cmp(&b.time));
@@ -326,7 +311,7 @@ async fn follow(
         while timeline.0.len() < n_max
             && let Ok(Some(record)) = records.next().await
         {
-            flags.print(Vec::from_iter(timeline.follow(&record)), 1)?;
+            flags.print(Vec::from_iter(timeline.follow(record)), 1)?;
         }
         writeln!(
             std::io::stderr(),
@@ -351,13 +336,16 @@ mod tests {
     #[test]
     fn a_late_update_does_not_take_a_task_back_to_starting() {
         let id = json!({"value": "t"});
-        let update = json!({"type": "TASK_UPDATED", "task_updated": {"state": "TASK_RUNNING", "status": {"task_id": id, "state": "TASK_STARTING"}}});
+        let update = json!({"type": "TASK_UPDATED", "task_updated": {"framework_id": id,
+            "state": "TASK_RUNNING", "status": {"task_id": id, "state": "TASK_STARTING"}}});
         for (known, is_shown) in [("TASK_STAGING", true), ("TASK_RUNNING", false)] {
             let mut timeline = Timeline::default();
-            timeline.catch_up(
-                &json!({"get_tasks": {"tasks": [{"task_id": id, "statuses": [{"state": known}]}]}}),
-            );
-            assert_eq!(timeline.follow(&update).is_some(), is_shown);
+            let task = json!({"name": "t", "task_id": id, "framework_id": id, "agent_id": id,
+                "state": known, "statuses": [{"task_id": id, "state": known}]});
+            let state = json!({"get_tasks": {"tasks": [task]}});
+            timeline.catch_up(serde_json::from_value(state).unwrap());
+            let update = serde_json::from_value(update.clone()).unwrap();
+            assert_eq!(timeline.follow(update).is_some(), is_shown);
         }
     }
 }

@@ -2,19 +2,25 @@
 //!
 //! Masters answer a repeated write as they answered the first, so every request may be retried.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use anyhow::{Context as _, anyhow, bail};
 use http::Method;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use regency_api::plan::AppVersion;
+use regency_api::plan::{AppVersion, ChangePlan};
 use regency_api::{routes, short_id};
 use regency_operator::{CallError, OperatorClient};
-use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
+use regency_services::Version;
+use regency_services::view::bodies::{
+    AppCondition, AppTask, DeploymentAction, DeploymentId, DeploymentResult, DeploymentStatus,
+    DeploymentStep, TaskFailure,
+};
+use serde::Deserialize;
+use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::Value;
 
-use crate::commands::definitions::{RequestSource, readable_error};
+use super::task_stats::TaskStats;
+use crate::commands::definitions::{ApiRefusal, RequestSource, readable_error};
 use crate::commands::terminal::shows_short_ids;
 use crate::commands::{ClusterFlags, request};
 
@@ -72,112 +78,61 @@ fn is_within(app: &str, id: &str) -> bool {
         .all(|part| parts.next() == Some(part))
 }
 
-/// A deployment in progress.
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub(super) struct RunningDeployment {
-    pub(super) id: String,
-    /// A time of fixed width, so texts compare as times do.
-    pub(super) version: String,
-    pub(super) affected_apps: Vec<String>,
-}
-
-/// The response to a request that started a deployment.
-#[derive(Debug, Deserialize, Serialize)]
-#[serde(rename_all = "camelCase")]
-pub(super) struct StartedDeployment {
-    pub(super) deployment_id: String,
-    pub(super) version: String,
-}
-
+/// The part of `AppStatus` that commands read. The whole definition of a newer master may not be valid for this release.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct App {
     pub(super) id: String,
-    pub(super) version: String,
-    pub(super) instances: u32,
+    pub(super) version: Version,
+    pub(super) instances: usize,
     #[serde(default)]
     pub(super) labels: BTreeMap<String, String>,
     pub(super) tasks_running: u32,
     pub(super) tasks_healthy: u32,
     #[serde(default)]
-    pub(super) health_checks: Vec<Value>,
-    pub(super) deployments: Vec<DeploymentId>,
+    pub(super) health_checks: Vec<IgnoredAny>,
+    pub(super) autoscale: Option<IgnoredAny>,
+    pub(super) deployments: Vec<DeploymentId<'static>>,
     #[serde(default)]
-    pub(super) task_stats: Value,
+    pub(super) task_stats: TaskStats,
     #[serde(default)]
-    pub(super) tasks: Vec<Task>,
-    pub(super) last_task_failure: Option<TaskFailure>,
+    pub(super) tasks: Vec<AppTask<'static>>,
+    pub(super) last_task_failure: Option<TaskFailure<'static>>,
     /// Empty from masters of earlier releases.
     #[serde(default)]
-    pub(super) condition: Condition,
+    pub(super) condition: AppCondition<'static>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct QueuedApp {
+    app: AppId,
+    #[serde(default)]
+    processed_offers_summary: WaitReason,
+}
+
+#[derive(Debug, Deserialize)]
+struct AppId {
+    id: String,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-pub(super) struct Condition {
-    pub(super) status: String,
-    pub(super) serving: u32,
-    pub(super) up_to_date: u32,
-    pub(super) serving_tasks: BTreeSet<String>,
-    pub(super) failure_count: usize,
-    /// The task failures of the newest configuration, newest first.
-    pub(super) failures: Vec<TaskFailure>,
-    pub(super) obstacle: Option<String>,
-    pub(super) version_number: Option<u32>,
-    pub(super) rollback_version: Option<String>,
-    pub(super) rollback_reason: Option<String>,
-    pub(super) unsupported: Option<String>,
+struct WaitReason {
+    reason: Option<String>,
 }
 
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub(super) struct Task {
-    pub(super) id: String,
-    pub(super) state: String,
-    pub(super) host: String,
-    #[serde(default)]
-    pub(super) slave_id: String,
-    pub(super) ports: Vec<u16>,
-    pub(super) version: String,
-    pub(super) health_check_results: Vec<Value>,
-    started_at: Option<String>,
-}
-
-impl Task {
-    /// The beginning of the UUID of its instance.
-    pub(super) fn short_id(&self) -> &str {
-        let uuid = self.id.rsplit_once(".instance-").map(|it| it.1);
-        uuid.and_then(|it| it.get(..8)).unwrap_or(&self.id)
-    }
-}
-
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub(super) struct TaskFailure {
-    pub(super) task_id: String,
-    pub(super) host: String,
-    pub(super) timestamp: Option<String>,
-    state: String,
-    message: String,
-}
-
-impl TaskFailure {
-    /// In one line.
-    pub(super) fn cause(&self) -> &str {
-        self.message.lines().next().unwrap_or(&self.state)
-    }
-}
-
-#[derive(Debug, Deserialize)]
-pub(super) struct DeploymentId {
-    pub(super) id: String,
+/// The response to a request with `dryRun`.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct DryRun {
+    steps: Vec<DeploymentStep<'static>>,
+    plan: Option<Vec<ChangePlan>>,
 }
 
 impl App {
     pub(super) fn version_name(&self) -> String {
         let number = self.condition.version_number.filter(|_| shows_short_ids());
-        number.map_or_else(|| self.version.clone(), |it| format!("v{it}"))
+        number.map_or_else(|| self.version.to_string(), |it| format!("v{it}"))
     }
 
     pub(super) fn is_failing(&self) -> bool {
@@ -198,11 +153,11 @@ impl App {
             .iter()
             .filter(|it| it.state != "TASK_FINISHED" && !is_broken);
         let newest = started.max_by_key(|it| &it.started_at).map(|it| &it.id);
-        newest.or(failed.map(|it| &it.task_id)).map(String::as_str)
+        newest.or(failed.map(|it| &it.task_id)).map(AsRef::as_ref)
     }
 
     /// The task whose id, or the beginning of whose UUID, this is.
-    pub(super) fn task(&self, name: &str) -> anyhow::Result<&Task> {
+    pub(super) fn task(&self, name: &str) -> anyhow::Result<&AppTask<'static>> {
         let mut found = self.tasks.iter().filter(|it| {
             let digits = name.rsplit('.').next().unwrap_or(name);
             let is_prefix = !digits.is_empty() && it.short_id().starts_with(digits);
@@ -243,7 +198,7 @@ impl MarathonClient {
         &self,
         change: &DeploymentRequest,
         force: bool,
-    ) -> anyhow::Result<StartedDeployment> {
+    ) -> anyhow::Result<DeploymentResult<'static>> {
         // Earlier masters would ignore the parameter.
         if change.if_version.is_some()
             && self
@@ -255,7 +210,7 @@ impl MarathonClient {
             bail!("the leader does not know --if-version; upgrade the masters");
         }
         let answer = self.send(change, &format!("force={force}")).await?;
-        StartedDeployment::deserialize(answer).context("the response names no deployment")
+        DeploymentResult::deserialize(answer).context("the response names no deployment")
     }
 
     /// Fails as the change would, and changes nothing. Returns the apps that it would delete.
@@ -264,27 +219,20 @@ impl MarathonClient {
         change: &DeploymentRequest,
         force: bool,
     ) -> anyhow::Result<Vec<String>> {
-        let plan = self
-            .send(change, &format!("force={force}&dryRun=true"))
-            .await?;
-        let steps = plan["steps"].as_array().into_iter().flatten();
-        let actions = steps.filter_map(|it| it["actions"].as_array()).flatten();
-        let stops = actions.filter(|it| it["action"] == "StopApplication");
-        Ok(stops
-            .filter_map(|it| it["app"].as_str())
-            .map(str::to_owned)
-            .collect())
+        let parameters = format!("force={force}&dryRun=true");
+        let steps = DryRun::deserialize(self.send(change, &parameters).await?)?.steps;
+        let actions = steps.into_iter().flat_map(|it| it.actions);
+        let stops = actions.filter(DeploymentAction::is_stop);
+        Ok(stops.map(|it| it.app.into_owned()).collect())
     }
 
     /// The effect that a change would have, also while a deployment is in progress.
-    pub(super) async fn plan(
-        &self,
-        change: &DeploymentRequest,
-    ) -> anyhow::Result<Vec<regency_api::plan::ChangePlan>> {
-        let mut answer = self
+    pub(super) async fn plan(&self, change: &DeploymentRequest) -> anyhow::Result<Vec<ChangePlan>> {
+        let answer = self
             .send(change, "force=true&dryRun=true&plan=true")
             .await?;
-        serde_json::from_value(answer["plan"].take())
+        DryRun::deserialize(answer)?
+            .plan
             .context("the leader makes no plans; upgrade the masters")
     }
 
@@ -315,7 +263,7 @@ impl MarathonClient {
         let running = self.deployments().await?.into_iter().find(|it| it.id == id);
         let app = running
             .and_then(|it| it.affected_apps.into_iter().next())
-            .unwrap_or_else(|| "APP".to_owned());
+            .unwrap_or_else(|| "APP".into());
         let id = short_id::deployment(&id);
         bail!(
             "deployment {id} of {app} is in progress; wait for it, undo it with 'regency service rollback {app}', or add --force"
@@ -358,23 +306,21 @@ impl MarathonClient {
 
     /// A remark on a deployment that has just ended, if "deployed" would mislead.
     pub(super) async fn remark(&self, deployment: &str) -> Option<&'static str> {
-        let steps: Vec<Value> = self
-            .get(&format!("/v2/deployments/{deployment}"), "/steps")
-            .await
-            .ok()?;
-        let mut actions = steps
-            .iter()
-            .filter_map(|it| it["actions"].as_array())
-            .flatten();
+        let steps = self.deployment(deployment).await.ok()?.steps;
+        let mut actions = steps.iter().flat_map(|it| &it.actions);
         match steps.is_empty() {
             true => Some("no app has changed, so each keeps its earlier version"),
             false => actions
-                .all(|it| it["action"] == "StopApplication")
+                .all(DeploymentAction::is_stop)
                 .then_some("this has only removed apps"),
         }
     }
 
-    pub(super) async fn deployments(&self) -> anyhow::Result<Vec<RunningDeployment>> {
+    pub(super) async fn deployment(&self, id: &str) -> anyhow::Result<DeploymentStatus<'static>> {
+        self.get(&path("deployments", id), "").await
+    }
+
+    pub(super) async fn deployments(&self) -> anyhow::Result<Vec<DeploymentStatus<'static>>> {
         self.get("/v2/deployments", "").await
     }
 
@@ -392,28 +338,27 @@ impl MarathonClient {
     }
 
     /// The short name of the version that a deployment of one app has written, while that is the newest.
-    pub(super) async fn short_version(&self, begun: &StartedDeployment) -> Option<String> {
-        let [id]: [String; 1] = self
-            .get(&path("deployments", &begun.deployment_id), "/affectedApps")
-            .await
-            .ok()?;
-        let app = self.app(&id).await.ok()?;
+    pub(super) async fn short_version(&self, begun: &DeploymentResult<'_>) -> Option<String> {
+        let deployment = self.deployment(&begun.deployment_id).await.ok()?;
+        let [id] = &deployment.affected_apps[..] else {
+            return None;
+        };
+        let app = self.app(id).await.ok()?;
         (app.version == begun.version).then(|| app.version_name())
     }
 
     /// The reason why each app in the launch queue waits, by app id.
     pub(super) async fn wait_reasons(&self) -> anyhow::Result<BTreeMap<String, String>> {
-        let queue: Vec<Value> = self.get("/v2/queue", "/queue").await?;
-        let reasons = queue.iter().filter_map(|item| {
-            let reason = item["processedOffersSummary"]["reason"].as_str()?;
-            Some((item["app"]["id"].as_str()?.to_owned(), reason.to_owned()))
-        });
+        let queue: Vec<QueuedApp> = self.get("/v2/queue", "/queue").await?;
+        let reasons = queue
+            .into_iter()
+            .filter_map(|it| Some((it.app.id, it.processed_offers_summary.reason?)));
         Ok(reasons.collect())
     }
 }
 
 /// The id of the deployment whose lock caused a refusal.
 fn locking_deployment(failure: &CallError) -> Option<String> {
-    let body: Value = serde_json::from_str(&failure.to_string()).ok()?;
-    body["deployments"][0]["id"].as_str().map(str::to_owned)
+    let body: ApiRefusal = serde_json::from_str(&failure.to_string()).ok()?;
+    body.deployments.first().map(|it| it.id.to_string())
 }

@@ -6,9 +6,10 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use http::Method;
 use regency_api::plan::{AppVersion, VersionOutcome};
+use regency_services::view::bodies::DeploymentResult;
 use serde_json::{Value, json};
 
-use super::api::{DeploymentRequest, MarathonClient, StartedDeployment, app_path};
+use super::api::{DeploymentRequest, MarathonClient, app_path};
 use super::progress::{self, FailingVersion};
 use crate::commands::QueryFlags;
 use crate::commands::execute::print;
@@ -48,7 +49,7 @@ pub(super) async fn rollback(
         .deployments()
         .await?
         .into_iter()
-        .find(|it| it.affected_apps.contains(&id));
+        .find(|it| it.affected_apps.contains(&id.as_str().into()));
     let is_guess = to.is_none() && running.is_none();
     let version = match (to, running) {
         (Some(version), _) => version,
@@ -78,13 +79,14 @@ pub(super) async fn rollback(
                     Value::Null,
                 ));
             };
-            version
+            version.to_string()
         }
         (None, None) => {
             // Masters of earlier releases name none.
             let previous = api.versions(app).await?.into_iter().nth(1);
             let named = api.app(app).await?.condition.rollback_version;
             named
+                .map(String::from)
                 .or(previous)
                 .with_context(|| format!("{app} has no earlier version"))?
         }
@@ -141,7 +143,7 @@ async fn start_all<'a>(
     api: &MarathonClient,
     changes: &'a [DeploymentRequest],
     flags: &DeployFlags,
-) -> anyhow::Result<Vec<(&'a DeploymentRequest, StartedDeployment)>> {
+) -> anyhow::Result<Vec<(&'a DeploymentRequest, DeploymentResult<'static>)>> {
     for change in changes
         .iter()
         .filter(|it| it.replaces_group() || changes.len() > 1)
@@ -170,7 +172,7 @@ async fn start_all<'a>(
 
 async fn await_all(
     api: &MarathonClient,
-    started: &[(&DeploymentRequest, StartedDeployment)],
+    started: &[(&DeploymentRequest, DeploymentResult<'static>)],
     flags: &DeployFlags,
     outcome: &str,
 ) -> anyhow::Result<()> {
@@ -201,7 +203,7 @@ async fn await_all(
         let id = deployment_name(&begun.deployment_id);
         let version = match shows_short_ids() {
             true => api.short_version(begun).await,
-            false => Some(begun.version.clone()),
+            false => Some(begun.version.to_string()),
         };
         let version = version
             .map(|it| format!(", version {it}"))

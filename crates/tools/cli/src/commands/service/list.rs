@@ -30,8 +30,8 @@ pub(super) async fn show(common: &QueryFlags) -> anyhow::Result<()> {
             Some(reason) => format!("waiting: {reason}"),
             None if !app.deployments.is_empty() => "deploying".to_owned(),
             None if app.instances == 0 => "suspended".to_owned(),
-            None if !matches!(app.condition.status.as_str(), "" | "running") => {
-                app.condition.status.clone()
+            None if !matches!(&*app.condition.status, "" | "running") => {
+                app.condition.status.to_string()
             }
             None => "deployed".to_owned(),
         };

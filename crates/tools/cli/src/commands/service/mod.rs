@@ -7,6 +7,7 @@ mod file;
 mod list;
 mod progress;
 mod status;
+mod task_stats;
 
 use std::collections::BTreeSet;
 use std::io::Write as _;
@@ -154,7 +155,7 @@ pub(crate) fn run(command: ServiceCommand) -> anyhow::Result<ExitCode> {
             } => {
                 let app = MarathonClient::connect(&masters).await?.app(&app).await?;
                 let task = match instance {
-                    Some(instance) => Some(app.task(&instance)?.id.as_str()),
+                    Some(instance) => Some(&*app.task(&instance)?.id),
                     None => app.task_to_read(),
                 };
                 let task = task.map(str::to_owned).with_context(|| {
@@ -251,7 +252,7 @@ async fn show_plan(changes: &[DeploymentRequest], common: &QueryFlags) -> anyhow
         .into_iter()
         .flat_map(|it| it.affected_apps)
         .collect();
-    for plan in plans.iter().filter(|it| locked.contains(&it.id)) {
+    for plan in plans.iter().filter(|it| locked.contains(it.id.as_str())) {
         writeln!(
             std::io::stderr(),
             "a deployment of {} is in progress; while it locks the app, apply needs --force",

@@ -5,9 +5,10 @@ use std::io::Write as _;
 use std::time::Duration;
 
 use anyhow::bail;
-use serde::Deserialize;
+use regency_services::view::bodies::{DeploymentAction, DeploymentResult};
 
-use super::api::{App, DeploymentRequest, MarathonClient, StartedDeployment, path};
+use super::api::{App, DeploymentRequest, MarathonClient};
+use super::task_stats::counts;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// In a step with more apps than this, one line counts them.
@@ -22,27 +23,12 @@ pub(super) struct FailingVersion {
     pub(super) task: String,
 }
 
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Deployment {
-    current_step: u32,
-    total_steps: u32,
-    current_actions: Vec<Action>,
-    /// Once it has ended.
-    result: Option<String>,
-}
-
-#[derive(Debug, Deserialize)]
-struct Action {
-    app: String,
-}
-
 /// Waits until the apps of a change are as it defines them. One that was defined so before is no part of its
 /// deployment, and may still be in an earlier one.
 pub(super) async fn wait_for_completion(
     api: &MarathonClient,
     change: &DeploymentRequest,
-    begun: &StartedDeployment,
+    begun: &DeploymentResult<'_>,
 ) -> anyhow::Result<()> {
     if api.has_deployment(&begun.deployment_id).await? {
         follow(api, &begun.deployment_id, begun).await?;
@@ -58,10 +44,15 @@ pub(super) async fn wait_for_completion(
     }
 }
 
-async fn follow(api: &MarathonClient, id: &str, begun: &StartedDeployment) -> anyhow::Result<()> {
-    let (mut shown, mut total) = (BTreeMap::new(), String::new());
+async fn follow(
+    api: &MarathonClient,
+    id: &str,
+    begun: &DeploymentResult<'_>,
+) -> anyhow::Result<()> {
+    let mut shown = BTreeMap::new();
+    let mut total = String::new();
     loop {
-        let deployment: Deployment = api.get(&path("deployments", id), "").await?;
+        let deployment = api.deployment(id).await?;
         match deployment.result.as_deref() {
             Some("succeeded") => return Ok(()),
             Some(why) => bail!(
@@ -71,7 +62,7 @@ async fn follow(api: &MarathonClient, id: &str, begun: &StartedDeployment) -> an
             None => {}
         }
         let only = match &deployment.current_actions[..] {
-            [one] => one.app.as_str(),
+            [one] => &*one.app,
             _ => "/",
         };
         let apps: Vec<App> = api
@@ -84,7 +75,7 @@ async fn follow(api: &MarathonClient, id: &str, begun: &StartedDeployment) -> an
         let reasons = api.wait_reasons().await?;
         let n_apps = deployment.current_actions.len();
         let mut n_done = 0;
-        for Action { app } in deployment.current_actions {
+        for DeploymentAction { app, .. } in deployment.current_actions {
             if let Some(app) = apps.get(&*app) {
                 check_not_failing(app, begun)?;
                 n_done += usize::from(app.condition.up_to_date == app.instances);
@@ -97,13 +88,13 @@ async fn follow(api: &MarathonClient, id: &str, begun: &StartedDeployment) -> an
                 .and_then(|it| it.condition.obstacle.as_ref());
             line.extend(
                 reasons
-                    .get(&app)
+                    .get(&*app)
                     .or(obstacle)
                     .map(|reason| format!("; {reason}")),
             );
             // With many apps, only some of the waiting ones are printed.
             let is_wanted = n_apps <= APPS_LISTED_MAX
-                || (reasons.contains_key(&app) && shown.len() < APPS_LISTED_MAX);
+                || (reasons.contains_key(&*app) && shown.len() < APPS_LISTED_MAX);
             let state = without_countdown(&line);
             if is_wanted && shown.get(&app) != Some(&state) {
                 writeln!(
@@ -136,13 +127,13 @@ fn without_countdown(line: &str) -> String {
 }
 
 /// Fails once it is clear that the new version of an app cannot start.
-fn check_not_failing(app: &App, begun: &StartedDeployment) -> anyhow::Result<()> {
+fn check_not_failing(app: &App, begun: &DeploymentResult<'_>) -> anyhow::Result<()> {
     let condition = &app.condition;
     if let Some(why) = condition.unsupported.as_ref().filter(|_| app.instances > 0) {
         bail!("{} is stored, but cannot run: {why}", app.id);
     }
     let last = condition.failures.first();
-    match last.filter(|it| it.timestamp.as_ref() >= Some(&begun.version)) {
+    match last.filter(|it| it.timestamp >= Some(begun.version.to_string())) {
         Some(last) if app.is_failing() && condition.up_to_date == 0 => {
             let next = match condition.serving {
                 0 => "correct it and apply it with --force, or remove it".to_owned(),
@@ -161,31 +152,9 @@ fn check_not_failing(app: &App, begun: &StartedDeployment) -> anyhow::Result<()>
                 ),
             };
             let text = format!("{} keeps failing: {}; {next}", app.id, last.cause());
-            let task = last.task_id.clone();
+            let task = last.task_id.to_string();
             Err(FailingVersion { text, task }.into())
         }
         _ => Ok(()),
-    }
-}
-
-fn counts(app: &App) -> String {
-    let count = |which: &str, state: &str| {
-        app.task_stats[which]["stats"]["counts"][state]
-            .as_u64()
-            .unwrap_or(0)
-    };
-    let state = if app.health_checks.is_empty() {
-        "running"
-    } else {
-        "healthy"
-    };
-    let new = format!(
-        "{} of {} {state}",
-        count("withLatestConfig", state),
-        app.instances
-    );
-    match count("withOutdatedConfig", "running") {
-        0 => new,
-        old => format!("{new}, {old} old left"),
     }
 }

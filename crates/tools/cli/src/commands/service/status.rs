@@ -1,12 +1,15 @@
 //! The `regency service status` command: summary, instances, failures and version history of one app.
 
+use std::collections::BTreeSet;
+
 use regency_api::plan::AppVersion;
 use regency_api::routes::AUTOSCALE;
 use regency_api::scaling::AutoscaleStatus;
-use serde::Deserialize as _;
+use regency_services::view::bodies::{AppTask, DeploymentStatus};
+use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::api::{App, MarathonClient, Task, app_path, path};
+use super::api::{App, MarathonClient, app_path, path};
 use crate::commands::QueryFlags;
 use crate::commands::execute::print;
 use crate::commands::table::{lines, table};
@@ -14,6 +17,27 @@ use crate::commands::terminal::{agent_name, deployment_name, shows_short_ids};
 
 /// Maximum number of versions that are printed; `regency service versions` lists all.
 const VERSIONS_MAX: usize = 5;
+
+/// The part of `AppDefinition` that the history shows.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct VersionSummary {
+    version: String,
+    instances: u32,
+    cmd: Option<String>,
+    args: Vec<String>,
+    container: Option<ContainerSummary>,
+}
+
+#[derive(Debug, Deserialize)]
+struct ContainerSummary {
+    docker: Option<DockerSummary>,
+}
+
+#[derive(Debug, Deserialize)]
+struct DockerSummary {
+    image: String,
+}
 
 pub(super) async fn show(common: &QueryFlags, id: &str) -> anyhow::Result<()> {
     let api = MarathonClient::connect(&common.masters).await?;
@@ -32,21 +56,19 @@ pub(super) async fn show(common: &QueryFlags, id: &str) -> anyhow::Result<()> {
             return print(if common.json {
                 json!({"deployment": found}).to_string()
             } else {
-                deployment(&found)
+                deployment(&DeploymentStatus::deserialize(found)?)
             });
         }
     };
     let mut reasons = api.wait_reasons().await?;
     let app = App::deserialize(&json)?;
-    let (waiting, mut versions) = (
-        reasons.remove(&app.id).or(app.condition.obstacle.clone()),
-        Vec::new(),
-    );
+    let waiting = reasons.remove(&app.id).or(app.condition.obstacle.clone());
+    let mut versions = Vec::new();
     for version in api.versions(id).await?.iter().take(VERSIONS_MAX) {
         let path = format!("{}/versions/{version}", app_path(id));
         versions.push(api.get::<Value>(&path, "").await?);
     }
-    let autoscale: Option<AutoscaleStatus> = match json.get("autoscale") {
+    let autoscale: Option<AutoscaleStatus> = match app.autoscale {
         Some(_) => Some(api.get(&format!("{AUTOSCALE}{}", app.id), "").await?),
         None => None,
     };
@@ -60,6 +82,7 @@ pub(super) async fn show(common: &QueryFlags, id: &str) -> anyhow::Result<()> {
     } else {
         Vec::new()
     };
+    let versions: Vec<VersionSummary> = serde_json::from_value(versions.into())?;
     let sections = [
         Some(summary(&app, waiting)),
         (!app.tasks.is_empty()).then(|| instances(&app, &numbered)),
@@ -76,23 +99,17 @@ pub(super) async fn show(common: &QueryFlags, id: &str) -> anyhow::Result<()> {
     )
 }
 
-fn deployment(json: &Value) -> String {
-    let apps: Vec<_> = json["affectedApps"]
-        .as_array()
-        .into_iter()
-        .flatten()
-        .filter_map(Value::as_str)
-        .collect();
+fn deployment(status: &DeploymentStatus<'_>) -> String {
     let step = format!(
         "in progress, step {} of {}",
-        json["currentStep"], json["totalSteps"]
+        status.current_step, status.total_steps
     );
     let rows = [
-        ["status", json["result"].as_str().unwrap_or(&step)],
-        ["started", json["version"].as_str().unwrap_or_default()],
-        ["apps", &apps.join(", ")],
+        ["status", status.result.as_deref().unwrap_or(&step)],
+        ["started", &status.version.to_string()],
+        ["apps", &status.affected_apps.join(", ")],
     ];
-    let id = deployment_name(json["id"].as_str().unwrap_or_default());
+    let id = deployment_name(&status.id);
     table(
         ["deployment", id],
         rows.into_iter().map(|row| row.map(str::to_owned)),
@@ -112,7 +129,7 @@ fn summary(app: &App, waiting: Option<String>) -> String {
         )
     });
     let rows = [
-        ("status", Some(condition.status.clone())),
+        ("status", Some(condition.status.to_string())),
         ("serving", Some(serving)),
         (
             "deployment",
@@ -131,33 +148,29 @@ fn summary(app: &App, waiting: Option<String>) -> String {
 }
 
 fn instances(app: &App, numbered: &[AppVersion]) -> String {
-    let state = |task: &Task| match task.state.as_str() {
+    let serving: BTreeSet<_> = app.condition.serving_tasks.iter().collect();
+    let state = |task: &AppTask<'_>| match &*task.state {
         "TASK_FINISHED" => "idle volume".to_owned(),
-        _ if app.condition.serving_tasks.contains(&task.id) => "serving".to_owned(),
-        _ if task
-            .health_check_results
-            .iter()
-            .any(|it| it["alive"] == false) =>
-        {
-            "unhealthy".to_owned()
-        }
+        _ if serving.contains(&task.id) => "serving".to_owned(),
+        _ if task.health_check_results.iter().any(|it| !it.alive) => "unhealthy".to_owned(),
         "TASK_RUNNING" => "starting".to_owned(),
         other => other.trim_start_matches("TASK_").to_lowercase(),
     };
     let rows = app.tasks.iter().map(|task| {
+        let version = task.version.to_string();
         let ports: Vec<_> = task.ports.iter().map(u16::to_string).collect();
         [
             task.short_id().to_owned(),
             state(task),
             match shows_short_ids() {
                 true => format!("{} ({})", task.host, agent_name(&task.slave_id)),
-                false => task.host.clone(),
+                false => task.host.to_string(),
             },
             ports.join(","),
             numbered
                 .iter()
-                .find(|it| it.version == task.version)
-                .map_or_else(|| task.version.clone(), |it| format!("v{}", it.number)),
+                .find(|it| it.version == version)
+                .map_or(version, |it| format!("v{}", it.number)),
         ]
     });
     let version = if numbered.is_empty() {
@@ -176,7 +189,7 @@ fn failures(app: &App) -> Option<String> {
     let rows = all.iter().map(|it| {
         [
             it.timestamp.clone().unwrap_or_default(),
-            it.host.clone(),
+            it.host.to_string(),
             it.cause().to_owned(),
         ]
     });
@@ -184,22 +197,19 @@ fn failures(app: &App) -> Option<String> {
 }
 
 /// The table of an app's definitions, newest first.
-fn history(versions: &[Value], numbered: &[AppVersion]) -> String {
+fn history(versions: &[VersionSummary], numbered: &[AppVersion]) -> String {
     let rows = versions.iter().enumerate().map(|(n, it)| {
-        let version = it["version"].as_str().unwrap_or_default();
+        let version = it.version.as_str();
         let version = numbered
             .iter()
             .find(|it| it.version == version)
             .map_or_else(|| version.to_owned(), AppVersion::name);
-        let runs = [
-            &it["cmd"],
-            &it["container"]["docker"]["image"],
-            &it["args"][0],
-        ];
+        let docker = it.container.as_ref().and_then(|it| it.docker.as_ref());
+        let runs = it.cmd.as_ref().or(docker.map(|it| &it.image));
         [
             format!("{version}{}", if n == 0 { " (current)" } else { "" }),
-            it["instances"].to_string(),
-            match runs.into_iter().find_map(Value::as_str).unwrap_or_default() {
+            it.instances.to_string(),
+            match runs.or(it.args.first()).map_or("", String::as_str) {
                 long if long.chars().count() > 50 => format!("{long:.49}…"),
                 short => short.to_owned(),
             },

@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use anyhow::bail;
 use regency_operator::{CallError, OperatorClient};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::{DETACHED_LABEL, all_tasks, find};
 use crate::commands::ClusterFlags;
 use crate::commands::execute::{self, print};
+use crate::commands::request::get_frameworks;
 use crate::commands::terminal::task_name;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -93,22 +94,13 @@ async fn wait_for_end(
 
 /// Tears down the framework of a detached run once all its tasks have ended; it has no scheduler that would.
 async fn end_detached_run(operator: &OperatorClient, framework: &str) -> anyhow::Result<()> {
-    let answer = operator
-        .read_call(&json!({"type": "GET_FRAMEWORKS"}))
-        .await?;
-    let frameworks = answer["get_frameworks"]["frameworks"]
-        .as_array()
+    let frameworks = get_frameworks(operator).await?.frameworks;
+    let mut labels = frameworks
         .into_iter()
-        .flatten();
-    let mut infos = frameworks.map(|one| &one["framework_info"]);
-    let is_detached = |info: &&Value| {
-        let labels = info["labels"]["labels"].as_array().into_iter().flatten();
-        info["id"]["value"] == *framework
-            && labels
-                .into_iter()
-                .any(|label| label["key"] == DETACHED_LABEL)
-    };
-    if !infos.any(|info| is_detached(&info)) {
+        .map(|it| it.framework_info)
+        .filter(|info| info.id.as_ref().is_some_and(|id| id.value == framework))
+        .flat_map(|info| info.labels.unwrap_or_default().labels);
+    if !labels.any(|label| label.key == DETACHED_LABEL) {
         return Ok(());
     }
     let tasks = all_tasks(operator).await?;

@@ -14,6 +14,7 @@ use regency_operator::OperatorClient;
 use serde::Deserialize;
 use serde_json::json;
 
+use super::request::get_frameworks;
 use sandbox::Sandbox;
 
 /// Label that marks the framework of a detached `regency run`, which `regency kill` must tear down.
@@ -113,19 +114,11 @@ pub(super) async fn sandboxes_with_prefix(
 
 /// The ids of the frameworks that have this id or name, also of those that ended.
 async fn framework_ids(operator: &OperatorClient, name: &str) -> anyhow::Result<Vec<String>> {
-    let answer = operator
-        .read_call(&json!({"type": "GET_FRAMEWORKS"}))
-        .await?;
-    let lists = ["frameworks", "completed_frameworks"]
-        .map(|list| answer["get_frameworks"][list].as_array());
-    let all = lists
-        .into_iter()
-        .flatten()
-        .flatten()
-        .map(|it| &it["framework_info"]);
+    let answer = get_frameworks(operator).await?;
+    let all = answer.frameworks.iter().chain(&answer.completed_frameworks);
     let named = all
-        .filter(|it| it["name"] == name)
-        .filter_map(|it| it["id"]["value"].as_str());
+        .filter(|it| it.framework_info.name == name)
+        .filter_map(|it| Some(it.framework_info.id.as_ref()?.value.as_str()));
     // The caller may see tasks without seeing their framework.
     Ok(named.chain([name]).map(str::to_owned).collect())
 }

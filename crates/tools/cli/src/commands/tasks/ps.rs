@@ -12,6 +12,7 @@ use serde_json::json;
 use super::{Task, all_tasks, framework_ids};
 use crate::commands::QueryFlags;
 use crate::commands::execute::{self, print};
+use crate::commands::request::get_agents;
 use crate::commands::table::{lines, table};
 
 /// Flags of the command.
@@ -96,18 +97,8 @@ async fn show(flags: Flags) -> anyhow::Result<()> {
 
 /// Names of agents' machines, by the ids of the agents.
 async fn hostnames(operator: &OperatorClient) -> anyhow::Result<BTreeMap<String, String>> {
-    let answer = operator.read_call(&json!({"type": "GET_AGENTS"})).await?;
-    let agents = answer["get_agents"]["agents"]
-        .as_array()
-        .into_iter()
-        .flatten();
-    let named = agents.filter_map(|agent| {
-        let info = &agent["agent_info"];
-        Some((
-            info["id"]["value"].as_str()?.to_owned(),
-            info["hostname"].as_str()?.to_owned(),
-        ))
-    });
+    let agents = get_agents(operator).await?.body.into_iter();
+    let named = agents.filter_map(|it| Some((it.agent_info.id?.value, it.agent_info.hostname)));
     Ok(named.collect())
 }
 

@@ -216,9 +216,7 @@ impl SandboxReader {
             // Without an offset, `/files/read` of Mesos returns the size.
             let url = format!("{}/read?{}", self.files, self.path);
             let answer = self.http.get(master, &url, ANSWER_TIMEOUT).await.ok();
-            let read =
-                answer.and_then(|it| serde_json::from_slice::<serde_json::Value>(&it.body).ok());
-            if let Some(size) = read.and_then(|it| it["offset"].as_u64()) {
+            if let Some(size) = answer.as_ref().and_then(file_offset) {
                 self.offset = size.saturating_sub(n_bytes);
                 break;
             }
@@ -266,9 +264,7 @@ impl SandboxReader {
             Ok(answer) => return ReadOutcome::Failed(answer.text()),
             Err(error) => return ReadOutcome::Failed(error.to_string()),
         };
-        let read: Result<serde_json::Value, _> = serde_json::from_slice(&answer.body);
-        let first = read.ok().and_then(|read| read["offset"].as_u64());
-        let Some(first) = first.filter(|first| *first > self.offset) else {
+        let Some(first) = file_offset(&answer).filter(|first| *first > self.offset) else {
             return ReadOutcome::Failed("it does not say where the output begins".to_owned());
         };
         let (n, file) = (first - self.offset, &self.file);
@@ -282,4 +278,14 @@ impl SandboxReader {
 fn size(answer: &Answer) -> Option<u64> {
     let range = answer.headers.get("content-range")?.to_str().ok()?;
     range.strip_prefix("bytes */")?.parse().ok()
+}
+
+/// The `offset` in a response of `/files/read`.
+fn file_offset(answer: &Answer) -> Option<u64> {
+    #[derive(serde::Deserialize)]
+    struct FileChunk {
+        offset: u64,
+    }
+    let chunk: FileChunk = serde_json::from_slice(&answer.body).ok()?;
+    Some(chunk.offset)
 }

@@ -10,6 +10,8 @@ use http::{Method, StatusCode};
 use regency_api::exec::{ExecExit, ExecInput, ExecRequest, Session, WindowSize};
 use regency_api::routes;
 use regency_operator::{OperatorClient, retry_rate_limited};
+use regency_wire::v1::agent::ProcessIo;
+use regency_wire::v1::agent::process_io::data;
 use rustix::termios;
 use serde_json::json;
 use tokio::io::{AsyncWrite, AsyncWriteExt as _};
@@ -156,19 +158,20 @@ async fn copy_input(
 async fn copy_output(mut records: RecordStream) -> anyhow::Result<()> {
     let (mut stdout, mut stderr) = (tokio::io::stdout(), tokio::io::stderr());
     while let Some(record) = records
-        .next()
+        .next::<ProcessIo>()
         .await
         .context("the session broke off, which kills the command")?
     {
-        let Some(data) = record["data"]["data"].as_str() else {
+        let Some(output) = record.data else {
             continue;
         };
-        let stream: &mut (dyn AsyncWrite + Unpin + Send) = if record["data"]["type"] == "STDERR" {
+        let stream: &mut (dyn AsyncWrite + Unpin + Send) = if output.r#type() == data::Type::Stderr
+        {
             &mut stderr
         } else {
             &mut stdout
         };
-        stream.write_all(&BASE64_STANDARD.decode(data)?).await?;
+        stream.write_all(output.data()).await?;
         stream.flush().await?;
     }
     Ok(())

@@ -1,0 +1,41 @@
+//! The `taskStats` of an app, and their summary in the progress of a deployment.
+
+use serde::Deserialize;
+
+use super::api::App;
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(super) struct TaskStats {
+    with_latest_config: TaskSubset,
+    with_outdated_config: TaskSubset,
+}
+
+#[derive(Debug, Default, Deserialize)]
+struct TaskSubset {
+    stats: SubsetStats,
+}
+
+#[derive(Debug, Default, Deserialize)]
+struct SubsetStats {
+    counts: TaskCounts,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct TaskCounts {
+    running: usize,
+    healthy: usize,
+}
+
+pub(super) fn counts(app: &App) -> String {
+    let latest = &app.task_stats.with_latest_config.stats.counts;
+    let new = match app.health_checks.is_empty() {
+        true => format!("{} of {} running", latest.running, app.instances),
+        false => format!("{} of {} healthy", latest.healthy, app.instances),
+    };
+    match app.task_stats.with_outdated_config.stats.counts.running {
+        0 => new,
+        old => format!("{new}, {old} old left"),
+    }
+}
