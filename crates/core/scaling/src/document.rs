@@ -5,7 +5,8 @@
 //! | `scaling/group/NAME` | a [`Group`] |
 //! | `scaling/machine/NAME` | a [`Machine`], from before its `create` until after its `destroy` |
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
 
 use regency_state::{DocumentWrite, State};
 use regency_types::{AgentId, ClusterTime};
@@ -13,6 +14,7 @@ use regency_workload::document;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use crate::name::{GroupName, MachineName};
 use crate::template::Template;
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -29,7 +31,7 @@ pub(crate) struct Group {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Machine {
     /// Empty for a stray machine.
-    pub(crate) group: String,
+    pub(crate) group: GroupName,
     /// The revision of the template that it was requested with; `None` if it was adopted.
     pub(crate) revision: Option<u64>,
     pub(crate) phase: MachinePhase,
@@ -46,34 +48,50 @@ pub(crate) enum MachinePhase {
     Destroying,
 }
 
+/// All documents of one kind.
+pub(crate) struct Records<T: ScalingDocument> {
+    pub(crate) readable: BTreeMap<T::Name, T>,
+    pub(crate) unreadable: BTreeSet<T::Name>,
+}
+
 /// A kind of document.
 pub(crate) trait ScalingDocument: Serialize + DeserializeOwned {
+    type Name: Ord + Display + for<'a> From<&'a str>;
     const PREFIX: &str;
 
-    /// All of them by name, or the reason why one cannot be read.
-    fn all(state: &State) -> Result<BTreeMap<String, Self>, String> {
-        let records = state.documents(Self::PREFIX).map(|it| {
-            let record =
-                document::decode(it).map_err(|why| format!("cannot read {}: {why}", it.key))?;
-            Ok((it.key[Self::PREFIX.len()..].to_owned(), record))
-        });
-        records.collect()
+    fn all(state: &State) -> Records<Self> {
+        let mut readable = BTreeMap::new();
+        let mut unreadable = BTreeSet::new();
+        for stored in state.documents(Self::PREFIX) {
+            let name = Self::Name::from(&stored.key[Self::PREFIX.len()..]);
+            if let Ok(record) = document::decode(stored) {
+                readable.insert(name, record);
+            } else {
+                unreadable.insert(name);
+            }
+        }
+        Records {
+            readable,
+            unreadable,
+        }
     }
 
-    fn put(&self, state: &State, name: &str) -> DocumentWrite {
+    fn put(&self, state: &State, name: &Self::Name) -> DocumentWrite {
         document::put(state, format!("{}{name}", Self::PREFIX), self, None)
     }
 
-    fn remove(state: &State, name: &str) -> DocumentWrite {
+    fn remove(state: &State, name: &Self::Name) -> DocumentWrite {
         document::remove(state, format!("{}{name}", Self::PREFIX))
     }
 }
 
 impl ScalingDocument for Group {
+    type Name = GroupName;
     const PREFIX: &str = "scaling/group/";
 }
 
 impl ScalingDocument for Machine {
+    type Name = MachineName;
     const PREFIX: &str = "scaling/machine/";
 }
 

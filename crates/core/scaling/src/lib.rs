@@ -2,6 +2,7 @@
 //!
 //! | module | holds |
 //! |---|---|
+//! | `name` | the names of groups and machines |
 //! | `document` | the stored groups and machines |
 //! | [`request`] | operators' changes of groups |
 //! | [`program`] | the calls of the operator's program, and the memory of their results |
@@ -12,6 +13,7 @@
 
 mod document;
 mod lifecycle;
+mod name;
 pub mod program;
 pub mod request;
 mod scaler;
@@ -20,4 +22,5 @@ mod snapshot;
 mod template;
 
 pub use document::has_documents;
+pub use name::MachineName;
 pub use scaler::{Replacements, Scaler, ScalerInputs, ScalerRound};

@@ -1,15 +1,16 @@
 //! The next step of each machine, from its record, its agent and the program's listings. A call is made only for a
 //! phase that is committed.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use regency_state::{Command, DocumentWrite, MarkAgentGone, WriteDocuments};
 use regency_types::{ClusterTime, DurationMs};
 
 use crate::ScalerInputs;
 use crate::document::{Machine, MachinePhase, ScalingDocument as _};
+use crate::name::{GroupName, MachineName};
 use crate::program::{
-    CallLog, MachineListing, Operation, ProgramCall, ProgramSettings, parse_listing,
+    CallLog, ListingError, MachineListing, Operation, ProgramCall, ProgramSettings, parse_listing,
 };
 use crate::snapshot::{GroupSnapshot, Member};
 
@@ -24,10 +25,10 @@ const LISTING_LAG: DurationMs = DurationMs::from_secs(60);
 #[derive(Debug, Default)]
 pub(crate) struct Inventory {
     pub(crate) calls: CallLog,
-    /// The listed machines without a record, each with the time since which it has had none.
-    unrecorded: BTreeMap<String, ClusterTime>,
+    /// The listed machines that are no members, each with the time since which it has had no record.
+    unrecorded: BTreeMap<MachineName, ClusterTime>,
     /// For the recorded machines that were not listed, how often in a row.
-    absences: BTreeMap<String, u32>,
+    absences: BTreeMap<MachineName, u32>,
 }
 
 impl Inventory {
@@ -42,10 +43,17 @@ impl Inventory {
             let failure = self
                 .accept_listing(inputs, program, snapshot, &listing)
                 .err();
-            self.calls.end(&Operation::List, failure);
+            self.calls
+                .end(&Operation::List, failure.map(|it| it.to_string()));
         }
         for member in &snapshot.members {
             self.unrecorded.remove(&member.name);
+        }
+        // They stay known, so that one whose record is removed is adopted before its group buys another.
+        for name in &snapshot.exempt {
+            if let Some(since) = self.unrecorded.get_mut(name) {
+                *since = inputs.now;
+            }
         }
     }
 
@@ -55,9 +63,9 @@ impl Inventory {
         program: ProgramSettings<'_>,
         snapshot: &GroupSnapshot<'_>,
         listing: &MachineListing,
-    ) -> Result<(), String> {
+    ) -> Result<(), ListingError> {
         let before = std::mem::take(&mut self.absences);
-        let names: BTreeSet<String> = parse_listing(&listing.output, program.cluster)?;
+        let names = parse_listing(&listing.output, program.cluster)?;
         let mut absences = BTreeMap::new();
         for member in snapshot
             .members
@@ -76,13 +84,10 @@ impl Inventory {
                     before.get(&member.name).unwrap_or(&0) + 1,
                 );
             } else if listing.began.since(member.record.since) > LISTING_LAG {
-                return Err(format!(
-                    "it left out {}, whose agent is connected",
-                    member.name
-                ));
+                return Err(ListingError::MachineMissing(member.name.clone()));
             }
         }
-        let since = |name: &String| self.unrecorded.get(name).copied().unwrap_or(inputs.now);
+        let since = |name: &MachineName| self.unrecorded.get(name).copied().unwrap_or(inputs.now);
         self.unrecorded = names
             .iter()
             .map(|name| (name.clone(), since(name)))
@@ -94,10 +99,10 @@ impl Inventory {
     pub(crate) fn strays<'i>(
         &'i self,
         snapshot: &'i GroupSnapshot<'_>,
-    ) -> impl Iterator<Item = (&'i String, &'i ClusterTime)> {
-        self.unrecorded
-            .iter()
-            .filter(|(name, _)| !snapshot.unrecorded.contains_key(name.as_str()))
+    ) -> impl Iterator<Item = &'i MachineName> {
+        self.unrecorded.keys().filter(|name| {
+            !snapshot.unrecorded.contains_key(*name) && !snapshot.exempt.contains(*name)
+        })
     }
 
     /// Whether this round adopts a machine.
@@ -105,7 +110,7 @@ impl Inventory {
         let mut agents = self
             .unrecorded
             .keys()
-            .filter_map(|name| snapshot.unrecorded.get(name.as_str()));
+            .filter_map(|name| snapshot.unrecorded.get(name));
         agents.any(|agent| snapshot.group_named_by(agent).is_some())
     }
 
@@ -205,19 +210,20 @@ impl Inventory {
     ) -> Vec<DocumentWrite> {
         let may_destroy = !snapshot.has_outage && self.calls.has_succeeded(&Operation::List);
         let records = self.unrecorded.iter().filter_map(|(name, since)| {
-            let (group, phase) = match snapshot.unrecorded.get(name.as_str()) {
+            let (group, phase) = match snapshot.unrecorded.get(name) {
+                _ if snapshot.exempt.contains(name) => return None,
                 Some(agent) => (
-                    snapshot.group_named_by(agent)?,
+                    snapshot.group_named_by(agent)?.clone(),
                     MachinePhase::Running(agent.id.clone()),
                 ),
                 None if may_destroy && inputs.now.since(*since) >= program.boot_timeout => {
-                    ("", MachinePhase::Destroying)
+                    (GroupName::from(""), MachinePhase::Destroying)
                 }
                 None => return None,
             };
             Some(
                 Machine {
-                    group: group.to_owned(),
+                    group,
                     revision: None,
                     phase,
                     since: inputs.now,
@@ -236,7 +242,7 @@ pub(crate) fn needed_calls(snapshot: &GroupSnapshot<'_>) -> Vec<ProgramCall> {
         .iter()
         .filter(|it| it.agent.is_none())
         .filter_map(|Member { name, record, .. }| {
-            let mut environment = BTreeMap::from([("MACHINE_GROUP", record.group.clone())]);
+            let mut environment = BTreeMap::from([("MACHINE_GROUP", record.group.to_string())]);
             let operation = match record.phase {
                 MachinePhase::Running(_) => return None,
                 MachinePhase::Destroying => Operation::Destroy(name.clone()),

@@ -5,6 +5,8 @@ use std::fmt;
 
 use regency_types::{ClusterTime, DurationMs};
 
+use crate::name::MachineName;
+
 /// Hexadecimal digits in the name of a machine, after that of the cluster.
 const NAME_DIGITS: usize = 12;
 /// The wait after a failed call doubles from one round to this many.
@@ -18,9 +20,9 @@ pub enum Operation {
     /// Print the names of all machines.
     List,
     /// Make sure that this machine exists.
-    Create(String),
+    Create(MachineName),
     /// Make sure that it does not.
-    Destroy(String),
+    Destroy(MachineName),
 }
 
 impl Operation {
@@ -39,7 +41,7 @@ impl Operation {
     pub fn machine(&self) -> Option<&str> {
         match self {
             Self::List => None,
-            Self::Create(name) | Self::Destroy(name) => Some(name),
+            Self::Create(name) | Self::Destroy(name) => Some(name.as_str()),
         }
     }
 }
@@ -60,15 +62,25 @@ pub struct ProgramCall {
     pub environment: BTreeMap<&'static str, String>,
 }
 
-pub(crate) fn machine_name(cluster: &str, random: u64) -> String {
-    format!(
-        "{cluster}-{:0NAME_DIGITS$x}",
-        random >> (64 - 4 * NAME_DIGITS)
-    )
+pub(crate) fn machine_name(cluster: &str, random: u64) -> MachineName {
+    let digits = random >> (64 - 4 * NAME_DIGITS);
+    format!("{cluster}-{digits:0NAME_DIGITS$x}").as_str().into()
+}
+
+/// The reason why the output of `list` is rejected.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum ListingError {
+    #[error("it printed '{0:.80}', which is not a name that 'create' was given")]
+    NameInvalid(String),
+    #[error("it left out {0}, whose agent is connected")]
+    MachineMissing(MachineName),
 }
 
 /// The machines of `cluster` in the output of `list`. Those of other clusters are skipped.
-pub(crate) fn parse_listing(output: &str, cluster: &str) -> Result<BTreeSet<String>, String> {
+pub(crate) fn parse_listing(
+    output: &str,
+    cluster: &str,
+) -> Result<BTreeSet<MachineName>, ListingError> {
     let mut names = BTreeSet::new();
     for word in output.trim_start_matches('\u{feff}').split_whitespace() {
         let parts = word.rsplit_once('-').filter(|(owner, digits)| {
@@ -76,10 +88,8 @@ pub(crate) fn parse_listing(output: &str, cluster: &str) -> Result<BTreeSet<Stri
                 && digits.len() == NAME_DIGITS
                 && digits.chars().all(|it| it.is_ascii_hexdigit())
         });
-        let (owner, _) = parts.ok_or_else(|| {
-            format!("it printed '{word:.80}', which is not a name that 'create' was given")
-        })?;
-        names.extend((owner == cluster).then(|| word.to_owned()));
+        let (owner, _) = parts.ok_or_else(|| ListingError::NameInvalid(word.to_owned()))?;
+        names.extend((owner == cluster).then(|| word.into()));
     }
     Ok(names)
 }
@@ -199,7 +209,7 @@ mod tests {
             machine_name("prod", 1 << 20),
             machine_name("prod-eu", u64::MAX),
         );
-        assert_eq!(ours, "prod-000000000010");
+        assert_eq!(ours.as_str(), "prod-000000000010");
         let listed = parse_listing(&format!("\u{feff}{ours}\t{theirs}\r\n\n"), "prod");
         assert_eq!(listed, Ok([ours].into()));
         for nonsense in ["None", "prod-db", "[\"prod-000000000010", "Error: expired"] {

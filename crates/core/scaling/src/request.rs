@@ -3,10 +3,11 @@
 use regency_api::scaling::GroupSettings;
 use regency_resources::{parse, role};
 use regency_state::{DocumentWrite, FEATURE_LEVEL_AUTOSCALING, State};
-use regency_workload::constraint::GROUP_ATTRIBUTE;
+use regency_workload::constraint::{GROUP_ATTRIBUTE, Host};
 use regency_workload::{Error, Violations};
 
 use crate::document::{Group, Machine, ScalingDocument as _};
+use crate::name::GroupName;
 use crate::template::{MACHINE_ATTRIBUTE, Template};
 
 const GROUPS_MAX: usize = 100;
@@ -14,24 +15,30 @@ const NAME_BYTES_MAX: usize = 40;
 const TEMPLATE_BYTES_MAX: usize = 2048;
 const IDLE_SECONDS_DEFAULT: u32 = 600;
 
+/// A text that cannot be the name of a group or cluster.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "got '{0:.60}', expected up to {NAME_BYTES_MAX} lower-case letters, digits and hyphens, a letter first"
+)]
+pub struct NameError(String);
+
 /// Checks the name of a group or cluster, which becomes part of attributes, arguments and host names.
 ///
 /// # Errors
 /// What such a name must be like.
-pub fn check_name(name: &str) -> Result<(), String> {
+pub fn check_name(name: &str) -> Result<(), NameError> {
     let is_plain = name.starts_with(|it: char| it.is_ascii_lowercase())
         && name
             .chars()
             .all(|it| matches!(it, 'a'..='z' | '0'..='9' | '-'));
     match is_plain && name.len() <= NAME_BYTES_MAX && name.parse::<f64>().is_err() {
         true => Ok(()),
-        false => Err(format!(
-            "got '{name:.60}', expected up to {NAME_BYTES_MAX} lower-case letters, digits and hyphens, a letter first"
-        )),
+        false => Err(NameError(name.to_owned())),
     }
 }
 
 /// Creates or changes a group, and forgets its failures. `machines_max` bounds the sum of the maxima of all groups.
+/// A group that cannot be read is replaced as if it were new, and keeps its machines.
 ///
 /// # Errors
 /// Why it is refused.
@@ -46,11 +53,14 @@ pub fn set(
         FEATURE_LEVEL_AUTOSCALING,
         state.feature_level(),
     )?;
-    check_name(name).map_err(|why| Error::invalid("/name", why))?;
-    let mut others = Group::all(state).map_err(Error::Conflict)?;
-    let before = match others.remove(name) {
+    check_name(name).map_err(|why| Error::invalid("/name", why.to_string()))?;
+    let name = GroupName::from(name);
+    let machines = Machine::all(state).readable;
+    let mut others = Group::all(state);
+    others.unreadable.remove(&name);
+    let before = match others.readable.remove(&name) {
         Some(group) => group,
-        None if others.len() >= GROUPS_MAX => {
+        None if others.readable.len() + others.unreadable.len() >= GROUPS_MAX => {
             return Err(Error::Conflict(format!(
                 "there are {GROUPS_MAX} agent groups; remove one"
             )));
@@ -61,10 +71,16 @@ pub fn set(
         None if settings.max.is_none() => {
             return Err(Error::invalid("/max", "is required for a new group"));
         }
-        None => Group {
-            idle_seconds: IDLE_SECONDS_DEFAULT,
-            ..Group::default()
-        },
+        None => {
+            let mut group = Group {
+                idle_seconds: IDLE_SECONDS_DEFAULT,
+                ..Group::default()
+            };
+            // The machines of a replaced group must not pass for those of the new template.
+            let members = machines.values().filter(|it| it.group == name);
+            group.template.revision = members.filter_map(|it| it.revision).max().unwrap_or(0);
+            group
+        }
     };
     let old = &before.template;
     let resources = settings
@@ -95,13 +111,18 @@ pub fn set(
         boot_failure: None,
     };
     let mut violations = validate(&group);
-    let left = others
+    // An unreadable group cannot grow, so its size stands for its maximum.
+    let exempt = machines
         .values()
-        .fold(machines_max, |left, it| left.saturating_sub(it.max));
+        .filter(|it| others.unreadable.contains(&it.group));
+    let maxima = others.readable.values().map(|it| it.max);
+    let left = maxima
+        .chain([exempt.count() as u32])
+        .fold(machines_max, u32::saturating_sub);
     if group.max > left.max(before.max) {
         violations.add("/max", format!("got {}, but the masters' --machines-max of {machines_max} leaves {left} for this group", group.max));
     }
-    violations.into_result().map(|()| group.put(state, name))
+    violations.into_result().map(|()| group.put(state, &name))
 }
 
 fn validate(group: &Group) -> Violations {
@@ -165,16 +186,24 @@ fn validate(group: &Group) -> Violations {
 /// # Errors
 /// Why it is refused.
 pub fn remove(state: &State, name: &str) -> Result<DocumentWrite, Error> {
-    let write = Group::remove(state, name);
+    let write = Group::remove(state, &name.into());
     write
         .expected
         .ok_or_else(|| Error::unknown("Agent group", name))?;
-    match Machine::all(state)
-        .map_err(Error::Conflict)?
+    let machines = Machine::all(state);
+    let members = machines
+        .readable
         .values()
-        .filter(|it| it.group == name)
-        .count()
-    {
+        .filter(|it| it.group.as_str() == name);
+    let presumed_members = state
+        .agents()
+        .filter(|_| !machines.unreadable.is_empty())
+        .map(|it| Host::from_agent(it))
+        .filter(|host| {
+            let machine = host.value(MACHINE_ATTRIBUTE);
+            host.group() == Some(name) && machine.is_some_and(|it| machines.unreadable.contains(it))
+        });
+    match members.count() + presumed_members.count() {
         0 => Ok(write),
         n => Err(Error::Conflict(format!(
             "agent group '{name}' has {n} machine(s); they leave with --min 0 --max 0 --spare 0, and 'regency agents group list' says why one stays"

@@ -12,6 +12,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::document::{Group, Machine, MachinePhase, ScalingDocument as _};
 use crate::lifecycle::{Inventory, needed_calls};
+use crate::name::GroupName;
 use crate::program::{Operation, ProgramCall, ProgramSettings, machine_name};
 use crate::sizing::{GroupSizer, SizingPlan, is_underused};
 use crate::snapshot::{GroupSnapshot, Member};
@@ -58,7 +59,7 @@ pub struct Scaler {
     idle_since: BTreeMap<AgentId, ClusterTime>,
     /// The groups that lacked machines in the last round. Demand is counted a moment after the free resources, so it
     /// must last two rounds to be believed.
-    lacking: BTreeSet<String>,
+    lacking: BTreeSet<GroupName>,
 }
 
 impl Scaler {
@@ -76,11 +77,8 @@ impl Scaler {
         self.inventory.calls.record(operation, result);
     }
 
-    /// Decides one round.
-    ///
-    /// # Errors
-    /// If a document cannot be read. Its machine would look like a stray one, so nothing is decided.
-    pub fn round(&mut self, inputs: ScalerInputs<'_>) -> Result<ScalerRound, String> {
+    /// Decides one round. It leaves a machine and its agent alone if its record or its group cannot be read.
+    pub fn round(&mut self, inputs: ScalerInputs<'_>) -> ScalerRound {
         let before = std::mem::replace(&mut self.state, inputs.state.clone());
         inputs
             .state
@@ -105,7 +103,8 @@ impl Scaler {
             program,
             now,
         };
-        let (snapshot, mut round) = (GroupSnapshot::new(&inputs, &hosts)?, ScalerRound::default());
+        let snapshot = GroupSnapshot::new(&inputs, &hosts);
+        let mut round = ScalerRound::default();
         let idle = snapshot
             .members
             .iter()
@@ -149,7 +148,7 @@ impl Scaler {
             strays: self
                 .inventory
                 .strays(&snapshot)
-                .map(|(name, _)| name.clone())
+                .map(ToString::to_string)
                 .collect(),
             unserved: plan.unserved.clone(),
         };
@@ -159,7 +158,7 @@ impl Scaler {
                 .commands
                 .extend(self.requests(&inputs, program, &snapshot, &plan));
         }
-        Ok(round)
+        round
     }
 
     /// The records of new machines: one entry, so that a gang gets all of them or none.
@@ -238,13 +237,13 @@ fn departures(sizer: &GroupSizer<'_, '_>, plan: &SizingPlan) -> Vec<Command> {
 fn group_status(
     sizer: &GroupSizer<'_, '_>,
     plan: &SizingPlan,
-    name: &str,
+    name: &GroupName,
     group: &Group,
 ) -> GroupStatus {
     let machine = |member: &Member<'_>| {
         let id = member.agent.map(|it| &it.id);
         MachineStatus {
-            name: member.name.clone(),
+            name: member.name.to_string(),
             state: member.state().to_owned(),
             agent: id.map(ToString::to_string),
             tasks: member.agent.map_or(0, |it| it.tasks.len()),
@@ -268,7 +267,7 @@ fn group_status(
     let machines: Vec<_> = sizer.snapshot.members_in(name).map(machine).collect();
     let boot_failure = group.boot_failure.as_ref().map(|(_, why)| why.clone());
     GroupStatus {
-        name: name.to_owned(),
+        name: name.to_string(),
         resources: group.template.resources.clone(),
         attributes: group.template.attributes.clone(),
         min: group.min,

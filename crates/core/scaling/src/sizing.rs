@@ -12,6 +12,7 @@ use regency_workload::trial::{Node, NodeKind, Obstacle, TrialPlacement};
 
 use crate::ScalerInputs;
 use crate::document::Group;
+use crate::name::{GroupName, MachineName};
 use crate::program::{CallLog, Operation};
 use crate::snapshot::{GroupSnapshot, Member};
 
@@ -24,14 +25,14 @@ const UNSERVED_MAX: usize = 20;
 #[derive(Debug, Default)]
 pub(crate) struct SizingPlan {
     /// The machines to request, by group.
-    pub(crate) additions: BTreeMap<String, usize>,
+    pub(crate) additions: BTreeMap<GroupName, usize>,
     /// Leaving agents that are needed again.
     pub(crate) recalled: BTreeSet<AgentId>,
     /// Agents that may begin to leave.
     pub(crate) removable: BTreeSet<AgentId>,
     /// The reason why each other agent stays.
     pub(crate) reasons: BTreeMap<AgentId, String>,
-    pub(crate) at_maximum: BTreeSet<String>,
+    pub(crate) at_maximum: BTreeSet<GroupName>,
     pub(crate) unserved: Vec<String>,
 }
 
@@ -52,20 +53,20 @@ pub(crate) fn is_underused(agent: &Agent) -> bool {
     })
 }
 
-fn n_spare(trial: &TrialPlacement<'_>, group: &str) -> usize {
+fn n_spare(trial: &TrialPlacement<'_>, group: &GroupName) -> usize {
     trial
         .nodes
         .iter()
-        .filter(|it| it.group == Some(group) && it.is_planned && it.is_empty())
+        .filter(|it| it.group == Some(group.as_str()) && it.is_planned && it.is_empty())
         .count()
 }
 
 impl<'a> GroupSizer<'a, '_> {
     pub(crate) fn plan(&self) -> SizingPlan {
         let (mut plan, prospects) = (SizingPlan::default(), self.prospects());
-        let prospects = prospects
-            .iter()
-            .map(|(kind, group, (agent, host))| Node::new(*kind, agent, host, Some(group)));
+        let prospects = prospects.iter().map(|(kind, group, (agent, host))| {
+            Node::new(*kind, agent, host, Some(group.as_str()))
+        });
         let mut trial = TrialPlacement::new(
             self.inputs.state,
             self.active_nodes().into_iter().chain(prospects).collect(),
@@ -84,7 +85,7 @@ impl<'a> GroupSizer<'a, '_> {
         for node in trial.nodes.iter().filter(|it| it.is_planned) {
             match (node.kind, node.group) {
                 (NodeKind::New, Some(group)) => {
-                    *plan.additions.entry(group.to_owned()).or_default() += 1
+                    *plan.additions.entry(group.into()).or_default() += 1
                 }
                 (NodeKind::Leaving, _) => drop(plan.recalled.insert(node.agent.id.clone())),
                 _ => {}
@@ -127,7 +128,7 @@ impl<'a> GroupSizer<'a, '_> {
     }
 
     /// Whether a group gets no more machines for now, because its last ones did not come.
-    fn backs_off(&self, name: &str, group: &Group) -> bool {
+    fn backs_off(&self, name: &GroupName, group: &Group) -> bool {
         let pause = self.inputs.program.map_or(0, |it| it.boot_timeout.0 / 3);
         group
             .boot_failure
@@ -140,7 +141,7 @@ impl<'a> GroupSizer<'a, '_> {
     }
 
     /// The agents that are not in use but could be. Groups without GPUs come first, then those of smaller machines.
-    fn prospects(&self) -> Vec<(NodeKind, &'a str, (Agent, Host))> {
+    fn prospects(&self) -> Vec<(NodeKind, &'a GroupName, (Agent, Host))> {
         let mut groups: Vec<_> = self.snapshot.groups.iter().collect();
         groups.sort_by_cached_key(|(_, it)| {
             (
@@ -157,12 +158,8 @@ impl<'a> GroupSizer<'a, '_> {
         let mut all = Vec::new();
         for (name, group) in groups {
             let (members, max) = (|| self.snapshot.members_in(name), group.max as usize);
-            let expected = |kind, machine: &str| {
-                (
-                    kind,
-                    name.as_str(),
-                    group.template.expected_agent(name, machine),
-                )
+            let expected = |kind, machine: &MachineName| {
+                (kind, name, group.template.expected_agent(name, machine))
             };
             let booting = members().filter(|it| it.is_booting() && !self.cannot_be_created(it));
             all.extend(booting.map(|it| expected(NodeKind::Booting, &it.name)));
@@ -184,16 +181,21 @@ impl<'a> GroupSizer<'a, '_> {
                 ));
             }
             if !self.backs_off(name, group) {
-                let n_new = max.saturating_sub(members().count()).min(step);
-                all.extend((0..n_new).map(|n| expected(NodeKind::New, &format!("new-{name}-{n}"))));
+                let n_new = self.snapshot.headroom(name).min(step);
+                all.extend(
+                    (0..n_new).map(|n| {
+                        expected(NodeKind::New, &format!("new-{name}-{n}").as_str().into())
+                    }),
+                );
             }
         }
         all
     }
 
     /// Adds what the minimum and the spare agents need.
-    fn fill(&self, trial: &mut TrialPlacement<'_>, name: &str, group: &Group) {
-        let is_prospect = |it: &Node<'_>| it.group == Some(name) && it.kind >= NodeKind::Leaving;
+    fn fill(&self, trial: &mut TrialPlacement<'_>, name: &GroupName, group: &Group) {
+        let is_prospect =
+            |it: &Node<'_>| it.group == Some(name.as_str()) && it.kind >= NodeKind::Leaving;
         let mut size = self
             .snapshot
             .members_in(name)
@@ -221,7 +223,7 @@ impl<'a> GroupSizer<'a, '_> {
         &self,
         tasks: &PendingTasks<'_>,
         obstacle: Obstacle,
-        at_maximum: &mut BTreeSet<String>,
+        at_maximum: &mut BTreeSet<GroupName>,
     ) -> String {
         let Some(needs) = tasks
             .choices
@@ -232,7 +234,13 @@ impl<'a> GroupSizer<'a, '_> {
         };
         let groups = self.snapshot.groups.iter();
         let samples: Vec<_> = groups
-            .map(|(name, it)| (name, it, it.template.expected_agent(name, name)))
+            .map(|(name, it)| {
+                (
+                    name,
+                    it,
+                    it.template.expected_agent(name, &name.as_str().into()),
+                )
+            })
             .collect();
         let (mut reasons, mut misses) = (Vec::new(), Vec::new());
         for (name, group, (agent, host)) in &samples {
@@ -241,7 +249,7 @@ impl<'a> GroupSizer<'a, '_> {
                 Ok(_) if self.backs_off(name, group) => {
                     reasons.push(format!("the machines of {name} do not come"))
                 }
-                Ok(_) if group.max as usize > self.snapshot.members_in(name).count() + STEP_MAX => {
+                Ok(_) if self.snapshot.headroom(name) > STEP_MAX => {
                     reasons.push(format!("{name} grows by {STEP_MAX} at a time"))
                 }
                 Ok(_) => {
@@ -264,7 +272,7 @@ impl<'a> GroupSizer<'a, '_> {
     }
 
     /// The reason why no agent of a group may leave now.
-    pub(crate) fn freeze(&self, group: &str) -> Option<&'static str> {
+    pub(crate) fn freeze(&self, group: &GroupName) -> Option<&'static str> {
         let program_fails = !self.calls.has_succeeded(&Operation::List)
             || self.snapshot.members_in(group).any(|it| {
                 self.cannot_be_created(it)
@@ -285,7 +293,7 @@ impl<'a> GroupSizer<'a, '_> {
     fn shrink<'t>(
         &self,
         trial: &mut TrialPlacement<'t>,
-        name: &str,
+        name: &GroupName,
         group: &Group,
         plan: &mut SizingPlan,
     ) where
@@ -295,10 +303,9 @@ impl<'a> GroupSizer<'a, '_> {
         let (mut size, freeze) = (members().filter(|it| it.stays()).count(), self.freeze(name));
         let mut is_evacuating =
             members().any(|it| it.is_leaving() && it.agent.is_some_and(|it| !it.tasks.is_empty()));
-        let is_growing = trial
-            .nodes
-            .iter()
-            .any(|it| it.group == Some(name) && it.is_planned && it.kind != NodeKind::Active);
+        let is_growing = trial.nodes.iter().any(|it| {
+            it.group == Some(name.as_str()) && it.is_planned && it.kind != NodeKind::Active
+        });
         let places: BTreeMap<_, _> = trial
             .nodes
             .iter()

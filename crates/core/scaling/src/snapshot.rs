@@ -1,18 +1,19 @@
 //! The groups and machines of one round, joined with their agents.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use regency_state::model::{Agent, Evacuation};
 use regency_workload::constraint::Hosts;
 
 use crate::ScalerInputs;
 use crate::document::{Group, Machine, MachinePhase, ScalingDocument as _};
+use crate::name::{GroupName, MachineName};
 use crate::template::MACHINE_ATTRIBUTE;
 
 /// A machine with its agent.
 #[derive(Debug)]
 pub(crate) struct Member<'a> {
-    pub(crate) name: String,
+    pub(crate) name: MachineName,
     pub(crate) record: Machine,
     pub(crate) agent: Option<&'a Agent>,
 }
@@ -50,17 +51,21 @@ impl Member<'_> {
 #[derive(Debug)]
 pub(crate) struct GroupSnapshot<'a> {
     pub(crate) hosts: &'a Hosts,
-    pub(crate) groups: BTreeMap<String, Group>,
+    pub(crate) groups: BTreeMap<GroupName, Group>,
     pub(crate) members: Vec<Member<'a>>,
     /// The agents that name a machine without a record.
-    pub(crate) unrecorded: BTreeMap<&'a str, &'a Agent>,
+    pub(crate) unrecorded: BTreeMap<MachineName, &'a Agent>,
+    /// The machines whose record or group cannot be read. They are neither members nor strays, so no round acts on them.
+    pub(crate) exempt: BTreeSet<MachineName>,
+    /// For each machine whose record cannot be read, the group that its agent names, if any.
+    presumed_groups: Vec<Option<GroupName>>,
     /// Whether a tenth of all agents are silent. The fault may then be that of the masters' network.
     pub(crate) has_outage: bool,
 }
 
 impl<'a> GroupSnapshot<'a> {
     /// Without a program there are no records, and the agents that name a group are its members.
-    pub(crate) fn new(inputs: &ScalerInputs<'a>, hosts: &'a Hosts) -> Result<Self, String> {
+    pub(crate) fn new(inputs: &ScalerInputs<'a>, hosts: &'a Hosts) -> Self {
         let state = inputs.state;
         let mut agents: Vec<_> = state
             .agents()
@@ -70,11 +75,14 @@ impl<'a> GroupSnapshot<'a> {
             .iter()
             .filter(|(it, _)| !(inputs.is_attached)(&it.id))
             .count();
+        let groups = Group::all(state);
         let mut snapshot = Self {
             hosts,
-            groups: Group::all(state)?,
+            groups: groups.readable,
             members: Vec::new(),
             unrecorded: BTreeMap::new(),
+            exempt: BTreeSet::new(),
+            presumed_groups: Vec::new(),
             has_outage: n_silent > 0 && n_silent * 10 >= agents.len(),
         };
         if inputs.program.is_none() {
@@ -82,52 +90,73 @@ impl<'a> GroupSnapshot<'a> {
                 .members
                 .extend(agents.into_iter().filter_map(|(agent, host)| {
                     let record = Machine {
-                        group: host.group()?.to_owned(),
+                        group: host.group()?.into(),
                         revision: None,
                         phase: MachinePhase::Running(agent.id.clone()),
                         since: inputs.now,
                     };
                     Some(Member {
-                        name: host.name.clone(),
+                        name: host.name.as_str().into(),
                         record,
                         agent: Some(agent),
                     })
                 }));
-            return Ok(snapshot);
+            return snapshot;
         }
         // A machine whose agent has lost its work directory has a second one. The last counts.
         agents.sort_by_key(|(it, _)| (it.is_registered(), it.registered));
         snapshot.unrecorded.extend(
             agents
                 .into_iter()
-                .filter_map(|(agent, host)| Some((host.value(MACHINE_ATTRIBUTE)?, agent))),
+                .filter_map(|(agent, host)| Some((host.value(MACHINE_ATTRIBUTE)?.into(), agent))),
         );
-        for (name, record) in Machine::all(state)? {
+        let machines = Machine::all(state);
+        for name in machines.unreadable {
+            let agent = snapshot.unrecorded.remove(&name);
+            let group = agent.and_then(|it| hosts.get(&it.id)?.group());
+            snapshot.presumed_groups.push(group.map(GroupName::from));
+            snapshot.exempt.insert(name);
+        }
+        for (name, record) in machines.readable {
             let recorded = match &record.phase {
                 MachinePhase::Running(id) => state.agent(id).map(|it| &**it),
                 _ => None,
             };
-            let agent = snapshot.unrecorded.remove(name.as_str()).or(recorded);
+            let agent = snapshot.unrecorded.remove(&name).or(recorded);
+            if groups.unreadable.contains(&record.group) {
+                snapshot.exempt.insert(name);
+                continue;
+            }
             snapshot.members.push(Member {
                 name,
                 record,
                 agent,
             });
         }
-        Ok(snapshot)
+        snapshot
     }
 
-    /// The group in the attributes of an agent, if it exists.
-    pub(crate) fn group_named_by(&self, agent: &Agent) -> Option<&'a str> {
-        self.hosts
-            .get(&agent.id)?
-            .group()
-            .filter(|it| self.groups.contains_key(*it))
+    /// The group in the attributes of an agent, if it exists and can be read.
+    pub(crate) fn group_named_by(&self, agent: &Agent) -> Option<&GroupName> {
+        let name = self.hosts.get(&agent.id)?.group()?;
+        Some(self.groups.get_key_value(name)?.0)
     }
 
-    pub(crate) fn members_in<'f>(&'f self, group: &'f str) -> impl Iterator<Item = &'f Member<'a>> {
+    /// The machines that a group may still get. One whose group is unknown counts against the maximum of each.
+    pub(crate) fn headroom(&self, name: &GroupName) -> usize {
+        let presumed = self.presumed_groups.iter();
+        let n_presumed = presumed
+            .filter(|it| it.as_ref().is_none_or(|it| it == name))
+            .count();
+        (self.groups[name].max as usize).saturating_sub(self.members_in(name).count() + n_presumed)
+    }
+
+    pub(crate) fn members_in<'f>(
+        &'f self,
+        group: &'f GroupName,
+    ) -> impl Iterator<Item = &'f Member<'a>> {
         self.members
             .iter()
-            .filter(move |it| it.record.group == group)
+            .filter(move |it| it.record.group == *group)
     }
 }

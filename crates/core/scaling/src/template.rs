@@ -12,6 +12,8 @@ use regency_wire::v1::AgentInfo;
 use regency_workload::constraint::{GROUP_ATTRIBUTE, Host};
 use serde::{Deserialize, Serialize};
 
+use crate::name::{GroupName, MachineName};
+
 /// The attribute that names the machine of an agent.
 pub(crate) const MACHINE_ATTRIBUTE: &str = "regency_machine";
 /// The ports of an agent whose resources name none.
@@ -57,7 +59,7 @@ impl Template {
     }
 
     /// The value of `--attributes` for the agent of a machine.
-    pub(crate) fn attributes_for(&self, group: &str, machine: &str) -> String {
+    pub(crate) fn attributes_for(&self, group: &GroupName, machine: &MachineName) -> String {
         let all = format!(
             "{GROUP_ATTRIBUTE}:{group};{MACHINE_ATTRIBUTE}:{machine};{}",
             self.attributes
@@ -66,7 +68,7 @@ impl Template {
     }
 
     /// The agent that a machine is expected to get. Until one was observed, it has all abilities.
-    pub(crate) fn expected_agent(&self, group: &str, machine: &str) -> (Agent, Host) {
+    pub(crate) fn expected_agent(&self, group: &GroupName, machine: &MachineName) -> (Agent, Host) {
         let mut attributes =
             parse::attributes(&self.attributes_for(group, machine)).unwrap_or_default();
         attributes.retain(|it| {
@@ -80,7 +82,7 @@ impl Template {
         };
         let spec = AgentSpec {
             info: info.encode_to_vec().into(),
-            hostname: machine.to_owned(),
+            hostname: machine.to_string(),
             address: String::new(),
             total: self.expected_resources(),
             version: String::new(),

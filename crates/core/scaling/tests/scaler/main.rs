@@ -5,12 +5,13 @@
 
 mod histories;
 mod rules;
+mod unreadable;
 
 use regency_api::jobs::RunState;
 use regency_api::scaling::GroupList;
 use regency_resources::parse;
 use regency_scaling::program::{Operation, ProgramCall, ProgramSettings};
-use regency_scaling::{Scaler, request};
+use regency_scaling::{MachineName, Scaler, request};
 use regency_scripted::cluster::Fixture;
 use regency_scripted::cluster::agent_info;
 use regency_scripted::cluster::app;
@@ -18,7 +19,7 @@ use regency_scripted::pools::Pools;
 use regency_services::{AcceptedRoles, evacuation};
 use regency_state::RegisterAgent;
 use regency_state::model::AgentSpec;
-use regency_state::{Command, WriteDocuments};
+use regency_state::{Command, DocumentWrite, WriteDocuments};
 use regency_types::ClusterTime;
 use regency_types::{AgentEpoch, AgentId, BootId};
 use regency_types::{DurationMs, TaskState, WallTime};
@@ -43,7 +44,7 @@ struct Cloud {
     scaler: Scaler,
     program: Option<ProgramSettings<'static>>,
     status: GroupList,
-    machines: BTreeMap<String, CloudMachine>,
+    machines: BTreeMap<MachineName, CloudMachine>,
     n_created: usize,
     boot_seconds: u64,
     /// The resources that agents have, whatever their template says.
@@ -81,10 +82,14 @@ impl Cloud {
             &serde_json::from_value(settings).unwrap(),
             1000,
         );
+        self.write(write.unwrap());
+    }
+
+    fn write(&mut self, write: DocumentWrite) {
         self.pools
             .jobs
             .commit(Command::WriteDocuments(WriteDocuments {
-                writes: vec![write.unwrap()],
+                writes: vec![write],
             }));
     }
 
@@ -154,7 +159,7 @@ impl Cloud {
             program: self.program,
             now: *now,
         };
-        self.scaler.round(inputs).unwrap()
+        self.scaler.round(inputs)
     }
 
     fn carry_out(&mut self, call: &ProgramCall) -> String {
@@ -179,7 +184,11 @@ impl Cloud {
             }
             _ => {}
         }
-        self.machines.keys().cloned().collect::<Vec<_>>().join("\n")
+        self.machines
+            .keys()
+            .map(ToString::to_string)
+            .collect::<Vec<_>>()
+            .join("\n")
     }
 
     fn boot(&mut self) {
@@ -191,7 +200,7 @@ impl Cloud {
             let environment = &machine.call.environment;
             let spec = AgentSpec {
                 info: agent_info(&environment["MACHINE_ATTRIBUTES"]).into(),
-                hostname: name.clone(),
+                hostname: name.to_string(),
                 address: format!("{name}:5051"),
                 total: parse::resources(
                     self.real_resources

@@ -191,7 +191,7 @@ fn a_machine_without_an_agent_is_destroyed_after_the_boot_timeout() {
     let mut cloud = Cloud::new(json!({"min": 1}));
     cloud.boot_seconds = u64::MAX;
     cloud.carry_out(&ProgramCall {
-        operation: Operation::Create("test-00000000dead".to_owned()),
+        operation: Operation::Create("test-00000000dead".into()),
         environment: BTreeMap::new(),
     });
     assert_eq!([890, 60].map(|seconds| cloud.pass(seconds)), [2, 0]);
