@@ -8,6 +8,7 @@ use regency_workload::pool::reclaimable;
 
 use super::cluster::{Account, Cluster};
 use super::fit::{Access, Horizon};
+use super::name::PoolName;
 
 /// The reason why a demand gets no resources.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,7 +34,7 @@ pub(super) struct Allowance {
 }
 
 impl Allowance {
-    pub(super) fn new(cluster: &Cluster<'_>, pool: &str, access: Access) -> Self {
+    pub(super) fn new(cluster: &Cluster<'_>, pool: PoolName<'_>, access: Access) -> Self {
         let used = |account: &Account| match access.horizon {
             Horizon::Now => account.used.clone(),
             Horizon::AfterJobs => account.used.less(&account.of_jobs),
@@ -48,7 +49,7 @@ impl Allowance {
                 }
                 Horizon::AfterJobs => headroom.add_all(&account.of_jobs),
             }
-            if name != pool && !guarantee.is_empty() {
+            if *name != pool && !guarantee.is_empty() {
                 let sum = if account.lends {
                     &mut lendable
                 } else {
@@ -64,7 +65,7 @@ impl Allowance {
         let mut own = used(account);
         let claim = cluster
             .waiting
-            .get(pool)
+            .get(&pool)
             .filter(|it| access.respects(cluster, pool, pool, it));
         claim.inspect(|it| own.add_all(&it.amounts));
         let left = |(name, amount): (&str, Milli)| (name.to_owned(), amount - own.get(name));

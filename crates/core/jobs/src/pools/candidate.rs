@@ -15,6 +15,7 @@ use regency_workload::pool::{AppDemand, FitTest};
 use regency_workload::template::TASK_BYTES_MAX;
 
 use super::Claimant;
+use super::name::ClaimOwner;
 use crate::draft::Draft;
 use crate::engine::{Inputs, Lane, next_attempt};
 use crate::market::{AGING, Bid, Credits};
@@ -46,7 +47,7 @@ pub(super) struct Choice<'a> {
 pub(super) struct Head<'a> {
     pub(super) claimant: Claimant,
     /// The text of `claimant`.
-    pub(super) owner: String,
+    pub(super) owner: ClaimOwner,
     /// `None` for an app.
     pub(super) run: Option<(&'a Run, &'a RunSpec)>,
     pub(super) required: usize,
@@ -80,7 +81,7 @@ impl<'a> Candidate<'a> {
     pub(super) fn from_app(inputs: Inputs<'_>, app: &'a AppDemand<'a>) -> Self {
         let claimant = Claimant::App(app.app.clone());
         let head = Head {
-            owner: claimant.to_string(),
+            owner: ClaimOwner::new(&claimant),
             claimant,
             run: None,
             required: 1,
@@ -134,7 +135,7 @@ impl<'a> Candidate<'a> {
             next_attempt(inputs, spec, run)?;
             let claimant = Claimant::Run(key.clone());
             let head = Head {
-                owner: claimant.to_string(),
+                owner: ClaimOwner::new(&claimant),
                 claimant,
                 run: Some((run, spec)),
                 required: spec.gang.unwrap_or(1) as usize,
@@ -206,11 +207,11 @@ impl Head<'_> {
     }
 }
 
-fn has_assured_claim(inputs: Inputs<'_>, owner: &str) -> bool {
+fn has_assured_claim(inputs: Inputs<'_>, owner: &ClaimOwner) -> bool {
     inputs
         .catalog
         .state
-        .claim(owner)
+        .claim(owner.as_str())
         .is_some_and(|it| it.is_assured)
 }
 

@@ -13,6 +13,7 @@ use regency_workload::constraint::Host;
 use regency_workload::framework;
 use regency_workload::pool::wanted_pools;
 
+use super::name::{ClaimOwner, PoolName};
 use crate::run::Run;
 use crate::spec::PREEMPTION_GRACE_SECONDS_MAX;
 use crate::{Catalog, RunKey};
@@ -31,7 +32,7 @@ pub(super) struct Node<'a> {
     /// Used by attempts that are not being killed, or assured to runs.
     pub(super) of_jobs: Resources,
     /// The offers of other frameworks than that of jobs, each with its pool.
-    pub(super) offers: Vec<(&'a str, &'a Resources)>,
+    pub(super) offers: Vec<(PoolName<'a>, &'a Resources)>,
 }
 
 /// The configuration and use of one pool. Amounts are those that count against quotas.
@@ -88,7 +89,7 @@ impl Account {
 #[derive(Debug)]
 pub(super) struct Victim<'a> {
     pub(super) run: &'a Run,
-    pub(super) pool: &'a str,
+    pub(super) pool: PoolName<'a>,
     pub(super) tasks: Vec<(usize, &'a Task)>,
     pub(super) is_chosen: bool,
 }
@@ -96,7 +97,7 @@ pub(super) struct Victim<'a> {
 /// A claim that waits for attempts to end. A pool has one at most.
 #[derive(Debug)]
 pub(super) struct WaitingClaim {
-    pub(super) owner: String,
+    pub(super) owner: ClaimOwner,
     pub(super) parts: BTreeMap<usize, Resources>,
     /// Their sum, as far as it counts against quotas.
     pub(super) amounts: Quantities,
@@ -106,7 +107,7 @@ pub(super) struct WaitingClaim {
 
 impl WaitingClaim {
     pub(super) fn new(
-        owner: &str,
+        owner: ClaimOwner,
         resources: impl IntoIterator<Item = (usize, Resources)>,
     ) -> Self {
         let (mut parts, mut amounts) = (BTreeMap::<usize, Resources>::new(), Quantities::new());
@@ -115,7 +116,7 @@ impl WaitingClaim {
             amounts.add_all(&charged(&it));
         }
         Self {
-            owner: owner.to_owned(),
+            owner,
             parts,
             amounts,
             is_confirmed: false,
@@ -129,7 +130,7 @@ pub(crate) struct Cluster<'a> {
     /// In the order in which they are filled.
     pub(super) nodes: Vec<Node<'a>>,
     node_of: BTreeMap<&'a AgentId, usize>,
-    pub(super) accounts: BTreeMap<String, Account>,
+    pub(super) accounts: BTreeMap<PoolName<'a>, Account>,
     unconfigured: Account,
     capacity: Quantities,
     /// The sum of what is free on all nodes and counts against quotas.
@@ -137,8 +138,7 @@ pub(crate) struct Cluster<'a> {
     /// The amounts that the end of any attempt frees; `None` without attempts.
     pub(super) smallest_attempt: Option<Quantities>,
     pub(super) victims: Vec<Victim<'a>>,
-    /// By pool.
-    pub(super) waiting: BTreeMap<String, WaitingClaim>,
+    pub(super) waiting: BTreeMap<PoolName<'a>, WaitingClaim>,
 }
 
 impl<'a> Cluster<'a> {
@@ -147,7 +147,7 @@ impl<'a> Cluster<'a> {
         catalog: &'a Catalog,
         now: ClusterTime,
         is_attached: &dyn Fn(&AgentId) -> bool,
-        is_idle: &dyn Fn(&str, DurationMs) -> bool,
+        is_idle: &dyn Fn(PoolName<'_>, DurationMs) -> bool,
     ) -> Self {
         let state = &catalog.state;
         let usable = state.agents().filter(|it| is_usable(it));
@@ -186,12 +186,13 @@ impl<'a> Cluster<'a> {
             .role_configs()
             .filter(|it| role::parent(&it.role).is_none())
         {
-            let account = cluster.account_mut(&config.role);
+            let pool = PoolName::from_role(&config.role);
+            let account = cluster.account_mut(pool);
             let PoolPolicy {
                 lend, lend_after, ..
             } = account.policy;
             account.lends =
-                lend && !wanted.contains_key(&*config.role) && is_idle(&config.role, lend_after);
+                lend && !wanted.contains_key(pool.as_str()) && is_idle(pool, lend_after);
         }
         for key in catalog.tasks.keys() {
             cluster.add_attempts(catalog, key, now);
@@ -240,46 +241,48 @@ impl<'a> Cluster<'a> {
         self.victims
             .extend(ripe.chunks(group_size).map(|tasks| Victim {
                 run,
-                pool: role::top(&tasks[0].1.role),
+                pool: PoolName::from_role(&tasks[0].1.role),
                 tasks: tasks.to_vec(),
                 is_chosen: false,
             }));
     }
 
-    fn count_attempt(&mut self, at: usize, task: &Task, is_preemptible: bool) {
+    fn count_attempt(&mut self, at: usize, task: &'a Task, is_preemptible: bool) {
         self.nodes[at].of_jobs += &task.resources;
-        let (amounts, account) = (
-            charged(&task.resources),
-            self.account_mut(role::top(&task.role)),
-        );
+        let amounts = charged(&task.resources);
+        let account = self.account_mut(PoolName::from_role(&task.role));
         account.of_jobs.add_all(&amounts);
         if is_preemptible {
             account.preemptible.add_all(&amounts);
         }
     }
 
-    fn uncount_attempt(&mut self, at: usize, task: &Task, is_preemptible: bool) {
+    fn uncount_attempt(&mut self, at: usize, task: &'a Task, is_preemptible: bool) {
         self.nodes[at].of_jobs = self.nodes[at].of_jobs.less(&task.resources);
-        let (amounts, account) = (
-            charged(&task.resources),
-            self.account_mut(role::top(&task.role)),
-        );
+        let amounts = charged(&task.resources);
+        let account = self.account_mut(PoolName::from_role(&task.role));
         account.of_jobs = account.of_jobs.less(&amounts);
         if is_preemptible {
             account.preemptible = account.preemptible.less(&amounts);
         }
     }
 
-    fn give_back(&mut self, at: usize, task: &Task) {
+    fn give_back(&mut self, at: usize, task: &'a Task) {
         let amounts = charged(&task.resources);
         self.nodes[at].free += &task.resources;
         self.headroom.add_all(&amounts);
-        let account = self.account_mut(role::top(&task.role));
+        let account = self.account_mut(PoolName::from_role(&task.role));
         account.used = account.used.less(&amounts);
     }
 
     /// Uses free resources of a node for a pool. Those of a run return when its attempts end; those of an app may not.
-    pub(super) fn take(&mut self, pool: &str, at: usize, resources: &Resources, is_for_run: bool) {
+    pub(super) fn take(
+        &mut self,
+        pool: PoolName<'a>,
+        at: usize,
+        resources: &Resources,
+        is_for_run: bool,
+    ) {
         let amounts = charged(resources);
         if is_for_run {
             self.nodes[at].of_jobs += resources;
@@ -310,17 +313,18 @@ impl<'a> Cluster<'a> {
 
     /// Adds a stored claim. Returns false, and changes nothing, if one of its agents is out of use, or if it is
     /// assured and no longer fits them or the limits of its pool.
-    pub(crate) fn add_claim(&mut self, claim: &Arc<Claim>) -> bool {
-        let (pool, parts) = (role::top(&claim.role), claim.parts.iter());
+    pub(crate) fn add_claim(&mut self, claim: &'a Arc<Claim>) -> bool {
+        let pool = PoolName::from_role(&claim.role);
+        let parts = claim.parts.iter();
         let parts =
             parts.map(|(agent, it)| Some((*self.node_of.get(agent)?, it.resources.clone())));
         let Some(parts) = parts.collect::<Option<BTreeMap<usize, Resources>>>() else {
             return false;
         };
         if !claim.is_assured {
-            let waiting = WaitingClaim::new(&claim.owner, parts);
-            return !self.waiting.contains_key(pool)
-                && self.waiting.insert(pool.to_owned(), waiting).is_none();
+            let waiting = WaitingClaim::new(ClaimOwner::from_claim(claim), parts);
+            return !self.waiting.contains_key(&pool)
+                && self.waiting.insert(pool, waiting).is_none();
         }
         let (account, amounts) = (self.account(pool), claim.charged());
         let is_allowed = |(name, amount): (&str, Milli)| {
@@ -343,23 +347,20 @@ impl<'a> Cluster<'a> {
         fits
     }
 
-    pub(super) fn account(&self, pool: &str) -> &Account {
-        self.accounts.get(pool).unwrap_or(&self.unconfigured)
+    pub(super) fn account(&self, pool: PoolName<'_>) -> &Account {
+        self.accounts
+            .get(pool.as_str())
+            .unwrap_or(&self.unconfigured)
     }
 
-    pub(super) fn account_mut(&mut self, pool: &str) -> &mut Account {
-        if !self.accounts.contains_key(pool) {
-            let consumed = self.state.consumed_quota(pool);
-            let account = Account {
-                policy: self.state.policy_of(pool),
-                quota: self.state.quota_of(pool),
-                weight: self.state.weight_of(pool),
-                used: consumed.without_offers(),
-                ..Account::default()
-            };
-            self.accounts.insert(pool.to_owned(), account);
-        }
-        self.accounts.get_mut(pool).expect("it was just inserted")
+    pub(super) fn account_mut(&mut self, pool: PoolName<'a>) -> &mut Account {
+        self.accounts.entry(pool).or_insert_with(|| Account {
+            policy: self.state.policy_of(pool.as_str()),
+            quota: self.state.quota_of(pool.as_str()),
+            weight: self.state.weight_of(pool.as_str()),
+            used: self.state.consumed_quota(pool.as_str()).without_offers(),
+            ..Account::default()
+        })
     }
 
     /// Counts the offers of other frameworks towards the shares of their pools, as the allocator does.
@@ -375,7 +376,7 @@ impl<'a> Cluster<'a> {
     }
 
     /// The class of a waiting claim: it counts as below the guarantee only if all of it is.
-    pub(super) fn class_of_claim(&self, pool: &str, claim: &WaitingClaim) -> Class {
+    pub(super) fn class_of_claim(&self, pool: PoolName<'_>, claim: &WaitingClaim) -> Class {
         let account = self.account(pool);
         let (is_below, priority) = account.class();
         let is_within =
@@ -387,7 +388,7 @@ impl<'a> Cluster<'a> {
     }
 
     /// The place of a pool in the order of the allocator: by guarantee, priority and share. Greater is first.
-    pub(super) fn rank(&self, pool: &str) -> (Class, Reverse<u64>) {
+    pub(super) fn rank(&self, pool: PoolName<'_>) -> (Class, Reverse<u64>) {
         let account = self.account(pool);
         let mut held = account.used.clone();
         held.add_all(&account.offered);
@@ -421,7 +422,7 @@ impl<'a> Node<'a> {
             free: agent.total.less(&agent.allocated).non_shared(),
             of_jobs: Resources::new(),
             offers: offers
-                .map(|it| (role::top(&it.role), &it.resources))
+                .map(|it| (PoolName::from_role(&it.role), &it.resources))
                 .collect(),
         })
     }

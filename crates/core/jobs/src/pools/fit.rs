@@ -1,12 +1,13 @@
 //! The placement of a demand on the model of the cluster. Claims, preemption and explanations all use it, so nothing
 //! is killed unless what waits then fits, and the reported reason is the real one.
 
-use regency_resources::{Quantities, Ranges, Resources, Value, role};
+use regency_resources::{Quantities, Ranges, Resources, Value};
 use regency_state::charged;
 use regency_workload::pool::FitTest;
 
 use super::allowance::{Allowance, Shortage};
 use super::cluster::{Cluster, Placement, WaitingClaim};
+use super::name::PoolName;
 use crate::task_info::ip_address;
 
 /// The tasks that one run or app wants in one role.
@@ -21,8 +22,8 @@ pub(crate) struct Demand<'a> {
 }
 
 impl<'a> Demand<'a> {
-    pub(super) fn pool(&self) -> &'a str {
-        role::top(self.role)
+    pub(super) fn pool(&self) -> PoolName<'a> {
+        PoolName::from_role(self.role)
     }
 }
 
@@ -62,8 +63,8 @@ impl Access {
     pub(super) fn respects(
         self,
         cluster: &Cluster<'_>,
-        pool: &str,
-        holder: &str,
+        pool: PoolName<'_>,
+        holder: PoolName<'_>,
         claim: &WaitingClaim,
     ) -> bool {
         match self.deference {
@@ -170,7 +171,7 @@ impl Cluster<'_> {
     }
 
     /// The resources of a node that a pool may use.
-    pub(super) fn usable(&self, at: usize, pool: &str, access: Access) -> Resources {
+    pub(super) fn usable(&self, at: usize, pool: PoolName<'_>, access: Access) -> Resources {
         let node = &self.nodes[at];
         let mut free = node.free.clone();
         if access.horizon == Horizon::AfterJobs {
@@ -180,13 +181,13 @@ impl Cluster<'_> {
             if let Some(part) = claim
                 .parts
                 .get(&at)
-                .filter(|_| access.respects(self, pool, holder, claim))
+                .filter(|_| access.respects(self, pool, *holder, claim))
             {
                 free = free.less(part);
             }
         }
         for (holder, resources) in node.offers.iter().filter(|_| access.spares_offers) {
-            if self.rank(holder) > self.rank(pool) {
+            if self.rank(*holder) > self.rank(pool) {
                 free = free.less(resources);
             }
         }

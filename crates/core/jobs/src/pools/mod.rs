@@ -2,6 +2,7 @@
 //!
 //! | file | job |
 //! |---|---|
+//! | `name` | the names of pools and of the owners of claims |
 //! | `cluster` | agents and pools as they will be when pending kills and claims have taken effect |
 //! | `allowance` | the amounts that limits and guarantees leave to one pool |
 //! | `fit` | the place of a demand now, or when running jobs have ended |
@@ -17,6 +18,7 @@ mod allowance;
 mod candidate;
 mod cluster;
 mod fit;
+mod name;
 mod pass;
 mod plan;
 mod preemption;
@@ -31,6 +33,7 @@ pub(crate) use self::allowance::Shortage;
 pub(crate) use self::candidate::{fit_test, n_wanted, waiting_since};
 pub(crate) use self::cluster::Cluster;
 pub(crate) use self::fit::{Access, Deference, Demand, Horizon};
+pub(crate) use self::name::PoolName;
 use self::pass::{Pass, Timers};
 use crate::draft::Draft;
 use crate::engine::{Inputs, Lane, LaneKey, Queue, Round};
@@ -104,7 +107,7 @@ impl PoolScheduler {
             return;
         }
         self.idle.follow(state, inputs.now);
-        let is_idle = |pool: &str, time| self.idle.is_idle(pool, time, inputs.now);
+        let is_idle = |pool: PoolName<'_>, time| self.idle.is_idle(pool.as_str(), time, inputs.now);
         let cluster = Cluster::new(inputs.catalog, inputs.now, inputs.is_attached, &is_idle);
         let apps = inputs.app_demands.waiting();
         let plan = Pass::new(inputs, cluster, queue, draft, &mut self.timers).run(lanes, &apps);

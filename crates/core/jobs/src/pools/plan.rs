@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use regency_resources::{Milli, Quantities, Resources, role};
+use regency_resources::{Milli, Quantities, Resources};
 use regency_state::model::Claim;
 use regency_state::{ClaimChange, ClaimRequest, State, bounds, charged};
 use regency_types::{AgentId, DurationMs, TaskId};
@@ -12,6 +12,7 @@ use regency_workload::framework::{JOBS, SERVICES};
 use super::Claimant;
 use super::candidate::{Head, Tender};
 use super::cluster::Cluster;
+use super::name::{ClaimOwner, PoolName};
 use super::preemption::Kills;
 use crate::RunKey;
 use crate::draft::Draft;
@@ -28,6 +29,13 @@ const RUN_BYTES_MAX: usize = 256 * 1024;
 /// A claim is renewed when it has less than this left.
 const RENEWAL: DurationMs = DurationMs(bounds::CLAIM_LIFE.0 / 2);
 
+/// A run that loses tasks for one cause.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct PreemptedRun {
+    key: RunKey,
+    cause: Cause,
+}
+
 /// An assured claim that a pass has decided.
 struct Grant {
     claimant: Claimant,
@@ -42,9 +50,9 @@ pub(super) struct Plan<'a> {
     grants: Vec<Grant>,
     /// The waiting claims that this pass has confirmed or made.
     waiting: Vec<ClaimRequest>,
-    kills: BTreeMap<(RunKey, Cause), Vec<TaskId>>,
-    /// By pool and owner, the bids that are left waiting.
-    losing: BTreeMap<(&'a str, String), Milli>,
+    kills: BTreeMap<PreemptedRun, Vec<TaskId>>,
+    /// The bids that are left waiting.
+    losing: BTreeMap<ClaimOwner, BTreeMap<PoolName<'a>, Milli>>,
     /// The runs that will be written, with their largest size.
     written: BTreeMap<RunKey, usize>,
     n_parts: usize,
@@ -131,7 +139,10 @@ impl<'a> Plan<'a> {
             let victim = &cluster.victims[victim];
             let tasks = victim.tasks.iter().map(|(_, task)| task.key.task.clone());
             self.kills
-                .entry((victim.run.key.clone(), cause))
+                .entry(PreemptedRun {
+                    key: victim.run.key.clone(),
+                    cause,
+                })
                 .or_default()
                 .extend(tasks);
             self.written
@@ -150,7 +161,7 @@ impl<'a> Plan<'a> {
         tender: Option<Tender>,
         has_victims: bool,
     ) {
-        self.losing.retain(|(_, owner), _| *owner != head.owner);
+        self.losing.remove(&head.owner);
         if !has_victims && self.is_full() {
             return;
         }
@@ -191,14 +202,19 @@ impl<'a> Plan<'a> {
         ));
     }
 
-    pub(super) fn leave_waiting(&mut self, pool: &'a str, owner: &str, tender: Tender) {
-        self.losing.insert((pool, owner.to_owned()), tender.rate);
+    pub(super) fn leave_waiting(&mut self, pool: PoolName<'a>, owner: &ClaimOwner, tender: Tender) {
+        let bids = self.losing.entry(owner.clone()).or_default();
+        bids.insert(pool, tender.rate);
     }
 
     /// Turns the claims that should exist into changes: releases, then new and renewed ones, then offers.
     pub(super) fn finish(&mut self, inputs: Inputs<'_>, cluster: &Cluster<'_>) {
         let state = &inputs.catalog.state;
-        let mut staying: BTreeSet<&str> = cluster.waiting.values().map(|it| &*it.owner).collect();
+        let mut staying: BTreeSet<&str> = cluster
+            .waiting
+            .values()
+            .map(|it| it.owner.as_str())
+            .collect();
         staying.extend(self.kept.iter().map(|it| &*it.owner));
         let released = state.claims().filter(|it| !staying.contains(&*it.owner));
         let mut changes: Vec<ClaimChange> = released
@@ -218,10 +234,7 @@ impl<'a> Plan<'a> {
                     .resources
                     .extract_if(.., |agent, _| !is_open(agent))
                     .collect();
-                offered.add(&ClaimRequest {
-                    resources,
-                    ..open.clone()
-                });
+                offered.add(PoolName::from_role(&claim.role), &resources);
             }
             assured.extend((!open.resources.is_empty()).then_some(open));
         }
@@ -246,12 +259,12 @@ impl<'a> Plan<'a> {
             .chain(new.into_iter().take(room))
             .take(GRANTS_MAX);
         changes.extend(waiting.cloned().map(ClaimChange::Put));
-        for request in assured {
-            if offered.has_room_for(state, &request)
+        for request in &assured {
+            if offered.has_room_for(state, request)
                 && request.resources.keys().all(inputs.is_attached)
             {
-                offered.add(&request);
-                changes.push(ClaimChange::Offer(request.owner));
+                offered.add(PoolName::from_role(&request.role), &request.resources);
+                changes.push(ClaimChange::Offer(request.owner.clone()));
             }
         }
         self.changes = changes;
@@ -260,12 +273,16 @@ impl<'a> Plan<'a> {
     /// The parts of the transaction, without anything that is borrowed from the pass.
     pub(super) fn into_decisions(self) -> Decisions {
         let award = |grant: &Grant| {
-            let (tender, pool) = (grant.tender?, role::top(&grant.request.role));
+            let tender = grant.tender?;
+            let pool = PoolName::from_role(&grant.request.role);
             let losing = self
                 .losing
                 .iter()
-                .filter(|((at, owner), _)| *at == pool && *owner != grant.request.owner);
-            let highest = losing.map(|(_, rate)| *rate).max().unwrap_or_default();
+                .filter(|(owner, _)| owner.as_str() != grant.request.owner);
+            let highest = losing
+                .filter_map(|(_, bids)| bids.get(&pool).copied())
+                .max()
+                .unwrap_or_default();
             Some(Award {
                 price: highest.max(tender.bid.floor()).min(tender.rate),
                 bid: tender.rate,
@@ -288,7 +305,7 @@ impl<'a> Plan<'a> {
 
 pub(super) struct Decisions {
     awards: Vec<(RunKey, Option<Award>)>,
-    kills: BTreeMap<(RunKey, Cause), Vec<TaskId>>,
+    kills: BTreeMap<PreemptedRun, Vec<TaskId>>,
     claims: Vec<ClaimChange>,
 }
 
@@ -302,7 +319,7 @@ impl Decisions {
                 });
             }
         }
-        for ((key, cause), tasks) in self.kills {
+        for (PreemptedRun { key, cause }, tasks) in self.kills {
             let launches = tasks
                 .iter()
                 .filter_map(|it| RunKey::from_task_id(it.as_str()));
@@ -320,17 +337,17 @@ impl Decisions {
 
 /// The sums of the claims that are offered, or will be by this transaction.
 #[derive(Default)]
-struct OfferedClaims {
+struct OfferedClaims<'a> {
     by_agent: BTreeMap<AgentId, Resources>,
-    by_pool: BTreeMap<String, Quantities>,
+    by_pool: BTreeMap<PoolName<'a>, Quantities>,
 }
 
-impl OfferedClaims {
-    fn add(&mut self, claim: &ClaimRequest) {
-        for (agent, resources) in &claim.resources {
+impl<'a> OfferedClaims<'a> {
+    fn add(&mut self, pool: PoolName<'a>, parts: &BTreeMap<AgentId, Resources>) {
+        for (agent, resources) in parts {
             *self.by_agent.entry(agent.clone()).or_default() += resources;
             self.by_pool
-                .entry(role::top(&claim.role).to_owned())
+                .entry(pool)
                 .or_default()
                 .add_all(&charged(resources));
         }
@@ -338,7 +355,8 @@ impl OfferedClaims {
 
     /// Whether the killed tasks have ended that a claim waits for, on its agents and below the limits of its pool.
     fn has_room_for(&self, state: &State, claim: &ClaimRequest) -> bool {
-        let (pool, mut amounts) = (role::top(&claim.role), Quantities::new());
+        let pool = PoolName::from_role(&claim.role);
+        let mut amounts = Quantities::new();
         let is_free = claim.resources.iter().all(|(id, resources)| {
             amounts.add_all(&charged(resources));
             let unused = state
@@ -349,11 +367,9 @@ impl OfferedClaims {
                 .less(&self.by_agent.get(id).cloned().unwrap_or_default())
                 .contains(resources)
         });
-        let (mut used, limits) = (
-            state.consumed_quota(pool).without_offers(),
-            state.quota_of(pool).limits,
-        );
-        self.by_pool.get(pool).inspect(|it| used.add_all(it));
+        let mut used = state.consumed_quota(pool.as_str()).without_offers();
+        let limits = state.quota_of(pool.as_str()).limits;
+        self.by_pool.get(&pool).inspect(|it| used.add_all(it));
         let framework = state.framework(&claim.framework);
         is_free
             && amounts.iter().all(|(name, amount)| {
@@ -379,7 +395,7 @@ fn request<'r>(
             .or_default() += it
     });
     ClaimRequest {
-        owner: head.owner.clone(),
+        owner: head.owner.as_str().to_owned(),
         framework: if head.run.is_some() { JOBS } else { SERVICES }.id(cluster.state),
         role: role.to_owned(),
         is_assured,

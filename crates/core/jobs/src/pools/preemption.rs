@@ -11,6 +11,7 @@ use regency_workload::pool::wanted_pools;
 
 use super::cluster::{Cluster, Placement};
 use super::fit::{Access, Demand};
+use super::name::{ClaimOwner, PoolName};
 use crate::run::Cause;
 
 /// Most tasks that are killed for one claim, and the bytes that their runs may have. One log entry holds them.
@@ -22,7 +23,8 @@ pub(super) type Kills = Vec<(usize, Cause)>;
 
 /// The run or app that preempts.
 pub(super) struct Preemptor<'a> {
-    pub(super) name: &'a str,
+    /// `None` in a dry run.
+    pub(super) owner: Option<&'a ClaimOwner>,
     /// Its priority in its pool; `None` for an app, which comes before all jobs.
     pub(super) priority: Option<u8>,
     pub(super) access: Access,
@@ -35,7 +37,7 @@ impl Cluster<'_> {
         demand: &Demand<'_>,
         preemptor: &Preemptor<'_>,
     ) -> Option<(Kills, Placement)> {
-        let (pool, name) = (demand.pool(), preemptor.name);
+        let pool = demand.pool();
         let (policy, has_guarantee) = (
             self.account(pool).policy,
             !self.account(pool).quota.guarantees.is_empty(),
@@ -84,7 +86,7 @@ impl Cluster<'_> {
                     ),
                 };
                 Cause {
-                    claimant: Some(name.to_owned()),
+                    claimant: preemptor.owner.map(|it| it.as_str().to_owned()),
                     rule,
                 }
             };
@@ -104,7 +106,7 @@ impl Cluster<'_> {
         access: Access,
     ) -> Option<usize> {
         let preemptor = Preemptor {
-            name: "",
+            owner: None,
             priority: Some(priority),
             access,
         };
@@ -130,7 +132,11 @@ impl Cluster<'_> {
             && runs.values().sum::<usize>() <= RUN_BYTES_MAX
     }
 
-    fn victims_in_order(&self, for_pool: &str, is_eligible: impl Fn(usize) -> bool) -> Vec<usize> {
+    fn victims_in_order(
+        &self,
+        for_pool: PoolName<'_>,
+        is_eligible: impl Fn(usize) -> bool,
+    ) -> Vec<usize> {
         let all = 0..self.victims.len();
         let mut found: Vec<usize> = all
             .filter(|it| !self.victims[*it].is_chosen && is_eligible(*it))
@@ -170,7 +176,7 @@ impl Cluster<'_> {
     }
 
     /// Those victims whose pool is `own`, or still above its guarantee when the earlier ones are gone.
-    fn above_guarantees(&mut self, victims: &[usize], own: &str) -> Vec<usize> {
+    fn above_guarantees(&mut self, victims: &[usize], own: PoolName<'_>) -> Vec<usize> {
         let mut fair = Vec::new();
         for victim in victims {
             let pool = self.victims[*victim].pool;
@@ -241,20 +247,20 @@ impl Cluster<'_> {
             .accounts
             .iter()
             .filter(|(_, it)| !it.overhang().is_empty());
-        let (pools, mut kills): (Vec<String>, _) =
-            (above.map(|(pool, _)| pool.clone()).collect(), Kills::new());
+        let pools: Vec<_> = above.map(|(pool, _)| *pool).collect();
+        let mut kills = Kills::new();
         for pool in pools {
-            let candidates = self.victims_in_order(&pool, |it| self.victims[it].pool == pool);
+            let candidates = self.victims_in_order(pool, |it| self.victims[it].pool == pool);
             let rule = format!(
                 "because pool '{pool}' is above its limit {}",
-                self.account(&pool).quota.limits_text()
+                self.account(pool).quota.limits_text()
             );
             let cause = Cause {
                 claimant: None,
                 rule,
             };
-            let victims = self.shed(&candidates, &pool, |cluster| {
-                cluster.account(&pool).overhang()
+            let victims = self.shed(&candidates, Some(pool), |cluster| {
+                cluster.account(pool).overhang()
             });
             kills.extend(victims.into_iter().map(|it| (it, cause.clone())));
         }
@@ -268,7 +274,7 @@ impl Cluster<'_> {
         let missing = |cluster: &Self| {
             let [mut of_wanted, mut kept] = [const { Quantities::new() }; 2];
             for (pool, account) in &cluster.accounts {
-                let is_wanted = wanted.contains_key(&**pool);
+                let is_wanted = wanted.contains_key(pool.as_str());
                 of_wanted.add_all(&if is_wanted {
                     account.lack()
                 } else {
@@ -283,12 +289,13 @@ impl Cluster<'_> {
             of_wanted.least(&kept.less(&cluster.headroom))
         };
         let names = missing(self);
-        let lacks = |pool: &str| {
+        let lacks = |pool: PoolName<'_>| {
             names
                 .iter()
                 .any(|(name, _)| self.account(pool).lack().has(name))
         };
-        let Some(pool) = wanted.keys().find(|pool| lacks(pool)) else {
+        let mut pools = wanted.keys().copied().map(PoolName::from_role);
+        let Some(pool) = pools.find(|pool| lacks(*pool)) else {
             return Kills::new();
         };
         let rule = format!("for the guarantee of pool '{pool}', in which a framework wants offers");
@@ -297,7 +304,7 @@ impl Cluster<'_> {
             rule,
         };
         let candidates = self.victims_in_order(pool, |_| true);
-        self.shed(&candidates, "", missing)
+        self.shed(&candidates, None, missing)
             .into_iter()
             .map(|it| (it, cause.clone()))
             .collect()
@@ -307,7 +314,7 @@ impl Cluster<'_> {
     fn shed(
         &mut self,
         candidates: &[usize],
-        own: &str,
+        own: Option<PoolName<'_>>,
         excess: impl Fn(&Self) -> Quantities,
     ) -> Vec<usize> {
         let (mut victims, mut left) = (Vec::new(), excess(self));
@@ -316,7 +323,7 @@ impl Cluster<'_> {
             if left.is_empty() {
                 break;
             }
-            if pool == own || self.account(pool).is_above_guarantee() {
+            if Some(pool) == own || self.account(pool).is_above_guarantee() {
                 self.set_chosen(*victim, true);
                 victims.push(*victim);
                 left = excess(self);

@@ -1,6 +1,6 @@
 //! The reason why a run that waits only for resources gets none: its pool, a claim, a price or its budget.
 
-use regency_resources::{Milli, role};
+use regency_resources::Milli;
 use regency_state::model::Pricing;
 use regency_types::ClusterTime;
 use regency_workload::explain::agents;
@@ -10,7 +10,7 @@ use super::View;
 use crate::Definition;
 use crate::market::{AGING, Bid};
 use crate::pools::{
-    Access, Claimant, Cluster, Deference, Demand, Horizon, Shortage, fit_test, n_wanted,
+    Access, Claimant, Cluster, Deference, Demand, Horizon, PoolName, Shortage, fit_test, n_wanted,
     waiting_since,
 };
 use crate::run::Run;
@@ -26,7 +26,8 @@ impl<'a> View<'a> {
         let priority = Some(run.priority).filter(|_| !run.is_preempted);
         let mut parts = Vec::new();
         if let Some(claim) = claim {
-            let (pool, n) = (role::top(&claim.role), claim.parts.len());
+            let pool = PoolName::from_role(&claim.role);
+            let n = claim.parts.len();
             let place = agents(n, "", "");
             parts.push(match claim.is_assured {
                 true => format!("has a claim in pool '{pool}' on {}, and starts when the tasks that are being killed there have ended", place.trim_end()),
@@ -65,7 +66,9 @@ impl<'a> View<'a> {
 
     /// `priority` is `None` for a run that may not preempt.
     fn pool_shortage(&self, definition: &Definition, role: &str, priority: Option<u8>) -> String {
-        let (state, spec, pool) = (&self.catalog.state, &definition.job.run, role::top(role));
+        let state = &self.catalog.state;
+        let spec = &definition.job.run;
+        let pool = PoolName::from_role(role);
         let uses_pools = spec.uses_pools()
             || !self.catalog.pool_jobs.is_empty()
             || state.claims().len() > 0
@@ -121,10 +124,8 @@ impl<'a> View<'a> {
         let lacks_agents = shortage == Shortage::Agents;
         let text = match shortage {
             Shortage::Limit(name) => {
-                let (used, limits) = (
-                    state.consumed_quota(pool).without_offers(),
-                    state.quota_of(pool).limits,
-                );
+                let used = state.consumed_quota(pool.as_str()).without_offers();
+                let limits = state.quota_of(pool.as_str()).limits;
                 let limit = limits.get(&name).copied().unwrap_or_default();
                 let each = SCALARS
                     .into_iter()
@@ -243,7 +244,13 @@ impl<'a> View<'a> {
             false => "another user".to_owned(),
         };
         let claims = self.catalog.state.claims();
-        some_of(claims.map(|it| format!("{} in pool '{}'", name(&it.owner), role::top(&it.role))))
+        some_of(claims.map(|it| {
+            format!(
+                "{} in pool '{}'",
+                name(&it.owner),
+                PoolName::from_role(&it.role)
+            )
+        }))
     }
 
     pub(super) fn may_see_claimant(&self, owner: &str) -> bool {
@@ -252,10 +259,10 @@ impl<'a> View<'a> {
         rights.may_view(None) || Claimant::parse(owner).is_some_and(is_visible_run)
     }
 
-    fn guarantee_holders(&self, own: &str, resource: &str) -> String {
+    fn guarantee_holders(&self, own: PoolName<'_>, resource: &str) -> String {
         let state = &self.catalog.state;
         let holders = state.role_configs().filter(|it| {
-            it.role != own
+            it.role != own.as_str()
                 && it.quota.guarantees.get(resource)
                     > state
                         .consumed_quota(&it.role)
@@ -271,9 +278,12 @@ impl<'a> View<'a> {
         }))
     }
 
-    fn priced_pools<'s>(&'s self, spec: &'s RunSpec) -> impl Iterator<Item = (&'s str, Pricing)> {
-        let pools = spec.roles().iter().map(|it| role::top(it));
-        pools.filter_map(|pool| Some((pool, self.catalog.state.policy_of(pool).pricing?)))
+    fn priced_pools<'s>(
+        &'s self,
+        spec: &'s RunSpec,
+    ) -> impl Iterator<Item = (PoolName<'s>, Pricing)> {
+        let pools = spec.roles().iter().map(|it| PoolName::from_role(it));
+        pools.filter_map(|pool| Some((pool, self.catalog.state.policy_of(pool.as_str()).pricing?)))
     }
 
     /// The reason why a run can start in none of its pools until somebody acts.
@@ -307,7 +317,7 @@ impl<'a> View<'a> {
         &self,
         run: &Run,
         spec: &RunSpec,
-        pool: &str,
+        pool: PoolName<'_>,
         pricing: &Pricing,
     ) -> Option<String> {
         let (bid, now, payer) = (Bid::new(spec, pricing), self.reader.now, run.payer());
@@ -330,7 +340,7 @@ impl<'a> View<'a> {
             });
         };
         let since = waiting_since(self.catalog, run);
-        let mut sales = self.catalog.sales.get(pool)?.iter().rev();
+        let mut sales = self.catalog.sales.get(pool.as_str())?.iter().rev();
         let lost = sales
             .find(|it| it.at >= since && it.award.bid >= rate && it.job != run.key.job.as_str())?;
         let needed = Milli(lost.award.bid.0 + 1);

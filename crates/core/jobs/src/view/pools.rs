@@ -11,7 +11,7 @@ use regency_workload::pool::{reclaimable, wanted_pools};
 
 use super::View;
 use crate::market::{ANONYMOUS, Sale};
-use crate::pools::n_wanted;
+use crate::pools::{PoolName, n_wanted};
 use crate::precondition::blocker;
 use crate::{JobId, RunKey};
 
@@ -98,7 +98,7 @@ impl View<'_> {
                 waiting: amounts(&backlog.amounts),
                 claims: state
                     .claims()
-                    .filter(|it| role::top(&it.role) == name)
+                    .filter(|it| PoolName::from_role(&it.role).as_str() == name)
                     .map(|it| self.claim(state, it))
                     .collect(),
                 sales: sales.iter().map(|it| self.sale(it)).collect(),
@@ -119,7 +119,7 @@ impl View<'_> {
                 .and_then(|it| self.catalog.definition_of(it));
             definition.is_some_and(|it| it.job.run.preemptible)
         };
-        let mut by_pool: BTreeMap<&str, Quantities> = BTreeMap::new();
+        let mut by_pool: BTreeMap<PoolName<'_>, Quantities> = BTreeMap::new();
         let tasks = self
             .catalog
             .tasks
@@ -130,15 +130,15 @@ impl View<'_> {
             .filter(|it| it.is_charged())
         {
             by_pool
-                .entry(role::top(&task.role))
+                .entry(PoolName::from_role(&task.role))
                 .or_default()
                 .add_all(&charged(&task.resources));
         }
         let mut sum = Quantities::new();
         for (pool, preemptible) in by_pool {
-            let used = state.consumed_quota(pool).without_offers();
+            let used = state.consumed_quota(pool.as_str()).without_offers();
             sum.add_all(&reclaimable(
-                &state.quota_of(pool).guarantees,
+                &state.quota_of(pool.as_str()).guarantees,
                 &used,
                 &preemptible,
             ));
@@ -146,8 +146,9 @@ impl View<'_> {
         sum
     }
 
-    fn backlogs(&self, state: &State) -> BTreeMap<&str, Backlog> {
-        let (catalog, mut all) = (self.catalog, BTreeMap::<&str, Backlog>::new());
+    fn backlogs(&self, state: &State) -> BTreeMap<PoolName<'_>, Backlog> {
+        let catalog = self.catalog;
+        let mut all = BTreeMap::<_, Backlog>::new();
         for run in catalog
             .runs
             .values()
@@ -166,17 +167,15 @@ impl View<'_> {
                     each.map(|it| Milli::from_f64(it * n as f64).unwrap_or(Milli::INPUT_MAX));
                 SCALARS.map(str::to_owned).into_iter().zip(sums).collect()
             };
-            for pool in spec.roles().iter().map(|it| role::top(it)) {
+            for pool in spec.roles().iter().map(|it| PoolName::from_role(it)) {
                 let (backlog, smallest) = (
                     all.entry(pool).or_default(),
                     times(spec.gang.unwrap_or(1) as usize),
                 );
                 backlog.n_runs += 1;
                 backlog.amounts.add_all(&times(n_tasks));
-                let (guarantee, used) = (
-                    state.quota_of(pool).guarantees,
-                    state.consumed_quota(pool).without_offers(),
-                );
+                let guarantee = state.quota_of(pool.as_str()).guarantees;
+                let used = state.consumed_quota(pool.as_str()).without_offers();
                 if guarantee
                     .iter()
                     .all(|(name, it)| used.get(name) + smallest.get(name) <= it)

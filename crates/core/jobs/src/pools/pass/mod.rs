@@ -9,7 +9,7 @@ mod waiting;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 
-use regency_resources::{Milli, Quantities, role};
+use regency_resources::{Milli, Quantities};
 use regency_types::{ClusterTime, DurationMs};
 use regency_workload::pool::{AppDemand, external_frameworks};
 
@@ -17,6 +17,7 @@ use super::allowance::Allowance;
 use super::candidate::{Candidate, Head, Rank, Tender};
 use super::cluster::{Cluster, Placement};
 use super::fit::{Access, Deference, Demand};
+use super::name::{ClaimOwner, PoolName};
 use super::plan::{Decisions, Plan};
 use super::preemption::Preemptor;
 use crate::draft::Draft;
@@ -38,15 +39,30 @@ const SHED_MAX: usize = 200;
 /// Most tasks of one lane that a pass expects ordinary offers to launch.
 const EXPECTED_MAX: usize = 1_000;
 
+/// The next launch of a run or app.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct LaunchKey {
+    owner: ClaimOwner,
+    /// Changes with each launch: the launches of a run, or the instances that an app lacks.
+    progress: u64,
+}
+
+/// A run or app in one of its roles.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct DemandKey {
+    owner: ClaimOwner,
+    role: String,
+}
+
 /// The times since which conditions have held in every pass.
 #[derive(Debug, Default)]
 pub(super) struct Timers {
-    /// By owner and number of launches: it fits, and offers have not served it.
-    fitting: BTreeMap<(String, u64), ClusterTime>,
-    /// By owner: it is the first of its pool.
-    first: BTreeMap<String, ClusterTime>,
-    /// By owner and role: the last time that it would not have fitted if all jobs had ended.
-    unfit: BTreeMap<(String, String), ClusterTime>,
+    /// It fits, and offers have not served it.
+    fitting: BTreeMap<LaunchKey, ClusterTime>,
+    /// It is the first of its pool.
+    first: BTreeMap<ClaimOwner, ClusterTime>,
+    /// The last time that it would not have fitted if all jobs had ended.
+    unfit: BTreeMap<DemandKey, ClusterTime>,
 }
 
 pub(super) struct Pass<'a, 'd> {
@@ -58,16 +74,16 @@ pub(super) struct Pass<'a, 'd> {
     timers: &'a mut Timers,
     candidates: Vec<Candidate<'a>>,
     /// The candidates of each pool. An entry may have a better rank than its candidate has by now.
-    order: BTreeMap<&'a str, BinaryHeap<(Rank, Reverse<usize>)>>,
+    order: BTreeMap<PoolName<'a>, BinaryHeap<(Rank, Reverse<usize>)>>,
     balances: BTreeMap<String, Credits>,
     /// The tasks that this pass has placed for each submitter.
     placed: BTreeMap<&'a Option<String>, usize>,
     /// For each pool with prices, the highest bid of a run that can go nowhere else.
-    going_rates: BTreeMap<&'a str, Milli>,
+    going_rates: BTreeMap<PoolName<'a>, Milli>,
     /// The pools that want more than they have claimed, each with the amounts of one such task if they are known.
-    unserved: BTreeMap<&'a str, Option<Quantities>>,
+    unserved: BTreeMap<PoolName<'a>, Option<Quantities>>,
     /// The pools whose first waiting candidate has had its turn.
-    decided: Vec<&'a str>,
+    decided: Vec<PoolName<'a>>,
     plan: Plan<'a>,
 }
 
@@ -100,7 +116,9 @@ impl<'a, 'd> Pass<'a, 'd> {
             balances: inputs.catalog.budgets.keys().filter_map(balance).collect(),
             placed: BTreeMap::new(),
             going_rates: BTreeMap::new(),
-            unserved: hungry.map(|(_, pool, _)| (pool, None)).collect(),
+            unserved: hungry
+                .map(|(_, pool, _)| (PoolName::from_role(pool), None))
+                .collect(),
             decided: Vec::new(),
             plan: Plan::default(),
         }
@@ -157,28 +175,28 @@ impl<'a, 'd> Pass<'a, 'd> {
 
     /// Gives turns until no candidate is left, or each pool has had `n_steps` that got it no claim.
     fn serve_pools(&mut self, n_steps: usize) {
-        let mut steps: BTreeMap<&str, usize> = self.order.keys().map(|pool| (*pool, 0)).collect();
+        let mut steps: BTreeMap<_, usize> = self.order.keys().map(|pool| (*pool, 0)).collect();
         loop {
             let open = steps
                 .iter()
                 .filter(|(pool, n)| **n < n_steps && self.order.contains_key(*pool));
             let Some(pool) = open
                 .map(|(pool, _)| *pool)
-                .max_by_key(|pool| (self.cluster.rank(pool), Reverse(*pool)))
+                .max_by_key(|pool| (self.cluster.rank(*pool), Reverse(*pool)))
             else {
                 break;
             };
             let n_grants = self.plan.n_grants();
             match self.first(pool) {
                 Some(at) => self.step(at),
-                None => drop(self.order.remove(pool)),
+                None => drop(self.order.remove(&pool)),
             }
             *steps.entry(pool).or_default() += usize::from(self.plan.n_grants() == n_grants);
         }
         // A pool that has not had its turn keeps its claim.
         self.cluster
             .waiting
-            .retain(|pool, claim| claim.is_confirmed || self.order.contains_key(&**pool));
+            .retain(|pool, claim| claim.is_confirmed || self.order.contains_key(pool));
     }
 
     fn add(&mut self, mut candidate: Candidate<'a>) {
@@ -189,15 +207,15 @@ impl<'a, 'd> Pass<'a, 'd> {
             .filter(|_| !self.timers.unfit.is_empty())
         {
             candidate.roles.retain(|it| {
-                !self
-                    .timers
-                    .unfit
-                    .contains_key(&(head.owner.clone(), it.role.to_owned()))
+                !self.timers.unfit.contains_key(&DemandKey {
+                    owner: head.owner.clone(),
+                    role: it.role.to_owned(),
+                })
             });
         }
         let roles: Vec<&'a str> = candidate.roles.iter().map(|it| it.role).collect();
         self.candidates.push(candidate);
-        for pool in roles.iter().copied().map(role::top) {
+        for pool in roles.iter().copied().map(PoolName::from_role) {
             let Some((rank, tender)) = self.rank(at, pool) else {
                 continue;
             };
@@ -214,13 +232,15 @@ impl<'a, 'd> Pass<'a, 'd> {
     }
 
     /// `None` if the candidate does not compete in this pool any more.
-    fn rank(&self, at: usize, pool: &str) -> Option<(Rank, Option<Tender>)> {
+    fn rank(&self, at: usize, pool: PoolName<'_>) -> Option<(Rank, Option<Tender>)> {
         let candidate = &self.candidates[at];
-        let head = candidate
-            .head
-            .as_ref()
-            .filter(|_| candidate.roles.iter().any(|it| role::top(it.role) == pool))?;
-        let tender = head.tender(self.inputs, pool, &self.balances)?;
+        let head = candidate.head.as_ref().filter(|_| {
+            candidate
+                .roles
+                .iter()
+                .any(|it| PoolName::from_role(it.role) == pool)
+        })?;
+        let tender = head.tender(self.inputs, pool.as_str(), &self.balances)?;
         let running = head.run.map_or(0, |(run, _)| {
             self.queue.n_running(&run.submitter) + self.placed.get(&run.submitter).unwrap_or(&0)
         });
@@ -228,14 +248,14 @@ impl<'a, 'd> Pass<'a, 'd> {
     }
 
     /// The candidate whose turn it is in a pool.
-    fn first(&mut self, pool: &str) -> Option<usize> {
+    fn first(&mut self, pool: PoolName<'a>) -> Option<usize> {
         loop {
-            let (listed, Reverse(at)) = *self.order.get(pool)?.peek()?;
+            let (listed, Reverse(at)) = *self.order.get(&pool)?.peek()?;
             let rank = self.rank(at, pool).map(|(rank, _)| rank);
             if rank == Some(listed) {
                 return Some(at);
             }
-            let heap = self.order.get_mut(pool)?;
+            let heap = self.order.get_mut(&pool)?;
             heap.pop();
             heap.extend(rank.map(|rank| (rank, Reverse(at))));
         }
@@ -247,7 +267,7 @@ impl<'a, 'd> Pass<'a, 'd> {
         let turns: Vec<&'a str> = roles
             .iter()
             .copied()
-            .filter(|it| self.first(role::top(it)) == Some(at))
+            .filter(|it| self.first(PoolName::from_role(it)) == Some(at))
             .collect();
         let Some(head) = self.candidates[at].head.clone() else {
             return;
@@ -300,7 +320,7 @@ impl<'a, 'd> Pass<'a, 'd> {
         let (role, n_following) = (choice.role, self.candidates[at].n_following());
         if self.candidates[at].has_claimed
             || head.run.is_some_and(|(_, spec)| !spec.takes_offers(state))
-            || state.claim(&head.owner).is_some()
+            || state.claim(head.owner.as_str()).is_some()
         {
             return false;
         }
@@ -315,17 +335,17 @@ impl<'a, 'd> Pass<'a, 'd> {
         let Some(placement) = placement else {
             return false;
         };
-        let key = (
-            head.owner.clone(),
-            head.run.map_or(head.wanted as u64, |(run, _)| run.launches),
-        );
+        let key = LaunchKey {
+            owner: head.owner.clone(),
+            progress: head.run.map_or(head.wanted as u64, |(run, _)| run.launches),
+        };
         let since = self.earlier.fitting.get(&key).copied().unwrap_or(now);
         self.timers.fitting.insert(key, since);
         let is_patient = now.since(since) < OFFER_PATIENCE;
         if is_patient {
             placement.iter().for_each(|(node, it)| {
                 self.cluster
-                    .take(role::top(role), *node, it, head.run.is_some())
+                    .take(PoolName::from_role(role), *node, it, head.run.is_some())
             });
         }
         is_patient
@@ -346,11 +366,11 @@ impl<'a, 'd> Pass<'a, 'd> {
             let placement = self.with_demand(at, head, role, |cluster, demand| {
                 cluster.place(&demand, access).ok()
             })?;
-            let pool = role::top(role);
+            let pool = PoolName::from_role(role);
             let pricing = self.cluster.account(pool).policy.pricing;
             let price = pricing.map(|it| {
                 self.going_rates
-                    .get(pool)
+                    .get(&pool)
                     .map_or(it.floor, |rate| it.floor.max(*rate))
             });
             let room = Allowance::new(&self.cluster, pool, access).cpus(&self.cluster.headroom);
@@ -390,7 +410,7 @@ impl<'a, 'd> Pass<'a, 'd> {
             return None;
         }
         let preemptor = Preemptor {
-            name: &head.owner,
+            owner: Some(&head.owner),
             priority: head.run.map(|(run, _)| run.priority),
             access,
         };
@@ -412,10 +432,10 @@ impl<'a, 'd> Pass<'a, 'd> {
 
     /// Of the tasks that fit, an array gets half at a time while a pool of its class waits too. With all of them, pools
     /// would take turns, whatever their weights are.
-    fn fair_part(&self, pool: &str, n_fitting: usize) -> usize {
+    fn fair_part(&self, pool: PoolName<'_>, n_fitting: usize) -> usize {
         let class = self.cluster.account(pool).class();
         let mut others = self.order.keys().filter(|it| **it != pool);
-        match others.any(|it| self.cluster.account(it).class() == class) {
+        match others.any(|it| self.cluster.account(*it).class() == class) {
             true => n_fitting.div_ceil(2),
             false => n_fitting,
         }
@@ -429,7 +449,7 @@ impl<'a, 'd> Pass<'a, 'd> {
         placement: &Placement,
         has_victims: bool,
     ) {
-        let pool = role::top(role);
+        let pool = PoolName::from_role(role);
         let tender = head.tender(self.inputs, role, &self.balances).flatten();
         let n_tasks = match has_victims {
             true => placement.len(),

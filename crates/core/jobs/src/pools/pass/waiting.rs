@@ -1,15 +1,16 @@
 //! The candidates of a pass that neither fit nor preempt, and the waiting claim of the first in each pool.
 
-use regency_resources::{Quantities, role};
+use regency_resources::Quantities;
 use regency_state::charged;
 use regency_types::DurationMs;
 use regency_workload::pool::wanted_pools;
 
-use super::{Pass, access};
+use super::{DemandKey, Pass, access};
 use crate::pools::allowance::{Allowance, Shortage};
 use crate::pools::candidate::Head;
 use crate::pools::cluster::WaitingClaim;
 use crate::pools::fit::{Access, Deference, Demand, Horizon};
+use crate::pools::name::PoolName;
 
 /// After this time as the first of its pool, a run may wait with a claim against smaller runs of pools with lower shares.
 const STARVATION: DurationMs = DurationMs::from_secs(300);
@@ -17,13 +18,11 @@ const STARVATION: DurationMs = DurationMs::from_secs(300);
 impl<'a> Pass<'a, '_> {
     /// Records that a candidate waits in a role, and gives it the waiting claim of the pool if that is its due.
     pub(super) fn wait(&mut self, at: usize, head: &Head<'a>, role: &'a str) {
-        let (pool, access) = (
-            role::top(role),
-            Access {
-                deference: Deference::None,
-                ..access(head)
-            },
-        );
+        let pool = PoolName::from_role(role);
+        let access = Access {
+            deference: Deference::None,
+            ..access(head)
+        };
         let smallest = self.with_demand(at, head, role, |cluster, demand| {
             let demand = Demand {
                 wanted: demand.required,
@@ -41,9 +40,11 @@ impl<'a> Pass<'a, '_> {
         });
         // One that can never fit claims nothing, and raises no price.
         let Some(smallest) = smallest else {
-            self.timers
-                .unfit
-                .insert((head.owner.clone(), role.to_owned()), self.inputs.now);
+            let key = DemandKey {
+                owner: head.owner.clone(),
+                role: role.to_owned(),
+            };
+            self.timers.unfit.insert(key, self.inputs.now);
             return;
         };
         if let Some(Some(tender)) = head.tender(self.inputs, role, &self.balances) {
@@ -67,12 +68,14 @@ impl<'a> Pass<'a, '_> {
 
     /// Confirms or makes the waiting claim of the first candidate of a pool. Returns whether it has one.
     fn claim(&mut self, at: usize, head: &Head<'a>, role: &'a str, amounts: &Quantities) -> bool {
-        let (pool, access, now) = (role::top(role), access(head), self.inputs.now);
+        let pool = PoolName::from_role(role);
+        let access = access(head);
+        let now = self.inputs.now;
         if self
             .cluster
             .waiting
             .iter()
-            .any(|(holder, it)| holder != pool && it.owner == head.owner)
+            .any(|(holder, it)| *holder != pool && it.owner == head.owner)
         {
             return false;
         }
@@ -91,7 +94,7 @@ impl<'a> Pass<'a, '_> {
         let old = self
             .cluster
             .waiting
-            .remove(pool)
+            .remove(&pool)
             .filter(|it| it.owner == head.owner);
         if old.is_none() && self.is_outranked(pool, amounts, now.since(since) >= STARVATION) {
             return false;
@@ -121,7 +124,7 @@ impl<'a> Pass<'a, '_> {
                         )
                         .ok()
                 });
-                Some(WaitingClaim::new(&head.owner, placement?))
+                Some(WaitingClaim::new(head.owner.clone(), placement?))
                     .filter(|it| self.spares_guarantees(pool, it))
             });
         }
@@ -130,7 +133,7 @@ impl<'a> Pass<'a, '_> {
         };
         self.plan.wait(&self.cluster, head, role, &claim.parts);
         self.cluster.waiting.insert(
-            pool.to_owned(),
+            pool,
             WaitingClaim {
                 is_confirmed: true,
                 ..claim
@@ -141,10 +144,11 @@ impl<'a> Pass<'a, '_> {
 
     /// Whether the claim leaves enough free for the guarantees of the other pools in which external frameworks want
     /// offers. Unlike runs and apps, these cannot take from a claim.
-    fn spares_guarantees(&self, pool: &str, claim: &WaitingClaim) -> bool {
+    fn spares_guarantees(&self, pool: PoolName<'_>, claim: &WaitingClaim) -> bool {
         let (cluster, mut owed) = (&self.cluster, Quantities::new());
         let others = wanted_pools(cluster.state)
             .into_keys()
+            .map(PoolName::from_role)
             .filter(|it| *it != pool);
         others.for_each(|it| owed.add_all(&cluster.account(it).lack()));
         let held = |claim: &WaitingClaim| {
@@ -162,11 +166,11 @@ impl<'a> Pass<'a, '_> {
 
     /// Whether a new claim would take what a pool that ranks before this one is waiting for. Without this, pools would
     /// take turns, whatever their weights and priorities are.
-    fn is_outranked(&self, pool: &str, amounts: &Quantities, is_starving: bool) -> bool {
+    fn is_outranked(&self, pool: PoolName<'_>, amounts: &Quantities, is_starving: bool) -> bool {
         let rank = self.cluster.rank(pool);
         self.unserved.iter().any(|(other, theirs)| {
             let is_larger = theirs.as_ref().is_none_or(|it| !it.contains(amounts));
-            let other = self.cluster.rank(other);
+            let other = self.cluster.rank(*other);
             other > rank && (other.0 > rank.0 || !(is_starving && is_larger))
         })
     }
