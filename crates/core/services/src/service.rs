@@ -1,6 +1,7 @@
 //! A service: one app with its version history, instances, volumes and derived status.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
 
 use imbl::OrdMap;
@@ -116,20 +117,70 @@ impl Counts {
     ) -> Self {
         let mut counts = Self::default();
         for it in instances {
-            let runs = it.state() == TaskState::Running;
-            counts.staged += usize::from(matches!(
-                it.state(),
-                TaskState::Staging | TaskState::Starting
-            ));
-            counts.running += usize::from(runs);
-            counts.healthy += usize::from(runs && it.healthy == Some(true));
-            counts.unhealthy += usize::from(runs && it.healthy == Some(false));
-            counts.serving += usize::from(it.is_serving());
+            counts.adjust(it, 1);
             counts.up_to_date += usize::from(it.is_serving() && Some(it.marks.config) == config);
-            counts.present += usize::from(it.is_present());
-            counts.displaced += usize::from(it.is_displaced && it.is_active());
         }
         counts
+    }
+
+    /// Adds `delta` to each count that includes the instance, except `up_to_date`, which depends on its app.
+    fn adjust(&mut self, instance: &Instance, delta: isize) {
+        let is_staged = matches!(instance.state(), TaskState::Staging | TaskState::Starting);
+        let runs = instance.state() == TaskState::Running;
+        let adjust = |count: &mut usize, applies: bool| {
+            *count = count.strict_add_signed(delta * isize::from(applies));
+        };
+        adjust(&mut self.staged, is_staged);
+        adjust(&mut self.running, runs);
+        adjust(&mut self.healthy, runs && instance.healthy == Some(true));
+        adjust(&mut self.unhealthy, runs && instance.healthy == Some(false));
+        adjust(&mut self.serving, instance.is_serving());
+        adjust(&mut self.present, instance.is_present());
+        adjust(
+            &mut self.displaced,
+            instance.is_displaced && instance.is_active(),
+        );
+    }
+}
+
+/// The instances of an app, with counts that follow each change.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct InstanceMap {
+    by_task: OrdMap<TaskId, Arc<Instance>>,
+    counts: Counts,
+    serving_by_config: BTreeMap<Version, usize>,
+}
+
+impl InstanceMap {
+    pub(crate) fn insert(&mut self, id: TaskId, instance: Arc<Instance>) -> Option<Arc<Instance>> {
+        self.adjust(&instance, 1);
+        self.by_task
+            .insert(id, instance)
+            .inspect(|old| self.adjust(old, -1))
+    }
+
+    pub(crate) fn remove(&mut self, id: &TaskId) -> Option<Arc<Instance>> {
+        self.by_task.remove(id).inspect(|old| self.adjust(old, -1))
+    }
+
+    fn adjust(&mut self, instance: &Instance, delta: isize) {
+        self.counts.adjust(instance, delta);
+        if instance.is_serving() {
+            let count = self
+                .serving_by_config
+                .entry(instance.marks.config)
+                .or_default();
+            *count = count.strict_add_signed(delta);
+            self.serving_by_config.retain(|_, count| *count > 0);
+        }
+    }
+}
+
+impl Deref for InstanceMap {
+    type Target = OrdMap<TaskId, Arc<Instance>>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.by_task
     }
 }
 
@@ -168,7 +219,6 @@ impl Status {
 /// Values that are computed at most once between two changes of a service.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Cache {
-    counts: OnceLock<Counts>,
     /// Its JSON, for each choice of what is embedded.
     pub(crate) json: [OnceLock<Arc<str>>; 8],
 }
@@ -190,7 +240,7 @@ pub struct Service {
     /// The newest version with that count, if it is overridden.
     pub(crate) scaled: Option<Arc<Definition>>,
     /// With those whose end is not acknowledged.
-    pub(crate) instances: OrdMap<TaskId, Arc<Instance>>,
+    pub(crate) instances: InstanceMap,
     /// By role and instance. Who may reserve for another role cannot displace them by copying their labels.
     pub(crate) volumes: OrdMap<(String, String), Arc<VolumeSet>>,
     pub(crate) volume_use: VolumeUse,
@@ -208,7 +258,7 @@ impl Service {
             history: OrdMap::new(),
             scaled_count: None,
             scaled: None,
-            instances: OrdMap::new(),
+            instances: InstanceMap::default(),
             volumes: OrdMap::new(),
             volume_use: VolumeUse::default(),
             cache: Cache::default(),
@@ -298,13 +348,12 @@ impl Service {
     /// Returns the number of instances in each condition.
     #[must_use]
     pub fn counts(&self) -> Counts {
-        let count = || {
-            Counts::from_instances(
-                self.instances.values(),
-                self.definition().map(|it| it.config),
-            )
-        };
-        *self.cache.counts.get_or_init(count)
+        let serving = &self.instances.serving_by_config;
+        let up_to_date = self.definition().and_then(|it| serving.get(&it.config));
+        Counts {
+            up_to_date: up_to_date.copied().unwrap_or(0),
+            ..self.instances.counts
+        }
     }
 
     /// The failures of its newest configuration, if it had any.
