@@ -544,6 +544,39 @@ groups:
             While it leads without a key, tasks that need the secret do not start. `regency status` gives the cause.
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/secret-unreadable.md'
 
+      - alert: RegencyHistoryPruned
+        expr: >-
+          max by (subject) (regency:problem:present{problem="history-pruned"})
+          unless on() regency:page:firing
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'The store of {{ $labels.subject }} loses history for lack of room'
+          description: Old versions or runs of its largest users were removed. `regency store list` names them.
+          runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/history-pruned.md'
+
+      - alert: RegencySecretStoreFillsUp
+        expr: >-
+          max by (subject) (regency:problem:present{problem="secret-store-fills-up"})
+          unless on() regency:page:firing
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'The store of secrets is almost full'
+          description: New secrets will be refused. `regency store list` names its largest users.
+          runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/secret-store-fills-up.md'
+
+      - alert: RegencyDocumentUnreadable
+        expr: >-
+          max by (subject) (regency:problem:present{problem="document-unreadable"})
+          unless on() regency:page:firing
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'The leader cannot read {{ $labels.subject }}'
+          description: Other documents are not affected. `regency status` gives the cause.
+          runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/document-unreadable.md'
+
       - alert: RegencyInsecureListener
         expr: >-
           sum by (job) (regency_insecure) > 0

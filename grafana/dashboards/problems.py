@@ -370,6 +370,27 @@ PROBLEMS = [
     Problem(TICKET, "A secret cannot be read", subjects("secret-unreadable"), "secret-unreadable", where=SUBJECT),
     Problem(
         TICKET,
+        "History is removed for lack of room",
+        subjects("history-pruned"),
+        "history-pruned",
+        where=SUBJECT,
+    ),
+    Problem(
+        TICKET,
+        "The store of secrets is almost full",
+        subjects("secret-store-fills-up"),
+        "secret-store-fills-up",
+        where=SUBJECT,
+    ),
+    Problem(
+        TICKET,
+        "A stored document cannot be read",
+        subjects("document-unreadable"),
+        "document-unreadable",
+        where=SUBJECT,
+    ),
+    Problem(
+        TICKET,
         "Ports are open without TLS or authentication",
         _first(f"{_of_all('regency_insecure')} > 0"),
         "insecure-listener",

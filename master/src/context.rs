@@ -8,18 +8,23 @@ use regency_auth::Access;
 use regency_http::Http;
 use regency_raft_store::{Consensus, MasterAddress, ServingGate};
 use regency_runtime::{Clock, IdGenerator};
+use regency_state::State;
 use regency_tls::Tls;
 use regency_types::FrameworkId;
+use regency_workload::store::{Capacity, Store, StoreSize};
 
+use crate::documents::UnreadableDocuments;
 use crate::files::AgentFileLimits;
 use crate::files::attached::AttachedFiles;
 use crate::flags::{CredentialFlags, UiFlags};
-use crate::jobs::{JobDriver, Jobs};
+use crate::jobs::{JobRounds, Jobs};
 use crate::leader::{Duty, Leader, LeaderWatch};
 use crate::metrics::cluster::StatsCache;
 use crate::query::{LocalState, MasterIdentity};
-use crate::scaling::{AutoscaleDriver, GroupDriver, Scaling};
-use crate::services::{EngineDriver, Services};
+use crate::scaling::{AutoscaleRounds, GroupRounds, Scaling};
+use crate::services::{RollbackRounds, ServiceRounds, Services};
+use crate::workload::driver;
+use crate::write_queue::WriteQueues;
 
 /// Maximum time that a SUBSCRIBE is held while no leader is serving.
 const LEADER_WAIT: Duration = Duration::from_secs(5);
@@ -68,6 +73,8 @@ pub(crate) struct MasterComponents {
     pub(crate) services: Arc<Services>,
     pub(crate) jobs: Arc<Jobs>,
     pub(crate) scaling: Arc<Scaling>,
+    pub(crate) writes: WriteQueues,
+    pub(crate) unreadable_documents: std::sync::Mutex<UnreadableDocuments>,
     pub(crate) ui: UiFlags,
     /// For requests to other masters and to agents.
     pub(crate) http: Http,
@@ -147,34 +154,45 @@ impl MasterContext {
 
     /// The built-in frameworks and their scalers, which run while this master leads.
     pub(crate) fn framework_duties(&self) -> Vec<Duty> {
-        let driver = EngineDriver {
+        let services = ServiceRounds {
             services: Arc::clone(&self.services),
-            consensus: self.consensus.clone(),
             ids: Arc::clone(&self.ids),
             access: self.access.clone(),
         };
-        let jobs = JobDriver {
+        let jobs = JobRounds {
             jobs: Arc::clone(&self.jobs),
             services: Arc::clone(&self.services),
-            ids: Arc::clone(&self.ids),
         };
-        let autoscaler = AutoscaleDriver {
+        let autoscaler = AutoscaleRounds {
             scaling: Arc::clone(&self.scaling),
             services: Arc::clone(&self.services),
             http: self.http.clone(),
         };
-        let groups = GroupDriver {
+        let groups = GroupRounds {
             scaling: Arc::clone(&self.scaling),
             services: Arc::clone(&self.services),
             jobs: Arc::clone(&self.jobs),
             ids: Arc::clone(&self.ids),
         };
         vec![
-            Duty::restarting("services", driver),
-            Duty::restarting("jobs", jobs),
-            Duty::restarting("autoscaler", autoscaler),
-            Duty::restarting("agent groups", groups),
+            driver::duty(RollbackRounds(services.clone()), &self.ids),
+            driver::duty(services, &self.ids),
+            driver::duty(jobs, &self.ids),
+            driver::duty(autoscaler, &self.ids),
+            driver::duty(groups, &self.ids),
         ]
+    }
+
+    pub(crate) fn store_capacity(&self, store: Store, state: &State) -> Capacity {
+        let flags = match store {
+            Store::Jobs => self.jobs.limits.store,
+            Store::Secrets => StoreSize::new(
+                self.credentials.secrets_max,
+                self.credentials.secret_store_bytes_max,
+            ),
+            _ => store.default_size(),
+        };
+        store.capacity(state, flags)
     }
 
     /// Returns the local, non-replicated state of this process.

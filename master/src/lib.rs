@@ -10,13 +10,14 @@
 //! | [`api`], `rpc`, `zk_facade` | protocols: HTTP for clients, gRPC for agents, ZooKeeper for leader discovery |
 //! | `problems`, `event_log` | what operators read in the status and in the log |
 //! | `context` | the handles that request handlers share |
+//! | `write_queue`, `documents` | the entries that requests share; the list of document kinds, and receipts |
 //! | `scaling` | the leader's loops that scale apps and agent groups |
 //! | `services`, `jobs` | the built-in frameworks, which run Marathon apps and batch jobs |
-//! | `workload` | what those two share |
+//! | `workload` | what those share: the driver of their rounds, and rights |
 //! | `secrets`, `tokens` | the secrets of apps and jobs; tokens that expire |
 //! | `scheduler` | scheduler calls, without HTTP |
 //! | `leader` | one term of leadership: its memory, its duties and their supervisor |
-//! | [`flags`], `access`, `files` | settings, authorization, files that clients may read |
+//! | [`flags`], `access`, `files`, `slots` | settings, authorization, files that clients may read, limits of streams |
 //! | [`metrics`] | Prometheus metrics and Mesos' metric keys |
 //! | [`query`], `convert` | pure: from the state to answers, and from Mesos messages to domain types |
 
@@ -25,6 +26,7 @@ mod advertised_ip;
 pub mod api;
 mod context;
 mod convert;
+mod documents;
 mod event_log;
 pub mod failpoint;
 mod files;
@@ -42,10 +44,12 @@ mod scaling;
 mod scheduler;
 mod secrets;
 mod services;
+mod slots;
 mod stream_buffer;
 mod tokens;
 mod web;
 mod workload;
+mod write_queue;
 mod zk_facade;
 
 pub use flags::{MasterFlags, Peer};

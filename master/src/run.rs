@@ -152,6 +152,8 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
     };
     let port = AgentPort::new(flags.security.agent_handshakes_max, files.agents);
     rpc::serve(agents, port, service, stopped.clone())?;
+    let services = Services::new(&flags.services);
+    let jobs = Jobs::new(&flags, &consensus, &clock, &access, secret_keys.clone());
     let cx = MasterContext::from(MasterComponents {
         consensus: consensus.clone(),
         leader: leader.clone(),
@@ -166,8 +168,10 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
             flags.external_log_file.as_deref(),
         )),
         agent_files: flags.http.agent_files(),
-        services: Services::new(&flags.services),
-        jobs: Jobs::new(&flags, &consensus, &clock, &access, secret_keys.clone()),
+        writes: crate::write_queue::WriteQueues::start(&consensus, &services, &jobs),
+        unreadable_documents: Default::default(),
+        services,
+        jobs,
         secret_keys,
         credentials: flags.credentials.clone(),
         scaling,

@@ -9,10 +9,14 @@ use regency_raft_store::Consensus;
 use regency_runtime::Clock;
 use regency_state::{DocumentWrite, FEATURE_LEVEL_SECRETS, State};
 use regency_types::WallTime;
+use regency_workload::document::DocumentKind;
+use regency_workload::store::Store;
 use regency_workload::{Error, Violations, document};
 use serde::{Deserialize, Serialize};
 
 const PREFIX: &str = "tokens/";
+pub(crate) const KIND: DocumentKind =
+    DocumentKind::new::<StoredToken>(PREFIX, Store::Tokens, FEATURE_LEVEL_SECRETS);
 const ID_CHARS: usize = 12;
 const TEXT_BYTES_MAX: usize = 200;
 /// Expired tokens that one creation removes.

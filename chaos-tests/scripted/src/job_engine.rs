@@ -7,16 +7,16 @@ use regency_jobs::view::{Reader, View};
 use regency_jobs::{Catalog, JobId, Limits};
 use regency_state::{Command, State, Transaction};
 use regency_types::{ClusterTime, WallTime};
-use regency_workload::document::StoreSize;
 use regency_workload::fit::AcceptedRoles;
 use regency_workload::framework::JOBS;
+use regency_workload::store::Store;
 use regency_workload::{Rights, RunAs, Unrestricted};
 
 use crate::builtin;
 
 /// Limits that no history reaches, so that all its runs are kept.
 pub const LIMITS: Limits = Limits {
-    store: StoreSize::HALF,
+    store: Store::Jobs.default_size(),
     runs_kept: 1_000,
     entry_bytes: 4 << 20,
 };

@@ -36,6 +36,7 @@ pub fn commands_for(state: &State, round: Round) -> Vec<Command> {
         calls,
         writes,
         needs_entry,
+        ..
     } = round;
     let write = (!writes.is_empty()).then_some(Command::WriteDocuments(WriteDocuments { writes }));
     calls

@@ -22,7 +22,7 @@ pub(crate) fn with_audit_record(
     })
 }
 
-fn describe(command: &Command) -> (&'static str, String) {
+pub(crate) fn describe(command: &Command) -> (&'static str, String) {
     let object = match command {
         Command::TeardownFramework(c) => c.framework.to_string(),
         Command::KillTask(c) => c.task.to_string(),

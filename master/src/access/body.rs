@@ -4,12 +4,11 @@ use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::Response;
-use regency_api::routes;
 use regency_auth::{Access, Action, BodyRule, Caller};
 use regency_wire::HasLayout as _;
 use regency_wire::v1::{master, scheduler};
 
-use super::workload_routes::is_workload_route;
+use super::route::RouteAccess;
 
 /// Such a request is read before its sender is authenticated.
 const SIGNING_REQUEST_BYTES_MAX: usize = 8 << 10;
@@ -38,6 +37,7 @@ pub(crate) async fn read(
     next: Next,
 ) -> Response {
     let (head, body) = request.into_parts();
+    let route: RouteAccess = head.extensions.get().copied().unwrap_or_default();
     let path = head.uri.path();
     let (layout, actions) = match path.strip_prefix("/master").unwrap_or(path) {
         // Without a principal it is the framework's own word that counts, and that is in the body.
@@ -48,12 +48,12 @@ pub(crate) async fn read(
         "/api/v1" | "/api/v1/" | "/api/v1/operator" => {
             (Some(master::Call::LAYOUT), Some(OPERATOR_ACTIONS))
         }
-        other if other.starts_with(routes::SECRETS) => (None, Some(&[Action::ManageSecrets][..])),
-        other if is_workload_route(other) => (None, Some(FRAMEWORK_ACTIONS)),
+        _ if route == RouteAccess::Secrets => (None, Some(&[Action::ManageSecrets][..])),
+        _ if route == RouteAccess::Workload => (None, Some(FRAMEWORK_ACTIONS)),
         _ => (None, Some(OPERATOR_ACTIONS)),
     };
-    let (bytes_max, limited_by) = match path {
-        routes::AGENT_CERTIFICATES => (SIGNING_REQUEST_BYTES_MAX, "the limit of signing requests"),
+    let (bytes_max, limited_by) = match route {
+        RouteAccess::AgentJoin => (SIGNING_REQUEST_BYTES_MAX, "the limit of signing requests"),
         _ => (bytes_max, "--max-request-bytes"),
     };
     let rule = BodyRule {

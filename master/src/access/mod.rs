@@ -2,6 +2,7 @@
 //!
 //! | module | holds |
 //! |---|---|
+//! | `route` | the classes of routes |
 //! | `realm` | the authentication realm of each route |
 //! | `body` | size limits and required permissions of request bodies |
 //! | `permissions` | the ACL action and object of each write |
@@ -13,6 +14,6 @@ pub(crate) mod audit;
 pub(crate) mod body;
 pub(crate) mod permissions;
 pub(crate) mod realm;
+pub(crate) mod route;
 pub(crate) mod sandbox;
 pub(crate) mod view_filter;
-pub(crate) mod workload_routes;

@@ -8,7 +8,7 @@ use axum::middleware::Next;
 use axum::response::Response;
 use regency_auth::{Access, AccessDenied, Realm};
 
-use super::workload_routes::is_workload_route;
+use super::route::RouteAccess;
 
 /// Middleware of all routes: authenticates a request before its body is read, and attaches its `Caller`.
 pub(crate) async fn authenticate(
@@ -17,8 +17,10 @@ pub(crate) async fn authenticate(
     next: Next,
 ) -> Result<Response, AccessDenied> {
     let (mut head, body) = request.into_parts();
+    let route: RouteAccess = head.extensions.get().copied().unwrap_or_default();
     let realm = realm(
         |realm| access.authenticates(realm),
+        route,
         &head.method,
         head.uri.path(),
     );
@@ -27,15 +29,20 @@ pub(crate) async fn authenticate(
     // Strangers reach these, and none needs a body. Forwarding would hold it in memory for as long as they send.
     let body = match realm {
         // Its credential is in the body, which `body` keeps small.
-        Realm::Open if head.uri.path() == regency_api::routes::AGENT_CERTIFICATES => body,
+        Realm::Open if route == RouteAccess::AgentJoin => body,
         Realm::Open | Realm::Metrics => Body::empty(),
         Realm::ReadOnly | Realm::ReadWrite | Realm::Scheduler => body,
     };
     Ok(next.run(Request::from_parts(head, body)).await)
 }
 
-fn realm(is_closed: impl Fn(Realm) -> bool, method: &Method, path: &str) -> Realm {
-    // Closed by either flag. So is a new route that writes, until it is listed here.
+fn realm(
+    is_closed: impl Fn(Realm) -> bool,
+    route: RouteAccess,
+    method: &Method,
+    path: &str,
+) -> Realm {
+    // Closed by either flag.
     let strictest = if is_closed(Realm::ReadWrite) {
         Realm::ReadWrite
     } else {
@@ -50,7 +57,7 @@ fn realm(is_closed: impl Fn(Realm) -> bool, method: &Method, path: &str) -> Real
         ["health" | "livez" | "readyz" | "redirect" | "version" | "version.json" | "ping"] => {
             Realm::Open
         }
-        ["regency", "agent-certificates"] => Realm::Open,
+        _ if route == RouteAccess::AgentJoin => Realm::Open,
         ["metrics"] => Realm::Metrics,
         ["api", "v1", "scheduler"] => Realm::Scheduler,
         ["api" | "quota" | "machine", ..]
@@ -58,9 +65,10 @@ fn realm(is_closed: impl Fn(Realm) -> bool, method: &Method, path: &str) -> Real
             "teardown" | "reserve" | "unreserve" | "create-volumes" | "destroy-volumes" | "weights",
         ]
         | ["maintenance", "schedule"] => Realm::ReadWrite,
-        ["regency", "snapshot" | "audit"] | ["logging", ..] => strictest,
+        ["logging", ..] => strictest,
+        _ if route == RouteAccess::Confidential => strictest,
         _ if method.is_safe() => Realm::ReadOnly,
-        _ if is_workload_route(&format!("/{path}"))
+        _ if matches!(route, RouteAccess::Workload | RouteAccess::Secrets)
             && !is_closed(strictest)
             && is_closed(Realm::Scheduler) =>
         {
@@ -86,14 +94,19 @@ mod tests {
     #[test]
     fn writes_to_apps_and_jobs_need_authentication_if_any_way_to_start_tasks_does() {
         for closed in [Realm::Scheduler, Realm::ReadOnly, Realm::ReadWrite] {
-            let of = |method, path| realm(|realm| realm == closed, &method, path);
-            assert_eq!(of(Method::POST, "/v2/apps"), closed);
-            assert_eq!(of(Method::PUT, "/master/v2/groups/a/b/c"), closed);
-            assert_eq!(of(Method::DELETE, "/v2/deployments/1"), closed);
-            for jobs in ["/v1/jobs", "/v0/scheduled-jobs", "/regency/jobs/a/runs"] {
-                assert_eq!(of(Method::POST, jobs), closed);
-            }
-            assert_eq!(of(Method::GET, "/v2/apps"), Realm::ReadOnly);
+            let of = |method| {
+                realm(
+                    |realm| realm == closed,
+                    RouteAccess::Workload,
+                    &method,
+                    "/v2/apps",
+                )
+            };
+            assert_eq!(
+                [Method::POST, Method::PUT, Method::DELETE].map(of),
+                [closed; 3]
+            );
+            assert_eq!(of(Method::GET), Realm::ReadOnly);
         }
     }
 

@@ -2,7 +2,6 @@
 //! an agent's certificate, at any master.
 
 use axum::Json;
-use axum::body::Bytes;
 use regency_api::tokens::{CertificateRequest, IssuedCertificate};
 use regency_auth::{Action, SecretDigest};
 use regency_runtime::spawn_blocking;
@@ -10,14 +9,13 @@ use regency_tls::issue::{AgentSigner, SigningRequest};
 use regency_tls::{Identity, Transport};
 use regency_workload::Error;
 
-use super::workload::{RequestContext, WorkloadError, commit_audit_record, typed_body};
+use super::workload::{RequestContext, WorkloadError, commit_audit_record};
 use crate::tokens;
 
 pub(super) async fn issue(
     request: RequestContext,
-    body: Bytes,
 ) -> Result<Json<IssuedCertificate>, WorkloadError> {
-    let (CertificateRequest { csr, token }, cx) = (typed_body(&body)?, &request.cx);
+    let (CertificateRequest { csr, token }, cx) = (request.typed_body()?, &request.cx);
     let forbidden = |why: &str| Error::Forbidden(why.to_owned());
     let (name, joining) = match (request.head.extensions.get(), token) {
         (Some(Transport::Tls(_)), Some(token)) => {

@@ -7,39 +7,28 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::BoxError;
 use axum::body::{Body, Bytes};
-use axum::extract::{FromRequestParts as _, Path, Query, State};
+use axum::extract::{FromRequestParts as _, Query};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, Response, StatusCode, header};
 use axum::response::IntoResponse as _;
-use axum::routing::get;
-use axum::{BoxError, Router};
 use http_body_util::{BodyExt as _, Limited};
-use regency_api::routes;
 use regency_auth::Caller;
 use regency_types::AgentId;
 
 use super::responses::text;
+use super::workload::RequestContext;
 use crate::access::sandbox;
 use crate::context::MasterContext;
 use crate::metrics;
 
 /// Time limit for the start of an agent's response, and for pauses within it.
 const AGENT_TIMEOUT: Duration = Duration::from_secs(15);
-/// The routes below an agent's `/files/` that are proxied.
-const ROUTES: [&str; 3] = ["browse", "read", "download"];
 
-pub(super) fn routes() -> Router<MasterContext> {
-    let path = routes::agent_files("{agent_id}") + "/{route}";
-    Router::new().route(&path, get(proxy))
-}
-
-async fn proxy(
-    State(cx): State<MasterContext>,
-    Path((agent_id, route)): Path<(String, String)>,
-    mut head: Parts,
-) -> Response<Body> {
-    agent_file(&cx, &agent_id, &route, &mut head).await
+pub(super) async fn proxy(mut request: RequestContext, route: &str) -> Response<Body> {
+    let agent_id = request.path("agent_id").to_owned();
+    agent_file(&request.cx, &agent_id, route, &mut request.head).await
 }
 
 /// Returns an agent's response at `/files/<route>` to the query and headers in `head`, or the reason why the request is
@@ -64,10 +53,6 @@ async fn request_from_agent(
     head: &mut Parts,
 ) -> Result<Response<Body>, Box<Response<Body>>> {
     let refuse = |code, why: String| Box::new(text(code, why));
-    if !ROUTES.contains(&route) {
-        let why = format!("there is no '{route}'; there are {}", ROUTES.join(", "));
-        return Err(refuse(StatusCode::NOT_FOUND, why));
-    }
     let applied = cx.consensus.state().get();
     let agent = AgentId::new(agent_id).ok();
     let agent = agent.and_then(|id| applied.state.agent(&id).cloned());

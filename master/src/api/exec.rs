@@ -1,19 +1,16 @@
 //! The routes that run a command inside a task. They become calls of its agent's API, in the caller's name, so the ACLs
 //! of masters and agent both apply.
 
-use std::sync::Arc;
 use std::time::Duration;
 
+use axum::Json;
 use axum::body::{Body, Bytes};
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{Request, StatusCode};
 use axum::response::{IntoResponse as _, Response};
-use axum::routing::post;
-use axum::{Json, Router};
 use futures::StreamExt as _;
 use prost::Message as _;
 use regency_api::exec::{ExecExit, ExecInput, ExecRequest, Session};
-use regency_api::routes;
 use regency_auth::{Action, Caller};
 use regency_types::{TaskKey, TaskState};
 use regency_wire::recordio;
@@ -21,8 +18,7 @@ use regency_wire::v1::TaskStatus;
 use regency_workload::{Error, Rights as _, RunAs};
 use serde_json::{Value, json};
 
-use super::workload::{RequestContext, WorkloadError, commit_audit_record, typed_body};
-use crate::context::MasterContext;
+use super::workload::{RequestContext, WorkloadError, commit_audit_record};
 use crate::workload::{WorkloadRights, run_as};
 
 const JSON: &str = "application/json";
@@ -33,13 +29,6 @@ const INPUT_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 const ID_BYTES_MAX: usize = 64;
 /// Of the agent's responses that are not streams.
 const RESPONSE_BYTES_MAX: usize = 64 << 10;
-
-pub(super) fn routes() -> Router<MasterContext> {
-    Router::new()
-        .route(routes::EXEC, post(start))
-        .route(routes::EXEC_INPUT, post(input))
-        .route(routes::EXEC_WAIT, post(wait))
-}
 
 /// Beside Mesos' rights for sessions it takes the right to run such a task. ACLs that were written when masters had no
 /// sessions would otherwise open every task to every tenant.
@@ -186,20 +175,24 @@ async fn read_text(body: Body) -> Result<String, WorkloadError> {
     .into_owned())
 }
 
-async fn start(request: RequestContext, body: Bytes) -> Result<Response, WorkloadError> {
+pub(super) async fn start(request: RequestContext) -> Result<Response, WorkloadError> {
     let ExecRequest {
         session,
         command,
         window,
         term,
-    } = typed_body(&body)?;
+    } = request.typed_body()?;
     let program = command
         .first()
         .ok_or_else(|| Error::invalid("/command", "is empty"))?;
     let leader = request.leader().await?;
     let target = SessionContainer::find(&request, &session)?;
-    let permit = Arc::clone(&request.cx.agent_files.sessions).try_acquire_owned();
-    let permit = permit.map_err(|_| {
+    let permit = request
+        .cx
+        .agent_files
+        .sessions
+        .try_acquire(request.rights.principal());
+    let permit = permit.ok_or_else(|| {
         WorkloadError::unavailable("as many commands as --exec-sessions-max allows are running")
     })?;
     // Without the arguments, which may hold passwords.
@@ -233,12 +226,12 @@ async fn start(request: RequestContext, body: Bytes) -> Result<Response, Workloa
         .into_response())
 }
 
-async fn input(request: RequestContext, body: Bytes) -> Result<Json<Value>, WorkloadError> {
+pub(super) async fn input(request: RequestContext) -> Result<Json<Value>, WorkloadError> {
     let ExecInput {
         session,
         data,
         window,
-    } = typed_body(&body)?;
+    } = request.typed_body()?;
     let target = SessionContainer::find(&request, &session)?;
     let messages = [
         window.map(|size| json!({"type": "CONTROL", "control": {"type": "TTY_INFO", "tty_info": {"window_size": size}}})),
@@ -262,8 +255,8 @@ async fn input(request: RequestContext, body: Bytes) -> Result<Json<Value>, Work
     Ok(Json(json!({})))
 }
 
-async fn wait(request: RequestContext, body: Bytes) -> Result<Json<ExecExit>, WorkloadError> {
-    let target = SessionContainer::find(&request, &typed_body(&body)?)?;
+pub(super) async fn wait(request: RequestContext) -> Result<Json<ExecExit>, WorkloadError> {
+    let target = SessionContainer::find(&request, &request.typed_body()?)?;
     let text = read_text(
         target
             .send(

@@ -21,12 +21,11 @@ use tokio::time::Instant;
 
 use super::latency::CallName;
 use super::responses::{LeaderRedirect, text};
-use crate::access::workload_routes::is_workload_route;
 use crate::metrics;
 
 /// Header of a forwarded request: the node id of the forwarding master. Such a request is not forwarded again.
 const FORWARDED_BY: HeaderName = HeaderName::from_static("regency-forwarded-by");
-/// Header of a write of services or jobs, set by the first master that receives it, so that the leader can distinguish
+/// Header of a write, set by the first master that receives it, so that the leader can distinguish
 /// a retry from a second request.
 pub(super) const REQUEST_ID: HeaderName = HeaderName::from_static("regency-request-id");
 /// Timeout for the start of the leader's response. Membership changes take longest.
@@ -58,7 +57,7 @@ pub(crate) async fn to_leader(
         return next.run(request).await;
     }
     let (mut head, body) = request.into_parts();
-    if !head.method.is_safe() && is_workload_route(head.uri.path()) {
+    if !head.method.is_safe() {
         let id = HeaderValue::from_str(&format!("{:032x}", forwarder.ids.uuid()));
         head.headers
             .insert(REQUEST_ID, id.expect("digits are ASCII"));

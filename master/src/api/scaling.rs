@@ -2,57 +2,29 @@
 
 use std::time::Duration;
 
-use axum::body::Bytes;
-use axum::extract::Path;
-use axum::routing::{get, put};
-use axum::{Json, Router};
-use regency_api::routes::{AGENT_GROUPS, AUTOSCALE, DRAINS};
+use axum::Json;
 use regency_api::scaling::{AutoscaleStatus, DrainList, DrainRequest, DrainStatus, GroupList};
 use regency_auth::{Action, operation};
 use regency_services::{PathId, evacuation};
 use regency_state::model::Evacuation;
-use regency_state::{
-    Command, DocumentWrite, FEATURE_LEVEL_AUTOSCALING, SetEvacuation, State, WriteDocuments,
-};
+use regency_state::{Command, DocumentWrite, FEATURE_LEVEL_AUTOSCALING, SetEvacuation, State};
 use regency_types::AgentId;
+use regency_workload::store::Store;
 use regency_workload::{Error, Rights as _};
 
 use super::spawn_on_read_pool;
-use super::workload::{RequestContext, WorkloadError, typed_body};
-use crate::context::MasterContext;
+use super::workload::{RequestContext, WorkloadError, WritePlan};
 
 /// The wait for a round of the scaler.
 const ROUND_TIMEOUT: Duration = Duration::from_secs(10);
 
 type Reply<T> = Result<Json<T>, WorkloadError>;
 
-pub(super) fn routes() -> Router<MasterContext> {
-    Router::new()
-        .route(&format!("{AUTOSCALE}/{{*app}}"), get(autoscale))
-        .route(AGENT_GROUPS, get(|request| groups(request, 0)))
-        .route(
-            &format!("{AGENT_GROUPS}/{{name}}"),
-            put(set_group).delete(remove_group),
-        )
-        .route(DRAINS, get(drains))
-        .route(&format!("{DRAINS}/{{agent}}"), put(drain))
-}
-
-/// By name, because a request of a web page also has the parameters of that page's route.
-#[derive(serde::Deserialize)]
-struct AppPath {
-    app: String,
-}
-
-async fn autoscale(
-    request: RequestContext,
-    Path(AppPath { app }): Path<AppPath>,
-) -> Reply<AutoscaleStatus> {
+pub(super) async fn autoscale(request: RequestContext) -> Reply<AutoscaleStatus> {
     request.leader().await?;
-    let (cx, id) = (
-        &request.cx,
-        PathId::new(&app).map_err(|_| Error::unknown("App", &app))?,
-    );
+    let cx = &request.cx;
+    let app = request.path("app");
+    let id = PathId::new(app).map_err(|_| Error::unknown("App", app))?;
     let catalog = cx.services.catalog(&cx.consensus);
     let status = cx
         .scaling
@@ -64,7 +36,7 @@ async fn autoscale(
 }
 
 /// The report of a round that has seen the log entry `index`.
-async fn groups(request: RequestContext, index: u64) -> Reply<GroupList> {
+pub(super) async fn groups(request: RequestContext, index: u64) -> Reply<GroupList> {
     request.leader().await?;
     let mut reports = request.cx.scaling.last_round.subscribe();
     let report = reports.wait_for(|it| it.as_ref().is_some_and(|it| it.index >= index));
@@ -100,46 +72,47 @@ async fn groups(request: RequestContext, index: u64) -> Reply<GroupList> {
 
 async fn change_group(
     request: RequestContext,
-    action: &str,
-    name: &str,
-    plan: impl Fn(&State) -> Result<DocumentWrite, Error>,
+    action: &'static str,
+    plan: impl Fn(&State, &str) -> Result<DocumentWrite, Error> + Send + Sync + 'static,
 ) -> Reply<GroupList> {
     request
         .rights
         .0
         .authorize(Action::AdministerCluster, Some(operation::AGENT_GROUPS))?;
-    request
-        .commit(action, name, |state| {
-            Ok(Command::WriteDocuments(WriteDocuments {
-                writes: vec![plan(state)?],
-            }))
-        })
-        .await?;
+    let write = request.write(Store::Scaling, move |request, base| {
+        let name = request.path("name");
+        Ok(WritePlan::new(
+            action,
+            name,
+            vec![plan(&base.state, name)?],
+            (),
+        ))
+    });
+    write.await?;
     let index = request.cx.consensus.state().get().index;
     request.cx.scaling.groups_changed.notify_one();
     groups(request, index).await
 }
 
-async fn set_group(
-    request: RequestContext,
-    Path(name): Path<String>,
-    body: Bytes,
-) -> Reply<GroupList> {
-    let (settings, machines_max) = (typed_body(&body)?, request.cx.scaling.flags.machines_max);
-    change_group(request, "set_agent_group", &name, |state| {
-        regency_scaling::request::set(state, &name, &settings, machines_max)
+pub(super) async fn set_group(request: RequestContext) -> Reply<GroupList> {
+    let settings = request.typed_body()?;
+    let machines_max = request.cx.scaling.flags.machines_max;
+    change_group(request, "set_agent_group", move |state, name| {
+        regency_scaling::request::set(state, name, &settings, machines_max)
     })
     .await
 }
 
-async fn remove_group(request: RequestContext, Path(name): Path<String>) -> Reply<GroupList> {
-    change_group(request, "remove_agent_group", &name, |state| {
-        regency_scaling::request::remove(state, &name)
-    })
+pub(super) async fn remove_group(request: RequestContext) -> Reply<GroupList> {
+    change_group(
+        request,
+        "remove_agent_group",
+        regency_scaling::request::remove,
+    )
     .await
 }
 
-async fn drains(request: RequestContext) -> Reply<DrainList> {
+pub(super) async fn drains(request: RequestContext) -> Reply<DrainList> {
     request.read_barrier().await?;
     let drains = spawn_on_read_pool(move || {
         let RequestContext { cx, rights, .. } = &request;
@@ -167,29 +140,32 @@ async fn drains(request: RequestContext) -> Reply<DrainList> {
     }))
 }
 
-async fn drain(request: RequestContext, Path(id): Path<String>, body: Bytes) -> Reply<DrainList> {
-    let DrainRequest { mark_gone } = typed_body(&body)?;
+pub(super) async fn drain(request: RequestContext) -> Reply<DrainList> {
+    let DrainRequest { mark_gone } = request.typed_body()?;
     request.rights.0.authorize(Action::DrainAgents, None)?;
     if mark_gone {
         request.rights.0.authorize(Action::MarkAgentsGone, None)?;
     }
-    let plan = |state: &State| {
+    let write = request.write(Store::Scaling, move |request, base| {
+        let state = &base.state;
+        let id = request.path("agent_id");
         Error::require_level(
             "a gentle drain",
             FEATURE_LEVEL_AUTOSCALING,
             state.feature_level(),
         )?;
-        let agent = AgentId::new(&id)
+        let agent = AgentId::new(id)
             .ok()
             .filter(|it| state.agent(it).is_some())
-            .ok_or_else(|| Error::unknown("Agent", &id))?;
+            .ok_or_else(|| Error::unknown("Agent", id))?;
         let evacuation = Some(if mark_gone {
             Evacuation::Decommission
         } else {
             Evacuation::Drain
         });
-        Ok(Command::SetEvacuation(SetEvacuation { agent, evacuation }))
-    };
-    request.commit("drain_agent_gently", &id, plan).await?;
+        let command = Command::SetEvacuation(SetEvacuation { agent, evacuation });
+        Ok(WritePlan::new("drain_agent_gently", id, command, ()))
+    });
+    write.await?;
     drains(request).await
 }

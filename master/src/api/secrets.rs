@@ -1,42 +1,29 @@
 //! The routes of secrets; [`regency_api::secrets`] has their bodies.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use axum::body::Bytes;
-use axum::extract::Path;
-use axum::routing::{get, post, put};
-use axum::{Json, Router};
+use axum::Json;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use regency_api::routes::{REENCRYPT_SECRETS, SECRETS};
 use regency_api::secrets::{SecretList, SecretStatus, SecretValue};
 use regency_auth::Action;
-use regency_state::{Command, State, WriteDocuments};
-use regency_workload::document::StoreSize;
+use regency_workload::store::Store;
 use regency_workload::template::secret_name;
 use regency_workload::{Error, Rights, Unrestricted};
 
 use super::spawn_on_read_pool;
-use super::workload::{RequestContext, WorkloadError, typed_body};
-use crate::context::MasterContext;
-use crate::secrets::Keyring;
+use super::workload::{RequestContext, WorkloadError, WritePlan};
 use crate::secrets::store::{self, StoredSecret};
 
 type Reply = Result<Json<SecretList>, WorkloadError>;
 
-pub(super) fn routes() -> Router<MasterContext> {
-    Router::new()
-        .route(SECRETS, get(|request| list(request, None)))
-        .route(&format!("{SECRETS}/{{*name}}"), put(set).delete(remove))
-        .route(REENCRYPT_SECRETS, post(reencrypt))
-}
-
 /// The ids of the apps and jobs that use each secret.
-fn users(cx: &MasterContext, rights: &dyn Rights) -> BTreeMap<String, BTreeSet<String>> {
-    let (apps, jobs, mut all) = (
-        cx.services.catalog(&cx.consensus),
-        cx.jobs.catalog(),
-        BTreeMap::<_, BTreeSet<_>>::new(),
-    );
+fn users(
+    apps: &regency_services::Catalog,
+    jobs: &regency_jobs::Catalog,
+    rights: &dyn Rights,
+) -> BTreeMap<String, BTreeSet<String>> {
+    let mut all = BTreeMap::<_, BTreeSet<_>>::new();
     let apps = apps
         .apps(rights)
         .map(|(_, it)| (it.app.id.as_str(), it.app.run_as()));
@@ -51,14 +38,20 @@ fn users(cx: &MasterContext, rights: &dyn Rights) -> BTreeMap<String, BTreeSet<S
     all
 }
 
-async fn list(request: RequestContext, only: Option<String>) -> Reply {
+pub(super) async fn list(request: RequestContext) -> Reply {
+    statuses(request, None).await
+}
+
+async fn statuses(request: RequestContext, only: Option<String>) -> Reply {
     request.read_barrier().await?;
     spawn_on_read_pool(move || {
         let RequestContext { cx, rights, .. } = &request;
-        let (applied, keyring, mut users) = (
-            cx.consensus.state().get(),
-            cx.secret_keys.keyring(),
-            users(cx, rights),
+        let applied = cx.consensus.state().get();
+        let keyring = cx.secret_keys.keyring();
+        let mut users = users(
+            &cx.services.catalog(&cx.consensus),
+            &cx.jobs.catalog(),
+            rights,
         );
         let names =
             store::names(&applied.state).filter(|name| only.as_ref().is_none_or(|it| it == name));
@@ -68,71 +61,50 @@ async fn list(request: RequestContext, only: Option<String>) -> Reply {
                 .any(|it| rights.0.may(*it, Some(name)))
         });
         let secrets = visible.map(|name| {
-            let StoredSecret {
-                value,
-                updated_ms,
-                author,
-            } = store::find(&applied.state, name).map_err(Error::Conflict)?;
-            let used_by = users.remove(name).into_iter().flatten().collect();
-            Ok(SecretStatus {
+            let mut status = SecretStatus {
                 name: name.to_owned(),
-                updated_ms,
-                author,
-                readable: keyring.check(name, &value).is_ok(),
-                key: value.key,
-                used_by,
-            })
+                used_by: users.remove(name).into_iter().flatten().collect(),
+                ..SecretStatus::default()
+            };
+            // The list of problems says why a document cannot be read.
+            if let Ok(secret) = store::find(&applied.state, name) {
+                status.readable = keyring.check(name, &secret.value).is_ok();
+                status.key = secret.value.key;
+                status.updated_ms = secret.updated_ms;
+                status.author = secret.author;
+            }
+            status
         });
         Ok(Json(SecretList {
-            secrets: secrets.collect::<Result<_, Error>>()?,
+            secrets: secrets.collect(),
         }))
     })
     .await?
 }
 
-fn managed_name<'a>(request: &RequestContext, given: &'a str) -> Result<&'a str, WorkloadError> {
-    let name = secret_name(given).map_err(|why| Error::invalid("/name", why))?;
+fn managed_name(request: &RequestContext) -> Result<String, WorkloadError> {
+    let name = secret_name(request.path("name")).map_err(|why| Error::invalid("/name", why))?;
     request
         .rights
         .0
         .authorize(Action::ManageSecrets, Some(name))?;
-    Ok(name)
+    Ok(name.to_owned())
 }
 
-fn encrypted_write(
-    cx: &MasterContext,
-    keyring: &Keyring,
-    state: &State,
-    name: &str,
-    plain: &[u8],
-    updated_ms: u64,
-    author: Option<String>,
-) -> Result<Command, Error> {
-    let value = keyring
-        .encrypt(name, plain, rand::random())
-        .map_err(Error::Conflict)?;
-    let limit = StoreSize {
-        documents: cx.credentials.secrets_max,
-        bytes: cx.credentials.secret_store_bytes_max,
-    };
-    Ok(Command::WriteDocuments(WriteDocuments {
-        writes: vec![store::put(
-            state,
-            name,
-            &StoredSecret {
-                value,
-                updated_ms,
-                author,
-            },
-            limit,
-        )?],
-    }))
+/// The request with a body that its receipt may store the digest of: that of a password could be guessed.
+fn with_fingerprint(request: &RequestContext, content: &[u8]) -> RequestContext {
+    RequestContext {
+        body: request.cx.secret_keys.keyring().fingerprint(content),
+        ..request.clone()
+    }
 }
 
-async fn set(request: RequestContext, Path(name): Path<String>, body: Bytes) -> Reply {
-    let (name, cx) = (managed_name(&request, &name)?, &request.cx);
+pub(super) async fn set(request: RequestContext) -> Reply {
+    let name = managed_name(&request)?;
+    let cx = &request.cx;
     // The errors of both parsers would quote the value.
-    let value = typed_body(&body)
+    let value = request
+        .typed_body()
         .ok()
         .and_then(|SecretValue { data }| BASE64_STANDARD.decode(data).ok());
     let value = value.ok_or_else(|| {
@@ -150,46 +122,47 @@ async fn set(request: RequestContext, Path(name): Path<String>, body: Bytes) -> 
         .into());
     }
     cx.secret_keys.reload().await;
-    request
-        .commit("set_secret", name, |state| {
-            encrypted_write(
-                cx,
-                &cx.secret_keys.keyring(),
-                state,
-                name,
-                &value,
-                cx.clock.wall().0,
-                request.rights.principal().map(str::to_owned),
-            )
-        })
-        .await?;
-    list(request, Some(name.to_owned())).await
+    let request = with_fingerprint(&request, &value);
+    let write = request.write(
+        Store::Secrets,
+        move |RequestContext { cx, rights, .. }, base| {
+            let secret = StoredSecret {
+                value: cx
+                    .secret_keys
+                    .keyring()
+                    .encrypt(&name, &value, rand::random())
+                    .map_err(Error::Conflict)?,
+                updated_ms: cx.clock.wall().0,
+                author: rights.principal().map(str::to_owned),
+            };
+            let capacity = cx.store_capacity(Store::Secrets, &base.state);
+            let writes = vec![store::put(&base.state, &name, &secret, capacity)?];
+            Ok(WritePlan::new("set_secret", &name, writes, name.clone()))
+        },
+    );
+    let name = write.await?.result;
+    statuses(request, Some(name)).await
 }
 
-async fn remove(request: RequestContext, Path(name): Path<String>) -> Reply {
-    let (name, force) = (
-        managed_name(&request, &name)?,
-        request.parameters.flag("force", false)?,
-    );
-    let plan = |state: &State| {
-        let writes = vec![store::remove(state, name)?];
-        match users(&request.cx, &Unrestricted)
-            .get(name)
-            .filter(|_| !force)
-        {
+pub(super) async fn remove(request: RequestContext) -> Reply {
+    let name = managed_name(&request)?;
+    let force = request.parameters.flag("force", false)?;
+    let write = request.write(Store::Secrets, move |_, base| {
+        let writes = vec![store::remove(&base.state, &name)?];
+        match users(&base.services(), &base.jobs(), &Unrestricted).get(&name).filter(|_| !force) {
             Some(users) => Err(Error::Conflict(format!(
                 "{} app(s) or job(s) use secret '{name}' and could start no more tasks; see 'regency secret list', or add --force",
                 users.len()
             ))),
-            None => Ok(Command::WriteDocuments(WriteDocuments { writes })),
+            None => Ok(WritePlan::new("remove_secret", &name, writes, ())),
         }
-    };
-    request.commit("remove_secret", name, plan).await?;
-    list(request, None).await
+    });
+    write.await?;
+    list(request).await
 }
 
 /// Each secret has an entry of its own, so a repeated request goes on where the first ended.
-async fn reencrypt(request: RequestContext) -> Reply {
+pub(super) async fn reencrypt(request: RequestContext) -> Reply {
     request.rights.0.authorize_all(Action::ManageSecrets)?;
     let (leader, cx) = (request.leader().await?, &request.cx);
     // The operator removes the old key after a success, so it must refer to the file as it is now.
@@ -198,25 +171,32 @@ async fn reencrypt(request: RequestContext) -> Reply {
         return Err(Error::Conflict(why).into());
     }
     let (applied, keyring) = (leader.state(), cx.secret_keys.keyring());
+    // A damaged document has no key to depend on.
+    let is_outdated = |name: &&str| {
+        store::find(&applied.state, name).is_ok_and(|it| !keyring.is_first(&it.value.key))
+    };
     let outdated: Vec<_> = store::names(&applied.state)
-        .filter(|name| {
-            !store::find(&applied.state, name).is_ok_and(|it| keyring.is_first(&it.value.key))
-        })
+        .filter(is_outdated)
+        .map(str::to_owned)
         .collect();
     for name in outdated {
-        let plan = |state: &State| {
-            let old = store::find(state, name).map_err(Error::Conflict)?;
-            encrypted_write(
-                cx,
-                &keyring,
-                state,
-                name,
-                &keyring.decrypt(name, &old.value).map_err(Error::Conflict)?,
-                old.updated_ms,
-                old.author,
-            )
-        };
-        request.commit("reencrypt_secret", name, plan).await?;
+        let keyring = Arc::clone(&keyring);
+        let write = request.write(Store::Secrets, move |request, base| {
+            let mut secret = store::find(&base.state, &name).map_err(Error::Conflict)?;
+            let plain = keyring
+                .decrypt(&name, &secret.value)
+                .map_err(Error::Conflict)?;
+            secret.value = keyring
+                .encrypt(&name, &plain, rand::random())
+                .map_err(Error::Conflict)?;
+            let capacity = request.cx.store_capacity(Store::Secrets, &base.state);
+            let writes = vec![store::put(&base.state, &name, &secret, capacity)?];
+            Ok(WritePlan {
+                has_receipt: false,
+                ..WritePlan::new("reencrypt_secret", &name, writes, ())
+            })
+        });
+        write.await?;
     }
-    list(request, None).await
+    list(request).await
 }

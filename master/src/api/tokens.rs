@@ -1,25 +1,13 @@
 //! The routes of tokens that expire; [`regency_api::tokens`] has their bodies.
 
-use axum::body::Bytes;
-use axum::extract::Path;
-use axum::routing::{delete, get};
-use axum::{Json, Router};
-use regency_api::routes::{IDENTITY, TOKENS};
+use axum::Json;
 use regency_api::tokens::{CallerIdentity, CreatedToken, TokenList, TokenStatus};
 use regency_auth::{Action, ISSUED_TOKEN_PREFIX, SecretDigest, operation};
-use regency_state::{Command, WriteDocuments};
 use regency_workload::Error;
+use regency_workload::store::Store;
 
-use super::workload::{RequestContext, WorkloadError, typed_body};
-use crate::context::MasterContext;
+use super::workload::{RequestContext, WorkloadError, WritePlan};
 use crate::tokens::{self, StoredToken};
-
-pub(super) fn routes() -> Router<MasterContext> {
-    Router::new()
-        .route(IDENTITY, get(identity))
-        .route(TOKENS, get(list).post(create))
-        .route(&format!("{TOKENS}/{{id}}"), delete(revoke))
-}
 
 /// The caller's principal. It needs one even where writes are open, because a token opens the routes that are not.
 fn administrator(request: &RequestContext) -> Result<&str, WorkloadError> {
@@ -29,7 +17,7 @@ fn administrator(request: &RequestContext) -> Result<&str, WorkloadError> {
     Ok(principal)
 }
 
-async fn identity(request: RequestContext) -> Json<CallerIdentity> {
+pub(super) async fn identity(request: RequestContext) -> Json<CallerIdentity> {
     let (caller, applied) = (&request.rights.0, request.cx.consensus.state().get());
     let token = caller
         .issued_token()
@@ -40,7 +28,7 @@ async fn identity(request: RequestContext) -> Json<CallerIdentity> {
     })
 }
 
-async fn list(request: RequestContext) -> Result<Json<TokenList>, WorkloadError> {
+pub(super) async fn list(request: RequestContext) -> Result<Json<TokenList>, WorkloadError> {
     administrator(&request)?;
     request.read_barrier().await?;
     let applied = request.cx.consensus.state().get();
@@ -51,7 +39,7 @@ async fn list(request: RequestContext) -> Result<Json<TokenList>, WorkloadError>
     }))
 }
 
-async fn create(request: RequestContext, body: Bytes) -> Result<Json<CreatedToken>, WorkloadError> {
+pub(super) async fn create(request: RequestContext) -> Result<Json<CreatedToken>, WorkloadError> {
     let (author, cx) = (administrator(&request)?, &request.cx);
     request.leader().await?;
     // rand's default generator is a cryptographic one, seeded by the kernel (documentation of `rand::rngs::ThreadRng`).
@@ -61,7 +49,7 @@ async fn create(request: RequestContext, body: Bytes) -> Result<Json<CreatedToke
         rand::random::<u128>()
     );
     let stored = StoredToken::new(
-        typed_body(&body)?,
+        request.typed_body()?,
         &SecretDigest::new(token.as_bytes()),
         author,
         cx.credentials.token_ttl_max,
@@ -83,31 +71,36 @@ async fn create(request: RequestContext, body: Bytes) -> Result<Json<CreatedToke
     } else {
         "create_token"
     };
-    request
-        .commit(action, &object, |state| {
-            Ok(Command::WriteDocuments(WriteDocuments {
-                writes: stored.insert(state, cx.clock.wall(), cx.credentials.tokens_max)?,
-            }))
-        })
-        .await?;
-    Ok(Json(CreatedToken {
-        token,
-        status: stored.status(),
-    }))
+    let status = stored.clone().status();
+    let write = request.write(Store::Tokens, move |RequestContext { cx, .. }, base| {
+        let writes = stored.insert(&base.state, cx.clock.wall(), cx.credentials.tokens_max)?;
+        Ok(WritePlan::new(
+            action,
+            &object,
+            writes,
+            stored.id().to_owned(),
+        ))
+    });
+    let id = write.await?.result;
+    if id != status.id {
+        return Err(Error::Conflict(format!(
+            "this request has already created the token {id}, whose text is not stored; if you lack it, revoke it and create another"
+        )).into());
+    }
+    Ok(Json(CreatedToken { token, status }))
 }
 
-async fn revoke(
-    request: RequestContext,
-    Path(id): Path<String>,
-) -> Result<Json<TokenStatus>, WorkloadError> {
+pub(super) async fn revoke(request: RequestContext) -> Result<Json<TokenStatus>, WorkloadError> {
     administrator(&request)?;
-    let token = tokens::find(&request.leader().await?.state().state, &id)?;
-    request
-        .commit("revoke_token", token.id(), |state| {
-            Ok(Command::WriteDocuments(WriteDocuments {
-                writes: vec![token.removal(state)],
-            }))
-        })
-        .await?;
-    Ok(Json(token.status()))
+    let write = request.write(Store::Tokens, |request, base| {
+        let token = tokens::find(&base.state, request.path("id"))?;
+        let writes = vec![token.removal(&base.state)];
+        Ok(WritePlan::new(
+            "revoke_token",
+            token.id(),
+            writes,
+            token.clone().status(),
+        ))
+    });
+    Ok(Json(write.await?.result))
 }

@@ -1,7 +1,6 @@
 //! The route of an app's versions with their authors and differences, which Marathon's API lacks.
 
 use axum::Json;
-use axum::extract::Path;
 use regency_api::plan::VersionList;
 use regency_services::{PathId, view};
 use regency_workload::Error;
@@ -9,11 +8,9 @@ use regency_workload::Error;
 use super::spawn_on_read_pool;
 use super::workload::{RequestContext, WorkloadError};
 
-pub(super) async fn list(
-    request: RequestContext,
-    Path(app): Path<String>,
-) -> Result<Json<VersionList>, WorkloadError> {
-    let id = PathId::new(&app).map_err(|_| Error::unknown("App", &app))?;
+pub(super) async fn list(request: RequestContext) -> Result<Json<VersionList>, WorkloadError> {
+    let app = request.path("app");
+    let id = PathId::new(app).map_err(|_| Error::unknown("App", app))?;
     request.read_barrier().await?;
     spawn_on_read_pool(move || {
         let catalog = request.cx.services.catalog(&request.cx.consensus);

@@ -4,19 +4,21 @@ use std::sync::Arc;
 
 use tokio::sync::Semaphore;
 
+use crate::slots::SlotLimit;
+
 /// Limits of concurrent requests and of the size of one response.
 #[derive(Debug, Clone)]
 pub(crate) struct AgentFileLimits {
     pub(crate) requests: Arc<Semaphore>,
     pub(crate) answer_bytes_max: usize,
     /// Apart from `requests`, because a session can last for days.
-    pub(crate) sessions: Arc<Semaphore>,
+    pub(crate) sessions: SlotLimit,
 }
 
 impl AgentFileLimits {
     pub(crate) fn new(requests_max: usize, answer_bytes_max: usize, sessions_max: usize) -> Self {
         Self {
-            sessions: Arc::new(Semaphore::new(sessions_max)),
+            sessions: SlotLimit::new(sessions_max),
             requests: Arc::new(Semaphore::new(requests_max)),
             answer_bytes_max,
         }

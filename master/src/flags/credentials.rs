@@ -7,6 +7,7 @@ use anyhow::{Context as _, ensure};
 use clap::builder::RangedU64ValueParser;
 use regency_tls::issue::AgentSigner;
 use regency_tls::{Mode, Tls};
+use regency_workload::store::Store;
 
 const VALIDITY_MAX: Duration = Duration::from_hours(24 * 3650);
 
@@ -23,15 +24,15 @@ pub struct CredentialFlags {
     pub secret_bytes_max: usize,
 
     /// Maximum number of secrets.
-    #[arg(long, default_value_t = 2000, value_name = "N", value_parser = up_to(20_000))]
+    #[arg(long, default_value_t = Store::Secrets.default_size().documents, value_name = "N", value_parser = up_to(Store::Secrets.size_max().documents as u64))]
     pub secrets_max: usize,
 
     /// Maximum size of all secrets, as they are stored.
-    #[arg(long, default_value_t = 2 << 20, value_name = "BYTES", value_parser = up_to(16 << 20))]
+    #[arg(long, default_value_t = Store::Secrets.default_size().bytes, value_name = "BYTES", value_parser = up_to(Store::Secrets.size_max().bytes as u64))]
     pub secret_store_bytes_max: usize,
 
     /// Maximum number of tokens that have not expired. Each takes less than 2 KiB.
-    #[arg(long, default_value_t = 1000, value_name = "N", value_parser = up_to(10_000))]
+    #[arg(long, default_value_t = 1000, value_name = "N", value_parser = up_to(Store::Tokens.size_max().documents as u64))]
     pub tokens_max: usize,
 
     /// Maximum lifetime of a new token.

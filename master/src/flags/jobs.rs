@@ -2,7 +2,7 @@
 
 use clap::builder::RangedU64ValueParser;
 use regency_resources::role;
-use regency_workload::document::StoreSize;
+use regency_workload::store::{SIZE_MIN, Store};
 
 use super::services::valid_role;
 
@@ -17,15 +17,15 @@ pub struct JobFlags {
     #[arg(long, default_value_t = 50, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     pub job_runs_kept: u16,
 
-    /// Size of the store of jobs and runs; the default is the maximum. When it is full, submissions get 403.
-    #[arg(long, default_value_t = StoreSize::HALF.bytes, value_name = "BYTES", value_parser = at_most(64 << 10, StoreSize::HALF.bytes))]
+    /// Size of the store of jobs and runs, unless `regency store set` has set one. When it is full, submissions get 403.
+    #[arg(long, default_value_t = Store::Jobs.default_size().bytes, value_name = "BYTES", value_parser = at_most(SIZE_MIN.bytes, Store::Jobs.size_max().bytes))]
     pub job_store_bytes_max: usize,
 
-    /// Number of documents in that store, one per run and two per job; the default is the maximum.
-    #[arg(long, default_value_t = StoreSize::HALF.documents, value_name = "N", value_parser = at_most(100, StoreSize::HALF.documents))]
+    /// Number of documents in that store, one per run and two per job.
+    #[arg(long, default_value_t = Store::Jobs.default_size().documents, value_name = "N", value_parser = at_most(SIZE_MIN.documents, Store::Jobs.size_max().documents))]
     pub job_store_documents_max: usize,
 }
 
-fn at_most(min: u64, max: usize) -> RangedU64ValueParser<usize> {
-    RangedU64ValueParser::new().range(min..=max as u64)
+fn at_most(min: usize, max: usize) -> RangedU64ValueParser<usize> {
+    RangedU64ValueParser::new().range(min as u64..=max as u64)
 }

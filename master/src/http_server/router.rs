@@ -8,6 +8,7 @@ use axum::middleware::{from_fn, from_fn_with_state, map_request, map_request_wit
 use regency_raft_store::ServingGate;
 use regency_wire::path;
 
+use crate::access::route::RouteAccess;
 use crate::access::{body, realm};
 use crate::api::operator::{self, EventHub};
 use crate::api::{self, ApiRoutes};
@@ -18,7 +19,7 @@ use crate::web;
 /// Everything this master answers over HTTP.
 pub(crate) fn router(cx: MasterContext, events: Arc<EventHub>) -> Router {
     let (body_max, access, gate) = (cx.max_request_bytes, cx.access.clone(), cx.gate.clone());
-    let ApiRoutes { local, forwarded } = api::routes(&cx, events);
+    let ApiRoutes { local, forwarded } = api::routers(&cx, events);
     let has_pages = cx.ui.ui != UiMode::Off;
     let pages = match has_pages {
         true => web::routes(web::WebState::new(cx.clone(), forwarded.clone())),
@@ -30,7 +31,7 @@ pub(crate) fn router(cx: MasterContext, events: Arc<EventHub>) -> Router {
         .fallback(operator::not_found)
         .layer(DefaultBodyLimit::disable())
         .layer(from_fn_with_state(cx, api::record_log_level))
-        .layer(from_fn(api::guard_dry_run))
+        .layer(from_fn(api::routes::check_query))
         .layer(map_request_with_state(gate, hold_in_doubt))
         .layer(from_fn(api::record_latency));
     // Around all routes, so that it comes before one is chosen.
@@ -40,6 +41,7 @@ pub(crate) fn router(cx: MasterContext, events: Arc<EventHub>) -> Router {
     }
     all.layer(from_fn_with_state((access.clone(), body_max), body::read))
         .layer(from_fn_with_state(access, realm::authenticate))
+        .layer(map_request(classify))
         .layer(map_request(normalize_path))
 }
 
@@ -48,6 +50,18 @@ async fn hold_in_doubt(State(gate): State<ServingGate>, request: Request) -> Req
     if !request.method().is_safe() {
         gate.confirmed().await;
     }
+    request
+}
+
+/// Attaches the class of a request's route, for the layers of access control.
+async fn classify(mut request: Request) -> Request {
+    let path = request.uri().path();
+    let access = match api::routes::find(request.method(), path) {
+        Ok(found) => found.route.access,
+        Err(_) if path.starts_with("/ui/actions/") => RouteAccess::Workload,
+        Err(_) => RouteAccess::default(),
+    };
+    request.extensions_mut().insert(access);
     request
 }
 

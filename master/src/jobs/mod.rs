@@ -2,13 +2,13 @@
 //!
 //! | file | runs on | job |
 //! |---|---|---|
-//! | `driver` | the leader | the rounds of the engine |
+//! | `rounds` | the leader | the rounds of the engine |
 //! | `app_demands` | the leader | the apps that wait, for preemption |
 //! | `clock` | the leader | whether the masters agree on the time of day |
 
 mod app_demands;
 mod clock;
-mod driver;
+mod rounds;
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -20,12 +20,13 @@ use regency_jobs::view::{Reader, View};
 use regency_jobs::{Catalog, Definition, JobId, Limits};
 use regency_raft_store::Consensus;
 use regency_runtime::Clock;
+use regency_types::ClusterTime;
 use regency_workload::Rights;
-use regency_workload::document::StoreSize;
 use regency_workload::fit::AcceptedRoles;
+use regency_workload::store::StoreSize;
 use tokio::sync::{Notify, mpsc, watch};
 
-pub(crate) use self::driver::JobDriver;
+pub(crate) use self::rounds::JobRounds;
 use crate::flags::{JobFlags, MasterFlags};
 use crate::secrets::KeyFile;
 use crate::workload::WorkloadRights;
@@ -54,6 +55,8 @@ pub(crate) struct Jobs {
     pub(crate) engine: Arc<tokio::sync::Mutex<Engine>>,
     /// Wakes the driver after a request.
     pub(crate) changed: Notify,
+    /// The last time at which this master removed history for lack of room.
+    pub(crate) last_pruning: watch::Sender<Option<ClusterTime>>,
     /// `None` before the first round of a term.
     pub(crate) last_round: watch::Sender<Option<RoundReport>>,
     stderr_sender: mpsc::Sender<StderrRequest>,
@@ -101,6 +104,7 @@ impl Jobs {
             catalog: Mutex::default(),
             engine: Arc::default(),
             changed: Notify::new(),
+            last_pruning: watch::Sender::new(None),
             last_round: watch::Sender::new(None),
             stderr_sender,
             stderr_requests: stderr_requests.into(),
@@ -115,6 +119,14 @@ impl Jobs {
         catalog.advance(&self.consensus.state().get().state);
         known.clone_from(&catalog);
         catalog
+    }
+
+    /// What [`Self::catalog`] has last returned.
+    pub(crate) fn last_catalog(&self) -> Catalog {
+        self.catalog
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
     }
 
     /// Keeps the catalog current and watches the clock, for the life of the master.

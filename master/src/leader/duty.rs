@@ -17,7 +17,7 @@ const RESTART_MAX: Duration = Duration::from_secs(10);
 
 /// A task that the supervisor starts in each term, and stops at its end.
 pub(crate) struct Duty {
-    name: &'static str,
+    pub(crate) name: &'static str,
     start: Box<dyn Fn(Arc<Leader>) -> BoxFuture<'static, ()> + Send + Sync>,
 }
 
@@ -35,7 +35,7 @@ pub(crate) trait Restartable: Send + Sync + 'static {
     ) -> impl Future<Output = Result<Infallible, Self::Error>> + Send;
 
     /// Repairs what a failure left behind, before the back-off.
-    fn recover(&self) -> impl Future<Output = ()> + Send;
+    fn recover(&self, leader: &Leader) -> impl Future<Output = ()> + Send;
 
     /// Reports the failure after the back-off; never, if its cause was the end of the term. `None` is a panic.
     fn report_restart(&self, error: Option<Self::Error>);
@@ -58,7 +58,7 @@ impl Duty {
         Self { name, start }
     }
 
-    pub(super) fn spawn(&self, leader: &Arc<Leader>, tasks: &mut TaskSet) {
+    pub(crate) fn spawn(&self, leader: &Arc<Leader>, tasks: &mut TaskSet) {
         tasks.spawn_endless(self.name, (self.start)(Arc::clone(leader)));
     }
 }
@@ -77,7 +77,7 @@ async fn run_with_restarts(work: Arc<impl Restartable>, leader: Arc<Leader>) {
         };
         let ended = AssertUnwindSafe(attempt).catch_unwind().await;
         let error = ended.ok().and_then(Result::err);
-        let recovered = AssertUnwindSafe(work.recover()).catch_unwind().await;
+        let recovered = AssertUnwindSafe(work.recover(&leader)).catch_unwind().await;
         if recovered.is_err() {
             tracing::error!("recovery of a failed leader task panicked");
         }
@@ -118,7 +118,7 @@ mod tests {
             Err(earlier_runs + 1)
         }
 
-        async fn recover(&self) {
+        async fn recover(&self, _: &Leader) {
             panic!("injected");
         }
 

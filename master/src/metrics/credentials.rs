@@ -1,7 +1,7 @@
 //! The metrics of stored secrets and tokens, and of sessions in tasks.
 
 use regency_telemetry::Gauges;
-use regency_workload::document::StoreSize;
+use regency_workload::store::StoreSize;
 
 regency_telemetry::catalogue! {
     /// Those of secrets and tokens.

@@ -3,7 +3,7 @@
 use regency_jobs::Catalog;
 use regency_telemetry::Gauges;
 use regency_types::WallTime;
-use regency_workload::document::StoreSize;
+use regency_workload::store::StoreSize;
 
 use crate::metrics::RESULT;
 
@@ -52,7 +52,8 @@ pub(crate) fn text(
     n_queued: Option<usize>,
     now: WallTime,
 ) -> String {
-    let (counts, used) = (catalog.counts(), catalog.store_used());
+    let counts = catalog.counts();
+    let used = catalog.store_usage().total();
     let mut text = Gauges::new(METRICS);
     text.write(
         RUNS,

@@ -17,6 +17,7 @@ pub(crate) mod problems;
 pub(crate) mod scaling;
 pub(crate) mod services;
 pub(crate) mod web;
+pub(crate) mod writes;
 
 use regency_telemetry::catalogue::{self, Metric};
 
@@ -136,6 +137,7 @@ pub const CATALOGUE: &[&[Metric]] = &[
     pools::METRICS,
     scaling::METRICS,
     credentials::METRICS,
+    writes::METRICS,
     problems::METRICS,
     web::METRICS,
     leadership::METRICS,

@@ -122,8 +122,11 @@ pub(crate) fn text(sample: &ServicesSample<'_>) -> String {
 }
 
 /// The fill level of the services' share of the document store.
-pub(crate) fn documents_used_ratio(catalog: &Catalog) -> f64 {
-    catalog.store_used().ratio(catalog.store_capacity())
+fn documents_used_ratio(catalog: &Catalog) -> f64 {
+    catalog
+        .store_usage()
+        .total()
+        .ratio(catalog.store_capacity().size)
 }
 
 /// Counts apps by status, omitting statuses that no app has.

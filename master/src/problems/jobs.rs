@@ -1,11 +1,10 @@
-//! Problems of jobs for the problem list: failed runs, missed due times, blocked runs, and a store that fills up.
+//! Problems of jobs for the problem list: failed runs, missed due times, and blocked runs.
 
 use regency_api::problems::{Problem, ProblemArea};
 use regency_jobs::JobId;
 use regency_jobs::view::JobProblem;
 
 use super::problem;
-use super::workloads::DOCUMENTS_USED_MAX;
 
 /// The leader's observations of jobs, as far as the reader may see them.
 #[derive(Debug, Default)]
@@ -13,9 +12,6 @@ pub(super) struct JobObservations {
     pub(super) of_jobs: Vec<JobProblem>,
     /// Jobs that the engine failed on.
     pub(super) set_aside: Vec<JobId>,
-    /// Keys of documents, with the reason why they cannot be read.
-    pub(super) unreadable: Vec<(String, String)>,
-    pub(super) store_used: f64,
 }
 
 pub(super) fn problems(seen: &JobObservations) -> Vec<Problem> {
@@ -31,23 +27,6 @@ pub(super) fn problems(seen: &JobObservations) -> Vec<Problem> {
             "job-set-aside",
             job.as_str(),
             format!("the leader failed on job {job}, and skips it"),
-        );
-    }
-    for (key, why) in &seen.unreadable {
-        add(
-            "job-set-aside",
-            key,
-            format!("the leader cannot read {key}: {why}"),
-        );
-    }
-    if seen.store_used > DOCUMENTS_USED_MAX {
-        add(
-            "job-store-fills-up",
-            "cluster",
-            format!(
-                "the store of jobs and runs is {:.0} % full",
-                seen.store_used * 100.0
-            ),
         );
     }
     all

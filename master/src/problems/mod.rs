@@ -2,7 +2,7 @@
 //!
 //! | file | job |
 //! |---|---|
-//! | `masters`, `agents`, `workloads`, `jobs`, `pools`, `scaling` | pure: from observations to problems |
+//! | `masters`, `agents`, `workloads`, `jobs`, `pools`, `scaling`, `stores` | pure: from observations to problems |
 //! | `observe` | collects the observations at the leader, and reports those of this process |
 
 mod agents;
@@ -11,6 +11,7 @@ mod masters;
 mod observe;
 mod pools;
 mod scaling;
+mod stores;
 #[cfg(test)]
 mod tests;
 mod workloads;
@@ -77,6 +78,9 @@ struct Observations<'a> {
     /// Apps that the engine failed on.
     set_aside: Vec<String>,
     jobs: JobObservations,
+    stores: Vec<stores::StoreObservation>,
+    /// The error of each, by key.
+    unreadable_documents: BTreeMap<String, String>,
     pools: Vec<Pool>,
     scaling_holds: Vec<(PathId, ScalingHold)>,
     groups: &'a GroupList,
@@ -95,6 +99,7 @@ fn list(seen: &Observations<'_>) -> Vec<Problem> {
     all.extend(workloads::service_problems(seen));
     all.extend(jobs::problems(&seen.jobs));
     all.extend(pools::problems(&seen.pools, seen.state));
+    all.extend(stores::problems(seen));
     all.extend(scaling::problems(seen));
     all.extend(workloads::framework_problems(seen));
     all.sort_by(|a, b| (a.severity, a.area, &a.runbook).cmp(&(b.severity, b.area, &b.runbook)));

@@ -1,19 +1,25 @@
 //! Collection of the leader's observations for the problem list, and each master's periodic report on its own process.
 
+use std::collections::BTreeMap;
+use std::sync::PoisonError;
 use std::time::Duration;
 
 use regency_api::problems::{Problem, ProblemArea};
 use regency_raft_store::ProcessReport;
 use regency_raft_store::members::MemberProblem;
 use regency_services::Rights;
+use regency_state::State;
+use regency_workload::store::{Store, StoreUsage};
 
 use super::jobs::JobObservations;
 use super::masters::{ACLS_DIGEST, MasterObservations, subject};
+use super::stores::{StoreObservation, USED_RATIO_MAX};
 use super::{Notices, Observations, list, problem};
 use crate::context::MasterContext;
 use crate::jobs::Jobs;
 use crate::leader::Leader;
 use crate::open_files::FileBudget;
+use crate::secrets;
 
 const REPORT_PERIOD: Duration = Duration::from_secs(2);
 
@@ -80,6 +86,11 @@ pub(crate) fn current(
         catalog: &cx.services.catalog(consensus),
         set_aside: round.set_aside.iter().map(ToString::to_string).collect(),
         jobs: observe_jobs(&cx.jobs, rights),
+        stores: observe_stores(cx, &applied.state),
+        unreadable_documents: match rights.may_view(None) {
+            true => unreadable_documents(cx),
+            false => BTreeMap::new(),
+        },
         pools: if sees_frameworks {
             cx.jobs.pools(rights)
         } else {
@@ -94,11 +105,54 @@ pub(crate) fn current(
     })
 }
 
+fn observe_stores(cx: &MasterContext, state: &State) -> Vec<StoreObservation> {
+    let observe = |store, usage: &StoreUsage, last_pruning| StoreObservation {
+        store,
+        usage: usage.clone(),
+        capacity: cx.store_capacity(store, state),
+        last_pruning,
+    };
+    let services = cx.services.catalog(&cx.consensus);
+    let jobs = cx.jobs.catalog();
+    let mut all = vec![
+        observe(
+            Store::Services,
+            services.store_usage(),
+            *cx.services.last_pruning.borrow(),
+        ),
+        observe(
+            Store::Jobs,
+            jobs.store_usage(),
+            *cx.jobs.last_pruning.borrow(),
+        ),
+    ];
+    // Their users are costly to find.
+    if secrets::store::size(state).ratio(cx.store_capacity(Store::Secrets, state).size)
+        > USED_RATIO_MAX
+    {
+        all.push(observe(Store::Secrets, &secrets::store::usage(state), None));
+    }
+    all
+}
+
+fn unreadable_documents(cx: &MasterContext) -> BTreeMap<String, String> {
+    let services = cx.services.catalog(&cx.consensus);
+    let jobs = cx.jobs.catalog();
+    let mut others = cx
+        .unreadable_documents
+        .lock()
+        .unwrap_or_else(PoisonError::into_inner);
+    let all = services
+        .unreadable()
+        .chain(jobs.unreadable())
+        .chain(others.update(&cx.consensus.state().get().state));
+    all.map(|(key, error)| (key.clone(), error.clone()))
+        .collect()
+}
+
 fn observe_jobs(jobs: &Jobs, rights: &dyn Rights) -> JobObservations {
-    let catalog = jobs.catalog();
     let mut seen = JobObservations {
         of_jobs: jobs.view(rights, None, |view| view.problems()),
-        store_used: catalog.store_used().ratio(jobs.limits.store),
         ..JobObservations::default()
     };
     if rights.may_view(None) {
@@ -108,10 +162,6 @@ fn observe_jobs(jobs: &Jobs, rights: &dyn Rights) -> JobObservations {
             .clone()
             .unwrap_or_default()
             .set_aside;
-        seen.unreadable = catalog
-            .unreadable()
-            .map(|(key, why)| (key.clone(), why.clone()))
-            .collect();
     }
     seen
 }

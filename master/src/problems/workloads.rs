@@ -8,12 +8,10 @@ use regency_services::{Definition, Service, Status};
 use regency_types::{DurationMs, TaskState};
 
 use super::{Observations, problem, short_duration};
-use crate::metrics::services::documents_used_ratio;
 
 /// Maximum time that a new deployment may leave its app without a serving instance.
 const START_TIME: DurationMs = DurationMs::from_secs(60);
 const DEPLOYMENT_TIME_MAX: DurationMs = DurationMs::from_secs(3600);
-pub(super) const DOCUMENTS_USED_MAX: f64 = 0.85;
 const ROLE_WAIT_MAX: DurationMs = DurationMs::from_secs(15 * 60);
 const UPDATE_AGE_MAX: DurationMs = DurationMs::from_secs(10 * 60);
 const STREAM_BUFFER_USED_MAX: f64 = 0.5;
@@ -73,18 +71,6 @@ pub(super) fn service_problems(seen: &Observations<'_>) -> Vec<Problem> {
                 format!("the leader failed on app {app}, and skips it"),
             );
         }
-        for (key, why) in seen.catalog.unreadable() {
-            add(
-                "service-set-aside",
-                key,
-                format!("the leader cannot read {key}: {why}"),
-            );
-        }
-    }
-    let used = documents_used_ratio(seen.catalog);
-    if used > DOCUMENTS_USED_MAX {
-        let message = format!("the store of app definitions is {:.0} % full", used * 100.0);
-        add("documents-fill-up", "cluster", message);
     }
     all
 }

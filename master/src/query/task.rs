@@ -200,6 +200,69 @@ mod tests {
         );
     }
 
+    /// The tasks that are kept of a framework which ran twenty like this one, before and after the level is raised.
+    fn completed_tasks(info: &TaskInfo) -> [Vec<std::sync::Arc<Task>>; 2] {
+        let mut cluster = Cluster::new();
+        let agent = cluster.agent(1, "cpus:4;mem:1024");
+        let framework = cluster.subscribe("eng", AWARE);
+        let tasks = (10..30).map(|number| {
+            let task_id = v1::TaskId {
+                value: number.to_string(),
+            };
+            (
+                TaskInfo {
+                    task_id,
+                    ..info.clone()
+                },
+                "cpus:0.1",
+            )
+        });
+        cluster.launch(&framework, "eng", &agent, tasks.collect());
+        let teardown = Command::TeardownFramework(TeardownFramework { framework });
+        let level = regency_state::FEATURE_LEVEL_SHARED_STORE;
+        [
+            teardown,
+            Command::RaiseFeatureLevel(regency_state::RaiseFeatureLevel { level }),
+        ]
+        .map(|command| {
+            cluster.ok(command);
+            let ended = cluster
+                .state
+                .completed_frameworks()
+                .next()
+                .expect("it is kept");
+            ended.framework.completed_tasks.iter().cloned().collect()
+        })
+    }
+
+    #[test]
+    fn a_completed_task_loses_its_payload_and_nothing_that_is_displayed() {
+        let payload = "AAAA".repeat(10_000);
+        let command = serde_json::json!({
+            "value": "run", "shell": false, "arguments": ["run", "-v"], "user": "ops", "uris": [{"value": payload}],
+            "environment": {"variables": [{"name": "PASSWORD", "value": payload}]},
+        });
+        let mut launched: TaskInfo = serde_json::from_value(serde_json::json!({
+            "name": "t", "task_id": {"value": "t"}, "agent_id": {"value": "a"}, "data": payload, "command": command,
+            "executor": {"executor_id": {"value": "e"}, "command": command, "data": payload},
+            "labels": {"labels": [{"key": "k"}]}, "container": {"type": "MESOS"}, "health_check": {"type": "TCP"},
+            "discovery": {"visibility": "CLUSTER"}, "kill_policy": {}, "limits": {"cpus": {"value": 2}},
+        })).expect("a task");
+        let [whole, compact] = completed_tasks(&launched);
+        assert!(whole[0].info.len() > 100_000 && compact[0].info.len() < 300);
+        assert_eq!(encode(&whole[0], &AWARE), encode(&compact[0], &AWARE));
+        let shown = info(&compact[0]).command.expect("it stays");
+        assert_eq!(
+            (shown.value(), shown.shell(), shown.arguments.len()),
+            ("run", false, 2)
+        );
+
+        launched.name = "n".repeat(500_000);
+        let [whole, compact] = completed_tasks(&launched);
+        assert_eq!((whole.len(), compact.len()), (20, 4));
+        assert_eq!(compact[3].key, whole[19].key);
+    }
+
     #[test]
     fn a_task_that_ended_with_its_framework_was_killed_by_the_masters() {
         let (mut cluster, key) = Cluster::with_task();

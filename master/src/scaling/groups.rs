@@ -1,10 +1,9 @@
 //! The leader's duty that runs the rounds of the scaler of agent groups, and the calls that they ask for.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 
 use futures::future::join_all;
-use regency_runtime::{IdGenerator, spawn_blocking};
+use regency_runtime::IdGenerator;
 use regency_scaling::program::{Operation, ProgramCall};
 use regency_scaling::{Scaler, ScalerInputs, ScalerRound};
 use regency_services::evacuation;
@@ -13,102 +12,113 @@ use regency_types::ClusterTime;
 use regency_workload::Unrestricted;
 use tokio::sync::mpsc;
 
-use super::{GroupReport, Scaling, TermGuard};
+use super::{GroupReport, Scaling};
 use crate::jobs::Jobs;
-use crate::leader::{Leader, Restartable};
+use crate::leader::Leader;
 use crate::metrics::scaling::RESTARTS;
 use crate::scheduler::session::SessionError;
 use crate::services::Services;
+use crate::workload::driver::{Pace, RoundContext, Rounds};
 use crate::workload::{self, EngineError};
 
 type CallResult = (Operation, Result<String, String>);
 
 #[derive(Debug, Clone)]
-pub(crate) struct GroupDriver {
+pub(crate) struct GroupRounds {
     pub(crate) scaling: Arc<Scaling>,
     pub(crate) services: Arc<Services>,
     pub(crate) jobs: Arc<Jobs>,
     pub(crate) ids: Arc<dyn IdGenerator>,
 }
 
-impl Restartable for GroupDriver {
-    type Error = EngineError;
+/// The scaler, while it is needed, and the results of its calls. These are bounded by the calls in progress.
+pub(crate) struct ScalerMemory {
+    scaler: Option<Scaler>,
+    sender: mpsc::UnboundedSender<CallResult>,
+    results: mpsc::UnboundedReceiver<CallResult>,
+}
 
-    async fn begin_term(&self) -> impl Send {
-        TermGuard(Arc::clone(&self.scaling))
-    }
-
-    async fn run(&self, leader: &Arc<Leader>) -> Result<Infallible, EngineError> {
-        // Bounded by the calls in progress.
-        let (sender, mut results) = mpsc::unbounded_channel::<CallResult>();
-        let mut memory = None;
-        loop {
-            let index = leader.state().index;
-            let mut round = ScalerRound::default();
-            round.status.has_program = self.scaling.program.is_some();
-            if round.status.has_program || regency_scaling::has_documents(&leader.state().state) {
-                let mut scaler = memory.unwrap_or_else(|| Scaler::new(self.ids.uuid()));
-                while let Ok((operation, result)) = results.try_recv() {
-                    scaler.record(&operation, result);
-                }
-                (round, scaler) = self.round(leader, scaler, &sender).await?;
-                memory = Some(scaler);
-            } else {
-                memory = None;
-            }
-            self.scaling
-                .last_round
-                .send_replace(Some(Arc::new(GroupReport {
-                    index,
-                    status: round.status,
-                })));
-            // Either way it is time for the next.
-            let _ = tokio::time::timeout(
-                self.scaling.flags.agent_group_interval,
-                self.scaling.groups_changed.notified(),
-            )
-            .await;
+impl Default for ScalerMemory {
+    fn default() -> Self {
+        let (sender, results) = mpsc::unbounded_channel();
+        Self {
+            scaler: None,
+            sender,
+            results,
         }
-    }
-
-    async fn recover(&self) {}
-
-    fn report_restart(&self, error: Option<EngineError>) {
-        tracing::warn!(error = %error.unwrap_or(EngineError::Panicked), "restarting scaler of agent groups");
-        ::metrics::counter!(RESTARTS).increment(1);
     }
 }
 
-impl GroupDriver {
-    /// Decides a round and carries it out.
+impl Rounds for GroupRounds {
+    const NAME: &str = "scaler of agent groups";
+    const RESTARTS: &str = RESTARTS;
+    type Memory = ScalerMemory;
+
+    fn pace(&self) -> Pace<'_> {
+        Pace {
+            pause_max: self.scaling.flags.agent_group_interval,
+            eager_rounds: None,
+            request: Some(&self.scaling.groups_changed),
+        }
+    }
+
+    fn end_term(&self) {
+        self.scaling.last_round.send_replace(None);
+    }
+
     async fn round(
         &self,
-        leader: &Arc<Leader>,
-        mut scaler: Scaler,
-        results: &mpsc::UnboundedSender<CallResult>,
-    ) -> Result<(ScalerRound, Scaler), EngineError> {
+        cx: &RoundContext,
+        memory: &mut ScalerMemory,
+    ) -> Result<bool, EngineError> {
+        let mut report = GroupReport {
+            index: cx.leader.state().index,
+            ..GroupReport::default()
+        };
+        match self.scaling.program.is_some()
+            || regency_scaling::has_documents(&cx.leader.state().state)
+        {
+            true => report.status = self.commit_round(cx, memory).await?.status,
+            false => memory.scaler = None,
+        }
+        self.scaling.last_round.send_replace(Some(Arc::new(report)));
+        Ok(false)
+    }
+}
+
+impl GroupRounds {
+    async fn commit_round(
+        &self,
+        cx: &RoundContext,
+        memory: &mut ScalerMemory,
+    ) -> Result<ScalerRound, EngineError> {
+        let leader = &cx.leader;
+        let mut scaler = memory
+            .scaler
+            .take()
+            .unwrap_or_else(|| Scaler::new(self.ids.uuid()));
+        while let Ok((operation, result)) = memory.results.try_recv() {
+            scaler.record(&operation, result);
+        }
         // A deposed leader must not call the program.
         leader
             .consensus
             .read_barrier()
             .await
             .map_err(|_| SessionError::Closed)?;
-        let now = leader
-            .consensus
-            .cluster_time()
-            .ok_or(SessionError::Closed)?;
-        let (driver, owned_leader) = (self.clone(), Arc::clone(leader));
-        let decided = spawn_blocking(move || {
+        let rounds = self.clone();
+        let decision = cx.decide(move |leader, now| {
             (
-                driver.decide(&owned_leader, &owned_leader.state().state, &mut scaler, now),
+                rounds.decide(leader, &leader.state().state, &mut scaler, now),
                 scaler,
             )
         });
-        let (mut round, scaler) = decided.await.map_err(|_| EngineError::Panicked)?;
+        let (mut round, scaler) = decision.await?;
+        memory.scaler = Some(scaler);
         round
             .calls
             .drain(..)
-            .for_each(|call| self.spawn_call(leader, call, results.clone()));
+            .for_each(|call| self.spawn_call(leader, call, memory.sender.clone()));
         for verdict in join_all(
             round
                 .commands
@@ -127,7 +137,7 @@ impl GroupDriver {
                 other => tracing::debug!(?other, "command of scaler not committed"),
             }
         }
-        Ok((round, scaler))
+        Ok(round)
     }
 
     fn decide(
@@ -142,7 +152,7 @@ impl GroupDriver {
             services.last_round.borrow().clone().unwrap_or_default(),
             services.catalog(&leader.consensus),
         );
-        let decided = self.jobs.view(&Unrestricted, None, |jobs| {
+        self.jobs.view(&Unrestricted, None, |jobs| {
             let mut pending: Vec<_> = report
                 .queue
                 .iter()
@@ -164,11 +174,6 @@ impl GroupDriver {
                 program: self.scaling.program.as_ref().map(|it| it.settings()),
                 now,
             })
-        });
-        decided.unwrap_or_else(|why| {
-            let mut round = ScalerRound::default();
-            round.status.program_failures.push(why);
-            round
         })
     }
 

@@ -20,8 +20,8 @@ use regency_api::scaling::GroupList;
 use regency_services::autoscaler::Autoscaler;
 use tokio::sync::{Notify, watch};
 
-pub(crate) use self::apps::AutoscaleDriver;
-pub(crate) use self::groups::GroupDriver;
+pub(crate) use self::apps::AutoscaleRounds;
+pub(crate) use self::groups::GroupRounds;
 use self::program::MachineProgram;
 use self::prometheus::Prometheus;
 use crate::flags::{MasterFlags, ScalingFlags};
@@ -71,15 +71,5 @@ impl Scaling {
     /// It has no groups unless this master leads.
     pub(crate) fn group_report(&self) -> Arc<GroupReport> {
         self.last_round.borrow().clone().unwrap_or_default()
-    }
-}
-
-/// Clears the memory of a term when it ends.
-struct TermGuard(Arc<Scaling>);
-
-impl Drop for TermGuard {
-    fn drop(&mut self) {
-        *self.0.autoscaler() = Autoscaler::default();
-        self.0.last_round.send_replace(None);
     }
 }

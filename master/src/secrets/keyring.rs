@@ -12,7 +12,14 @@ const HOW_TO_MAKE: &str = "make a key with 'regency secret keygen'";
 
 /// The first key encrypts, and each one decrypts.
 #[derive(Debug, Default)]
-pub(crate) struct Keyring(Vec<(String, LessSafeKey)>);
+pub(crate) struct Keyring(Vec<MasterKey>);
+
+#[derive(Debug)]
+struct MasterKey {
+    id: String,
+    encryption: LessSafeKey,
+    fingerprint: hmac::Key,
+}
 
 /// An encrypted value.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -37,7 +44,11 @@ impl Keyring {
             let secret = Salt::new(HKDF_SHA256, b"regency secrets").extract(line.as_bytes());
             let key = secret.expand(&[b"encryption"], &CHACHA20_POLY1305).expect("a key is short enough for HKDF");
             let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, line.as_bytes()), b"regency key id");
-            Ok((tag.as_ref()[..4].iter().map(|it| format!("{it:02x}")).collect(), LessSafeKey::new(key.into())))
+            Ok(MasterKey {
+                id: tag.as_ref()[..4].iter().map(|it| format!("{it:02x}")).collect(),
+                encryption: LessSafeKey::new(key.into()),
+                fingerprint: secret.expand(&[b"fingerprint"], hmac::HMAC_SHA256).expect("as above").into(),
+            })
         });
         let keys: Vec<_> = keys.collect::<Result<_, _>>()?;
         match keys.is_empty() {
@@ -47,7 +58,17 @@ impl Keyring {
     }
 
     pub(crate) fn is_first(&self, key: &str) -> bool {
-        self.0.first().is_some_and(|(id, _)| id == key)
+        self.0.first().is_some_and(|it| it.id == key)
+    }
+
+    /// A digest from which nobody can guess a value without the first key.
+    pub(crate) fn fingerprint(&self, value: &[u8]) -> Bytes {
+        let tag = self
+            .0
+            .first()
+            .map(|key| hmac::sign(&key.fingerprint, value));
+        tag.map(|it| Bytes::copy_from_slice(it.as_ref()))
+            .unwrap_or_default()
     }
 
     /// `nonce` must be random. The name is authenticated, so that a value cannot be moved to another secret.
@@ -57,20 +78,21 @@ impl Keyring {
         value: &[u8],
         nonce: [u8; NONCE_LEN],
     ) -> Result<Ciphertext, String> {
-        let (id, key) = self.0.first().ok_or_else(|| {
+        let key = self.0.first().ok_or_else(|| {
             format!(
                 "the leader has no --secrets-key-file; {HOW_TO_MAKE}, and give it to all masters"
             )
         })?;
         let mut bytes = value.to_vec();
-        key.seal_in_place_append_tag(
-            Nonce::assume_unique_for_key(nonce),
-            Aad::from(name),
-            &mut bytes,
-        )
-        .map_err(|_| "the value is too long to be encrypted")?;
+        key.encryption
+            .seal_in_place_append_tag(
+                Nonce::assume_unique_for_key(nonce),
+                Aad::from(name),
+                &mut bytes,
+            )
+            .map_err(|_| "the value is too long to be encrypted")?;
         Ok(Ciphertext {
-            key: id.clone(),
+            key: key.id.clone(),
             data: BASE64_STANDARD.encode([&nonce[..], &bytes].concat()),
         })
     }
@@ -79,8 +101,8 @@ impl Keyring {
         let key = self
             .0
             .iter()
-            .find(|(id, _)| *id == value.key)
-            .map(|(_, key)| key);
+            .find(|it| it.id == value.key)
+            .map(|it| &it.encryption);
         key.ok_or_else(|| format!("secret '{name}' is encrypted with the key {}, which the master's --secrets-key-file lacks", value.key))
     }
 

@@ -3,12 +3,15 @@
 use bytes::Bytes;
 use regency_state::{DocumentWrite, FEATURE_LEVEL_SECRETS, State};
 use regency_workload::Error;
-use regency_workload::document::{self, StoreSize};
+use regency_workload::document::{self, DocumentKind};
+use regency_workload::store::{Capacity, Owner, Store, StoreSize, StoreUsage};
 use serde::{Deserialize, Serialize};
 
 use super::keyring::{Ciphertext, Keyring};
 
 const PREFIX: &str = "secrets/";
+pub(crate) const KIND: DocumentKind =
+    DocumentKind::new::<StoredSecret>(PREFIX, Store::Secrets, FEATURE_LEVEL_SECRETS);
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct StoredSecret {
@@ -29,6 +32,21 @@ pub(crate) fn size(state: &State) -> StoreSize {
         })
 }
 
+/// It decodes all secrets, for their authors.
+pub(crate) fn usage(state: &State) -> StoreUsage {
+    let mut usage = StoreUsage::default();
+    for stored in state.documents(PREFIX) {
+        let author = document::decode::<StoredSecret>(stored)
+            .ok()
+            .and_then(|it| it.author);
+        usage.add(
+            Owner::new(author.as_deref()),
+            StoreSize::new(1, stored.bytes()),
+        );
+    }
+    usage
+}
+
 pub(crate) fn find(state: &State, name: &str) -> Result<StoredSecret, String> {
     let stored = state
         .document(&format!("{PREFIX}{name}"))
@@ -40,24 +58,35 @@ pub(crate) fn value(state: &State, keyring: &Keyring, name: &str) -> Result<Byte
     keyring.decrypt(name, &find(state, name)?.value)
 }
 
-/// A write that does not grow the store is allowed also above `limit`.
+/// A write that does not grow the store is allowed also when it is full.
 pub(crate) fn put(
     state: &State,
     name: &str,
     secret: &StoredSecret,
-    limit: StoreSize,
+    capacity: Capacity,
 ) -> Result<DocumentWrite, Error> {
     Error::require_level("a secret", FEATURE_LEVEL_SECRETS, state.feature_level())?;
-    let (write, before) = (
-        document::put(state, format!("{PREFIX}{name}"), secret, None),
-        size(state),
-    );
-    let after = before + StoreSize::from_document(Some(document::size(&write)))
+    let write = document::put(state, format!("{PREFIX}{name}"), secret, None);
+    let before = size(state);
+    let after = before + StoreSize::new(1, document::size(&write))
         - StoreSize::from_document(state.document(&write.key).map(|it| it.bytes()));
-    if after.exceeds(limit) && after.exceeds(before) {
+    let limit = capacity.size;
+    if !after.exceeds(limit) || !after.exceeds(before) {
+        return Ok(write);
+    }
+    let usage = usage(&regency_workload::preview::state_after(
+        state,
+        vec![write.clone()],
+    )?);
+    if !usage.is_admitted(&Owner::new(secret.author.as_deref()), limit, capacity) {
         return Err(Error::Forbidden(format!(
-            "there would be {} secrets of {} bytes, and the masters allow {} (--secrets-max) of {} (--secret-store-bytes-max)",
-            after.documents, after.bytes, limit.documents, limit.bytes
+            "there would be {} secrets of {} bytes, and the masters allow {} (--secrets-max) of {} (--secret-store-bytes-max); {}; \
+             remove secrets, or see 'regency store list'",
+            after.documents,
+            after.bytes,
+            limit.documents,
+            limit.bytes,
+            usage.describe_largest_users(capacity)
         )));
     }
     Ok(write)

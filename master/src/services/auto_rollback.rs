@@ -1,47 +1,65 @@
 //! The leader's commits of [automatic rollbacks](regency_services::auto_rollback), in the name of each upgrade's author.
 
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::time::Duration;
 
 use regency_services::auto_rollback;
 use regency_services::request::Context;
-use regency_state::{Audited, Command, Refusal, WriteDocuments};
+use regency_state::{Audited, Command, WriteDocuments};
 
-use super::EngineDriver;
+use super::ServiceRounds;
 use crate::access::audit;
-use crate::leader::Leader;
-use crate::scheduler::session::SessionError;
+use crate::workload::driver::{Pace, RoundContext, Rounds};
 use crate::workload::{EngineError, WorkloadRights};
 
 const PERIOD: Duration = Duration::from_secs(1);
 
-/// Undoes at most one deployment in each period.
-pub(super) async fn run(cx: &EngineDriver, leader: &Leader) -> Result<Infallible, EngineError> {
-    // They stay in progress, and so in the status.
-    let mut refused = BTreeSet::new();
-    loop {
-        tokio::time::sleep(PERIOD).await;
-        let _locked = cx.services.engine.lock().await;
-        let Some(now) = cx.consensus.cluster_time() else {
-            continue;
+/// Undoes at most one deployment in each round.
+pub(crate) struct RollbackRounds(pub(crate) ServiceRounds);
+
+impl Rounds for RollbackRounds {
+    const NAME: &str = "automatic rollbacks";
+    const RESTARTS: &str = ServiceRounds::RESTARTS;
+    /// The deployments that could not be undone. They stay in progress, and so in the status.
+    type Memory = BTreeSet<String>;
+
+    fn pace(&self) -> Pace<'_> {
+        Pace {
+            pause_max: PERIOD,
+            ..Pace::default()
+        }
+    }
+
+    async fn round(
+        &self,
+        cx: &RoundContext,
+        refused: &mut Self::Memory,
+    ) -> Result<bool, EngineError> {
+        let ServiceRounds {
+            services, access, ..
+        } = &self.0;
+        let consensus = &cx.leader.consensus;
+        let _locked = services.engine.lock().await;
+        let Some(now) = consensus.cluster_time() else {
+            return Ok(false);
         };
-        let (catalog, wall) = (cx.services.catalog(&cx.consensus), leader.clock.wall());
+        let catalog = services.catalog(consensus);
+        let wall = cx.leader.clock.wall();
         let Some(rollback) =
             auto_rollback::due(&catalog, now, wall).find(|it| !refused.contains(&it.failed.id))
         else {
-            continue;
+            return Ok(false);
         };
         let failed = rollback.failed;
         let plan = rollback.plan(
             &catalog,
             Context {
-                rights: &WorkloadRights(cx.access.caller(rollback.author)),
+                rights: &WorkloadRights(access.caller(rollback.author)),
                 force: true,
                 idempotency_key: Some(&failed.id),
                 request_id: None,
-                defaults: cx.services.flags.defaults(),
-                entry_bytes_max: cx.consensus.proposal_bytes_max(),
+                defaults: services.flags.defaults(),
+                entry_bytes_max: consensus.proposal_bytes_max(),
                 // It takes the place of the one that it ends.
                 deployments_max: usize::MAX,
                 now,
@@ -59,18 +77,14 @@ pub(super) async fn run(cx: &EngineDriver, leader: &Leader) -> Result<Infallible
                         writes: plan.writes,
                     }))),
                 });
-                match cx
-                    .consensus
-                    .propose(command)
-                    .await
-                    .map_err(SessionError::from)?
-                {
-                    Ok(_) | Err(Refusal::DocumentChanged(_)) => continue,
-                    Err(refusal) => refusal.to_string(),
+                match cx.commit(command).await {
+                    Err(EngineError::Refused(refusal)) => refusal.to_string(),
+                    other => return other.map(|()| false),
                 }
             }
         };
         tracing::warn!(deployment = failed.id, error, "cannot roll back deployment");
         refused.insert(failed.id.clone());
+        Ok(false)
     }
 }

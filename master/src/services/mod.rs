@@ -3,11 +3,11 @@
 //! | file | runs on | job |
 //! |---|---|---|
 //! | `feed` | every master | the catalog, and the events of each applied entry |
-//! | `driver` | the leader | the rounds of the engine |
+//! | `rounds` | the leader | the rounds of the engine |
 
 mod auto_rollback;
-mod driver;
 mod feed;
+mod rounds;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,11 +15,14 @@ use std::sync::Arc;
 use regency_raft_store::Consensus;
 use regency_services::engine::{Demand, Engine};
 use regency_services::{Catalog, PathId};
-use tokio::sync::{Mutex, Semaphore, watch};
+use regency_types::ClusterTime;
+use tokio::sync::{Mutex, watch};
 
-pub(crate) use self::driver::EngineDriver;
+pub(crate) use self::auto_rollback::RollbackRounds;
 use self::feed::ServiceFeed;
+pub(crate) use self::rounds::ServiceRounds;
 use crate::flags::ServiceFlags;
+use crate::slots::SlotLimit;
 
 /// The state that the `/v2` handlers and the driver share.
 #[derive(Debug)]
@@ -27,10 +30,12 @@ pub(crate) struct Services {
     pub(crate) flags: ServiceFlags,
     pub(crate) feed: ServiceFeed,
     /// A permit for each event stream.
-    pub(crate) streams: Arc<Semaphore>,
+    pub(crate) streams: SlotLimit,
     /// Locked from a decision to its commit, by rounds and requests alike: no instance is killed for a
     /// definition that has just been replaced.
     pub(crate) engine: Arc<Mutex<Engine>>,
+    /// The last time at which this master removed history for lack of room.
+    pub(crate) last_pruning: watch::Sender<Option<ClusterTime>>,
     /// `None` before the first round of a term.
     pub(crate) last_round: watch::Sender<Option<Arc<RoundReport>>>,
 }
@@ -49,8 +54,9 @@ impl Services {
         Arc::new(Self {
             flags: flags.clone(),
             feed: ServiceFeed::new(flags.service_events_kept_bytes),
-            streams: Arc::new(Semaphore::new(flags.max_service_event_streams.into())),
+            streams: SlotLimit::new(flags.max_service_event_streams.into()),
             engine: Arc::default(),
+            last_pruning: watch::Sender::new(None),
             last_round: watch::Sender::new(None),
         })
     }

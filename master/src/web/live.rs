@@ -8,7 +8,6 @@
 
 use std::convert::Infallible;
 use std::future::ready;
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::{Body, Bytes};
@@ -18,7 +17,6 @@ use axum::response::IntoResponse as _;
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
 use serde_json::json;
-use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::sleep;
 
 use super::page::Page;
@@ -28,6 +26,7 @@ use super::{WebState, layout, live_pages};
 use crate::api::text;
 use crate::context::MasterContext;
 use crate::metrics::web;
+use crate::slots::Slot;
 
 const PULSE_EVERY: Duration = Duration::from_secs(1);
 /// Maximum number of pages per stream; `stream.js` requests no more.
@@ -35,11 +34,11 @@ const PAGES_MAX: usize = 32;
 
 /// Counts a stream while it is open.
 struct StreamGuard {
-    _permit: OwnedSemaphorePermit,
+    _permit: Slot,
 }
 
 impl StreamGuard {
-    fn new(permit: OwnedSemaphorePermit) -> Self {
+    fn new(permit: Slot) -> Self {
         ::metrics::gauge!(web::STREAMS).increment(1);
         Self { _permit: permit }
     }
@@ -68,7 +67,7 @@ pub(super) async fn live(
             format!("'page' is the path of a page, as in /ui/agents, up to {PAGES_MAX} times");
         return text(StatusCode::BAD_REQUEST, why);
     };
-    let Ok(permit) = Arc::clone(&pages.streams).try_acquire_owned() else {
+    let Some(permit) = pages.streams.try_acquire(visitor.caller.principal()) else {
         web::limit_reached("streams");
         return text(
             StatusCode::SERVICE_UNAVAILABLE,

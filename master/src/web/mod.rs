@@ -68,10 +68,10 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::routing::get;
-use tokio::sync::Semaphore;
 
 use self::live_pages::LivePages;
 use crate::context::MasterContext;
+use crate::slots::SlotLimit;
 
 /// The state that the handlers share.
 #[derive(Debug, Clone)]
@@ -81,13 +81,13 @@ pub(crate) struct WebState {
     operator: Router,
     watched: Arc<LivePages>,
     /// A permit for each stream of updates.
-    streams: Arc<Semaphore>,
+    streams: SlotLimit,
 }
 
 impl WebState {
     pub(crate) fn new(cx: MasterContext, operator: Router) -> Self {
         Self {
-            streams: Arc::new(Semaphore::new(cx.ui.ui_streams_max.into())),
+            streams: SlotLimit::new(cx.ui.ui_streams_max.into()),
             cx,
             operator,
             watched: Arc::default(),

@@ -121,7 +121,7 @@ pub(super) fn problems(all: &[Problem]) -> Markup {
         }
         ProblemArea::Services => Page::Services,
         ProblemArea::Jobs
-            if problem.runbook == "job-store-fills-up"
+            if matches!(&*problem.runbook, "job-store-fills-up" | "history-pruned")
                 || problem.subject == "others"
                 || problem.subject.contains('/') =>
         {

@@ -1,5 +1,6 @@
 //! The parts that the hosts of the service engine and the job engine share: subscription, errors and rights.
 
+pub(crate) mod driver;
 mod rights;
 
 use std::convert::Infallible;
@@ -30,7 +31,7 @@ pub(crate) enum EngineError {
 
 /// Subscribes a built-in framework, and runs its `rounds` until they fail or the subscription is closed. A new one has
 /// only `default_role`, and wants no offers.
-pub(crate) async fn while_subscribed<F: Future<Output = Result<Infallible, EngineError>>>(
+async fn while_subscribed<F: Future<Output = Result<Infallible, EngineError>>>(
     framework: BuiltinFramework,
     default_role: &str,
     ids: &Arc<dyn IdGenerator>,

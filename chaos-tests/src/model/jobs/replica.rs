@@ -24,13 +24,18 @@ pub(super) struct Replica {
 impl Replica {
     /// Applies the next entry, and returns the state before it.
     pub(super) fn apply(&mut self, proposal: &Proposal) -> CheckResult<State> {
-        let (before, used) = (self.state.clone(), self.catalog.store_used());
+        let (before, used) = (self.state.clone(), self.catalog.store_usage().total());
         let _applied = self.state.apply(proposal);
         self.catalog.advance(&self.state);
         self.n_entries += 1;
         if matches!(proposal.command, Command::Transaction(_)) {
-            let growth = self.catalog.store_used().bytes.saturating_sub(used.bytes);
-            if self.catalog.store_used().documents > used.documents {
+            let growth = self
+                .catalog
+                .store_usage()
+                .total()
+                .bytes
+                .saturating_sub(used.bytes);
+            if self.catalog.store_usage().total().documents > used.documents {
                 self.check_due_times()?;
             } else if growth > 1 {
                 // One byte is a further digit of the head.
@@ -63,7 +68,7 @@ impl Replica {
     }
 
     pub(super) fn check_catalog(&self) -> CheckResult {
-        let all = |catalog: &Catalog| (catalog.store_used(), self.read(catalog));
+        let all = |catalog: &Catalog| (catalog.store_usage().clone(), self.read(catalog));
         let (followed, built) = (all(&self.catalog), all(&Catalog::from_state(&self.state)));
         if followed != built {
             return Err(Violation::new(

@@ -31,7 +31,7 @@ use super::{
 use crate::Rng;
 
 /// The number of kinds of command.
-pub const N_COMMANDS: usize = 56;
+pub const N_COMMANDS: usize = 57;
 
 /// The index of a command's kind, from 0; [`command`] generates one for each index.
 #[must_use]
@@ -93,6 +93,7 @@ pub const fn kind_index(command: &Command) -> usize {
         Command::UpdatePool(_) => 53,
         Command::Batch(_) => 54,
         Command::SetEvacuation(_) => 55,
+        Command::AtomicBatch(_) => 56,
     }
 }
 
@@ -225,6 +226,9 @@ pub fn command(rng: &mut Rng, place: usize) -> Command {
         55 => Command::SetEvacuation(SetEvacuation {
             agent: agent_id(rng),
             evacuation: super::evacuation(rng),
+        }),
+        56 => Command::AtomicBatch(regency_state::AtomicBatch {
+            commands: vec![command(rng, 51), command(rng, 48)],
         }),
         _ => panic!("there are {N_COMMANDS} kinds of command, none at {place}"),
     }

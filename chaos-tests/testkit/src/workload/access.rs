@@ -12,7 +12,7 @@ impl Workload {
     /// A command on behalf of one of two principals.
     pub(super) fn principal_acts(&mut self, state: &State) -> Option<Command> {
         let principal = format!("p{}", self.rng.below(2));
-        Some(match self.rng.below(4) {
+        Some(match self.rng.below(5) {
             0 => {
                 let agents = state.agents().map(|agent| OwnedId::Agent(agent.id.clone()));
                 let all: Vec<OwnedId> = agents
@@ -36,6 +36,12 @@ impl Workload {
                 })
             }
             2 => self.write_documents(&principal),
+            3 => Command::AtomicBatch(regency_state::AtomicBatch {
+                commands: vec![
+                    self.write_documents(&principal),
+                    self.write_documents(&principal),
+                ],
+            }),
             _ => Command::Audited(Audited {
                 command: Some(Box::new(self.write_documents(&principal))),
                 principal: Some(principal),

@@ -12,10 +12,24 @@
 
 use std::fmt;
 
-use regency_workload::document::{JOBS_PREFIX, StoreSize};
+use regency_workload::document::{DocumentKind, JOBS_PREFIX};
+use regency_workload::store::{Store, StoreSize};
 
-use crate::market::{BUDGET_BYTES_MAX, SALES_BYTES_MAX};
+use crate::job::{JobRecord, Revision};
+use crate::market::{BUDGET_BYTES_MAX, Budget, SALES_BYTES_MAX, Sale};
+use crate::run::{Run, Stderr};
 use crate::{JobId, RunKey};
+
+/// The kinds of documents of jobs.
+pub const DOCUMENT_KINDS: &[DocumentKind] = &[
+    DocumentKind::new::<u64>("jobs/head", Store::Jobs, 8),
+    DocumentKind::new::<Revision>("jobs/job/", Store::Jobs, 8),
+    DocumentKind::new::<JobRecord>("jobs/record/", Store::Jobs, 8),
+    DocumentKind::new::<Run>("jobs/run/", Store::Jobs, 8),
+    DocumentKind::new::<Stderr>("jobs/stderr/", Store::Jobs, 8),
+    DocumentKind::new::<Budget>("jobs/budget/", Store::Jobs, 9),
+    DocumentKind::new::<Vec<Sale>>("jobs/sales/", Store::Jobs, 9),
+];
 
 /// The size of the record of a job with the most schedules and the longest ids.
 const RECORD_BYTES_MAX: usize = 6 * 1024;

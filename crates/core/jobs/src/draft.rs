@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use regency_api::jobs::Stopped;
-use regency_state::{DocumentWrite, State};
+use regency_state::{DocumentWrite, FEATURE_LEVEL_SHARED_STORE, State};
 use regency_workload::Error;
-use regency_workload::document::{self, ENTRY_OVERHEAD_BYTES, StoreSize, WRITE_OVERHEAD_BYTES};
+use regency_workload::document::{self, ENTRY_OVERHEAD_BYTES, WRITE_OVERHEAD_BYTES};
+use regency_workload::store::{Capacity, Owner, Store, StoreSize, StoreUsage};
 use serde::Serialize;
 
 use crate::document::Key;
-use crate::job::JobRecord;
+use crate::job::{JobRecord, Revision};
 use crate::market::{Budget, SALES_BYTES_MAX, SALES_MAX, Sale};
 use crate::run::{Outcome, Run};
 use crate::{Catalog, JobId, RunId, RunKey};
@@ -23,7 +24,7 @@ const BYTES_MAX: usize = 256 * 1024;
 /// The limits of jobs that the masters' flags set.
 #[derive(Debug, Clone, Copy)]
 pub struct Limits {
-    /// The capacity of the job store, at most [`StoreSize::HALF`].
+    /// The size of the job store, unless an operator has set another.
     pub store: StoreSize,
     /// The finished runs that each job keeps.
     pub runs_kept: usize,
@@ -53,7 +54,7 @@ pub(crate) struct Draft<'a> {
     records: BTreeMap<JobId, JobRecord>,
     budgets: BTreeMap<String, Budget>,
     sales: BTreeMap<String, Vec<Sale>>,
-    store_used: StoreSize,
+    store_usage: StoreUsage,
     bytes: usize,
 }
 
@@ -67,7 +68,7 @@ impl<'a> Draft<'a> {
             records: BTreeMap::new(),
             budgets: BTreeMap::new(),
             sales: BTreeMap::new(),
-            store_used: catalog.store_used(),
+            store_usage: catalog.store_usage().clone(),
             bytes: 0,
         }
     }
@@ -87,8 +88,12 @@ impl<'a> Draft<'a> {
     }
 
     /// The part of the store that jobs take, with the changes of this draft.
-    pub(crate) fn store_used(&self) -> StoreSize {
-        self.store_used
+    pub(crate) fn store_usage(&self) -> &StoreUsage {
+        &self.store_usage
+    }
+
+    pub(crate) fn capacity(&self, limits: Limits) -> Capacity {
+        Store::Jobs.capacity(self.state, limits.store)
     }
 
     pub(crate) fn is_changed(&self, key: &Key) -> bool {
@@ -108,7 +113,16 @@ impl<'a> Draft<'a> {
     }
 
     pub(crate) fn has_run_id(&self, id: &RunId) -> bool {
-        self.catalog.workflow_runs(id).next().is_some() || self.runs.keys().any(|key| key.id == *id)
+        let first = RunKey {
+            id: id.clone(),
+            job: JobId::default(),
+        };
+        self.catalog.workflow_runs(id).next().is_some()
+            || self
+                .runs
+                .range(first..)
+                .next()
+                .is_some_and(|(key, _)| key.id == *id)
     }
 
     /// The record of a job, with the changes of this draft.
@@ -180,7 +194,7 @@ impl<'a> Draft<'a> {
             .get(pool)
             .or_else(|| self.catalog.sales.get(pool));
         let size = StoreSize::from_document(Some(SALES_BYTES_MAX));
-        if known.is_some() || self.has_room(limits, Admission::Stderr, size) {
+        if known.is_some() || self.has_room(limits, Admission::Stderr, None, size) {
             let mut sales = known.cloned().unwrap_or_default();
             sales.push(sale);
             sales.drain(..sales.len().saturating_sub(SALES_MAX));
@@ -205,22 +219,53 @@ impl<'a> Draft<'a> {
     fn add(&mut self, key: Key, write: DocumentWrite, reserved: usize) {
         let size = document::size(&write);
         let charge = key.charge(write.value.as_ref().map(|_| size), reserved);
-        let stored = self.catalog.charge(&key, self.state.document(&write.key));
-        let replaced = self.writes.insert(key, (write, charge));
-        let (replaced_bytes, replaced) = replaced.map_or((0, stored), |(write, charge)| {
-            (document::size(&write), charge)
-        });
-        self.store_used = self.store_used + charge - replaced;
-        self.bytes = self.bytes + size - replaced_bytes;
+        match self.writes.get(&key) {
+            Some((replaced, charge)) => {
+                self.bytes -= document::size(replaced);
+                self.store_usage
+                    .subtract(Owner::new(replaced.principal.as_deref()), *charge);
+            }
+            None => {
+                let stored = self.state.document(&write.key);
+                self.store_usage.subtract(
+                    Owner::from_document(stored),
+                    self.catalog.charge(&key, stored),
+                );
+            }
+        }
+        self.bytes += size;
+        self.store_usage
+            .add(Owner::new(write.principal.as_deref()), charge);
+        self.writes.insert(key, (write, charge));
     }
 
-    /// Whether the store has room for this draft and for `more`.
-    pub(crate) fn has_room(&self, limits: Limits, admission: Admission, more: StoreSize) -> bool {
-        !(self.store_used + more).exceeds(limits.store.share(admission as usize, 32))
+    /// Hides a job with its runs, which the engine then stops and removes.
+    pub(crate) fn remove_job(&mut self, id: &JobId, removal: &Revision, principal: Option<&str>) {
+        self.put(Key::Job(id.clone(), self.head()), removal, principal);
+        self.remove(Key::Record(id.clone()));
     }
 
-    /// Checks that a request may add this draft to the store.
-    pub(crate) fn admit(&self, limits: Limits) -> Result<(), Error> {
+    /// Whether the store has room for this draft and for `more` of a principal.
+    pub(crate) fn has_room(
+        &self,
+        limits: Limits,
+        admission: Admission,
+        principal: Option<&str>,
+        more: StoreSize,
+    ) -> bool {
+        let capacity = self.capacity(limits);
+        let owner = Owner::new(principal);
+        let mut usage = self.store_usage.clone();
+        usage.add(owner.clone(), more);
+        usage.is_admitted(
+            &owner,
+            capacity.size.share(admission as usize, 32),
+            capacity,
+        )
+    }
+
+    /// Checks that a principal's request may add this draft to the store.
+    pub(crate) fn admit(&self, limits: Limits, principal: Option<&str>) -> Result<(), Error> {
         let entry_bytes =
             self.bytes + ENTRY_OVERHEAD_BYTES + self.writes.len() * WRITE_OVERHEAD_BYTES;
         if entry_bytes > limits.entry_bytes {
@@ -236,28 +281,33 @@ impl<'a> Draft<'a> {
             documents: self.state.n_documents(),
             bytes: self.state.documents_bytes(),
         };
-        if !self.catalog.is_used()
-            && all.exceeds(StoreSize::HALF.share(Admission::Request as usize, 32))
+        if self.state.feature_level() < FEATURE_LEVEL_SHARED_STORE
+            && !self.catalog.is_used()
+            && all.exceeds(
+                Store::Services
+                    .default_size()
+                    .share(Admission::Request as usize, 64),
+            )
         {
             return Err(Error::Forbidden(format!(
                 "jobs need half of the document store, and apps take {} bytes in {} documents; delete apps, or lower --service-versions-kept",
                 all.bytes, all.documents
             )));
         }
-        let (used, limit) = (
-            self.catalog.store_used(),
-            limits.store.share(Admission::Request as usize, 32),
-        );
-        let grows = self.store_used.exceeds(used);
-        if grows && !self.has_room(limits, Admission::Request, StoreSize::default()) {
+        let before = self.catalog.store_usage();
+        let grows = self.store_usage.total().exceeds(before.total());
+        if grows && !self.has_room(limits, Admission::Request, principal, StoreSize::default()) {
+            let capacity = self.capacity(limits);
             return Err(Error::Forbidden(format!(
-                "the job store is full: jobs and runs take {} of {} bytes and {} of {} documents, and this needs {} bytes; \
-                 stop runs or wait for their end, and remove jobs that are no longer needed",
-                used.bytes,
-                limit.bytes,
-                used.documents,
-                limit.documents,
-                self.store_used.bytes.saturating_sub(used.bytes),
+                "the job store is full: jobs and runs take {}, this needs {} bytes, and the limit is {}; {}; \
+                 stop runs or wait for their end, remove jobs that are no longer needed, or see 'regency store list'",
+                before.total(),
+                self.store_usage
+                    .total()
+                    .bytes
+                    .saturating_sub(before.total().bytes),
+                capacity.size.share(Admission::Request as usize, 32),
+                before.describe_largest_users(capacity),
             )));
         }
         Ok(())

@@ -92,7 +92,7 @@ impl fmt::Display for RunId {
 }
 
 /// The identity of a run. In this order the runs of a workflow are neighbours.
-#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct RunKey {
     /// The id of the run.
     pub id: RunId,

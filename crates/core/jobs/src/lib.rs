@@ -34,6 +34,7 @@ pub mod view;
 mod workflow;
 
 pub use catalog::Catalog;
+pub use document::DOCUMENT_KINDS;
 pub use draft::Limits;
 pub use id::{JobId, RunId, RunKey};
 pub use job::Definition;

@@ -10,7 +10,8 @@ use std::fmt::Display;
 
 use regency_state::{DocumentWrite, State};
 use regency_types::{AgentId, ClusterTime};
-use regency_workload::document;
+use regency_workload::document::{self, DocumentKind};
+use regency_workload::store::Store;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -94,6 +95,12 @@ impl ScalingDocument for Machine {
     type Name = MachineName;
     const PREFIX: &str = "scaling/machine/";
 }
+
+/// The kinds of documents of agent groups.
+pub const DOCUMENT_KINDS: &[DocumentKind] = &[
+    DocumentKind::new::<Group>(Group::PREFIX, Store::Scaling, 11),
+    DocumentKind::new::<Machine>(Machine::PREFIX, Store::Scaling, 11),
+];
 
 /// Whether there is any group or machine.
 #[must_use]

@@ -21,6 +21,6 @@ mod sizing;
 mod snapshot;
 mod template;
 
-pub use document::has_documents;
+pub use document::{DOCUMENT_KINDS, has_documents};
 pub use name::MachineName;
 pub use scaler::{Replacements, Scaler, ScalerInputs, ScalerRound};

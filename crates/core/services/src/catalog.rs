@@ -10,8 +10,8 @@ use imbl::{OrdMap, OrdSet};
 use regency_state::State;
 use regency_types::{AgentId, TaskId, TaskKey, WallTime};
 use regency_workload::constraint::{Host, Hosts};
-use regency_workload::document::StoreSize;
 use regency_workload::framework;
+use regency_workload::store::{Capacity, Store, StoreUsage};
 use serde::{Deserialize, Serialize};
 
 use crate::app::ServicePorts;
@@ -67,7 +67,7 @@ pub struct Catalog {
     /// Those of the newest definitions.
     pub(crate) service_ports: ServicePorts,
     unreadable: OrdMap<String, String>,
-    store_used: StoreSize,
+    store_usage: StoreUsage,
 }
 
 impl Catalog {
@@ -82,19 +82,19 @@ impl Catalog {
     /// Whether any app or group was ever written.
     #[must_use]
     pub fn is_used(&self) -> bool {
-        self.store_used.documents > 0
+        self.store_usage.total().documents > 0
     }
 
     /// The part of the document store that services take.
     #[must_use]
-    pub fn store_used(&self) -> StoreSize {
-        self.store_used
+    pub fn store_usage(&self) -> &StoreUsage {
+        &self.store_usage
     }
 
     /// The part of the document store that services may take.
     #[must_use]
-    pub fn store_capacity(&self) -> StoreSize {
-        StoreSize::for_services(&self.state)
+    pub fn store_capacity(&self) -> Capacity {
+        Store::Services.capacity(&self.state, Store::Services.default_size())
     }
 
     /// The apps that the caller may see, in the order of their ids.

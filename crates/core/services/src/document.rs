@@ -12,10 +12,21 @@
 use std::fmt;
 
 use regency_state::{DocumentWrite, State};
-use regency_workload::document::{self, SERVICES_PREFIX};
+use regency_workload::document::{self, DocumentKind, SERVICES_PREFIX};
+use regency_workload::store::Store;
 use serde::Serialize;
 
-use crate::{PathId, Version};
+use crate::service::ScaledCount;
+use crate::{Definition, Deployment, Group, PathId, Version};
+
+/// The kinds of documents of services.
+pub const DOCUMENT_KINDS: &[DocumentKind] = &[
+    DocumentKind::new::<Version>("services/head", Store::Services, 6),
+    DocumentKind::new::<Option<Definition>>("services/app/", Store::Services, 6),
+    DocumentKind::new::<ScaledCount>("services/count/", Store::Services, 11),
+    DocumentKind::new::<Group>("services/group/", Store::Services, 6),
+    DocumentKind::new::<Deployment>("services/deployment/", Store::Services, 6),
+];
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Key {

@@ -37,6 +37,7 @@ mod volume_use;
 
 pub use catalog::{Catalog, Group};
 pub use deployment::{Action, Change, Deployment, DeploymentEnd};
+pub use document::DOCUMENT_KINDS;
 pub use failures::Failures;
 pub use id::PathId;
 pub use instance::Instance;

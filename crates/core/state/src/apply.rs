@@ -1,7 +1,7 @@
 //! [`State::apply`], the only function that changes the replicated state: dispatches each command to its handler.
 
 use crate::applied::ApplyResult;
-use crate::command::{Audited, Batch, Command, Proposal};
+use crate::command::{AtomicBatch, Audited, Batch, Command, Proposal};
 use crate::commands::{
     accept, access, agent, ancestry, document, drain, executor, filter, framework,
     framework_update, inventory, inverse_offer, leader_change, level, maintenance, offer,
@@ -50,6 +50,21 @@ impl State {
             effects.extend(applied.effects);
         }
         ApplyResult::ok(Outcome::Batch(verdicts), effects)
+    }
+
+    fn apply_atomic_batch(&mut self, index: u64, batch: &AtomicBatch) -> ApplyResult {
+        let mut draft = self.clone();
+        let mut result = ApplyResult::done(Vec::new());
+        for command in &batch.commands {
+            let applied = draft.apply_command(index, command);
+            if let Err(refusal) = applied.verdict {
+                return refusal.into();
+            }
+            result.effects.extend(applied.effects);
+            result.operations.extend(applied.operations);
+        }
+        *self = draft;
+        result
     }
 
     fn apply_audited(&mut self, index: u64, audited: &Audited) -> ApplyResult {
@@ -121,6 +136,7 @@ impl State {
             Command::Transaction(c) => transaction::commit(self, c),
             Command::UpdatePool(c) => pool::update(self, c),
             Command::Batch(c) => self.apply_batch(index, c),
+            Command::AtomicBatch(c) => self.apply_atomic_batch(index, c),
         }
     }
 }

@@ -5,13 +5,15 @@
 
 use regency_types::DurationMs;
 
-use crate::level::{FEATURE_LEVEL_LARGE_WRITES, FEATURE_LEVEL_SCALE};
+use crate::level::{FEATURE_LEVEL_LARGE_WRITES, FEATURE_LEVEL_SCALE, FEATURE_LEVEL_SHARED_STORE};
 use crate::model::Framework;
 
 /// Completed frameworks kept for display (Mesos' `max_completed_frameworks`).
 pub const COMPLETED_FRAMEWORKS_MAX: usize = 50;
 /// Completed tasks kept per framework (Mesos' `max_completed_tasks_per_framework`).
 pub const COMPLETED_TASKS_PER_FRAMEWORK_MAX: usize = 1000;
+/// Their names, descriptions and statuses, unless one task alone takes over half of it.
+pub const COMPLETED_TASKS_BYTES_MAX: usize = 8 << 20;
 /// The range of [`consumed_offers_max`].
 pub const CONSUMED_OFFERS_MIN: usize = 100_000;
 /// See [`CONSUMED_OFFERS_MIN`].
@@ -75,10 +77,6 @@ pub const STATE_HASHES_MAX: usize = 64;
 pub const AUDIT_RECORDS_MAX: usize = 2000;
 /// Principal, action and object of each; more is cut off.
 pub const AUDIT_TEXT_BYTES_MAX: usize = 512;
-/// Documents in all.
-pub const DOCUMENTS_MAX: usize = 100_000;
-/// All documents together.
-pub const DOCUMENTS_BYTES_MAX: usize = 64 << 20;
 
 /// Consumed offers that are remembered, so that a call repeated after a lost answer gets the first verdict. Clients
 /// repeat a call for a minute, in which a framework with default filters declines each agent twelve times.
@@ -109,7 +107,7 @@ pub const fn machines_max(level: u32) -> usize {
     100_000
 }
 
-/// The limits on the document writes of one entry.
+/// The limits on the document writes of one entry, and on the documents of the state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DocumentLimits {
     /// Maximum number of documents.
@@ -118,6 +116,10 @@ pub struct DocumentLimits {
     pub document_bytes: usize,
     /// All of them.
     pub entry_bytes: usize,
+    /// The documents of the state. The leader divides this and the next into stores.
+    pub total_documents: usize,
+    /// Their size.
+    pub total_bytes: usize,
 }
 
 impl DocumentLimits {
@@ -126,6 +128,8 @@ impl DocumentLimits {
         writes: 100,
         document_bytes: 256 << 10,
         entry_bytes: 1 << 20,
+        total_documents: 100_000,
+        total_bytes: 64 << 20,
     };
 
     /// Returns the limits of a feature level.
@@ -134,10 +138,19 @@ impl DocumentLimits {
         if level < FEATURE_LEVEL_LARGE_WRITES {
             return Self::FIRST;
         }
-        Self {
+        let large_writes = Self {
             writes: 5_003,
             document_bytes: 3 << 20,
             entry_bytes: 16 << 20,
+            ..Self::FIRST
+        };
+        if level < FEATURE_LEVEL_SHARED_STORE {
+            return large_writes;
+        }
+        Self {
+            total_documents: 2_000_000,
+            total_bytes: 3 << 30,
+            ..large_writes
         }
     }
 }

@@ -9,6 +9,7 @@ use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 use regency_types::{AgentId, TaskState};
 
+use crate::completed_task::compact_status;
 use crate::model::{Agent, Framework, Offer, RoleConfig, Task};
 use crate::state::State;
 
@@ -192,7 +193,11 @@ impl State {
                     }
                 }
                 DiffItem::Remove(_, old) => {
-                    if let Some(kept) = self.completed(old).filter(|kept| differs(old, kept)) {
+                    let is_updated = |kept: &Arc<Task>| {
+                        old.state != kept.state
+                            || compact_status(&old.status) != compact_status(&kept.status)
+                    };
+                    if let Some(kept) = self.completed(old).filter(is_updated) {
                         updates.push((old, kept));
                     }
                 }

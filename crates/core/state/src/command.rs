@@ -110,6 +110,7 @@ pub enum Command {
     Transaction(Transaction),
     UpdatePool(UpdatePool),
     Batch(Batch),
+    AtomicBatch(AtomicBatch),
 }
 
 impl Command {
@@ -173,6 +174,7 @@ impl Command {
             Self::Transaction(_) => "transaction",
             Self::UpdatePool(_) => "update_pool",
             Self::Batch(_) => "batch",
+            Self::AtomicBatch(_) => "atomic_batch",
         }
     }
 

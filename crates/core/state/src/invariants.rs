@@ -530,13 +530,14 @@ impl State {
 
     /// I18: what grows has a bound.
     fn check_bounds(&self) -> Result<(), Violation> {
+        let document_limits = bounds::DocumentLimits::at(self.feature_level());
         let within = self.consumed.len() <= bounds::CONSUMED_OFFERS_MAX
             && self.hashes.len() <= bounds::STATE_HASHES_MAX
             && self.ancestors.len() <= bounds::ANCESTORS_MAX
             && self.leader_changes.len() <= bounds::LEADER_CHANGES_MAX
             && self.audit_trail.len() <= bounds::AUDIT_RECORDS_MAX
-            && self.documents.len() <= bounds::DOCUMENTS_MAX
-            && self.documents_bytes <= bounds::DOCUMENTS_BYTES_MAX
+            && self.documents.len() <= document_limits.total_documents
+            && self.documents_bytes <= document_limits.total_bytes
             && self.owners.keys().all(|owned| match owned {
                 OwnedId::Agent(id) => self.agents.contains_key(id),
                 OwnedId::Framework(id) => self.frameworks.contains_key(id),

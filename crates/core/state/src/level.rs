@@ -18,13 +18,16 @@
 //! | 10 | [`Command::Batch`]; the [`crate::bounds`] that follow the size of the cluster |
 //! | 11 | [`Command::SetEvacuation`]; in documents, apps with `autoscale` and agent groups |
 //! | 12 | in documents, secrets, tokens, and apps and jobs that use secrets |
+//! | 13 | [`Command::AtomicBatch`]; a larger store of documents; completed tasks without payload; in documents, receipts, capacities and jobs with a lifetime |
 
 use crate::command::{Command, LaunchSpec, Operation};
 use crate::model::AgentSpec;
 
 /// The highest level that this program supports.
-pub const FEATURE_LEVEL: u32 = 12;
+pub const FEATURE_LEVEL: u32 = 13;
 
+/// The level from which on requests share entries, stores have reserves, and completed tasks are small.
+pub const FEATURE_LEVEL_SHARED_STORE: u32 = 13;
 /// The level from which on the cluster stores secrets and tokens.
 pub const FEATURE_LEVEL_SECRETS: u32 = 12;
 
@@ -138,6 +141,10 @@ impl Command {
             Self::Transaction(c) if c.claims.is_empty() => FEATURE_LEVEL_TRANSACTIONS,
             Self::Transaction(_) | Self::UpdatePool(_) => FEATURE_LEVEL_POOLS,
             Self::Batch(_) => FEATURE_LEVEL_SCALE,
+            Self::AtomicBatch(c) => {
+                let inner = c.commands.iter().map(Self::feature_level);
+                inner.fold(FEATURE_LEVEL_SHARED_STORE, u32::max)
+            }
         }
     }
 }

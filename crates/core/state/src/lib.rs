@@ -14,6 +14,7 @@ pub mod bounds;
 mod changes;
 mod command;
 mod commands;
+mod completed_task;
 mod effect;
 mod invariants;
 mod level;
@@ -30,7 +31,7 @@ pub use invariants::Violation;
 pub use level::{
     FEATURE_LEVEL, FEATURE_LEVEL_ABILITIES, FEATURE_LEVEL_ACCESS, FEATURE_LEVEL_AUTOSCALING,
     FEATURE_LEVEL_FIRST, FEATURE_LEVEL_POOLS, FEATURE_LEVEL_SCALE, FEATURE_LEVEL_SECRETS,
-    FEATURE_LEVEL_TRANSACTIONS,
+    FEATURE_LEVEL_SHARED_STORE, FEATURE_LEVEL_TRANSACTIONS,
 };
 pub use model::{MasterInfo, TermRecord};
 pub use outcome::{Outcome, Refusal, Verdict};

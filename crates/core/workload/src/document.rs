@@ -1,12 +1,11 @@
-//! Documents of services and jobs: the envelope of their values, which is a stored format, and the division of the
-//! store between the two.
-
-use std::ops::{Add, Sub};
+//! Documents: their kinds, and the envelope of their values, which is a stored format.
 
 use regency_state::model::Document;
-use regency_state::{DocumentWrite, State, bounds};
+use regency_state::{DocumentWrite, State};
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
+
+use crate::store::Store;
 
 /// The beginning of the keys of services.
 pub const SERVICES_PREFIX: &str = "services/";
@@ -26,85 +25,45 @@ struct Envelope<T> {
     value: T,
 }
 
-/// An amount of the document store.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct StoreSize {
-    /// The number of documents.
-    pub documents: usize,
-    /// Their size.
-    pub bytes: usize,
+/// One kind of document. The masters have a list of all kinds.
+#[derive(Debug, Clone, Copy)]
+pub struct DocumentKind {
+    /// The beginning of its keys.
+    pub prefix: &'static str,
+    /// The store whose capacity it takes.
+    pub store: Store,
+    /// The feature level from which on it may be written.
+    pub feature_level: u32,
+    /// Checks that a document can be read as the type of its values.
+    pub check: fn(&Document) -> Result<(), DecodeError>,
 }
 
-impl StoreSize {
-    /// The whole store.
-    pub const WHOLE: Self = Self {
-        documents: bounds::DOCUMENTS_MAX,
-        bytes: bounds::DOCUMENTS_BYTES_MAX,
-    };
-    /// The share of jobs.
-    pub const HALF: Self = Self::WHOLE.share(1, 2);
-
-    /// The share of services: all of the store until the first job is written, and then half of it.
+impl DocumentKind {
+    /// The kind whose values have the type `T`.
     #[must_use]
-    pub fn for_services(state: &State) -> Self {
-        match state.documents(JOBS_PREFIX).next() {
-            Some(_) => Self::HALF,
-            None => Self::WHOLE,
-        }
-    }
-
-    /// One document of this size, if there is one.
-    #[must_use]
-    pub fn from_document(bytes: Option<usize>) -> Self {
+    pub const fn new<T: DeserializeOwned>(
+        prefix: &'static str,
+        store: Store,
+        feature_level: u32,
+    ) -> Self {
         Self {
-            documents: bytes.is_some().into(),
-            bytes: bytes.unwrap_or(0),
-        }
-    }
-
-    /// A fraction of this amount.
-    #[must_use]
-    pub const fn share(self, numerator: usize, denominator: usize) -> Self {
-        Self {
-            documents: self.documents * numerator / denominator,
-            bytes: self.bytes * numerator / denominator,
-        }
-    }
-
-    /// Whether it is above `limit` by number or by size.
-    #[must_use]
-    pub fn exceeds(self, limit: Self) -> bool {
-        self.documents > limit.documents || self.bytes > limit.bytes
-    }
-
-    /// The part of `capacity` that it takes, by number or by size, whichever is more.
-    #[must_use]
-    pub fn ratio(self, capacity: Self) -> f64 {
-        let by_number = self.documents as f64 / capacity.documents as f64;
-        by_number.max(self.bytes as f64 / capacity.bytes as f64)
-    }
-}
-
-impl Add for StoreSize {
-    type Output = Self;
-
-    fn add(self, other: Self) -> Self {
-        Self {
-            documents: self.documents + other.documents,
-            bytes: self.bytes + other.bytes,
+            prefix,
+            store,
+            feature_level,
+            check: |document| decode::<T>(document).map(drop),
         }
     }
 }
 
-impl Sub for StoreSize {
-    type Output = Self;
-
-    fn sub(self, other: Self) -> Self {
-        Self {
-            documents: self.documents - other.documents,
-            bytes: self.bytes - other.bytes,
-        }
-    }
+/// The reason why a document cannot be read.
+#[derive(Debug, thiserror::Error)]
+pub enum DecodeError {
+    /// It is no JSON, or has another type.
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+    /// A later release has written it.
+    #[error("it has format {0}, and this master reads format {FORMAT}")]
+    Format(u32),
 }
 
 /// Writes a document, unless it changed since `state`.
@@ -144,15 +103,10 @@ pub fn remove(state: &State, key: String) -> DocumentWrite {
 ///
 /// # Errors
 /// Why it cannot be read.
-pub fn decode<T: DeserializeOwned>(document: &Document) -> Result<T, String> {
-    fn open<T: DeserializeOwned>(document: &Document) -> Result<Envelope<T>, String> {
-        serde_json::from_slice(&document.value).map_err(|error| error.to_string())
-    }
-    match open::<IgnoredAny>(document)?.format {
-        FORMAT => Ok(open(document)?.value),
-        other => Err(format!(
-            "it has format {other}, and this master reads format {FORMAT}"
-        )),
+pub fn decode<T: DeserializeOwned>(document: &Document) -> Result<T, DecodeError> {
+    match serde_json::from_slice::<Envelope<IgnoredAny>>(&document.value)?.format {
+        FORMAT => Ok(serde_json::from_slice::<Envelope<T>>(&document.value)?.value),
+        other => Err(DecodeError::Format(other)),
     }
 }
 

@@ -3,7 +3,7 @@
 //! | module | holds |
 //! |---|---|
 //! | [`framework`] | their ids and `FrameworkInfo` |
-//! | [`document`] | the envelope of their documents, and their shares of the store |
+//! | [`document`], [`store`] | kinds and envelope of documents; capacities and their owners |
 //! | [`schema`], [`json`], [`Error`] | reading of definitions |
 //! | [`template`] | the command and container of a task |
 //! | [`constraint`], [`fit`], [`explain`] | whether a task fits on an agent, and why it fits on none |
@@ -26,6 +26,7 @@ pub mod preview;
 mod rights;
 pub mod roles;
 pub mod schema;
+pub mod store;
 pub mod template;
 pub mod trial;
 

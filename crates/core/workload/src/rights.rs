@@ -13,6 +13,17 @@ pub struct RunAs {
     pub secrets: Vec<String>,
 }
 
+impl RunAs {
+    /// What stopping or removing it is checked against: that reveals no secret.
+    #[must_use]
+    pub fn for_stopping(self) -> Self {
+        Self {
+            secrets: Vec::new(),
+            ..self
+        }
+    }
+}
+
 /// The permissions of one caller. `None` means something that belongs to no app or job, such as an empty group, and
 /// is for administrators.
 pub trait Rights {

@@ -324,6 +324,13 @@ pub struct AppliedJob {
     pub next: Option<DueTime>,
 }
 
+/// The result of defining and starting jobs in one request.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct StartedRuns {
+    /// The id of the new run of each job.
+    pub runs: BTreeMap<String, String>,
+}
+
 /// The result of stopping the runs of a job.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Stopped {

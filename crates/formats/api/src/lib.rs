@@ -30,6 +30,7 @@ pub mod secrets;
 pub mod short_id;
 pub mod snapshot;
 pub mod status;
+pub mod stores;
 pub mod targets;
 pub mod tokens;
 pub mod usage;

@@ -31,6 +31,10 @@ pub const AUDIT_LOG_LEVEL: &str = "/regency/audit/log-level";
 /// `GET`: a [`JobList`](crate::jobs::JobList). `PUT`: a list of definitions. [`jobs`](crate::jobs) has the routes below.
 pub const JOBS: &str = "/regency/jobs";
 
+/// `GET`: a [`StoreList`](crate::stores::StoreList). With a name appended, `PUT`:
+/// [`StoreSettings`](crate::stores::StoreSettings), and `DELETE`.
+pub const STORES: &str = "/regency/stores";
+
 /// `GET`: a [`PoolList`](crate::pools::PoolList). [`pools`](crate::pools) has the routes below this and [`BUDGETS`].
 pub const POOLS: &str = "/regency/pools";
 /// `GET`: a [`BudgetList`](crate::pools::BudgetList).

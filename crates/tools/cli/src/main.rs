@@ -116,6 +116,9 @@ enum Command {
     /// Create and revoke tokens that expire, for clients and for joining agents.
     #[command(subcommand)]
     Token(commands::token::TokenCommand),
+    /// Show who uses the stores of services, jobs and secrets, and set their capacity.
+    #[command(subcommand)]
+    Store(commands::store::StoreCommand),
     /// Kill tasks, and wait until they have ended.
     Kill(commands::tasks::kill::Flags),
     /// Stop all tasks on this machine without contacting the masters, for example before a shutdown.
@@ -210,6 +213,7 @@ fn main() -> ExitCode {
         Command::Logs(flags) => commands::tasks::logs::run(flags),
         Command::Exec(flags) => commands::tasks::exec::run(flags),
         Command::Secret(command) => commands::secret::run(command),
+        Command::Store(command) => commands::store::run(command),
         Command::Token(command) => commands::token::run(command),
         Command::Top(flags) => commands::top::run(&flags),
         Command::Events(flags) => commands::events::run(&flags),

@@ -14,7 +14,7 @@ use crate::context::MasterContext;
 /// Maximum time that a change waits for the commit of its audit record.
 const RECORD_WAIT: Duration = Duration::from_secs(1);
 
-pub(super) async fn get(
+pub(in crate::api) async fn get(
     State(cx): State<MasterContext>,
     caller: Caller,
     Query(asked): Query<AuditQuery>,

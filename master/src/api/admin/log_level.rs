@@ -70,7 +70,7 @@ async fn send(
 
 /// Handles a follower's request. A caller that may change the log level can have only that recorded, and only under its
 /// own principal.
-pub(super) async fn record_for_follower(
+pub(in crate::api) async fn record_for_follower(
     State(cx): State<MasterContext>,
     caller: Caller,
     Query(change): Query<LogLevelChange>,

@@ -15,17 +15,14 @@
 
 use std::collections::BTreeSet;
 
-use axum::Router;
 use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::http::{Response, StatusCode, Uri};
 use axum::response::IntoResponse;
-use axum::routing::{get, post};
 use regency_api::error::{ErrorResponse, code};
 use regency_api::members::{
     AddMember, Health, Member, MemberIds, Membership, ReplaceMember, TransferLeader,
 };
-use regency_api::routes;
 use regency_auth::{Action, Caller, operation};
 use regency_raft_store::members::decide::{MemberHealth, MembershipChange};
 use regency_raft_store::{MemberError, Members, PeerSpec};
@@ -41,21 +38,11 @@ use crate::api::responses;
 use crate::api::status::{cluster_counts, disk_space, snapshot_transfer};
 use crate::context::{CurrentLeader, MasterContext};
 
-pub(super) fn routes(router: Router<MasterContext>) -> Router<MasterContext> {
-    router
-        .route(routes::MEMBERS, get(list).post(add))
-        .route(routes::MEMBERS_HEALTH, get(health))
-        .route(routes::MEMBERS_PROMOTE, post(promote))
-        .route(routes::MEMBERS_REMOVE, post(remove))
-        .route(routes::MEMBERS_REPLACE, post(replace))
-        .route(routes::MEMBERS_TRANSFER_LEADER, post(transfer_leader))
-}
-
-async fn list(State(cx): State<MasterContext>) -> Response<Body> {
+pub(in crate::api) async fn list(State(cx): State<MasterContext>) -> Response<Body> {
     json(&current_membership(&cx))
 }
 
-async fn health(State(cx): State<MasterContext>, uri: Uri) -> Response<Body> {
+pub(in crate::api) async fn health(State(cx): State<MasterContext>, uri: Uri) -> Response<Body> {
     if let Some(elsewhere) = redirect_unless_leader(&cx, &uri).await {
         return elsewhere;
     }
@@ -105,7 +92,7 @@ async fn health(State(cx): State<MasterContext>, uri: Uri) -> Response<Body> {
     })
 }
 
-async fn add(
+pub(in crate::api) async fn add(
     State(cx): State<MasterContext>,
     caller: Caller,
     uri: Uri,
@@ -143,7 +130,7 @@ async fn add(
     change_response(&cx, &uri, added.await)
 }
 
-async fn promote(
+pub(in crate::api) async fn promote(
     State(cx): State<MasterContext>,
     caller: Caller,
     uri: Uri,
@@ -160,7 +147,7 @@ async fn promote(
     apply_change(&cx, &caller, &uri, &change, ids.force).await
 }
 
-async fn remove(
+pub(in crate::api) async fn remove(
     State(cx): State<MasterContext>,
     caller: Caller,
     uri: Uri,
@@ -177,7 +164,7 @@ async fn remove(
     apply_change(&cx, &caller, &uri, &change, ids.force).await
 }
 
-async fn replace(
+pub(in crate::api) async fn replace(
     State(cx): State<MasterContext>,
     caller: Caller,
     uri: Uri,

@@ -2,127 +2,68 @@
 //!
 //! As for services, every master answers reads after a read barrier, and writes are forwarded to the leader.
 
-mod metronome;
-mod native;
-mod pools;
+pub(super) mod metronome;
+pub(super) mod native;
+pub(super) mod pools;
 mod sandbox;
 mod write;
 
-use std::sync::Arc;
-
-use axum::Router;
-use axum::body::Bytes;
-use axum::extract::State;
-use axum::http::StatusCode;
-use axum::http::request::Parts;
-use axum::response::Response;
-use axum::routing::any;
-use percent_encoding::percent_decode_str;
-use regency_api::routes;
-use regency_auth::Caller;
-use regency_jobs::JobId;
+use regency_jobs::request::Request;
 use regency_jobs::view::View;
+use regency_jobs::{JobId, RunId};
 use regency_workload::Error;
 use serde_json::Value;
 
 pub(super) use self::sandbox::collect_stderr;
 use super::spawn_on_read_pool;
-use super::workload::{Parameters, RequestContext, WorkloadError, json_body};
-use crate::context::MasterContext;
-use crate::workload::WorkloadRights;
+use super::workload::{RequestContext, WorkloadError};
 
-pub(super) fn routes() -> Router<MasterContext> {
-    let mut router = Router::new().route("/v1/queue", any(handle));
-    for prefix in [
-        routes::JOBS,
-        routes::POOLS,
-        routes::BUDGETS,
-        "/v1/jobs",
-        "/v0/scheduled-jobs",
-    ] {
-        for rest in ["", "/", "/{*path}"] {
-            router = router.route(&format!("{prefix}{rest}"), any(handle));
-        }
+impl RequestContext {
+    pub(super) fn job(&self) -> Result<JobId, Error> {
+        id("Job", self.path("job"))
     }
-    router
-}
 
-async fn handle(
-    State(cx): State<MasterContext>,
-    caller: Caller,
-    head: Parts,
-    body: Bytes,
-) -> Result<Response, WorkloadError> {
-    let path = percent_decode_str(head.uri.path())
-        .decode_utf8_lossy()
-        .into_owned();
-    let parts: Vec<&str> = path.split('/').filter(|part| !part.is_empty()).collect();
-    let method = head.method.as_str().replace("HEAD", "GET");
-    let request = JobRequest {
-        asked: Arc::new(RequestContext {
-            cx,
-            rights: WorkloadRights(caller),
-            parameters: Parameters::from_uri(&head.uri)?,
-            head,
-        }),
-        body,
-    };
-    match parts[..] {
-        ["regency", "pools", ref rest @ ..] => pools::answer_pools(&request, &method, rest).await,
-        ["regency", "budgets", ref rest @ ..] => {
-            pools::answer_budgets(&request, &method, rest).await
-        }
-        ["regency", _, ref rest @ ..] => native::answer(&request, &method, rest).await,
-        _ => metronome::answer(&request, &method, &parts).await,
+    pub(super) fn schedule(&self) -> Result<JobId, Error> {
+        id("Schedule", self.path("schedule"))
     }
-}
 
-/// A request to either API.
-struct JobRequest {
-    asked: Arc<RequestContext>,
-    body: Bytes,
-}
+    pub(super) fn run(&self) -> RunId {
+        self.path("run").into()
+    }
 
-impl JobRequest {
-    fn json(&self) -> Result<Value, Error> {
-        json_body(&self.body)
+    pub(super) fn job_removal(&self) -> Result<Request, Error> {
+        Ok(Request::Remove {
+            job: self.job()?,
+            stop_runs: self.parameters.flag("stopCurrentJobRuns", false)?,
+        })
+    }
+
+    /// The body, with the id of the path.
+    pub(super) fn job_definition(&self) -> Result<Value, Error> {
+        let job = self.job()?;
+        let mut members = regency_workload::json::object(&self.json()?)?;
+        match members.entry("id").or_insert_with(|| job.as_str().into()) {
+            given if given == job.as_str() => Ok(members.into()),
+            given => Err(Error::invalid(
+                "/id",
+                format!("is {given}, and the path names '{job}'"),
+            )),
+        }
     }
 
     /// Reads a state that has every write that was answered before.
-    async fn read<T: Send + 'static>(
+    pub(super) async fn read_jobs<T: Send + 'static>(
         &self,
-        read: impl FnOnce(&View<'_>) -> Result<T, Error> + Send + 'static,
+        read: fn(&Self, &View<'_>) -> Result<T, Error>,
     ) -> Result<T, WorkloadError> {
-        self.asked.read_barrier().await?;
-        let asked = Arc::clone(&self.asked);
-        Ok(spawn_on_read_pool(move || {
-            asked
-                .cx
-                .jobs
-                .view(&asked.rights, Some(&asked.rights.0), read)
-        })
-        .await??)
+        self.read_barrier().await?;
+        let request = self.clone();
+        Ok(spawn_on_read_pool(move || request.view_jobs(|view| read(&request, view))).await??)
     }
 
-    /// Reads the result of a write that this master has just committed.
-    fn read_own<T>(
-        &self,
-        read: impl FnOnce(&View<'_>) -> Result<T, Error>,
-    ) -> Result<T, WorkloadError> {
-        let RequestContext { cx, rights, .. } = &*self.asked;
-        Ok(cx.jobs.view(rights, Some(&rights.0), read)?)
-    }
-
-    /// The error for a request that matches no route. `methods` are those of its path.
-    fn no_route(&self, methods: &str) -> WorkloadError {
-        let (method, path) = (&self.asked.head.method, self.asked.head.uri.path());
-        match methods {
-            "" => WorkloadError::Status(StatusCode::NOT_FOUND, format!("{path} does not exist")),
-            _ => WorkloadError::Status(
-                StatusCode::METHOD_NOT_ALLOWED,
-                format!("{path} takes {methods}, not {method}"),
-            ),
-        }
+    /// Reads this master's state, such as the result of a write that it has just committed.
+    fn view_jobs<T>(&self, read: impl FnOnce(&View<'_>) -> T) -> T {
+        self.cx.jobs.view(&self.rights, Some(&self.rights.0), read)
     }
 }
 

@@ -1,111 +1,97 @@
-//! The routes of `/regency/pools` and `/regency/budgets`, which [`regency_api::pools`] lists.
+//! The handlers of `/regency/pools` and `/regency/budgets`, whose bodies [`regency_api::pools`] has.
 
-use std::sync::Arc;
-
-use axum::response::Response;
-use regency_api::pools::{Pool, PoolList};
+use axum::Json;
+use regency_api::pools::{BudgetList, Pool, PoolList};
 use regency_auth::Action;
 use regency_jobs::request::{Request, pools};
-use regency_state::{Command, FEATURE_LEVEL_POOLS, Refusal, State, UpdatePool};
+use regency_state::{Command, FEATURE_LEVEL_POOLS, Refusal, UpdatePool};
 use regency_workload::Error;
 use regency_workload::json::deserialize_with_path;
+use regency_workload::store::Store;
 
-use super::JobRequest;
-use super::native::ok;
 use crate::access::{audit, permissions};
 use crate::api::spawn_on_read_pool;
-use crate::api::workload::{RequestContext, WorkloadError, WriteRules};
+use crate::api::workload::{RequestContext, WorkloadError, WritePlan, WriteRules};
+use crate::write_queue::PlanBase;
 
-pub(super) async fn answer_pools(
-    request: &JobRequest,
-    method: &str,
-    path: &[&str],
-) -> Result<Response, WorkloadError> {
-    let (name, force) = (
-        path.join("/"),
-        request.asked.parameters.flag("force", false)?,
-    );
-    match (method, path.is_empty()) {
-        ("GET", _) => {}
-        ("PUT" | "PATCH", false) => {
-            let settings = deserialize_with_path(&request.json()?)?;
-            change(&request.asked, &name, |state| {
-                pools::update(state, &name, &settings, force)
-            })
-            .await?;
-        }
-        ("DELETE", false) => {
-            let catalog = || request.asked.cx.jobs.catalog();
-            change(&request.asked, &name, |state| {
-                pools::removal(state, &catalog(), &name, force)
-            })
-            .await?;
-        }
-        (_, true) => return Err(request.no_route("GET")),
-        (_, false) => return Err(request.no_route("GET, PUT, PATCH, DELETE")),
-    }
-    request.asked.read_barrier().await?;
-    let (asked, is_read) = (Arc::clone(&request.asked), method == "GET");
-    if path.is_empty() || method == "DELETE" {
-        let pools = spawn_on_read_pool(move || asked.cx.jobs.visible_pools(&asked.rights)).await?;
-        return Ok(ok(&PoolList { pools }));
-    }
+type Reply<T> = Result<Json<T>, WorkloadError>;
+
+pub(in crate::api) async fn list(request: RequestContext) -> Reply<PoolList> {
+    request.read_barrier().await?;
+    let pools = spawn_on_read_pool(move || request.cx.jobs.visible_pools(&request.rights)).await?;
+    Ok(Json(PoolList { pools }))
+}
+
+pub(in crate::api) async fn get(request: RequestContext) -> Reply<Pool> {
+    named_pool(&request, list(request.clone()).await?.0.pools)
+}
+
+fn named_pool(request: &RequestContext, pools: Vec<Pool>) -> Reply<Pool> {
+    let name = request.path("name");
+    let pool = pools.into_iter().find(|it| it.name == name);
+    Ok(Json(pool.ok_or_else(|| Error::unknown("Pool", name))?))
+}
+
+pub(in crate::api) async fn set(request: RequestContext) -> Reply<Pool> {
+    let settings = deserialize_with_path(&request.json()?)?;
+    change(&request, move |base, name, force| {
+        pools::update(&base.state, name, &settings, force)
+    })
+    .await?;
     // Who has changed a pool may see the result.
-    let all = spawn_on_read_pool(move || match is_read {
-        true => asked.cx.jobs.visible_pools(&asked.rights),
-        false => asked.cx.jobs.pools(&asked.rights),
-    });
-    let found: Option<Pool> = all.await?.into_iter().find(|it| it.name == name);
-    Ok(ok(&found.ok_or_else(|| Error::unknown("Pool", name))?))
+    spawn_on_read_pool(move || named_pool(&request, request.cx.jobs.pools(&request.rights))).await?
+}
+
+pub(in crate::api) async fn remove(request: RequestContext) -> Reply<PoolList> {
+    let plan = |base: &mut PlanBase, name: &str, force| {
+        let catalog = base.jobs();
+        pools::removal(&base.state, &catalog, name, force)
+    };
+    change(&request, plan).await?;
+    list(request).await
 }
 
 async fn change(
     request: &RequestContext,
-    name: &str,
-    plan: impl Fn(&State) -> Result<UpdatePool, Error>,
+    plan: impl Fn(&mut PlanBase, &str, bool) -> Result<UpdatePool, Error> + Send + Sync + 'static,
 ) -> Result<(), WorkloadError> {
-    let caller = &request.rights.0;
-    caller.authorize(Action::UpdateQuotas, Some(name))?;
+    let force = request.parameters.flag("force", false)?;
+    request
+        .rights
+        .0
+        .authorize(Action::UpdateQuotas, Some(request.path("name")))?;
     let rules = WriteRules {
+        store: Store::Settings,
         feature_level: Some(("pools", FEATURE_LEVEL_POOLS)),
         refusal_error: |refusal| match refusal {
             Refusal::QuotaOvercommitted(reason) => Error::Conflict(reason),
             other => Error::invalid("/", other.to_string()),
         },
-        ..WriteRules::default()
     };
-    let authorized_plan = |_| async {
-        let applied = request.cx.consensus.state().get();
-        let command = Command::UpdatePool(plan(&applied.state)?);
-        permissions::authorize_command(caller, &applied.state, &command)?;
-        Ok(audit::with_audit_record(&applied.state, caller.principal(), command).into())
-    };
-    request.write(rules, authorized_plan).await.map(drop)
+    let write = request.write(rules, move |request, base| {
+        let command = Command::UpdatePool(plan(base, request.path("name"), force)?);
+        permissions::authorize_command(&request.rights.0, &base.state, &command)
+            .map_err(|denied| Error::Forbidden(denied.to_string()))?;
+        let (action, object) = audit::describe(&command);
+        Ok(WritePlan::new(action, &object, command, ()))
+    });
+    write.await.map(drop)
 }
 
-pub(super) async fn answer_budgets(
-    request: &JobRequest,
-    method: &str,
-    path: &[&str],
-) -> Result<Response, WorkloadError> {
-    let principal = path.join("/");
-    match (method, path.is_empty()) {
-        ("GET", true) => {
-            request.asked.read_barrier().await?;
-        }
-        ("PUT" | "PATCH", false) => {
-            let settings = deserialize_with_path(&request.json()?)?;
-            request
-                .write(Request::SetBudget(principal, settings))
-                .await?;
-        }
-        ("DELETE", false) => drop(request.write(Request::RemoveBudget(principal)).await?),
-        (_, true) => return Err(request.no_route("GET")),
-        (_, false) => return Err(request.no_route("PUT, PATCH, DELETE")),
-    }
-    let asked = Arc::clone(&request.asked);
-    Ok(ok(&spawn_on_read_pool(move || {
-        asked.cx.jobs.visible_budgets(&asked.rights)
-    })
-    .await?))
+pub(in crate::api) async fn list_budgets(request: RequestContext) -> Reply<BudgetList> {
+    request.read_barrier().await?;
+    Ok(spawn_on_read_pool(move || Json(request.cx.jobs.visible_budgets(&request.rights))).await?)
+}
+
+pub(in crate::api) async fn set_budget(request: RequestContext) -> Reply<BudgetList> {
+    let settings = deserialize_with_path(&request.json()?)?;
+    let change = Request::SetBudget(request.path("principal").to_owned(), settings);
+    request.write_jobs(change).await?;
+    list_budgets(request).await
+}
+
+pub(in crate::api) async fn remove_budget(request: RequestContext) -> Reply<BudgetList> {
+    let change = Request::RemoveBudget(request.path("principal").to_owned());
+    request.write_jobs(change).await?;
+    list_budgets(request).await
 }

@@ -14,7 +14,7 @@ use regency_workload::framework::JOBS;
 use serde::Deserialize;
 use tokio::time::{sleep, timeout};
 
-use super::JobRequest;
+use super::RequestContext;
 use crate::api::agent_file;
 use crate::context::MasterContext;
 use crate::metrics::jobs::STDERR_LOST;
@@ -85,10 +85,10 @@ impl<'a> SandboxFile<'a> {
     }
 }
 
-impl JobRequest {
+impl RequestContext {
     /// With the parameter `progress`, gives running attempts the last line of their file `progress`.
     pub(super) async fn add_progress(&self, runs: &mut [Run]) -> Result<(), Error> {
-        if !self.asked.parameters.flag("progress", false)? {
+        if !self.parameters.flag("progress", false)? {
             return Ok(());
         }
         let attempts = runs.iter_mut().flat_map(|it| &mut it.attempts);
@@ -96,8 +96,8 @@ impl JobRequest {
         let reads = running.take(PROGRESS_ATTEMPTS_MAX).map(|attempt| async {
             let agent = attempt.agent_id.as_deref().unwrap_or_default();
             let file = SandboxFile::new(
-                &self.asked.cx,
-                &self.asked.rights.0,
+                &self.cx,
+                &self.rights.0,
                 agent,
                 &attempt.task_id,
                 "progress",

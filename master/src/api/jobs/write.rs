@@ -1,122 +1,101 @@
-//! Writes of jobs, which the leader plans and commits one at a time.
-
-use std::sync::Arc;
+//! Writes of jobs: their plans, and the details of a dry run.
 
 use regency_api::jobs::Applied;
 use regency_jobs::request::{Context, Plan, Request, Subject};
 use regency_jobs::spec::Defaults;
-use regency_runtime::spawn_blocking;
-use regency_state::{Command, DocumentWrite, FEATURE_LEVEL_TRANSACTIONS, State, Transaction};
-use regency_types::ClusterTime;
+use regency_state::{FEATURE_LEVEL_TRANSACTIONS, State};
 use regency_workload::Error;
+use regency_workload::store::Store;
 
-use super::JobRequest;
 use crate::access::audit;
-use crate::api::forward::REQUEST_ID;
 use crate::api::spawn_on_read_pool;
 use crate::api::workload::{RequestContext, WorkloadError, WritePlan, WriteRules};
+use crate::write_queue::PlanBase;
 
-impl JobRequest {
-    /// Carries out a change; with the parameter `dryRun`, a change of definitions is only checked.
-    pub(super) async fn write(&self, request: Request) -> Result<Subject, WorkloadError> {
-        let context = &self.asked;
+impl RequestContext {
+    pub(super) async fn write_jobs(&self, request: Request) -> Result<Subject, WorkloadError> {
         let rules = WriteRules {
-            engine: Some(&*context.cx.jobs.engine),
             feature_level: Some(("jobs", FEATURE_LEVEL_TRANSACTIONS)),
-            has_preview: matches!(request, Request::Apply(_)),
-            is_idempotent: true,
-            refusal_error: |refusal| Error::Forbidden(refusal.to_string()),
+            ..Store::Jobs.into()
         };
-        let key = context
-            .header("idempotency-key")
-            .filter(|it| !it.is_empty())
-            .or(context.header(REQUEST_ID.as_str()));
-        let write = Arc::new(PendingWrite {
-            context: Arc::clone(context),
-            request,
-            key: key.map_or_else(|| context.cx.ids.uuid().to_string(), str::to_owned),
-        });
-        let plan = |now| {
-            let write = Arc::clone(&write);
-            async move { Ok(spawn_blocking(move || write.plan(now)).await??) }
-        };
-        let result = context.write(rules, plan).await?.result;
-        context.cx.jobs.changed.notify_one();
-        match result {
-            (Subject::Jobs(applied), Some(state)) => write.with_changes(applied, state).await,
-            (subject, _) => Ok(subject),
+        let key = self.request_key();
+        let outcome = self
+            .write(rules, move |context, base| {
+                plan(&request, &key, context, base)
+            })
+            .await?;
+        self.cx.jobs.changed.notify_one();
+        match outcome.result {
+            Subject::Jobs(applied) if self.parameters.flag("plan", false)? => {
+                let context = self.clone();
+                Ok(spawn_on_read_pool(move || {
+                    with_changes(&context, applied, &outcome.after.state)
+                })
+                .await?)
+            }
+            subject => Ok(subject),
         }
     }
 }
 
-struct PendingWrite {
-    context: Arc<RequestContext>,
-    request: Request,
-    /// The same in all attempts, so that one that follows an unknown outcome is recognized as a repetition.
-    key: String,
+fn plan(
+    request: &Request,
+    key: &str,
+    context: &RequestContext,
+    base: &mut PlanBase,
+) -> Result<WritePlan<Subject>, Error> {
+    let jobs = &context.cx.jobs;
+    let catalog = base.jobs();
+    let (wall, is_wall_agreed) = jobs.wall();
+    let inputs = Context {
+        state: &base.state,
+        rights: &context.rights,
+        idempotency_key: Some(key),
+        defaults: Defaults {
+            role: &jobs.flags.job_role,
+            network: jobs.default_network.as_deref(),
+        },
+        limits: jobs.limits,
+        now: base.now,
+        wall,
+        is_wall_agreed,
+    };
+    let Plan { subject, writes } = request.plan(&catalog, inputs)?;
+    // Runs and definitions store the digest of their request. But a client may repeat one after somebody else's change.
+    let (object, has_receipt) = match &subject {
+        Subject::Jobs(applied) => (
+            audit::list(applied.jobs.iter().map(|it| &it.id)),
+            context.idempotency_key().is_some(),
+        ),
+        Subject::Started(runs) => (
+            audit::list(runs.iter().map(|it| &it.job)),
+            context.idempotency_key().is_some(),
+        ),
+        Subject::Run(key) => (
+            format!("{} {}", key.job, key.id),
+            !matches!(request, Request::Submit(..)),
+        ),
+        Subject::Budget(principal) => (principal.clone(), true),
+        // `regency job stop` sends its key again for the rest.
+        Subject::Stopped(stopped) => (audit::list(request.job()), stopped.remaining == 0),
+    };
+    // An empty list has passed no ACL, so it must not make the cluster write.
+    let has_receipt = has_receipt && !object.is_empty();
+    Ok(WritePlan {
+        change: writes.into(),
+        audit: request.audit_action().zip(Some(object)),
+        has_receipt,
+        result: subject,
+    })
 }
 
-impl PendingWrite {
-    fn plan(&self, now: ClusterTime) -> Result<WritePlan<(Subject, Option<State>)>, Error> {
-        let RequestContext { cx, rights, .. } = &*self.context;
-        let (catalog, (wall, is_wall_agreed)) = (cx.jobs.catalog(), cx.jobs.wall());
-        let applied = cx.consensus.state().get();
-        let context = Context {
-            state: &applied.state,
-            rights,
-            idempotency_key: Some(&self.key),
-            defaults: Defaults {
-                role: &cx.jobs.flags.job_role,
-                network: cx.jobs.default_network.as_deref(),
-            },
-            limits: cx.jobs.limits,
-            now,
-            wall,
-            is_wall_agreed,
-        };
-        let Plan { subject, writes } = self.request.plan(&catalog, context)?;
-        let preview_state = self.context.preview_state(&writes)?;
-        Ok(WritePlan {
-            command: (!writes.is_empty()).then(|| self.command(&subject, writes)),
-            result: (subject, preview_state),
+/// Adds the changed fields and a trial placement to the result of a dry run.
+fn with_changes(context: &RequestContext, mut result: Applied, after: &State) -> Subject {
+    let RequestContext { cx, rights, .. } = context;
+    result.plan = cx.jobs.view(rights, None, |view| {
+        view.changes(&result, after, &|job| {
+            rights.check_launch(job, after, &cx.secret_keys)
         })
-    }
-
-    /// Adds the changed fields and a trial placement to the result of a dry run.
-    async fn with_changes(
-        &self,
-        mut result: Applied,
-        after: State,
-    ) -> Result<Subject, WorkloadError> {
-        let request = Arc::clone(&self.context);
-        let leader = request.leader().await?;
-        Ok(spawn_on_read_pool(move || {
-            result.plan = request.cx.jobs.view(&request.rights, None, |view| {
-                view.changes(&result, &after, &|job| {
-                    request
-                        .rights
-                        .check_launch(job, &after, &leader.config.secret_keys)
-                })
-            });
-            Subject::Jobs(result)
-        })
-        .await?)
-    }
-
-    fn command(&self, subject: &Subject, writes: Vec<DocumentWrite>) -> Command {
-        let command = Command::Transaction(Transaction {
-            writes,
-            ..Transaction::default()
-        });
-        let Some(action) = self.request.audit_action() else {
-            return command;
-        };
-        let object = match subject {
-            Subject::Jobs(applied) => audit::list(applied.jobs.iter().map(|it| &it.id)),
-            Subject::Run(key) => format!("{} {}", key.job, key.id),
-            Subject::Budget(principal) => principal.clone(),
-            Subject::Stopped(_) => audit::list(self.request.job()),
-        };
-        self.context.audited(action, object, command)
-    }
+    });
+    Subject::Jobs(result)
 }

@@ -10,13 +10,13 @@ use axum::response::{IntoResponse as _, Response};
 use futures::{StreamExt as _, stream};
 use regency_services::Error;
 use regency_services::events::{self, Event};
-use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, timeout_at};
 
 use super::{RequestContext, WorkloadError};
 use crate::api::operator::events::EventPosition;
 use crate::context::CurrentLeader;
 use crate::metrics::services;
+use crate::slots::Slot;
 
 /// A silent stream gets a comment this often, so that proxies keep it open.
 const HEARTBEAT: Duration = Duration::from_secs(10);
@@ -24,10 +24,10 @@ const HEARTBEAT: Duration = Duration::from_secs(10);
 struct Subscriber {
     asked: RequestContext,
     position: EventPosition,
-    _permit: OwnedSemaphorePermit,
+    _permit: Slot,
 }
 
-pub(super) async fn stream(asked: RequestContext) -> Result<Response, WorkloadError> {
+pub(in crate::api) async fn stream(asked: RequestContext) -> Result<Response, WorkloadError> {
     let last = asked
         .header("last-event-id")
         .filter(|text| !text.is_empty())
@@ -36,8 +36,12 @@ pub(super) async fn stream(asked: RequestContext) -> Result<Response, WorkloadEr
                 .map_err(|error| Error::Parameter(format!("Last-Event-ID is '{text}': {error}")))
         });
     let last = last.transpose()?;
-    let permit = asked.cx.services.streams.clone().try_acquire_owned();
-    let permit = permit.map_err(|_| {
+    let permit = asked
+        .cx
+        .services
+        .streams
+        .try_acquire(asked.rights.0.principal());
+    let permit = permit.ok_or_else(|| {
         WorkloadError::unavailable("this master has reached --max-service-event-streams")
     })?;
     // Before the barrier, so that what is committed during an election is part of the stream.

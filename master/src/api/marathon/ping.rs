@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::reply;
 
-pub(super) async fn handle(headers: HeaderMap) -> Response {
+pub(in crate::api) async fn handle(headers: HeaderMap) -> Response {
     match prefers_json(&headers) && !is_metronome_client(&headers) {
         true => reply::json(StatusCode::OK, json!("pong")),
         false => "pong".into_response(),

@@ -9,7 +9,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
 use regency_auth::Action;
 use regency_services::view::queue::AgentSurvey;
-use regency_services::{Error, PathId, Rights as _};
+use regency_services::{Error, Rights as _};
 use regency_workload::framework;
 use serde_json::{Value, json};
 
@@ -22,7 +22,7 @@ use crate::workload;
 /// Timeout for the engine to process the newest log entry.
 const ROUND_WAIT: Duration = Duration::from_secs(5);
 
-pub(super) async fn list(asked: RequestContext) -> Result<Response, WorkloadError> {
+pub(in crate::api) async fn list(asked: RequestContext) -> Result<Response, WorkloadError> {
     let leader = asked.leader().await?;
     let index = asked.read_barrier().await?;
     let report = match asked.catalog().is_used() {
@@ -95,10 +95,8 @@ fn items(asked: &RequestContext, leader: &Leader, report: &RoundReport) -> Value
         .collect()
 }
 
-pub(super) async fn reset_delay(
-    asked: &RequestContext,
-    app: &PathId,
-) -> Result<Response, WorkloadError> {
+pub(in crate::api) async fn reset_delay(asked: RequestContext) -> Result<Response, WorkloadError> {
+    let app = &asked.app()?;
     asked.leader().await?;
     asked.read_barrier().await?;
     let run_as = asked.catalog().app(app, &asked.rights)?.1.app.run_as();

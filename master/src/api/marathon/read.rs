@@ -19,7 +19,7 @@ use crate::api::{spawn_on_read_pool, text};
 const MARATHON_VERSION: &str = "1.11.0";
 
 #[derive(Debug)]
-pub(super) enum ReadRequest {
+pub(in crate::api) enum ReadRequest {
     /// All, or those of a group.
     Apps(Option<PathId>),
     App(PathId),
@@ -37,9 +37,9 @@ pub(super) enum ReadRequest {
     Leader,
 }
 
-pub(super) async fn answer(
-    asked: RequestContext,
+pub(in crate::api) async fn answer(
     what: ReadRequest,
+    asked: RequestContext,
 ) -> Result<Response, WorkloadError> {
     asked.read_barrier().await?;
     Ok(spawn_on_read_pool(move || encode(&asked, &asked.catalog(), what)).await??)

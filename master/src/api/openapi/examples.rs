@@ -3,7 +3,7 @@
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::builder::JSON;
+use crate::api::routes::table::JSON;
 
 #[derive(Debug, Deserialize)]
 struct RecordedRequest {

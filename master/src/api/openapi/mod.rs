@@ -1,52 +1,176 @@
-//! The OpenAPI description of the masters. Its schemas are derived from the types of requests and responses; `cluster`,
-//! `services` and `jobs` list the operations, and `chaos-tests/clients/openapi` checks them against a cluster.
+//! The OpenAPI description of the table of routes. `chaos-tests/clients/openapi` checks it against a cluster.
 
-mod builder;
-mod cluster;
 mod examples;
-mod jobs;
-mod services;
+mod schemas;
 
+use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use axum::Json;
-use axum::response::{IntoResponse as _, Response};
-use serde_json::Value;
+use axum::response::IntoResponse as _;
+use serde_json::{Value, json};
+use utoipa::openapi::path::{Operation, Parameter, ParameterIn};
+use utoipa::openapi::request_body::RequestBody;
+use utoipa::openapi::schema::AnyOf;
+use utoipa::openapi::security::{Http, HttpAuthScheme, SecurityRequirement, SecurityScheme};
+use utoipa::openapi::{
+    Components, Content, Info, Object, OpenApi, Paths, Ref, RefOr, Required, Response, Schema, Tag,
+    Type,
+};
 
-use self::builder::OpenApiBuilder;
+use self::schemas::Schemas;
 use super::respond_on_read_pool;
+use super::routes::TABLE;
+use super::routes::table::{JSON, ResponseType, Route, TEXT};
 
 pub(crate) const PATH: &str = "/openapi.json";
 
+const DESCRIPTION: &str =
+    "Every master takes every request. The APIs of Mesos are described by its protobuf files.";
+const ERROR: &str = "The request was refused (4XX), an agent failed (502), or there is no leader or no capacity (503).";
+
 pub(crate) static DOCUMENT: LazyLock<Value> = LazyLock::new(|| {
-    let mut api = OpenApiBuilder::new();
-    services::describe(&mut api);
-    jobs::describe(&mut api);
-    cluster::describe(&mut api);
-    let mut document = api.finish();
+    let mut schemas = Schemas::new();
+    let mut document = json!(describe(&mut schemas));
+    schemas.add_to(&mut document);
     examples::add_to(&mut document);
     document
 });
 
-pub(super) async fn get() -> Response {
+pub(super) async fn get() -> axum::response::Response {
     respond_on_read_pool(|| Json(&*DOCUMENT).into_response()).await
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn every_route_of_our_own_is_described() {
-        let paths = DOCUMENT["paths"].as_object().unwrap();
-        let source = include_str!("../../../../crates/formats/api/src/routes.rs");
-        let routes: Vec<_> = source
-            .split('"')
-            .filter(|it| it.starts_with("/regency/"))
-            .collect();
-        assert!(routes.len() > 20, "{routes:?}");
-        for route in routes {
-            assert!(paths.keys().any(|it| it.starts_with(route)), "{route}");
+fn describe(schemas: &mut Schemas) -> OpenApi {
+    let mut paths = Paths::new();
+    for section in &TABLE.sections {
+        for route in &section.routes {
+            let method = serde_json::from_value(route.methods[0].as_str().to_lowercase().into());
+            paths.add_path_operation(
+                route.path(),
+                vec![method.expect("OpenAPI has it")],
+                operation(route, section.name, schemas),
+            );
         }
     }
+    let error = convert(
+        schemas
+            .outputs
+            .subschema_for::<regency_workload::ErrorBody>(),
+    );
+    let error = Response::builder()
+        .description(ERROR)
+        .content(JSON, Content::new(Some(error)))
+        .content(TEXT, Content::default());
+    let mut components = Components::builder().response("Error", error);
+    let mut security = vec![SecurityRequirement::default()];
+    for (name, scheme) in [
+        ("token", HttpAuthScheme::Bearer),
+        ("password", HttpAuthScheme::Basic),
+    ] {
+        components = components.security_scheme(name, SecurityScheme::Http(Http::new(scheme)));
+        security.push(SecurityRequirement::new(name, [""; 0]));
+    }
+    let tags = TABLE.sections.iter().map(|it| {
+        Tag::builder()
+            .name(it.name)
+            .description(Some(it.description))
+            .build()
+    });
+    let mut info = Info::new("Regency", env!("CARGO_PKG_VERSION"));
+    info.description = Some(DESCRIPTION.to_owned());
+    OpenApi::builder()
+        .info(info)
+        .tags(Some(tags))
+        .paths(paths)
+        .security(Some(security))
+        .components(Some(components.build()))
+        .build()
+}
+
+fn operation(route: &Route, tag: &str, schemas: &mut Schemas) -> Operation {
+    let names = route.segments.iter().filter(|it| it.starts_with('{'));
+    let in_path = names.map(|name| {
+        let text = Object::builder()
+            .schema_type(Type::String)
+            .min_length(Some(1));
+        Parameter::builder()
+            .name(name.trim_matches(['{', '*', '}']))
+            .parameter_in(ParameterIn::Path)
+            .required(Required::True)
+            .schema(Some(text))
+    });
+    let in_query = route.parameters.iter().map(|it| {
+        let schema = convert((it.schema)(&mut schemas.inputs));
+        Parameter::builder()
+            .name(it.name)
+            .parameter_in(ParameterIn::Query)
+            .description(Some(it.description))
+            .schema(Some(schema))
+    });
+    let mut operation = Operation::builder()
+        .operation_id(Some(&route.id))
+        .summary(Some(route.summary))
+        .tag(tag)
+        .parameters(Some(in_path.chain(in_query)));
+    for status in ["4XX", "502", "503"] {
+        operation = operation.response(status, Ref::from_response_name("Error"));
+    }
+    for status in route.responses.iter().map(|it| it.status) {
+        let types = route.responses.iter().filter(|it| it.status == status);
+        operation = operation.response(status.to_string(), response(types, schemas));
+    }
+    let body = route.body.map(|schema| {
+        let mut content = Content::new(Some(convert(schema(&mut schemas.inputs))));
+        content.example.clone_from(&route.example);
+        RequestBody::builder()
+            .required(Some(Required::True))
+            .content(JSON, content)
+            .build()
+    });
+    operation.request_body(body).build()
+}
+
+fn response<'a>(types: impl Iterator<Item = &'a ResponseType>, schemas: &mut Schemas) -> Response {
+    let mut alternatives = BTreeMap::<_, Vec<_>>::new();
+    for it in types {
+        let Some(media_type) = it.media_type else {
+            continue;
+        };
+        let schema = it
+            .schema
+            .map(|source| convert(source(&mut schemas.outputs)));
+        alternatives
+            .entry(media_type)
+            .or_default()
+            .extend(schema.map(|schema| {
+                match it.field {
+                    Some(name) => Object::builder()
+                        .property(name, schema)
+                        .required(name)
+                        .into(),
+                    None => schema,
+                }
+            }));
+    }
+    let mut response = Response::builder().description("Success");
+    for (media_type, mut items) in alternatives {
+        let schema = match items.len() {
+            0 | 1 => items.pop(),
+            _ => Some(
+                Schema::AnyOf(AnyOf {
+                    items,
+                    ..AnyOf::default()
+                })
+                .into(),
+            ),
+        };
+        response = response.content(media_type, Content::new(schema));
+    }
+    response.build()
+}
+
+fn convert(schema: schemars::Schema) -> RefOr<Schema> {
+    serde_json::from_value(schema.into())
+        .expect("routes have references, lists and primitive types")
 }

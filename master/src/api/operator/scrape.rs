@@ -4,6 +4,7 @@ use std::time::Instant;
 
 use ::metrics::{gauge, histogram};
 use regency_services::Unrestricted;
+use regency_workload::store::Store;
 
 use crate::context::MasterContext;
 use crate::metrics::services::ServicesSample;
@@ -25,6 +26,7 @@ pub(super) fn render(cx: &MasterContext) -> String {
         + &metrics::pools::text(cx.jobs.pools(&Unrestricted))
         + &scaling_gauges(cx)
         + &credential_gauges(cx)
+        + &write_gauges(cx)
         + &problem_gauges(cx)
         + &cx.figures.text(consensus.newest_entry_age());
     histogram!(SCRAPE_SECONDS).record(begun.elapsed());
@@ -40,8 +42,7 @@ fn service_gauges(cx: &MasterContext) -> String {
         is_leader: cx.serving().is_some(),
         queue: &report.queue,
         n_set_aside: report.set_aside.len(),
-        n_streams: usize::from(services.flags.max_service_event_streams)
-            - services.streams.available_permits(),
+        n_streams: services.streams.n_taken(),
         events_kept_bytes: services.feed.kept_bytes(),
     })
 }
@@ -56,7 +57,8 @@ fn job_gauges(cx: &MasterContext) -> String {
     let n_queued = cx.serving().map(|_| n_queued);
     metrics::jobs::text(
         &cx.jobs.catalog(),
-        cx.jobs.limits.store,
+        cx.store_capacity(Store::Jobs, &cx.consensus.state().get().state)
+            .size,
         n_queued,
         cx.consensus.state().get().state.wall(),
     )
@@ -67,8 +69,14 @@ fn credential_gauges(cx: &MasterContext) -> String {
     metrics::credentials::text(
         crate::secrets::store::size(state),
         crate::tokens::valid(state, cx.clock.wall()).count(),
-        cx.agent_files.sessions.available_permits(),
+        cx.agent_files.sessions.n_free(),
     )
+}
+
+fn write_gauges(cx: &MasterContext) -> String {
+    let state = &cx.consensus.state().get().state;
+    let receipts = state.documents(crate::documents::receipts::KIND.prefix);
+    metrics::writes::text(cx.writes.n_waiting(), receipts.count())
 }
 
 fn scaling_gauges(cx: &MasterContext) -> String {

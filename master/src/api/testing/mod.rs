@@ -2,6 +2,7 @@
 
 mod legacy_framework;
 mod lifecycle;
+pub(super) mod workloads;
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -55,6 +56,7 @@ pub(crate) struct TestMaster {
     _folder: TempDir,
     pub(crate) consensus: Consensus,
     pub(crate) leader: Arc<Leader>,
+    cx: MasterContext,
     router: Router,
     /// Open, or the framework would be gone.
     pub(crate) subscription: Body,
@@ -66,19 +68,30 @@ pub(crate) struct TestMaster {
 impl TestMaster {
     /// Starts a leader with a disconnected agent, a framework, an offer and a task.
     pub(crate) async fn start() -> Self {
+        Self::start_with(&[], MasterContext::framework_duties).await
+    }
+
+    async fn start_with(
+        more_flags: &[&str],
+        duties: fn(&MasterContext) -> Vec<crate::leader::Duty>,
+    ) -> Self {
         let folder = tempfile::tempdir().expect("a folder");
         let raft = Listener::bind(([127, 0, 0, 1], 0).into()).expect("loopback");
         let raft_address = raft.local_addr().expect("bound").to_string();
-        let flags = Cli::try_parse_from([
-            "master",
-            "--id=1",
-            "--peers=1=127.0.0.1:1:2:3",
-            "--data-dir=unused",
-            // No timeout may expire during a test.
-            "--agent-ping-timeout=1h",
-            "--offer-grace=1h",
-            "--allocation-interval=1h",
-        ]);
+        let flags = Cli::try_parse_from(
+            [
+                "master",
+                "--id=1",
+                "--peers=1=127.0.0.1:1:2:3",
+                "--data-dir=unused",
+                // No timeout may expire during a test.
+                "--agent-ping-timeout=1h",
+                "--offer-grace=1h",
+                "--allocation-interval=1h",
+            ]
+            .iter()
+            .chain(more_flags),
+        );
         let flags = flags.expect("good flags").master;
         let clock = Arc::new(SystemClock::default());
         let config = Config {
@@ -119,21 +132,38 @@ impl TestMaster {
         let leader_config = LeaderConfig::new(&flags, regency_allocator::Options::default());
         let figures = StatsCache::new(&consensus.state().get().state, BTreeSet::new(), WallTime(0));
         let figures = Arc::new(figures);
+        let access = match more_flags {
+            [] => regency_auth::Access::default(),
+            _ => {
+                flags
+                    .security
+                    .load(flags.id, flags.ip)
+                    .expect("good files")
+                    .1
+            }
+        };
+        let secret_keys =
+            crate::secrets::KeyFile::open(flags.credentials.secrets_key_file.as_deref())
+                .expect("a good file");
+        let services = crate::services::Services::new(&flags.services);
+        let jobs = crate::jobs::Jobs::new(
+            &flags,
+            &consensus,
+            &(Arc::clone(&clock) as _),
+            &access,
+            secret_keys.clone(),
+        );
         let cx = MasterContext::from(MasterComponents {
             consensus: consensus.clone(),
             leader: leader.clone(),
             gate: consensus.gate(),
             identity: Arc::new(identity()),
             scaling: crate::scaling::Scaling::new(&flags).expect("the flags name no files"),
-            secret_keys: Default::default(),
+            secret_keys,
             credentials: flags.credentials.clone(),
-            jobs: crate::jobs::Jobs::new(
-                &flags,
-                &consensus,
-                &(Arc::clone(&clock) as _),
-                &regency_auth::Access::default(),
-                Default::default(),
-            ),
+            writes: crate::write_queue::WriteQueues::start(&consensus, &services, &jobs),
+            unreadable_documents: Default::default(),
+            jobs,
             clock,
             ids: Arc::new(RandomIds),
             recorder: regency_telemetry::install_metrics().expect("metrics"),
@@ -141,11 +171,11 @@ impl TestMaster {
             max_request_bytes: BODY_BYTES_MAX,
             files: Arc::default(),
             agent_files: crate::files::AgentFileLimits::new(1, 1 << 20, 1),
-            services: crate::services::Services::new(&flags.services),
+            services,
             ui: flags.ui.clone(),
             http: regency_http::Http::default(),
             tls: regency_tls::Tls::default(),
-            access: regency_auth::Access::default(),
+            access,
         });
         let applied = consensus.state().get();
         let limits = EventLimits {
@@ -164,7 +194,7 @@ impl TestMaster {
             cx.clone(),
             Arc::clone(&events),
         ));
-        let (clock, frameworks) = (Arc::clone(&cx.clock), cx.framework_duties());
+        let (clock, frameworks) = (Arc::clone(&cx.clock), duties(&cx));
         regency_runtime::spawn(supervise(
             consensus.clone(),
             clock,
@@ -172,7 +202,7 @@ impl TestMaster {
             frameworks,
             current,
         ));
-        let router = crate::http_server::router(cx, events);
+        let router = crate::http_server::router(cx.clone(), events);
         let mut leader = leader;
         let leads = leader.wait_for(|leader| leader.is_some());
         let leads = tokio::time::timeout(PATIENCE, leads).await;
@@ -187,6 +217,7 @@ impl TestMaster {
             _folder: folder,
             consensus,
             leader: leader.expect("it leads"),
+            cx,
             router,
             subscription,
             ids,

@@ -1,39 +1,23 @@
-//! The parts that the HTTP APIs of services and jobs share: the context of a request, parameters, writes and errors.
+//! The parts that the handlers of the table of routes share: the context of a request, parameters, writes and errors.
 
-mod dry_run;
 mod parameters;
 pub(super) mod reply;
 mod write;
 
 use std::sync::Arc;
 
-use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
-use axum::response::{IntoResponse, Response};
-use regency_auth::Caller;
 use regency_state::{Audited, Command};
 use regency_workload::Error;
 use regency_workload::json::deserialize_with_path;
 use serde::de::DeserializeOwned;
 
-pub(crate) use self::dry_run::guard_dry_run;
 pub(super) use self::parameters::Parameters;
 pub(super) use self::reply::WorkloadError;
-pub(super) use self::write::{WritePlan, WriteRules};
+pub(super) use self::write::{WriteOutcome, WritePlan, WriteRules};
 use crate::context::{CurrentLeader, MasterContext};
 use crate::leader::Leader;
 use crate::workload::WorkloadRights;
-
-/// Reads the body of a request. A byte order mark is not JSON, but editors write one.
-pub(super) fn json_body(body: &[u8]) -> Result<serde_json::Value, Error> {
-    let text = body.strip_prefix(b"\xEF\xBB\xBF").unwrap_or(body);
-    serde_json::from_slice(text).map_err(|error| Error::malformed("/", error.to_string()))
-}
-
-/// Reads a body that is an object, with errors that name the field.
-pub(super) fn typed_body<T: DeserializeOwned>(body: &[u8]) -> Result<T, Error> {
-    deserialize_with_path(&regency_workload::json::object(&json_body(body)?)?.into())
-}
 
 /// Commits the audit record of an action that does not change the state.
 pub(super) async fn commit_audit_record(
@@ -55,33 +39,40 @@ pub(super) async fn commit_audit_record(
         .map_err(WorkloadError::unavailable)
 }
 
-/// A request without its body, with the caller's rights and the master's context.
-#[derive(Debug)]
+/// A request, with the caller's rights and the master's context.
+#[derive(Debug, Clone)]
 pub(super) struct RequestContext {
     pub(super) cx: MasterContext,
     pub(super) rights: WorkloadRights,
     pub(super) head: Parts,
+    pub(super) path_values: Vec<(&'static str, String)>,
     pub(super) parameters: Parameters,
-}
-
-impl FromRequestParts<MasterContext> for RequestContext {
-    type Rejection = Response;
-
-    async fn from_request_parts(head: &mut Parts, cx: &MasterContext) -> Result<Self, Response> {
-        let caller = Caller::from_request_parts(head, &())
-            .await
-            .map_err(IntoResponse::into_response)?;
-        Ok(Self {
-            cx: cx.clone(),
-            rights: WorkloadRights(caller),
-            parameters: Parameters::from_uri(&head.uri)
-                .map_err(|error| WorkloadError::from(error).into_response())?,
-            head: head.clone(),
-        })
-    }
+    pub(super) body: axum::body::Bytes,
 }
 
 impl RequestContext {
+    /// The value of a parameter in the path; empty if the route has none of this name.
+    pub(super) fn path(&self, name: &str) -> &str {
+        self.path_values
+            .iter()
+            .find(|it| it.0 == name)
+            .map_or("", |it| &it.1)
+    }
+
+    /// Reads the body. A byte order mark is not JSON, but editors write one.
+    pub(super) fn json(&self) -> Result<serde_json::Value, Error> {
+        let text = self
+            .body
+            .strip_prefix(b"\xEF\xBB\xBF")
+            .unwrap_or(&self.body);
+        serde_json::from_slice(text).map_err(|error| Error::malformed("/", error.to_string()))
+    }
+
+    /// Reads a body that is an object, with errors that name the field.
+    pub(super) fn typed_body<T: DeserializeOwned>(&self) -> Result<T, Error> {
+        deserialize_with_path(&regency_workload::json::object(&self.json()?)?.into())
+    }
+
     /// Waits until this master has every write that was answered before, and returns the index of the last.
     pub(super) async fn read_barrier(&self) -> Result<u64, WorkloadError> {
         self.cx

@@ -1,10 +1,10 @@
-//! Query parameters of requests for services and jobs. Unknown ones are ignored, as in Marathon.
+//! Query parameters of requests.
 
 use axum::extract::Query;
 use axum::http::Uri;
 use regency_workload::Error;
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(in crate::api) struct Parameters(Vec<(String, String)>);
 
 impl Parameters {
@@ -14,7 +14,7 @@ impl Parameters {
         Ok(Self(pairs))
     }
 
-    pub(super) fn names(&self) -> impl Iterator<Item = &str> {
+    pub(in crate::api) fn names(&self) -> impl Iterator<Item = &str> {
         self.0.iter().map(|(name, _)| name.trim_end_matches("[]"))
     }
 

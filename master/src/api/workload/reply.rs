@@ -20,6 +20,13 @@ pub(in crate::api) enum WorkloadError {
 }
 
 impl WorkloadError {
+    pub(super) fn internal() -> Self {
+        Self::Status(
+            StatusCode::INTERNAL_SERVER_ERROR,
+            "internal error; see the log of the master".to_owned(),
+        )
+    }
+
     pub(in crate::api) fn unavailable(why: impl ToString) -> Self {
         Self::Status(StatusCode::SERVICE_UNAVAILABLE, why.to_string())
     }
@@ -40,10 +47,7 @@ impl From<regency_auth::AccessDenied> for WorkloadError {
 impl From<JoinError> for WorkloadError {
     fn from(error: JoinError) -> Self {
         tracing::error!(%error, "request for services or jobs failed");
-        Self::Status(
-            StatusCode::INTERNAL_SERVER_ERROR,
-            "internal error; see the log of the master".to_owned(),
-        )
+        Self::internal()
     }
 }
 

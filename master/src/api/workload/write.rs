@@ -1,70 +1,87 @@
-//! The one loop that commits a request's change: leader, read barrier, feature level, plan, dry run, proposal, retry.
+//! The one loop that commits a request's change: leader, read barrier, feature level, receipt, plan, dry run, audit, retry.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use regency_state::{Audited, Command, DocumentWrite, Refusal, State};
-use regency_types::ClusterTime;
+use regency_state::{Audited, FEATURE_LEVEL_SHARED_STORE, Refusal};
 use regency_workload::Error;
-use regency_workload::preview::state_after;
-use tokio::sync::{Mutex, MutexGuard};
+use regency_workload::store::Store;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use super::{RequestContext, WorkloadError, dry_run};
+use super::{RequestContext, WorkloadError};
 use crate::api::error::ProposalFailure;
+use crate::api::forward::REQUEST_ID;
+use crate::api::spawn_on_read_pool;
+use crate::documents::kind_of;
+use crate::documents::receipts::{RecordedResult, RequestIdentity};
+use crate::write_queue::{Change, PlanBase, WriteFailure};
 
 /// Time for which a request is retried.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
 /// What differs between the routes that write.
-pub(in crate::api) struct WriteRules<'a> {
-    /// The engine that writes the same documents. It is locked from the plan on.
-    pub(in crate::api) engine: Option<&'a Mutex<dyn Send>>,
+pub(in crate::api) struct WriteRules {
+    /// It selects the queue, and the engine that waits meanwhile.
+    pub(in crate::api) store: Store,
     /// A feature, in the plural, and its level. A new cluster takes a moment to reach it.
     pub(in crate::api) feature_level: Option<(&'static str, u32)>,
-    /// The route can respond to a dry run.
-    pub(in crate::api) has_preview: bool,
-    /// The plan recognizes a repetition, so it is retried after an unknown outcome.
-    pub(in crate::api) is_idempotent: bool,
-    /// The error for a command that the state machine refuses.
+    /// The error for a change that the state machine refuses.
     pub(in crate::api) refusal_error: fn(Refusal) -> Error,
 }
 
-impl Default for WriteRules<'_> {
-    fn default() -> Self {
+impl From<Store> for WriteRules {
+    fn from(store: Store) -> Self {
+        let refusal_error = match store {
+            Store::Services | Store::Jobs => |it: Refusal| Error::Forbidden(it.to_string()),
+            _ => |it: Refusal| Error::Conflict(it.to_string()),
+        };
         Self {
-            engine: None,
+            store,
             feature_level: None,
-            has_preview: false,
-            is_idempotent: false,
-            refusal_error: |refusal| Error::Conflict(refusal.to_string()),
+            refusal_error,
         }
     }
 }
 
 /// A change, planned against the newest state.
 pub(in crate::api) struct WritePlan<T> {
-    /// Absent if nothing is left to do.
-    pub(in crate::api) command: Option<Command>,
+    pub(in crate::api) change: Change,
+    /// The action and the object of its audit record.
+    pub(in crate::api) audit: Option<(&'static str, String)>,
+    /// Whether a receipt keeps the result for a repetition. Otherwise the plan has to recognize that itself.
+    pub(in crate::api) has_receipt: bool,
     /// What the route needs for its response.
     pub(in crate::api) result: T,
 }
 
-impl From<Command> for WritePlan<()> {
-    fn from(command: Command) -> Self {
+impl<T> WritePlan<T> {
+    pub(in crate::api) fn new(
+        action: &'static str,
+        object: &str,
+        change: impl Into<Change>,
+        result: T,
+    ) -> Self {
         Self {
-            command: Some(command),
-            result: (),
+            change: change.into(),
+            audit: Some((action, object.to_owned())),
+            has_receipt: true,
+            result,
         }
     }
 }
 
 /// The result of a plan that was committed, or of a dry run.
-pub(in crate::api) struct WriteOutcome<'a, T> {
+pub(in crate::api) struct WriteOutcome<T> {
     pub(in crate::api) result: T,
-    /// Until this is dropped, the engine does not act on the change.
-    pub(in crate::api) engine_lock: Option<MutexGuard<'a, dyn Send>>,
+    /// The state with the change, before any engine has acted on it.
+    pub(in crate::api) after: PlanBase,
 }
+
+type Planner<T> = Arc<dyn Fn(&mut PlanBase) -> (Change, Result<T, Error>) + Send + Sync>;
 
 /// Why an attempt has no outcome.
 enum AttemptError {
@@ -80,117 +97,145 @@ impl<E: Into<WorkloadError>> From<E> for AttemptError {
 }
 
 impl RequestContext {
+    /// The client's key.
+    pub(in crate::api) fn idempotency_key(&self) -> Option<&str> {
+        self.header("idempotency-key").filter(|it| !it.is_empty())
+    }
+
+    /// That key, or one that is the same in all attempts of the master that received the request.
+    pub(in crate::api) fn request_key(&self) -> String {
+        let key = self.idempotency_key().or(self.header(REQUEST_ID.as_str()));
+        key.map_or_else(|| self.cx.ids.uuid().to_string(), str::to_owned)
+    }
+
     /// Commits what `plan` returns, and plans again if another write or an election came between.
-    pub(in crate::api) async fn write<'a, T, F>(
+    pub(in crate::api) fn write<T: Serialize + DeserializeOwned + Send + 'static>(
         &self,
-        rules: WriteRules<'a>,
-        plan: impl Fn(ClusterTime) -> F,
-    ) -> Result<WriteOutcome<'a, T>, WorkloadError>
-    where
-        F: Future<Output = Result<WritePlan<T>, WorkloadError>>,
-    {
-        let is_dry_run = self.parameters.is_dry_run()?;
-        if is_dry_run && !rules.has_preview {
-            return Err(dry_run::unsupported().into());
-        }
+        rules: impl Into<WriteRules>,
+        plan: impl Fn(&Self, &mut PlanBase) -> Result<WritePlan<T>, Error> + Send + Sync + 'static,
+    ) -> impl Future<Output = Result<WriteOutcome<T>, WorkloadError>> {
+        let target = self.head.uri.path_and_query().map_or("", |it| it.as_str());
+        let request_line = format!("{} {target}", self.head.method);
+        let identity = RequestIdentity::new(
+            self.rights.0.principal(),
+            &self.request_key(),
+            &request_line,
+            &self.body,
+        );
+        let request = self.clone();
+        let plan_once = move |base: &mut PlanBase| {
+            let earlier = identity.earlier_result(&base.state, base.now);
+            if let Some(RecordedResult::Whole(result)) = earlier {
+                let unreadable = |error| {
+                    Error::Conflict(format!(
+                        "the change was made before, and its result cannot be read: {error}"
+                    ))
+                };
+                return Ok((
+                    Change::default(),
+                    serde_json::from_value(result).map_err(unreadable)?,
+                ));
+            }
+            let mut plan = plan(&request, base)?;
+            let is_change = !plan.change.is_empty();
+            if earlier.is_some() && is_change {
+                return Err(Error::Conflict("this request was carried out before, and its result is no longer known; to make it again, use a new Idempotency-Key".to_owned()));
+            }
+            // A request that finds nothing to do must not act when it is repeated either.
+            if is_change
+                || (earlier.is_none() && plan.has_receipt && request.idempotency_key().is_some())
+            {
+                plan.change.audit =
+                    plan.audit
+                        .filter(|_| is_change)
+                        .map(|(action, object)| Audited {
+                            principal: request.rights.0.principal().map(str::to_owned),
+                            action: action.to_owned(),
+                            object,
+                            command: None,
+                        });
+                seal(
+                    &mut plan.change,
+                    base,
+                    &identity,
+                    plan.has_receipt.then(|| json!(plan.result)),
+                )?;
+            }
+            Ok((plan.change, plan.result))
+        };
+        self.retry(
+            rules.into(),
+            Arc::new(move |base| match plan_once(base) {
+                Ok((change, result)) => (change, Ok(result)),
+                Err(error) => (Change::default(), Err(error)),
+            }),
+        )
+    }
+
+    async fn retry<T: Send + 'static>(
+        &self,
+        rules: WriteRules,
+        plan: Planner<T>,
+    ) -> Result<WriteOutcome<T>, WorkloadError> {
         let deadline = Instant::now() + RETRY_TIMEOUT;
         loop {
-            let attempt = async {
-                self.leader().await?;
-                self.read_barrier().await?;
-                rules.check_level(self.cx.consensus.feature_level())?;
-                let engine_lock = match rules.engine {
-                    Some(engine) => Some(engine.lock().await),
-                    None => None,
-                };
-                let now = self.cx.consensus.cluster_time();
-                let now = now
-                    .ok_or_else(|| rules.retry(WorkloadError::unavailable("No leader elected")))?;
-                let WritePlan { command, result } = plan(now).await?;
-                if let Some(command) = command.filter(|_| !is_dry_run) {
-                    self.propose(&rules, command).await?;
-                }
-                Ok(WriteOutcome {
-                    result,
-                    engine_lock,
-                })
-            };
-            match attempt.await {
+            match self.attempt(&rules, Arc::clone(&plan)).await {
                 Ok(outcome) => return Ok(outcome),
-                Err(AttemptError::Transient(_)) if Instant::now() < deadline => {}
+                Err(AttemptError::Transient(_)) if Instant::now() < deadline => {
+                    sleep(RETRY_INTERVAL).await
+                }
                 Err(AttemptError::Transient(error) | AttemptError::Final(error)) => {
                     return Err(error);
                 }
             }
-            sleep(RETRY_INTERVAL).await;
         }
     }
 
-    /// [`Self::write`] for a change that involves no engine, with an audit record.
-    pub(in crate::api) async fn commit(
+    async fn attempt<T: Send + 'static>(
         &self,
-        action: &str,
-        object: &str,
-        plan: impl Fn(&State) -> Result<Command, Error>,
-    ) -> Result<(), WorkloadError> {
-        let audited_plan = |_| async {
-            let command = plan(&self.cx.consensus.state().get().state)?;
-            Ok(self.audited(action, object.to_owned(), command).into())
+        rules: &WriteRules,
+        plan: Planner<T>,
+    ) -> Result<WriteOutcome<T>, AttemptError> {
+        let is_dry_run = self.parameters.is_dry_run()?;
+        self.leader().await?;
+        self.read_barrier().await?;
+        let level = self.cx.consensus.feature_level();
+        rules.check_level(level)?;
+        let verdict = if is_dry_run {
+            let cx = self.cx.clone();
+            spawn_on_read_pool(move || cx.writes.preview(&*plan)).await?
+        } else {
+            self.cx
+                .writes
+                .commit(rules.store, move |base| plan(base))
+                .await
         };
-        self.write(WriteRules::default(), audited_plan)
-            .await
-            .map(drop)
-    }
-
-    /// The state after these writes, if the request asks for the details of a dry run.
-    pub(in crate::api) fn preview_state(
-        &self,
-        writes: &[DocumentWrite],
-    ) -> Result<Option<State>, Error> {
-        let preview = || state_after(&self.cx.consensus.state().get().state, writes.to_vec());
-        self.parameters
-            .flag("plan", false)?
-            .then(preview)
-            .transpose()
-    }
-
-    /// Wraps a command in an audit record in the caller's name.
-    pub(in crate::api) fn audited(
-        &self,
-        action: &str,
-        object: String,
-        command: Command,
-    ) -> Command {
-        Command::Audited(Audited {
-            principal: self.rights.0.principal().map(str::to_owned),
-            action: action.to_owned(),
-            object,
-            command: Some(Box::new(command)),
+        let (result, after) = verdict.map_err(|failure| rules.error(failure, level))?;
+        Ok(WriteOutcome {
+            result: result?,
+            after,
         })
-    }
-
-    async fn propose(&self, rules: &WriteRules<'_>, command: Command) -> Result<(), AttemptError> {
-        match self.cx.consensus.propose(command).await {
-            Ok(Ok(_)) => Ok(()),
-            Ok(Err(refusal @ (Refusal::DocumentChanged(_) | Refusal::PoolChanged(_)))) => {
-                Err(rules.retry(Error::Conflict(format!("{refusal}; try again")).into()))
-            }
-            Ok(Err(refusal)) => Err((rules.refusal_error)(refusal).into()),
-            Err(error) => Err(match ProposalFailure::from(&error) {
-                ProposalFailure::TooLarge => Error::invalid("/", error.to_string()).into(),
-                ProposalFailure::Unavailable => WorkloadError::unavailable(error).into(),
-                ProposalFailure::Unknown if !rules.is_idempotent => {
-                    WorkloadError::unavailable(error).into()
-                }
-                ProposalFailure::Unknown | ProposalFailure::NotLeader(_) => {
-                    rules.retry(WorkloadError::unavailable(error))
-                }
-            }),
-        }
     }
 }
 
-impl WriteRules<'_> {
+/// Checks that all masters can read the documents of a change, and adds its receipt.
+fn seal(
+    change: &mut Change,
+    base: &PlanBase,
+    identity: &RequestIdentity,
+    result: Option<Value>,
+) -> Result<(), Error> {
+    for write in &change.writes {
+        let kind = kind_of(&write.key).expect("every kind of document is listed");
+        Error::require_level(&write.key, kind.feature_level, base.state.feature_level())?;
+    }
+    change
+        .writes
+        .extend(identity.record(&base.state, base.now, result));
+    Ok(())
+}
+
+impl WriteRules {
     fn check_level(&self, level: u32) -> Result<(), AttemptError> {
         let Some((feature, needed)) = self.feature_level.filter(|(_, needed)| level < *needed)
         else {
@@ -202,9 +247,27 @@ impl WriteRules<'_> {
         Err(AttemptError::Transient(Error::Conflict(message).into()))
     }
 
-    /// Whatever stops this attempt of an idempotent write, an earlier one may have been committed.
-    fn retry(&self, error: WorkloadError) -> AttemptError {
-        AttemptError::Transient(match self.is_idempotent {
+    fn error(&self, failure: WriteFailure, level: u32) -> AttemptError {
+        // The plans of apps and jobs recognize a repetition without a receipt.
+        let is_idempotent = level >= FEATURE_LEVEL_SHARED_STORE
+            || matches!(self.store, Store::Services | Store::Jobs);
+        let error = match failure {
+            WriteFailure::Panicked => return WorkloadError::internal().into(),
+            WriteFailure::Refused(refusal) => return (self.refusal_error)(refusal).into(),
+            WriteFailure::Outdated(refusal) => {
+                Error::Conflict(format!("{refusal}; try again")).into()
+            }
+            WriteFailure::Proposal(error) => match ProposalFailure::from(&error) {
+                ProposalFailure::TooLarge => return Error::invalid("/", error.to_string()).into(),
+                ProposalFailure::NotLeader(_) => WorkloadError::unavailable(error),
+                ProposalFailure::Unknown if is_idempotent => WorkloadError::unavailable(error),
+                ProposalFailure::Unknown | ProposalFailure::Unavailable => {
+                    return WorkloadError::unavailable(error).into();
+                }
+            },
+        };
+        // Whatever stops this attempt, an earlier one may have been committed.
+        AttemptError::Transient(match is_idempotent {
             true => WorkloadError::unavailable(
                 "the change may or may not be committed; with an Idempotency-Key it is safe to send it again",
             ),

@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use regency_state::model::{Document, Task};
 use regency_state::{Difference, State};
-use regency_workload::document::{self, JOBS_PREFIX, StoreSize};
+use regency_workload::document::{self, JOBS_PREFIX};
 use regency_workload::framework::JOBS;
+use regency_workload::store::{Owner, StoreSize};
 use serde::de::DeserializeOwned;
 
 use super::Catalog;
@@ -25,10 +26,12 @@ impl Catalog {
             if let Some(document) = after.or(before)
                 && let Some(key) = Key::parse(&document.key)
             {
-                let charged = self.charge(&key, before);
+                self.store_usage
+                    .subtract(Owner::from_document(before), self.charge(&key, before));
                 self.unreadable.remove(&document.key);
                 self.document_changed(key.clone(), after.map(|it| &**it));
-                self.store_used = self.store_used + self.charge(&key, after) - charged;
+                self.store_usage
+                    .add(Owner::from_document(after), self.charge(&key, after));
             }
         }
         state
@@ -58,7 +61,10 @@ impl Catalog {
 
     fn read<T: DeserializeOwned>(&mut self, document: Option<&Document>) -> Option<T> {
         let document = document?;
-        let note = |why| self.unreadable.insert(document.key.clone(), why);
+        let note = |error: document::DecodeError| {
+            self.unreadable
+                .insert(document.key.clone(), error.to_string())
+        };
         document::decode(document).map_err(note).ok()
     }
 
@@ -76,6 +82,8 @@ impl Catalog {
         match key {
             Key::Head => self.head = self.read(document).unwrap_or(self.head),
             Key::Job(id, version) => {
+                // In case the head is unreadable.
+                self.head = self.head.max(version);
                 let revision = document.map(|_| match self.read(document) {
                     Some(Revision::Defined(read)) => Revision::Defined(Arc::new(Definition {
                         author: principal,
@@ -171,6 +179,7 @@ impl Catalog {
             }
         }
         let Some(run) = after else { return };
+        self.head = self.head.max(run.sequence);
         self.edit(&key.job, |job| {
             let entry = (run.sequence, key.id.clone());
             if run.end.is_some() {

@@ -10,7 +10,7 @@ use regency_state::State;
 use regency_state::model::Task;
 use regency_types::TaskId;
 use regency_workload::constraint::Hosts;
-use regency_workload::document::StoreSize;
+use regency_workload::store::StoreUsage;
 use regency_workload::{Error, Rights};
 
 use crate::job::Job;
@@ -46,7 +46,7 @@ pub struct Catalog {
     /// By pool, the oldest first.
     pub(crate) sales: OrdMap<String, Vec<Sale>>,
     /// With the room that is reserved for unfinished runs and for records.
-    store_used: StoreSize,
+    store_usage: StoreUsage,
     unreadable: OrdMap<String, String>,
 }
 
@@ -62,13 +62,13 @@ impl Catalog {
     /// Whether any job was ever written.
     #[must_use]
     pub fn is_used(&self) -> bool {
-        self.store_used.documents > 0
+        self.store_usage.total().documents > 0
     }
 
     /// The part of the document store that jobs take or have reserved.
     #[must_use]
-    pub fn store_used(&self) -> StoreSize {
-        self.store_used
+    pub fn store_usage(&self) -> &StoreUsage {
+        &self.store_usage
     }
 
     /// The key of each document that cannot be read, and why. Such jobs and runs are left alone.

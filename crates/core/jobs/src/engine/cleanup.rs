@@ -4,6 +4,7 @@ use std::cell::LazyCell;
 use std::collections::BTreeSet;
 
 use regency_types::DurationMs;
+use regency_workload::store::{Capacity, Owner};
 
 use super::Inputs;
 use crate::JobId;
@@ -30,15 +31,12 @@ pub(super) struct Cleanup {
 }
 
 impl Cleanup {
-    /// Adds removals until the draft is full.
-    pub(super) fn prune(&mut self, inputs: Inputs<'_>, draft: &mut Draft<'_>) {
+    /// Adds removals until the draft is full. Returns whether any is for lack of room.
+    pub(super) fn prune(&mut self, inputs: Inputs<'_>, draft: &mut Draft<'_>) -> bool {
         let catalog = inputs.catalog;
-        let threshold = inputs.limits.store.share(3, 4);
-        let is_tight = catalog.store_used().exceeds(threshold);
-        let (kept, retention) = match is_tight {
-            true => (1, SHORT_RETENTION),
-            false => (inputs.limits.runs_kept, RETENTION),
-        };
+        let capacity = draft.capacity(inputs.limits);
+        let is_tight = catalog.store_usage().is_tight(capacity);
+        let kept = if is_tight { 1 } else { inputs.limits.runs_kept };
         if kept < std::mem::replace(&mut self.kept, kept) {
             self.candidates.extend(catalog.jobs.keys().cloned());
         }
@@ -54,30 +52,56 @@ impl Cleanup {
                 return false;
             };
             if !draft.is_full() {
-                prune_runs(inputs, id, job, (inputs.limits.runs_kept, retention), draft);
+                prune_runs(inputs, id, job, PruneReason::Age, draft);
                 prune_versions(inputs, id, job, draft);
             }
             job.finished.len() > kept || job.versions.len() > 1 || job.definition().is_none()
         });
         // The bound falls in steps, so that the jobs with the longest histories lose runs first.
         let mut bound = inputs.limits.runs_kept;
-        while bound > kept && draft.store_used().exceeds(threshold) && !draft.is_full() {
-            bound -= bound.div_ceil(4);
+        let before = draft.store_usage().total();
+        while bound > 0 && is_tight && draft.store_usage().is_tight(capacity) && !draft.is_full() {
             for id in &self.candidates {
-                prune_runs(inputs, id, &catalog.jobs[id], (bound, retention), draft);
+                prune_runs(
+                    inputs,
+                    id,
+                    &catalog.jobs[id],
+                    PruneReason::Room {
+                        kept: bound,
+                        capacity,
+                    },
+                    draft,
+                );
             }
+            bound -= bound.div_ceil(4);
         }
+        draft.store_usage().total() != before
     }
+}
+
+#[derive(Clone, Copy)]
+enum PruneReason {
+    Age,
+    Room { kept: usize, capacity: Capacity },
 }
 
 fn prune_runs(
     inputs: Inputs<'_>,
     id: &JobId,
     job: &Job,
-    (kept, retention): (usize, DurationMs),
+    reason: PruneReason,
     draft: &mut Draft<'_>,
 ) {
-    let (catalog, removed) = (inputs.catalog, job.removed());
+    // The job is being removed, and must not get a record again.
+    if draft.is_changed(&Key::Job(id.clone(), draft.head())) {
+        return;
+    }
+    let catalog = inputs.catalog;
+    let removed = job.removed();
+    let (kept, retention) = match reason {
+        PruneReason::Age => (inputs.limits.runs_kept, RETENTION),
+        PruneReason::Room { kept, .. } => (kept, SHORT_RETENTION),
+    };
     let mut record = None;
     let last_failure = LazyCell::new(|| {
         let recent = job.finished.iter().rev().take(inputs.limits.runs_kept);
@@ -103,6 +127,13 @@ fn prune_runs(
         else {
             continue;
         };
+        if let PruneReason::Room { capacity, .. } = reason
+            && !catalog
+                .store_usage()
+                .loses_history(&Owner::new(run.submitter.as_deref()), capacity)
+        {
+            continue;
+        }
         if draft.is_changed(&Key::Run(run.key.clone()))
             || (is_current && *last_failure == Some(&run.key))
             || is_needed(inputs, run, draft)

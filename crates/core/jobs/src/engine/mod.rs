@@ -9,6 +9,7 @@ mod attempt;
 mod claimed_launch;
 mod cleanup;
 mod gang;
+mod lifetime;
 mod placement;
 mod progress;
 mod queue;
@@ -96,6 +97,8 @@ pub struct Round {
     pub claims: Vec<ClaimChange>,
     /// The attempts that it preempts.
     pub n_preempted: usize,
+    /// Whether it removes runs that a larger store would keep.
+    pub prunes_for_room: bool,
     /// Files to fetch from agents.
     pub stderr: Vec<StderrRequest>,
 }
@@ -115,6 +118,7 @@ pub struct Engine {
     seen: Catalog,
     runs: Agenda<RunKey, ClusterTime>,
     schedules: Agenda<JobId, WallTime>,
+    lifetimes: Agenda<JobId, ClusterTime>,
     queue: Queue,
     /// Whether the last round has looked at every run that was due, so that none is missing in the queue.
     is_queue_complete: bool,
@@ -146,7 +150,8 @@ impl Engine {
         self.advance_schedules(inputs, &mut draft);
         self.stderr.store(inputs, &mut draft);
         if inputs.now >= self.next_cleanup && !draft.is_full() {
-            self.cleanup.prune(inputs, &mut draft);
+            lifetime::remove_expired(inputs, &mut self.lifetimes, &mut draft);
+            round.prunes_for_room = self.cleanup.prune(inputs, &mut draft);
             if !draft.is_full() {
                 self.next_cleanup = inputs.now + CLEANUP_INTERVAL;
             }
@@ -186,6 +191,7 @@ impl Engine {
             let id = changed_key(&change);
             self.schedules.due.insert(id.clone());
             self.cleanup.candidates.insert(id.clone());
+            self.lifetimes.due.insert(id.clone());
             let (old, new) = (before.jobs.get(id), catalog.jobs.get(id));
             let version = |job: Option<&crate::job::Job>| {
                 job.and_then(|it| it.versions.get_max()).map(|it| it.0)

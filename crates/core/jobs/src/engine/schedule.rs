@@ -1,7 +1,7 @@
 //! Schedules: one entry moves the last handled due time and creates its runs, so each due time starts at most once.
 
 use regency_types::WallTime;
-use regency_workload::document::StoreSize;
+use regency_workload::store::StoreSize;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::Inputs;
@@ -145,9 +145,9 @@ fn start_workflow(
     let runs = trigger.runs(draft);
     let size = reserved_size(&runs);
     let is_crowding = policy != ConcurrencyPolicy::Replace
-        && !draft.has_room(inputs.limits, Admission::Backlog, size)
-        && has_large_backlog(inputs, workflow.iter().copied());
-    if is_crowding || !draft.has_room(inputs.limits, Admission::Schedule, size) {
+        && !draft.has_room(inputs.limits, Admission::Backlog, trigger.submitter, size)
+        && has_large_backlog(inputs, draft, workflow.iter().copied());
+    if is_crowding || !draft.has_room(inputs.limits, Admission::Schedule, trigger.submitter, size) {
         return Start::Missed(MissCause::StoreFull);
     }
     if policy == ConcurrencyPolicy::Replace
@@ -163,11 +163,16 @@ fn start_workflow(
 }
 
 /// Whether the unfinished runs of these jobs take over a quarter of the store.
-fn has_large_backlog<'a>(inputs: Inputs<'a>, jobs: impl IntoIterator<Item = &'a JobId>) -> bool {
+fn has_large_backlog<'a>(
+    inputs: Inputs<'a>,
+    draft: &Draft<'_>,
+    jobs: impl IntoIterator<Item = &'a JobId>,
+) -> bool {
     let unfinished = jobs
         .into_iter()
         .flat_map(|id| inputs.catalog.unfinished_runs(id));
-    reserved_size(unfinished.map(|run| &**run)).exceeds(inputs.limits.store.share(1, 4))
+    reserved_size(unfinished.map(|run| &**run))
+        .exceeds(draft.capacity(inputs.limits).size.share(1, 4))
 }
 
 fn reserved_size<'a>(runs: impl IntoIterator<Item = &'a Run>) -> StoreSize {

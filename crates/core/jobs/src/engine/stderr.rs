@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use regency_types::DurationMs;
-use regency_workload::document::StoreSize;
+use regency_workload::store::StoreSize;
 
 use super::Inputs;
 use crate::RunKey;
@@ -83,9 +83,15 @@ impl StderrCollector {
                 .stderr
                 .get(key)
                 .is_some_and(|it| **it == *stderr);
-            let is_wanted = !is_stored && draft.has_room(inputs.limits, Admission::Stderr, size);
+            let submitter = inputs
+                .catalog
+                .runs
+                .get(key)
+                .and_then(|run| run.submitter.as_deref());
+            let is_wanted =
+                !is_stored && draft.has_room(inputs.limits, Admission::Stderr, submitter, size);
             if is_wanted && !draft.is_full() {
-                draft.put(Key::Stderr(key.clone()), stderr, None);
+                draft.put(Key::Stderr(key.clone()), stderr, submitter);
             }
             is_wanted
         });

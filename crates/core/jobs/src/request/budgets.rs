@@ -76,7 +76,7 @@ impl Planner<'_> {
             ..old
         };
         self.draft.put_budget(principal, budget);
-        self.draft.admit(self.cx.limits)?;
+        self.admit()?;
         Ok(Subject::Budget(principal.to_owned()))
     }
 

@@ -45,7 +45,24 @@ impl Planner<'_> {
         jobs: Vec<JobSpec>,
         locate: impl Fn(usize, Error) -> Error,
     ) -> Result<Subject, Error> {
-        let (graph, mut ids) = (Graph::new(self.catalog, &jobs), BTreeSet::new());
+        if let [job] = &jobs[..]
+            && let Some(before) = self.catalog.definition(&job.id)
+            && switches_schedules_off(&before.job, job)
+        {
+            // It passes a full store. The job keeps its author, since the caller may lack the right to its secrets.
+            let workflow = Graph::new(self.catalog, &[]).workflow(&job.id);
+            workflow
+                .iter()
+                .filter_map(|id| self.catalog.definition(id))
+                .try_for_each(|it| self.authorize_stop(it))?;
+            let jobs = vec![self.write(job, before.author.as_deref())];
+            return Ok(Subject::Jobs(Applied {
+                jobs,
+                plan: Vec::new(),
+            }));
+        }
+        let graph = Graph::new(self.catalog, &jobs);
+        let mut ids = BTreeSet::new();
         for (n, job) in jobs.iter().enumerate() {
             if !ids.insert(&job.id) {
                 return Err(locate(
@@ -60,8 +77,11 @@ impl Planner<'_> {
             self.check_workflow(&graph, job)
                 .map_err(|error| locate(n, error))?;
         }
-        let jobs = jobs.iter().map(|job| self.write(job)).collect();
-        self.draft.admit(self.cx.limits)?;
+        let jobs = jobs
+            .iter()
+            .map(|job| self.write(job, self.cx.rights.principal()))
+            .collect();
+        self.admit()?;
         Ok(Subject::Jobs(Applied {
             jobs,
             plan: Vec::new(),
@@ -80,6 +100,13 @@ impl Planner<'_> {
             Error::require_level(
                 "a secret",
                 regency_state::FEATURE_LEVEL_SECRETS,
+                self.cx.state.feature_level(),
+            )?;
+        }
+        if job.run.remove_after_seconds.is_some() {
+            Error::require_level(
+                "'removeAfterSeconds'",
+                regency_state::FEATURE_LEVEL_SHARED_STORE,
                 self.cx.state.feature_level(),
             )?;
         }
@@ -116,22 +143,26 @@ impl Planner<'_> {
         graph.validate(job, &workflow)
     }
 
-    fn write(&mut self, job: &JobSpec) -> AppliedJob {
-        let (before, author) = (self.catalog.definition(&job.id), self.cx.rights.principal());
+    fn write(&mut self, job: &JobSpec, author: Option<&str>) -> AppliedJob {
+        let before = self.catalog.definition(&job.id);
         let change = match before {
             None => "created",
             Some(it) if it.job == *job && it.author.as_deref() == author => "unchanged",
             Some(_) => "changed",
         };
-        if change != "unchanged" {
-            let definition = Definition {
+        if change == "unchanged" {
+            self.definitions.extend(before.cloned());
+        } else {
+            let definition = Arc::new(Definition {
+                author: author.map(str::to_owned),
+                version: self.draft.head(),
                 job: job.clone(),
                 request: self.digest.clone(),
                 ..Definition::default()
-            };
+            });
+            self.definitions.push(Arc::clone(&definition));
             let key = Key::Job(job.id.clone(), self.draft.head());
-            self.draft
-                .put(key, &Revision::Defined(Arc::new(definition)), author);
+            self.draft.put(key, &Revision::Defined(definition), author);
             self.start_schedules(job, before.map_or(&[], |it| &it.job.schedules));
         }
         let timetables = job
@@ -192,7 +223,7 @@ impl Planner<'_> {
         {
             return Ok(Subject::Stopped(Stopped::default()));
         }
-        self.own_job(id)?;
+        self.stoppable_job(id)?;
         let children: Vec<&str> = self.catalog.children_of(id).map(JobId::as_str).collect();
         if !children.is_empty() {
             let children = children.join(", ");
@@ -211,15 +242,22 @@ impl Planner<'_> {
             at: self.cx.now,
             request: self.digest.clone(),
         };
-        self.draft.put(
-            Key::Job(id.clone(), self.draft.head()),
-            &removal,
-            self.cx.rights.principal(),
-        );
-        self.draft.remove(Key::Record(id.clone()));
+        self.draft
+            .remove_job(id, &removal, self.cx.rights.principal());
         Ok(Subject::Stopped(Stopped {
             stopped,
             remaining: 0,
         }))
     }
+}
+
+/// Whether a change does nothing but disable or remove schedules.
+fn switches_schedules_off(before: &JobSpec, after: &JobSpec) -> bool {
+    let mut reduced = before.clone();
+    reduced.schedules.retain_mut(|schedule| {
+        let successor = after.schedules.iter().find(|it| it.id == schedule.id);
+        schedule.enabled &= successor.is_some_and(|it| it.enabled);
+        successor.is_some()
+    });
+    before != after && reduced == *after
 }

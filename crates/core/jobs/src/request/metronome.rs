@@ -85,7 +85,7 @@ impl Planner<'_> {
         id: &JobId,
         body: Option<&Value>,
     ) -> Result<Subject, Error> {
-        let before = self.own_job(job)?;
+        let before = self.stoppable_job(job)?;
         let mut job = before.job.clone();
         match (job.schedules.iter().position(|it| it.id == *id), body) {
             _ if self.is_repeated(before.request.as_ref()) => {}

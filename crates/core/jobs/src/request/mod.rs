@@ -6,11 +6,14 @@ mod metronome;
 pub mod pools;
 mod runs;
 
+use std::sync::Arc;
+
 use regency_api::jobs::{Applied, Stopped, Submission};
 use regency_api::pools::BudgetSettings;
 use regency_state::{DocumentWrite, State};
 use regency_types::{ClusterTime, WallTime};
 use regency_workload::{Error, Rights};
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -23,6 +26,8 @@ use crate::{Catalog, Definition, JobId, Limits, RunId, RunKey};
 pub enum Request {
     /// Creates or replaces one job, or each job of a list.
     Apply(Value),
+    /// The same, and starts a run of each.
+    ApplyAndStart(Value),
     /// Creates a job that must not exist.
     Create(Value),
     /// Replaces the fields of an existing job that Metronome has.
@@ -79,11 +84,13 @@ pub struct Context<'a> {
     pub is_wall_agreed: bool,
 }
 
-/// The subject of the response to a request.
-#[derive(Debug, Clone, PartialEq)]
+/// The subject of the response to a request. Receipts store it.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum Subject {
     /// These jobs were stored.
     Jobs(Applied),
+    /// These runs were created, with their jobs.
+    Started(Vec<RunKey>),
     /// This run and its workflow were created or changed.
     Run(RunKey),
     /// Runs were stopped.
@@ -108,6 +115,8 @@ struct Planner<'a> {
     draft: Draft<'a>,
     /// The identity of a request with a key.
     digest: Option<String>,
+    /// The jobs of the request, as they will be stored.
+    definitions: Vec<Arc<Definition>>,
 }
 
 impl Request {
@@ -126,6 +135,7 @@ impl Request {
         let mut planner = Planner {
             cx,
             catalog,
+            definitions: Vec::new(),
             draft: Draft::new(
                 catalog,
                 if catalog.is_used() {
@@ -140,6 +150,7 @@ impl Request {
         };
         let subject = match self {
             Self::Apply(body) => planner.apply(body),
+            Self::ApplyAndStart(body) => planner.apply_and_start(body),
             Self::Create(body) => planner.create(body),
             Self::Update(job, body) => planner.update(job, body, false),
             Self::UpdateScheduled(job, body) => planner.update(job, body, true),
@@ -166,6 +177,7 @@ impl Request {
     pub fn audit_action(&self) -> Option<&'static str> {
         Some(match self {
             Self::Apply(_) => "apply_job",
+            Self::ApplyAndStart(_) => "start_jobs",
             Self::Create(_) => "create_job",
             Self::Update(..) | Self::UpdateScheduled(..) => "update_job",
             Self::CreateSchedule(..) => "create_schedule",
@@ -185,7 +197,11 @@ impl Request {
     #[must_use]
     pub fn job(&self) -> Option<&JobId> {
         match self {
-            Self::Apply(_) | Self::Create(_) | Self::SetBudget(..) | Self::RemoveBudget(_) => None,
+            Self::Apply(_)
+            | Self::ApplyAndStart(_)
+            | Self::Create(_)
+            | Self::SetBudget(..)
+            | Self::RemoveBudget(_) => None,
             Self::Update(job, _)
             | Self::UpdateScheduled(job, _)
             | Self::CreateSchedule(job, _)
@@ -204,6 +220,7 @@ impl Request {
     fn content(&self) -> Value {
         let rest = match self {
             Self::Apply(body)
+            | Self::ApplyAndStart(body)
             | Self::Create(body)
             | Self::Update(_, body)
             | Self::UpdateScheduled(_, body)
@@ -221,7 +238,25 @@ impl Request {
 }
 
 impl<'a> Planner<'a> {
-    /// A job that the caller may run, change and stop.
+    fn admit(&self) -> Result<(), Error> {
+        self.draft.admit(self.cx.limits, self.cx.rights.principal())
+    }
+
+    /// A job that the caller may stop and remove.
+    fn stoppable_job(&self, id: &JobId) -> Result<&'a Definition, Error> {
+        let definition = self.catalog.visible_job(id, self.cx.rights)?;
+        self.authorize_stop(definition)?;
+        Ok(definition)
+    }
+
+    fn authorize_stop(&self, definition: &Definition) -> Result<(), Error> {
+        self.cx
+            .rights
+            .authorize(Some(&definition.run_as().for_stopping()))
+            .map_err(Error::Forbidden)
+    }
+
+    /// A job that the caller may run and change.
     fn own_job(&self, id: &JobId) -> Result<&'a Definition, Error> {
         let definition = self.catalog.visible_job(id, self.cx.rights)?;
         self.authorize(definition)?;

@@ -1,26 +1,29 @@
 //! Requests that submit, stop, retry and release runs.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use regency_api::jobs::Submission;
 use regency_workload::template::Environment;
 use regency_workload::{Error, RunAs, Violations};
+use serde_json::Value;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{Planner, Subject};
 use crate::run::{IndexSet, Origin, Outcome, Run};
 use crate::spec::{PRIORITY_MAX, check_gang_bytes};
 use crate::workflow::{Graph, Trigger, in_dependency_order};
-use crate::{JobId, RunId, RunKey};
+use crate::{Definition, JobId, RunId, RunKey};
 
 /// Most bytes of the variables of one submission. Each of its runs stores them.
 const ENV_BYTES_MAX: usize = 16 * 1024;
+/// Most jobs that one request defines and starts; each takes three writes.
+const STARTED_JOBS_MAX: usize = 1_000;
 
 impl<'a> Planner<'a> {
     pub(super) fn submit(&mut self, id: &JobId, submission: &Submission) -> Result<Subject, Error> {
         self.own_job(id)?;
-        if let Some(first) = self.first_submission() {
+        if let Some(first) = self.earlier_runs().next() {
             return Ok(Subject::Run(first.sibling(id)));
         }
         validate(submission)?;
@@ -32,6 +35,57 @@ impl<'a> Planner<'a> {
             .iter()
             .filter_map(|it| Some(&**self.catalog.definition(it)?))
             .collect();
+        let run = self.start(jobs, submission, 0)?;
+        self.admit()?;
+        Ok(Subject::Run(RunKey {
+            id: run,
+            job: id.clone(),
+        }))
+    }
+
+    /// Starts exactly the jobs of the request. Those that dependencies join share the id of their runs.
+    pub(super) fn apply_and_start(&mut self, body: &Value) -> Result<Subject, Error> {
+        let earlier: Vec<_> = self.earlier_runs().cloned().collect();
+        if (1..body.as_array().map_or(1, Vec::len)).contains(&earlier.len()) {
+            return Err(Error::Conflict("this request has started its jobs before, and not all of those runs are still kept".to_owned()));
+        }
+        if !earlier.is_empty() {
+            return Ok(Subject::Started(earlier));
+        }
+        if let Some(list) = body.as_array().filter(|it| it.len() > STARTED_JOBS_MAX) {
+            return Err(Error::invalid(
+                "/",
+                format!("has {} jobs; the limit is {STARTED_JOBS_MAX}", list.len()),
+            ));
+        }
+        self.apply(body)?;
+        let definitions = std::mem::take(&mut self.definitions);
+        let specs: Vec<_> = definitions.iter().map(|it| it.job.clone()).collect();
+        let graph = Graph::new(self.catalog, &specs);
+        let mut workflows = BTreeMap::<_, Vec<_>>::new();
+        for definition in &definitions {
+            let first_job = graph.workflow(&definition.job.id).pop_first();
+            workflows.entry(first_job).or_default().push(&**definition);
+        }
+        for (number, jobs) in (0..).zip(workflows.into_values()) {
+            self.start(jobs, &Submission::default(), number)?;
+        }
+        self.admit()?;
+        Ok(Subject::Started(
+            self.draft
+                .changed_runs()
+                .map(|run| run.key.clone())
+                .collect(),
+        ))
+    }
+
+    /// Creates the runs of one workflow. `number` distinguishes the workflows of a request.
+    fn start(
+        &mut self,
+        jobs: Vec<&Definition>,
+        submission: &Submission,
+        number: u64,
+    ) -> Result<RunId, Error> {
         jobs.iter().try_for_each(|it| self.authorize(it))?;
         jobs.iter()
             .try_for_each(|it| check_gang_bytes(&it.job, &submission.env))
@@ -45,28 +99,27 @@ impl<'a> Planner<'a> {
                 ..Origin::default()
             },
             submitter: self.cx.rights.principal(),
-            digest: xxh3_64(format!("{}/{}", self.draft.epoch(), self.draft.head()).as_bytes()),
+            digest: xxh3_64(format!("{}/{}", self.draft.epoch(), self.draft.head()).as_bytes())
+                .wrapping_add(number),
             now: self.cx.now,
             wall: self.cx.wall,
         };
         let runs = trigger.runs(&self.draft);
-        let key = runs[0].key.sibling(id);
+        let id = runs[0].key.id.clone();
         runs.into_iter().for_each(|run| self.draft.put_run(run));
-        self.draft.admit(self.cx.limits)?;
-        Ok(Subject::Run(key))
+        Ok(id)
     }
 
-    /// A run that this very request has created before.
-    fn first_submission(&self) -> Option<&'a RunKey> {
-        let digest = self.digest.as_ref()?;
-        let from = self
-            .catalog
-            .submissions
-            .range((digest.clone(), RunKey::default())..);
-        let mut runs = from
-            .take_while(|(request, _)| request == digest)
-            .map(|(_, key)| key);
-        runs.find(|key| {
+    /// The runs that this very request has created before.
+    fn earlier_runs(&self) -> impl Iterator<Item = &'a RunKey> {
+        let submissions = self.digest.iter().flat_map(|digest| {
+            let from = self
+                .catalog
+                .submissions
+                .range((digest.clone(), RunKey::default())..);
+            from.take_while(move |(request, _)| request == digest)
+        });
+        submissions.map(|(_, key)| key).filter(|key| {
             self.catalog
                 .runs
                 .get(*key)
@@ -75,12 +128,12 @@ impl<'a> Planner<'a> {
     }
 
     pub(super) fn stop_all(&mut self, id: &JobId) -> Result<Subject, Error> {
-        self.own_job(id)?;
+        self.stoppable_job(id)?;
         // The newest first, so that none of them starts in the room of one that was stopped.
         let runs: Vec<_> = self.catalog.unfinished_runs(id).rev().collect();
         let users: BTreeSet<RunAs> = runs
             .iter()
-            .filter_map(|run| Some(self.catalog.definition_of(run)?.run_as()))
+            .filter_map(|run| Some(self.catalog.definition_of(run)?.run_as().for_stopping()))
             .collect();
         users
             .iter()
@@ -93,7 +146,7 @@ impl<'a> Planner<'a> {
 
     /// Stops a run; if that has ended, the runs that follow it.
     pub(super) fn stop(&mut self, job: &JobId, id: &RunId) -> Result<Subject, Error> {
-        let run = self.own_run(job, id)?;
+        let run = self.stoppable_run(job, id)?;
         let runs = match run.end {
             None => vec![Arc::clone(&run)],
             Some(_) => {
@@ -103,7 +156,7 @@ impl<'a> Planner<'a> {
                     .iter()
                     .filter(|it| it.end.is_none() && !self.catalog.is_removed(it));
                 unfinished
-                    .map(|it| self.own_run(&it.key.job, &it.key.id))
+                    .map(|it| self.stoppable_run(&it.key.job, &it.key.id))
                     .collect::<Result<_, _>>()?
             }
         };
@@ -125,6 +178,15 @@ impl<'a> Planner<'a> {
             Some(principal) => format!("{principal} requested it"),
             None => "it was requested".to_owned(),
         }
+    }
+
+    fn stoppable_run(&self, job: &JobId, id: &RunId) -> Result<Arc<Run>, Error> {
+        self.stoppable_job(job)?;
+        let run = self.catalog.visible_run(job, id, self.cx.rights)?;
+        self.catalog
+            .definition_of(run)
+            .map_or(Ok(()), |it| self.authorize_stop(it))?;
+        Ok(Arc::clone(run))
     }
 
     fn own_run(&self, job: &JobId, id: &RunId) -> Result<Arc<Run>, Error> {
@@ -181,7 +243,7 @@ impl<'a> Planner<'a> {
             let repeated = self.repeated(run)?;
             self.draft.put_run(repeated);
         }
-        self.draft.admit(self.cx.limits)?;
+        self.admit()?;
         Ok(Subject::Run(key))
     }
 

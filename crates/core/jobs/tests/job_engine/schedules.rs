@@ -93,6 +93,6 @@ fn runs_that_pile_up_stop_before_the_store_is_nearly_full() {
     (0..30).for_each(|_| jobs.pass(60));
     let (started, missed) = due_times(&jobs);
     assert_eq!(started.len() as u64 + missed, 30);
-    assert_eq!(jobs.catalog.store_used().documents, 22);
+    assert_eq!(jobs.catalog.store_usage().total().documents, 22);
     jobs.submit("tick");
 }

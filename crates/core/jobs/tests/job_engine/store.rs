@@ -33,7 +33,7 @@ fn a_nearly_full_store_shortens_the_longest_history_and_keeps_its_last_failure()
         }
     }
     jobs.pass(60);
-    jobs.limits.store.documents = jobs.catalog.store_used().documents;
+    jobs.limits.store.documents = jobs.catalog.store_usage().total().documents;
     jobs.pass(60);
     assert_eq!(jobs.runs("audit").len(), 5);
     assert!((6..15).contains(&jobs.runs("zones").len()));
@@ -57,11 +57,11 @@ fn a_full_store_refuses_submissions_and_records_the_longest_ends() {
     );
     jobs.settle();
     while !jobs.tasks().is_empty() {
-        let before = jobs.catalog.store_used().bytes;
+        let before = jobs.catalog.store_usage().total().bytes;
         jobs.report(TaskState::Running, "");
         jobs.report(TaskState::Failed, &"\"".repeat(1_000));
         // The head may get a further digit.
-        assert!(jobs.catalog.store_used().bytes <= before + 1);
+        assert!(jobs.catalog.store_usage().total().bytes <= before + 1);
     }
     let states = jobs.states("work");
     assert!(
@@ -122,4 +122,67 @@ fn documents_of_format_1_are_read() {
         ["export", "report", "single"].map(|it| jobs.states(it)[0]),
         [Failed, Skipped, Failed]
     );
+}
+
+#[test]
+fn a_principal_that_fills_the_store_leaves_another_its_room_and_its_history() {
+    let mut jobs = Jobs::new(&[job("backup", json!({})), job("huge", json!({"cpus": 999}))]);
+    jobs.limits.store.documents = 100;
+    for _ in 0..5 {
+        while jobs.request(&submission("huge")).is_ok() {}
+        jobs.submit_as("bank", "backup");
+        jobs.settle();
+        jobs.exit(0);
+    }
+    jobs.pass(600);
+    assert_eq!(jobs.states("backup"), [Succeeded; 5]);
+}
+
+#[test]
+fn one_request_defines_and_starts_jobs_all_or_none() {
+    let mut jobs = Jobs::new(&[job("first", json!({})), child("unlisted", &["first"])]);
+    let list = |cpus| {
+        json!([
+            child("second", &["first"]),
+            job("first", json!({})),
+            job("alone", json!({"cpus": cpus}))
+        ])
+    };
+    let before = jobs.documents();
+    jobs.request(&Request::ApplyAndStart(list(-1))).unwrap_err();
+    assert_eq!(jobs.documents(), before);
+    jobs.request(&Request::ApplyAndStart(list(1))).unwrap();
+    jobs.settle();
+    assert_eq!(jobs.tasks().len(), 2);
+    assert_eq!(jobs.states("second"), [RunState::Waiting]);
+    while !jobs.tasks().is_empty() {
+        jobs.exit(0);
+    }
+    for name in ["first", "second", "alone"] {
+        assert_eq!(jobs.states(name), [Succeeded]);
+    }
+    assert_eq!(jobs.states("unlisted"), []);
+}
+
+#[test]
+fn jobs_with_a_lifetime_go_after_their_workflow_has_ended() {
+    let one_off = |id| job(id, json!({"removeAfterSeconds": 100}));
+    let mut second = one_off("second");
+    second["dependencies"] = json!(["first"]);
+    let mut jobs = Jobs::new(&[one_off("first"), second, one_off("unused")]);
+    jobs.submit("first");
+    jobs.settle();
+    jobs.exit(0);
+    jobs.pass(200);
+    jobs.exit(1);
+    jobs.pass(99);
+    assert_eq!(
+        [jobs.states("first"), jobs.states("second")],
+        [[Succeeded], [Failed]]
+    );
+    jobs.elect();
+    for _ in 0..5 {
+        jobs.pass(60);
+    }
+    assert_eq!(jobs.documents(), ["jobs/head", "jobs/job/unused@1"]);
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use regency_state::model::{Agent, Document, Task};
 use regency_state::{Difference, State};
 use regency_types::{TaskId, TaskState, WallTime};
-use regency_workload::document::{self, SERVICES_PREFIX, StoreSize};
+use regency_workload::document::{self, SERVICES_PREFIX};
 use regency_workload::framework;
 use serde::de::DeserializeOwned;
 
@@ -29,9 +29,7 @@ impl Catalog {
                 .or(before)
                 .filter(|it| it.key.starts_with(SERVICES_PREFIX))
             {
-                let size =
-                    |it: Option<&Arc<Document>>| StoreSize::from_document(it.map(|it| it.bytes()));
-                self.store_used = self.store_used + size(after) - size(before);
+                self.store_usage.replace(before, after);
                 self.document_changed(&document.key, after.map(|it| &**it));
             }
         }
@@ -109,7 +107,10 @@ impl Catalog {
 
     fn read<T: DeserializeOwned>(&mut self, document: Option<&Document>) -> Option<T> {
         let document = document?;
-        let note = |why| self.unreadable.insert(document.key.clone(), why);
+        let note = |error: document::DecodeError| {
+            self.unreadable
+                .insert(document.key.clone(), error.to_string())
+        };
         document::decode(document).map_err(note).ok()
     }
 

@@ -2,14 +2,16 @@
 
 use std::collections::{BTreeSet, BinaryHeap};
 
-use regency_state::{DocumentWrite, bounds};
+use regency_state::bounds;
 use regency_types::{BatchLimit, split_into_batches};
-use regency_workload::document::{self, StoreSize};
+use regency_workload::document;
+use regency_workload::store::{Owner, StoreSize};
 
-use super::Inputs;
 use super::app_index::AppIndex;
+use super::{Inputs, Round};
 use crate::deployment::DEPLOYMENT_RETENTION;
 use crate::document::Key;
+use crate::service::Revision;
 use crate::{Deployment, DeploymentEnd, PathId, Service, Version};
 
 /// Most bytes in the versions of one app: a large app keeps fewer.
@@ -17,8 +19,8 @@ const HISTORY_BYTES_MAX: usize = 1024 * 1024;
 /// Most deletions whose apps keep their versions, for the rollback of their groups.
 const DELETED_MAX: usize = 100;
 
-/// The cleanup writes that fit into one entry; the next round does the rest.
-pub(super) fn writes(inputs: Inputs<'_>, index: &AppIndex) -> Vec<DocumentWrite> {
+/// Adds the cleanup writes that fit into one entry; the next round does the rest.
+pub(super) fn add_writes(inputs: Inputs<'_>, index: &AppIndex, round: &mut Round) {
     let (catalog, state) = (inputs.catalog, &inputs.catalog.state);
     let successors: BTreeSet<_> = catalog.running().flat_map(Deployment::successors).collect();
     let deployments = catalog.deployments.values().filter_map(|deployment| {
@@ -44,13 +46,10 @@ pub(super) fn writes(inputs: Inputs<'_>, index: &AppIndex) -> Vec<DocumentWrite>
         };
         Some(key().put(state, &updated, deployment.author.as_deref()))
     });
-    let is_tight = catalog
-        .store_used()
-        .exceeds(catalog.store_capacity().share(3, 4));
-    let deleted_max = if is_tight { 0 } else { DELETED_MAX };
-    let mut versions = Vec::from_iter(expired_versions(inputs, index, deleted_max));
-    if is_tight && versions.is_empty() {
+    let mut versions = Vec::from_iter(expired_versions(inputs, index));
+    if versions.is_empty() && catalog.store_usage().is_tight(catalog.store_capacity()) {
         versions = versions_pruned_for_room(inputs, index);
+        round.prunes_for_room = !versions.is_empty();
     }
     let versions = versions
         .into_iter()
@@ -62,14 +61,13 @@ pub(super) fn writes(inputs: Inputs<'_>, index: &AppIndex) -> Vec<DocumentWrite>
     let first = split_into_batches(all, BatchLimit::for_items(usize::MAX), document::size)
         .into_iter()
         .next();
-    first.unwrap_or_default()
+    round.writes = first.unwrap_or_default();
 }
 
 /// The oldest first, so that a deletion is never removed before the definitions that it hides.
 fn expired_versions<'a>(
     inputs: Inputs<'_>,
     index: &'a AppIndex,
-    deleted_max: usize,
 ) -> BTreeSet<(Version, &'a PathId)> {
     let catalog = inputs.catalog;
     let mut expired = BTreeSet::new();
@@ -79,7 +77,7 @@ fn expired_versions<'a>(
     }
     let deleted: Vec<_> = index.deleted.iter().collect();
     let deletions = deleted.chunk_by(|a, b| a.0 == b.0).rev();
-    for (_, id) in deletions.skip(deleted_max).flatten() {
+    for (_, id) in deletions.skip(DELETED_MAX).flatten() {
         expired.extend(
             catalog.services[id]
                 .history
@@ -90,17 +88,36 @@ fn expired_versions<'a>(
     expired
 }
 
-/// The versions that a nearly full store gives up, in order: always the oldest of the app that keeps most.
+/// The versions that a nearly full store gives up, in order: those of deleted apps, then always the oldest of the app that keeps most.
 fn versions_pruned_for_room<'a>(
     inputs: Inputs<'_>,
     index: &'a AppIndex,
 ) -> Vec<(Version, &'a PathId)> {
     let catalog = inputs.catalog;
+    let capacity = catalog.store_capacity();
+    let usage = catalog.store_usage();
+    let loses_history = |id: &&PathId| {
+        let mut versions = catalog.services[*id]
+            .history
+            .values()
+            .filter_map(Revision::definition);
+        versions.any(|it| usage.loses_history(&Owner::new(it.author.as_deref()), capacity))
+    };
+    let mut pruned = Vec::new();
+    for (_, id) in &index.deleted {
+        let history = &catalog.services[id].history;
+        if history.len() == 1 || loses_history(&id) {
+            pruned.extend(history.keys().map(|version| (*version, id)));
+        }
+    }
+    if !pruned.is_empty() {
+        return pruned;
+    }
     // Somewhat below the threshold, so that the next change does not cause another search.
-    let target = catalog.store_capacity().share(73, 100);
-    let mut used = catalog.store_used();
+    let target = capacity.size.share(73, 100);
+    let mut used = usage.total();
     let mut candidates = BinaryHeap::new();
-    for id in &index.with_spare_versions {
+    for id in index.with_spare_versions.iter().filter(loses_history) {
         let service = &catalog.services[id];
         let last_good = service.last_good_version(inputs.wall);
         let spare = versions_beyond_limits(service, 1)
@@ -116,7 +133,6 @@ fn versions_pruned_for_room<'a>(
             candidates.push((rank, version, id, bytes));
         }
     }
-    let mut pruned = Vec::new();
     while used.exceeds(target)
         && let Some((_, version, id, bytes)) = candidates.pop()
     {

@@ -63,6 +63,8 @@ pub struct Round {
     pub writes: Vec<DocumentWrite>,
     /// Whether any entry is needed, because the time in it ends the warm-up of an instance.
     pub needs_entry: bool,
+    /// Whether it removes versions that a larger store would keep.
+    pub prunes_for_room: bool,
 }
 
 impl Round {
@@ -148,14 +150,15 @@ impl Engine {
         }
         calls.extend(kills.into_iter().take(ROUND_MAX));
         calls.extend(acknowledgements(catalog));
-        let writes = cleanup::writes(inputs, index);
-        self.apps = apps;
         let oldest = catalog.warming.get_min();
-        Round {
+        let mut round = Round {
             calls,
-            writes,
             needs_entry: oldest.is_some_and(|(end, _)| *end <= inputs.wall),
-        }
+            ..Round::default()
+        };
+        cleanup::add_writes(inputs, index, &mut round);
+        self.apps = apps;
+        round
     }
 
     /// Puts what one app lacks into the queue, and returns its kills.

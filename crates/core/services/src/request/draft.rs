@@ -28,6 +28,8 @@ pub(super) struct Draft<'a> {
     pub(super) ended: BTreeMap<&'a str, (&'a Deployment, String)>,
     /// Deployments from which the request takes apps over, as they will be stored.
     pub(super) predecessors: Vec<Deployment>,
+    /// Whether it undoes a running deployment.
+    pub(super) is_rollback: bool,
     /// Set if the request is an automatic rollback.
     pub(super) rollback_reason: Option<&'a str>,
     /// Whether the caller was allowed anything.
@@ -59,6 +61,7 @@ impl<'a> Draft<'a> {
             enforced: BTreeMap::new(),
             ended: BTreeMap::new(),
             predecessors: Vec::new(),
+            is_rollback: false,
             rollback_reason: None,
             is_authorized: Cell::new(false),
             service_ports: catalog.service_ports.clone(),
@@ -71,13 +74,16 @@ impl<'a> Draft<'a> {
         Ok(())
     }
 
-    /// Checks that the caller may change the existing app with this id, and adds the id to the request's scope.
+    /// Checks that the caller may stop the existing app with this id, and adds the id to the request's scope.
     pub(super) fn claim(&mut self, id: &PathId) -> Result<(), Error> {
         self.record.scope.insert(id.clone());
         match self.catalog.services.get(id) {
-            Some(service) if service.deleted().is_none() => {
-                self.authorize(service.definition().map(|it| it.app.run_as()).as_ref())
-            }
+            Some(service) if service.deleted().is_none() => self.authorize(
+                service
+                    .definition()
+                    .map(|it| it.app.run_as().for_stopping())
+                    .as_ref(),
+            ),
             _ => Ok(()),
         }
     }
@@ -101,9 +107,22 @@ impl<'a> Draft<'a> {
     /// without that, if more than their number changes.
     pub(super) fn define(&mut self, mut app: App, config: Option<Version>) -> Result<(), Error> {
         self.claim(&app.id)?;
-        self.authorize(Some(&app.run_as()))?;
-        let (catalog, version) = (self.catalog, self.record.version);
+        let catalog = self.catalog;
+        let version = self.record.version;
         let before = catalog.definition(&app.id);
+        let is_suspended = |it: &App| {
+            app.autoscale.is_none()
+                && app
+                    == App {
+                        instances: 0,
+                        ..it.clone()
+                    }
+        };
+        if app.instances > 0 || !before.is_some_and(|it| is_suspended(&it.app)) {
+            for version in before.map(|it| &it.app).into_iter().chain([&app]) {
+                self.authorize(Some(&version.run_as()))?;
+            }
+        }
         if let Some(role) = self.enforced_role(&app.id)
             && role != app.role
             && before.is_none_or(|it| it.app.role != app.role)
@@ -244,6 +263,13 @@ impl<'a> Draft<'a> {
             .catalog
             .within(id)
             .filter_map(|it| Some(it.definition()?.app.run_as()))
+            .map(|app| {
+                if group.is_none() {
+                    app.for_stopping()
+                } else {
+                    app
+                }
+            })
             .collect();
         apps.iter().try_for_each(|app| self.authorize(Some(app)))?;
         let is_own = match before {
@@ -263,7 +289,7 @@ impl<'a> Draft<'a> {
     pub(super) fn end(&mut self, deployment: &'a Deployment, why: String) -> Result<(), Error> {
         deployment
             .run_as(self.catalog)
-            .try_for_each(|app| self.authorize(Some(&app)))?;
+            .try_for_each(|app| self.authorize(Some(&app.for_stopping())))?;
         let why = self.rollback_reason.map_or(why, str::to_owned);
         self.ended.insert(&deployment.id, (deployment, why));
         self.check_count()
@@ -284,6 +310,7 @@ impl<'a> Draft<'a> {
 
     pub(super) fn roll_back(&mut self, id: &str) -> Result<(), Error> {
         let deployment = self.running(id)?;
+        self.is_rollback = true;
         if let Some(successor) = deployment.last_successor(self.catalog) {
             return Err(Error::Conflict(format!(
                 "deployment {successor} has taken over the apps of {}; roll that one back",

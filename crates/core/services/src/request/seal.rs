@@ -1,13 +1,16 @@
 //! The last stage of a Marathon request: checks the draft as a whole (paths, locks, size limits) and turns it into
 //! document writes.
 
+use std::collections::BTreeMap;
+
 use regency_state::DocumentWrite;
 use regency_state::bounds::DocumentLimits;
-use regency_workload::document::{self, ENTRY_OVERHEAD_BYTES, StoreSize, WRITE_OVERHEAD_BYTES};
+use regency_workload::document::{self, ENTRY_OVERHEAD_BYTES, WRITE_OVERHEAD_BYTES};
+use regency_workload::store::{Owner, StoreSize, has_free_slot};
 
 use super::{Draft, Plan, dependencies};
 use crate::document::Key;
-use crate::{Deployment, DeploymentEnd, Error, Group, PathId};
+use crate::{Definition, Deployment, DeploymentEnd, Error, Group, PathId};
 
 /// Room in a document for the end of a deployment.
 const END_BYTES: usize = 1024;
@@ -24,25 +27,50 @@ impl Draft<'_> {
                 writes: Vec::new(),
             });
         }
-        let n_running = self
-            .catalog
-            .running()
-            .filter(|it| !it.is_handed_over())
-            .count();
-        let max = self.cx.deployments_max;
-        let replaces_one =
-            !self.ended.is_empty() || self.predecessors.iter().any(Deployment::is_handed_over);
-        if n_running >= max && !replaces_one {
-            return Err(Error::Forbidden(format!(
-                "{n_running} deployments are running, and --max-running-deployments is {max}; wait for one, or cancel it"
-            )));
-        }
+        self.check_deployment_slot()?;
         let writes = self.writes();
         self.check_size(&writes)?;
         Ok(Plan {
             deployment: self.record,
             writes,
         })
+    }
+
+    /// Whether it only stops, scales down or removes. Limits of capacity never refuse that.
+    fn is_reduction(&self) -> bool {
+        let is_scaled_down = |after: &Definition| {
+            let before = self.catalog.definition(&after.app.id);
+            before.is_some_and(|it| {
+                it.config == after.config && after.app.instances < it.app.instances
+            })
+        };
+        let has_effect = !(self.apps.is_empty()
+            && self.groups.is_empty()
+            && self.ended.is_empty()
+            && self.record.kills.is_empty());
+        has_effect
+            && self.apps.values().flatten().all(is_scaled_down)
+            && self.groups.values().all(Option::is_none)
+    }
+
+    fn check_deployment_slot(&self) -> Result<(), Error> {
+        let mut by_author = BTreeMap::new();
+        for deployment in self.catalog.running().filter(|it| !it.is_handed_over()) {
+            *by_author.entry(deployment.author.as_deref()).or_default() += 1;
+        }
+        let max = self.cx.deployments_max;
+        let replaces_one =
+            !self.ended.is_empty() || self.predecessors.iter().any(Deployment::is_handed_over);
+        if replaces_one
+            || self.is_reduction()
+            || has_free_slot(&by_author, &self.cx.rights.principal(), max)
+        {
+            return Ok(());
+        }
+        let n_running: usize = by_author.values().sum();
+        Err(Error::Forbidden(format!(
+            "{n_running} deployments are running, and --max-running-deployments is {max}; wait for one, or cancel it"
+        )))
     }
 
     fn limits(&self) -> DocumentLimits {
@@ -182,28 +210,29 @@ impl Draft<'_> {
                 self.advice("split the request, or raise --max-proposal-bytes on all masters");
             return too_large("the change", bytes, entry_max, advice);
         }
-        // The last part of the store is for deletions and ends, which are writes too, so a full one can be emptied.
-        let only_deletes = !self.apps.is_empty() && self.apps.values().all(Option::is_none);
-        let limit = self
-            .catalog
-            .store_capacity()
-            .share(if only_deletes { 31 } else { 30 }, 32);
-        let StoreSize {
-            documents: n,
-            bytes: used,
-        } = self.catalog.store_used();
-        let StoreSize {
-            documents: n_max,
-            bytes: bytes_max,
-        } = limit;
-        if used + bytes > bytes_max || n + writes.len() > n_max {
-            return Err(Error::Forbidden(format!(
-                "the document store is full: {} apps and {} recent deployments take {used} of {bytes_max} bytes and \
-                 {n} of {n_max} documents; delete apps",
-                self.catalog.services.len(),
-                self.catalog.deployments.len(),
-            )));
+        self.check_room(StoreSize::new(writes.len(), bytes))
+    }
+
+    fn check_room(&self, growth: StoreSize) -> Result<(), Error> {
+        let capacity = self.catalog.store_capacity();
+        // The rest is for the ends of deployments.
+        let limit = capacity.size.share(30, 32);
+        let owner = Owner::new(self.cx.rights.principal());
+        let before = self.catalog.store_usage();
+        let mut after = before.clone();
+        after.add(owner.clone(), growth);
+        let is_exempt = self.is_reduction() || self.is_rollback || self.rollback_reason.is_some();
+        if after.is_admitted(&owner, limit, capacity)
+            || (is_exempt && !after.total().exceeds(capacity.removal_limit))
+        {
+            return Ok(());
         }
-        Ok(())
+        Err(Error::Forbidden(format!(
+            "the document store is full: apps take {}, this needs {} bytes, and the limit is {limit}; {}; \
+             delete apps, or see 'regency store list'",
+            before.total(),
+            growth.bytes,
+            before.describe_largest_users(capacity),
+        )))
     }
 }

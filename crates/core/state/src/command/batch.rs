@@ -1,4 +1,4 @@
-//! The command that lets small, frequent commands share one log entry.
+//! The commands that let others share one log entry.
 
 use super::{AcknowledgeUpdate, ApplyReports, Command, DeclineOffers, ReviveOffers};
 
@@ -8,6 +8,13 @@ use super::{AcknowledgeUpdate, ApplyReports, Command, DeclineOffers, ReviveOffer
 pub struct Batch {
     /// The commands, in the order of their arrival at the leader.
     pub commands: Vec<BatchedCommand>,
+}
+
+/// Commands that are applied in order, all or none. The leader has decided each on the state after those before it.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct AtomicBatch {
+    /// The first refusal is the verdict of all.
+    pub commands: Vec<Command>,
 }
 
 /// A command that may be part of a [`Batch`].

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::applied::ApplyResult;
-use crate::bounds::{self, DocumentLimits};
+use crate::bounds::DocumentLimits;
 use crate::command::{DocumentWrite, WriteDocuments};
 use crate::model::Document;
 use crate::outcome::Refusal;
@@ -46,8 +46,8 @@ pub(super) fn write_all(state: &mut State, writes: &[DocumentWrite]) -> Result<(
     }
     let bytes = state.documents_bytes + added - removed;
     within("bytes of documents in one entry", added, limits.entry_bytes)?;
-    within("bytes in all documents", bytes, bounds::DOCUMENTS_BYTES_MAX)?;
-    within("documents", documents.len(), bounds::DOCUMENTS_MAX)?;
+    within("bytes in all documents", bytes, limits.total_bytes)?;
+    within("documents", documents.len(), limits.total_documents)?;
     (
         state.documents,
         state.documents_version,
@@ -104,6 +104,24 @@ mod tests {
     }
 
     #[test]
+    fn an_atomic_batch_is_applied_in_order_or_not_at_all() {
+        let batch = |expected| {
+            let commands = vec![
+                writes([("a", None, Some(1))]),
+                writes([("a", expected, Some(2))]),
+            ];
+            Command::AtomicBatch(crate::AtomicBatch { commands })
+        };
+        let mut given = TestCluster::new();
+        assert_eq!(
+            given.refused(batch(None)),
+            Refusal::DocumentChanged("a".into())
+        );
+        given.ok(batch(Some(1)));
+        assert_eq!(given.state.documents_bytes(), 3);
+    }
+
+    #[test]
     fn a_write_past_a_bound_is_refused_with_it() {
         let new =
             |keys: std::ops::Range<usize>, size| writes(keys.map(|key| (key, None, Some(size))));
@@ -128,7 +146,7 @@ mod tests {
         refused(
             &mut given,
             new(256..257, large),
-            bounds::DOCUMENTS_BYTES_MAX,
+            DocumentLimits::FIRST.total_bytes,
         );
         given.ok(writes([(256, None, Some(large)), (0, Some(1), None)]));
     }

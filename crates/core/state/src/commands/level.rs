@@ -3,9 +3,15 @@
 use crate::applied::ApplyResult;
 use crate::command::RaiseFeatureLevel;
 use crate::state::State;
+use crate::{FEATURE_LEVEL_SHARED_STORE, completed_task};
 
 /// Raises the level. It never goes back; a lower one is no error, so that it may be proposed twice.
 pub(crate) fn raise(state: &mut State, command: RaiseFeatureLevel) -> ApplyResult {
+    if state.feature_level() < FEATURE_LEVEL_SHARED_STORE
+        && command.level >= FEATURE_LEVEL_SHARED_STORE
+    {
+        completed_task::compact_all(state);
+    }
     state.levels_raised = state.levels_raised.max(command.level.saturating_sub(1));
     ApplyResult::done(Vec::new())
 }

@@ -50,7 +50,7 @@ pub struct Task {
     pub role: String,
     /// Name for people.
     pub name: String,
-    /// The encoded `mesos.v1.TaskInfo` as the scheduler sent it.
+    /// The encoded `mesos.v1.TaskInfo` as the scheduler sent it; of a completed task, without its payload.
     pub info: Bytes,
     /// The resources that the task uses until it terminates.
     pub resources: Resources,

@@ -113,9 +113,13 @@ impl State {
             // A launch that waits there still must not start what has ended.
             agent.withdraw(task.launch_seq);
         }
+        let is_compacted = self.feature_level() >= crate::FEATURE_LEVEL_SHARED_STORE;
         if let Some(framework) = self.framework_mut(&key.framework) {
             framework.tasks.remove(&key.task);
-            framework.completed_tasks.push_back(task);
+            match is_compacted {
+                true => crate::completed_task::push(&mut framework.completed_tasks, task),
+                false => framework.completed_tasks.push_back(task),
+            }
             while framework.completed_tasks.len() > bounds::COMPLETED_TASKS_PER_FRAMEWORK_MAX {
                 framework.completed_tasks.pop_front();
             }

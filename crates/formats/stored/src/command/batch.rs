@@ -1,6 +1,6 @@
-//! Stored protobuf form of the command that lets small commands share an entry.
+//! Stored protobuf form of the commands that let others share an entry.
 
-use regency_state::{Batch, BatchedCommand};
+use regency_state::{AtomicBatch, Batch, BatchedCommand};
 use regency_stored_field::{Stored, StoredError, load_all, required_oneof, store_all};
 
 use crate::proto;
@@ -42,5 +42,30 @@ impl Stored<proto::batch::Item> for BatchedCommand {
                 Choice::ReviveOffers(m) => Self::ReviveOffers(Stored::load(m)?),
             },
         )
+    }
+}
+
+impl Stored<proto::AtomicBatch> for AtomicBatch {
+    fn store(&self) -> proto::AtomicBatch {
+        let commands = self.commands.iter().map(|command| proto::Proposal {
+            command: Some(super::store(command)),
+            ..proto::Proposal::default()
+        });
+        proto::AtomicBatch {
+            commands: commands.collect(),
+        }
+    }
+
+    fn load(message: proto::AtomicBatch) -> Result<Self, StoredError> {
+        let load = |inner: proto::Proposal| {
+            super::load(required_oneof(inner.command, "AtomicBatch.commands")?)
+        };
+        Ok(Self {
+            commands: message
+                .commands
+                .into_iter()
+                .map(load)
+                .collect::<Result<_, _>>()?,
+        })
     }
 }

@@ -91,6 +91,7 @@ pub(crate) fn store(command: &Command) -> Choice {
         Command::Transaction(c) => Choice::Transaction(c.store()),
         Command::UpdatePool(c) => Choice::UpdatePool(c.store()),
         Command::Batch(c) => Choice::Batch(c.store()),
+        Command::AtomicBatch(c) => Choice::AtomicBatch(c.store()),
         Command::SetEvacuation(c) => Choice::SetEvacuation(c.store()),
     }
 }
@@ -160,6 +161,7 @@ pub(crate) fn load(command: Choice) -> Result<Command, StoredError> {
         Choice::Transaction(m) => Command::Transaction(Transaction::load(m)?),
         Choice::UpdatePool(m) => Command::UpdatePool(UpdatePool::load(m)?),
         Choice::Batch(m) => Command::Batch(Batch::load(m)?),
+        Choice::AtomicBatch(m) => Command::AtomicBatch(Stored::load(m)?),
         Choice::SetEvacuation(m) => Command::SetEvacuation(SetEvacuation::load(m)?),
     })
 }

@@ -436,6 +436,9 @@ pub(crate) fn commands() -> Vec<Command> {
         agent: "a-S1".parse().expect("a valid id"),
         evacuation: Some(regency_state::model::Evacuation::ScaleIn),
     }));
+    all.push(Command::AtomicBatch(regency_state::AtomicBatch {
+        commands: access::commands().into_iter().collect(),
+    }));
     all
 }
 

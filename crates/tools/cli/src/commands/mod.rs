@@ -31,6 +31,7 @@ pub(crate) mod service;
 pub(crate) mod snapshot;
 pub(crate) mod status;
 pub(crate) mod stop_tasks;
+pub(crate) mod store;
 mod table;
 pub(crate) mod tasks;
 mod terminal;

@@ -1,0 +1,73 @@
+//! The removal of one-off jobs, `removeAfterSeconds` after the end of their last run.
+
+use regency_types::{ClusterTime, DurationMs};
+
+use super::Inputs;
+use super::agenda::Agenda;
+use crate::draft::Draft;
+use crate::job::Revision;
+use crate::workflow::Graph;
+use crate::{Catalog, JobId};
+
+/// How often an expired job is checked while its workflow needs it.
+const RECHECK_INTERVAL: DurationMs = DurationMs::from_secs(10);
+
+pub(super) fn remove_expired(
+    inputs: Inputs<'_>,
+    agenda: &mut Agenda<JobId, ClusterTime>,
+    draft: &mut Draft<'_>,
+) {
+    let catalog = inputs.catalog;
+    agenda.advance(inputs.now);
+    let mut last = None;
+    while !draft.is_full()
+        && let Some(id) = agenda.next_due(last.as_ref())
+    {
+        let expiry = expiry(catalog, &id);
+        if expiry.is_none_or(|time| time > inputs.now) {
+            agenda.postpone(&id, expiry);
+        } else if is_needed(catalog, &id) {
+            agenda.postpone(&id, Some(inputs.now + RECHECK_INTERVAL));
+        } else {
+            let removal = Revision::Removed {
+                at: inputs.now,
+                request: None,
+            };
+            let author = catalog.definition(&id).and_then(|it| it.author.as_deref());
+            draft.remove_job(&id, &removal, author);
+        }
+        last = Some(id);
+    }
+}
+
+/// `None` while a run is unfinished, and until the newest definition has run.
+fn expiry(catalog: &Catalog, id: &JobId) -> Option<ClusterTime> {
+    let definition = catalog.definition(id)?;
+    let lifetime = DurationMs::from_secs(definition.job.run.remove_after_seconds?.into());
+    if catalog.unfinished_runs(id).next().is_some()
+        || !catalog
+            .finished_runs(id)
+            .any(|run| run.version == definition.version)
+    {
+        return None;
+    }
+    catalog
+        .finished_runs(id)
+        .filter_map(|run| Some(run.end?.at + lifetime))
+        .max()
+}
+
+/// Whether another job depends on it, or its workflow has a schedule or an unfinished run.
+fn is_needed(catalog: &Catalog, id: &JobId) -> bool {
+    let is_active = |member: &JobId| {
+        catalog.unfinished_runs(member).next().is_some()
+            || catalog
+                .definition(member)
+                .is_some_and(|it| !it.job.schedules.is_empty())
+    };
+    catalog.children_of(id).next().is_some()
+        || Graph::new(catalog, &[])
+            .workflow(id)
+            .into_iter()
+            .any(is_active)
+}

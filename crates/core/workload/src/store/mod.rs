@@ -1,0 +1,161 @@
+//! The stores into which all documents are divided, and their capacities.
+
+mod size;
+mod usage;
+
+use regency_state::bounds::DocumentLimits;
+use regency_state::{DocumentWrite, FEATURE_LEVEL_SHARED_STORE, State};
+
+pub use self::size::StoreSize;
+pub use self::usage::{Owner, StoreUsage, has_free_slot};
+use crate::document::{self, DocumentKind, JOBS_PREFIX};
+use crate::{Error, Violations};
+
+/// `settings/capacity/STORE` holds the size that an operator has set.
+pub const CAPACITY_KIND: DocumentKind = DocumentKind::new::<StoreSize>(
+    "settings/capacity/",
+    Store::Settings,
+    FEATURE_LEVEL_SHARED_STORE,
+);
+
+/// The smallest size of a store.
+pub const SIZE_MIN: StoreSize = StoreSize::new(100, 64 << 10);
+/// All documents, below [`FEATURE_LEVEL_SHARED_STORE`].
+const FIRST_TOTAL: StoreSize = StoreSize::new(
+    DocumentLimits::FIRST.total_documents,
+    DocumentLimits::FIRST.total_bytes,
+);
+/// A shared limit is this many times as large as its reserve.
+const RESERVE_DIVISOR: usize = 4;
+
+/// A part of the documents with a capacity of its own.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Store {
+    /// Apps, groups and deployments.
+    Services,
+    /// Jobs, runs and budgets.
+    Jobs,
+    /// Secrets.
+    Secrets,
+    /// Tokens that expire.
+    Tokens,
+    /// Agent groups and machines.
+    Scaling,
+    /// Capacities, and the receipts of requests.
+    Settings,
+}
+
+/// The limits of one store in one state.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Capacity {
+    /// What any principal may fill.
+    pub size: StoreSize,
+    /// On top of that, for all but the largest user.
+    pub reserve: StoreSize,
+    /// The use up to which stopping and removing are recorded.
+    pub removal_limit: StoreSize,
+}
+
+impl Store {
+    /// Its name in routes and messages.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Services => "services",
+            Self::Jobs => "jobs",
+            Self::Secrets => "secrets",
+            Self::Tokens => "tokens",
+            Self::Scaling => "scaling",
+            Self::Settings => "settings",
+        }
+    }
+
+    /// Its size unless a flag or a setting says otherwise.
+    #[must_use]
+    pub const fn default_size(self) -> StoreSize {
+        match self {
+            Self::Services => FIRST_TOTAL,
+            Self::Jobs => StoreSize::new(150_000, 256 << 20),
+            Self::Secrets => StoreSize::new(2_000, 2 << 20),
+            Self::Tokens | Self::Scaling | Self::Settings => self.size_max(),
+        }
+    }
+
+    /// The largest size that flags and settings allow.
+    #[must_use]
+    pub const fn size_max(self) -> StoreSize {
+        match self {
+            Self::Services => StoreSize::new(400_000, 256 << 20),
+            Self::Jobs => StoreSize::new(500_000, 1 << 30),
+            Self::Secrets => StoreSize::new(20_000, 16 << 20),
+            Self::Tokens | Self::Scaling | Self::Settings => StoreSize::new(10_000, 20 << 20),
+        }
+    }
+
+    /// Its part of the state's limit: the largest size, its reserve, and as much again for removals.
+    #[must_use]
+    pub const fn share(self) -> StoreSize {
+        self.size_max().share(RESERVE_DIVISOR + 2, RESERVE_DIVISOR)
+    }
+
+    /// Its limits. The replicated setting overrides the size of the leader's flags.
+    #[must_use]
+    pub fn capacity(self, state: &State, flags: StoreSize) -> Capacity {
+        if state.feature_level() >= FEATURE_LEVEL_SHARED_STORE {
+            let size = self.setting(state).unwrap_or(flags);
+            return Capacity {
+                size,
+                reserve: size.share(1, RESERVE_DIVISOR),
+                removal_limit: self.share(),
+            };
+        }
+        let is_alone = self == Self::Services && state.documents(JOBS_PREFIX).next().is_none();
+        let limit = FIRST_TOTAL.share(1, if is_alone { 1 } else { 2 });
+        let size = StoreSize::new(
+            flags.documents.min(limit.documents),
+            flags.bytes.min(limit.bytes),
+        );
+        Capacity {
+            size,
+            reserve: StoreSize::default(),
+            removal_limit: size.share(31, 32),
+        }
+    }
+
+    /// The size that an operator has set. An unreadable one counts as the largest, so that no history is pruned for it.
+    #[must_use]
+    pub fn setting(self, state: &State) -> Option<StoreSize> {
+        let stored = state.document(&self.setting_key())?;
+        Some(document::decode(stored).unwrap_or(self.size_max()))
+    }
+
+    /// The write that sets its size, or with `None` leaves it to the flags again.
+    ///
+    /// # Errors
+    /// If the size is out of range.
+    pub fn resize(self, state: &State, size: Option<StoreSize>) -> Result<DocumentWrite, Error> {
+        let Some(size) = size else {
+            return Ok(document::remove(state, self.setting_key()));
+        };
+        let mut violations = Violations::default();
+        for (field, value, min, max) in [
+            (
+                "/documents",
+                size.documents,
+                SIZE_MIN.documents,
+                self.size_max().documents,
+            ),
+            ("/bytes", size.bytes, SIZE_MIN.bytes, self.size_max().bytes),
+        ] {
+            if !(min..=max).contains(&value) {
+                violations.add(field, format!("got {value}, expected {min} to {max}"));
+            }
+        }
+        violations.into_result()?;
+        Ok(document::put(state, self.setting_key(), &size, None))
+    }
+
+    fn setting_key(self) -> String {
+        format!("{}{}", CAPACITY_KIND.prefix, self.name())
+    }
+}

@@ -1,0 +1,218 @@
+//! The use of a shared limit by principal, and the rules that keep one principal from taking all of it.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+use imbl::OrdMap;
+use regency_state::model::Document;
+
+use super::{Capacity, RESERVE_DIVISOR, StoreSize};
+
+/// The users that a message names.
+const USERS_NAMED_MAX: usize = 3;
+
+/// The principal that something counts for. Callers without one, and the masters themselves, are one owner.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Owner(Option<Arc<str>>);
+
+impl Owner {
+    /// The owner of what a principal writes or opens.
+    #[must_use]
+    pub fn new(principal: Option<&str>) -> Self {
+        Self(principal.map(Arc::from))
+    }
+
+    /// The owner of a document, if there is one.
+    #[must_use]
+    pub fn from_document(document: Option<&Arc<Document>>) -> Self {
+        Self::new(document.and_then(|it| it.principal.as_deref()))
+    }
+
+    /// Its principal.
+    #[must_use]
+    pub fn principal(&self) -> Option<&str> {
+        self.0.as_deref()
+    }
+}
+
+impl fmt::Display for Owner {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.principal().unwrap_or("(no principal)"))
+    }
+}
+
+/// The use of one store. `clone` costs O(1).
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct StoreUsage {
+    total: StoreSize,
+    by_owner: OrdMap<Owner, StoreSize>,
+}
+
+impl StoreUsage {
+    /// Charges an owner.
+    pub fn add(&mut self, owner: Owner, size: StoreSize) {
+        self.change(owner, |used| used + size);
+    }
+
+    /// Takes back what [`Self::add`] has charged.
+    pub fn subtract(&mut self, owner: Owner, size: StoreSize) {
+        self.change(owner, |used| used - size);
+    }
+
+    /// Follows the change of a document that is charged by its size, to its principal.
+    pub fn replace(&mut self, before: Option<&Arc<Document>>, after: Option<&Arc<Document>>) {
+        if let Some(document) = before {
+            self.subtract(
+                Owner::from_document(before),
+                StoreSize::new(1, document.bytes()),
+            );
+        }
+        if let Some(document) = after {
+            self.add(
+                Owner::from_document(after),
+                StoreSize::new(1, document.bytes()),
+            );
+        }
+    }
+
+    fn change(&mut self, owner: Owner, change: impl Fn(StoreSize) -> StoreSize) {
+        self.total = change(self.total);
+        match change(self.used_by(&owner)) {
+            StoreSize { documents: 0, .. } => self.by_owner.remove(&owner),
+            used => self.by_owner.insert(owner, used),
+        };
+    }
+
+    /// The use of all owners.
+    #[must_use]
+    pub fn total(&self) -> StoreSize {
+        self.total
+    }
+
+    fn used_by(&self, owner: &Owner) -> StoreSize {
+        self.by_owner.get(owner).copied().unwrap_or_default()
+    }
+
+    /// Whether a write of `owner` may lead to this use: up to `limit`, and with the reserve unless it is the largest user.
+    #[must_use]
+    pub fn is_admitted(&self, owner: &Owner, limit: StoreSize, capacity: Capacity) -> bool {
+        let own_ratio = self.used_by(owner).ratio(limit);
+        !self.total.exceeds(limit)
+            || (!self.total.exceeds(limit + capacity.reserve)
+                && self
+                    .by_owner
+                    .values()
+                    .any(|used| used.ratio(limit) > own_ratio))
+    }
+
+    /// Whether history is pruned for lack of room.
+    #[must_use]
+    pub fn is_tight(&self, capacity: Capacity) -> bool {
+        self.total.exceeds(capacity.size.share(3, 4))
+    }
+
+    /// Whether an owner loses history. One within an equal share does not, until the reserve is half used.
+    #[must_use]
+    pub fn loses_history(&self, owner: &Owner, capacity: Capacity) -> bool {
+        let equal_share = capacity.size.share(3, 4 * self.by_owner.len().max(1));
+        self.is_tight(capacity)
+            && (self.used_by(owner).exceeds(equal_share)
+                || self
+                    .total
+                    .exceeds(capacity.size.share(7, 8) + capacity.reserve.share(3, 4)))
+    }
+
+    /// The owners that take most, the largest first.
+    #[must_use]
+    pub fn largest_users(&self, capacity: Capacity) -> Vec<(Owner, StoreSize)> {
+        let mut users = Vec::from_iter(self.by_owner.clone());
+        users.sort_by(|a, b| {
+            b.1.ratio(capacity.size)
+                .total_cmp(&a.1.ratio(capacity.size))
+        });
+        // The masters' own few documents would appear as a user.
+        let largest = users.first().map_or(0.0, |it| it.1.ratio(capacity.size));
+        users.retain(|(owner, used)| {
+            owner.0.is_some() || used.ratio(capacity.size) >= largest / 10.0
+        });
+        users.truncate(USERS_NAMED_MAX);
+        users
+    }
+
+    /// The largest users with their parts of the capacity, for a message.
+    #[must_use]
+    pub fn describe_largest_users(&self, capacity: Capacity) -> String {
+        let largest = self.largest_users(capacity).into_iter();
+        let parts: Vec<_> = largest
+            .map(|(owner, used)| format!("{owner} {:.0} %", 100.0 * used.ratio(capacity.size)))
+            .collect();
+        match parts.is_empty() {
+            true => "it is empty".to_owned(),
+            false => format!("largest users: {}", parts.join(", ")),
+        }
+    }
+}
+
+/// Whether an owner gets one more of `max` slots, or of their reserve, given the number that each owner has.
+#[must_use]
+pub fn has_free_slot<K: Ord>(taken: &BTreeMap<K, usize>, owner: &K, max: usize) -> bool {
+    let n_taken: usize = taken.values().sum();
+    n_taken < max
+        || (n_taken - max < max.div_ceil(RESERVE_DIVISOR)
+            && taken.get(owner) < taken.values().max())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const CAPACITY: Capacity = Capacity {
+        size: StoreSize::new(100, 1000),
+        reserve: StoreSize::new(25, 250),
+        removal_limit: StoreSize::new(150, 1500),
+    };
+
+    #[test]
+    fn the_reserve_and_the_history_are_for_all_but_the_largest_user() {
+        let owners = ["shop", "bank"].map(|name| Owner::new(Some(name)));
+        for (bytes, is_admitted, loses_history) in [
+            ([700, 50], [true, true], [false, false]),
+            ([900, 50], [true, true], [true, false]),
+            ([990, 50], [false, true], [true, false]),
+            ([990, 260], [false, true], [true, true]),
+            ([990, 261], [false, false], [true, true]),
+        ] {
+            let mut usage = StoreUsage::default();
+            for (owner, bytes) in owners.iter().zip(bytes) {
+                usage.add(owner.clone(), StoreSize::new(1, bytes));
+            }
+            let owners = owners.each_ref();
+            assert_eq!(
+                owners.map(|it| usage.is_admitted(it, CAPACITY.size, CAPACITY)),
+                is_admitted,
+                "{bytes:?}"
+            );
+            assert_eq!(
+                owners.map(|it| usage.loses_history(it, CAPACITY)),
+                loses_history,
+                "{bytes:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_quarter_more_slots_are_for_all_but_the_largest_user() {
+        for (shop, bank, expected) in [
+            (7, 0, [true, true]),
+            (8, 1, [false, true]),
+            (8, 2, [false, false]),
+        ] {
+            let taken = BTreeMap::from([("shop", shop), ("bank", bank)]);
+            assert_eq!(
+                ["shop", "bank"].map(|it| has_free_slot(&taken, &it, 8)),
+                expected
+            );
+        }
+    }
+}

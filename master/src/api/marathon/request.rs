@@ -1,0 +1,78 @@
+//! The parts of a request to `/v2`, from its path and parameters.
+
+use axum::http::Method;
+use regency_services::request::{KillMode, Request, TaskSelection, UpdateMode};
+use regency_services::{Error, PathId, Version};
+
+use super::RequestContext;
+use super::read::ReadRequest;
+
+impl RequestContext {
+    pub(in crate::api) fn app(&self) -> Result<PathId, Error> {
+        path_id(self.path("app"))
+    }
+
+    /// The root, if the path names none.
+    pub(in crate::api) fn group(&self) -> Result<PathId, Error> {
+        path_id(self.path("group"))
+    }
+
+    /// A read of one app, or with `GROUP/*` of all in a group.
+    pub(in crate::api) fn app_or_wildcard(
+        &self,
+        one: fn(PathId) -> ReadRequest,
+        all: fn(PathId) -> ReadRequest,
+    ) -> Result<ReadRequest, Error> {
+        let id = self.path("app");
+        match id.rsplit_once('/').unwrap_or(("", id)) {
+            (group, "*") => path_id(group).map(all),
+            _ => path_id(id).map(one),
+        }
+    }
+
+    pub(in crate::api) fn version(&self) -> Result<Version, Error> {
+        self.path("version").parse().map_err(Error::Parameter)
+    }
+
+    pub(in crate::api) fn update_mode(&self) -> Result<UpdateMode, Error> {
+        Ok(match self.parameters.flag("partialUpdate", true)? {
+            _ if self.head.method == Method::PATCH => UpdateMode::Patch,
+            true => UpdateMode::Merge,
+            false => UpdateMode::Replace,
+        })
+    }
+
+    pub(in crate::api) fn kill(&self, tasks: TaskSelection) -> Result<Request, Error> {
+        let flag = |name| self.parameters.flag(name, false);
+        let mode = match (flag("scale")?, flag("wipe")?) {
+            (false, false) => KillMode::Replace,
+            (true, false) => KillMode::Scale,
+            (false, true) => KillMode::Wipe,
+            (true, true) => {
+                return Err(Error::Parameter(
+                    "'scale' and 'wipe' cannot be combined".to_owned(),
+                ));
+            }
+        };
+        Ok(Request::Kill(tasks, mode))
+    }
+
+    pub(in crate::api) fn deployment_removal(&self) -> Result<Request, Error> {
+        let id = self.path("id").to_owned();
+        Ok(match self.parameters.flag("force", false)? {
+            true => Request::Cancel(id),
+            false => Request::RollBack(id),
+        })
+    }
+}
+
+/// Without `.` and `..`: `DELETE /v2/groups/a/..` must not delete everything.
+fn path_id(path: &str) -> Result<PathId, Error> {
+    if path.split('/').any(|part| matches!(part, "." | "..")) {
+        return Err(Error::invalid(
+            "/id",
+            "an id in a URL must not contain '.' or '..'",
+        ));
+    }
+    PathId::new(path).map_err(|why| Error::invalid("/id", why))
+}

@@ -1,0 +1,308 @@
+//! The routes of `/regency` on masters, agents, tasks and credentials.
+
+use regency_api::audit::AuditLog;
+use regency_api::exec::{ExecExit, ExecInput, ExecRequest, Session};
+use regency_api::explain::Explanation;
+use regency_api::members::{
+    AddMember, Health, MemberIds, Membership, ReplaceMember, TransferLeader,
+};
+use regency_api::problems::ProblemReport;
+use regency_api::scaling::{DrainList, DrainRequest, GroupList, GroupSettings};
+use regency_api::secrets::{SecretList, SecretValue};
+use regency_api::status::Status;
+use regency_api::stores::{StoreList, StoreSettings};
+use regency_api::targets::Target;
+use regency_api::tokens::{
+    CallerIdentity, CertificateRequest, CreatedToken, IssuedCertificate, TokenList, TokenRequest,
+    TokenStatus,
+};
+use regency_api::usage::Usage;
+use serde_json::{Map, Value, json};
+
+use super::table::RouteEffect::Action;
+use super::table::RouteTable;
+use crate::access::route::RouteAccess::{AgentJoin, Confidential, Operator, Secrets, Workload};
+use crate::api::admin::{self, members};
+use crate::api::{
+    agent_certificates, agent_files, exec, explain, problems, scaling, secrets, status, stores,
+    tokens, usage,
+};
+
+const BYTES: &str = "application/octet-stream";
+const FILE: &str = "The path on the agent.";
+
+pub(super) fn add_routes(api: &mut RouteTable) {
+    masters(api);
+    agents(api);
+    credentials(api);
+    stores(api);
+}
+
+fn masters(api: &mut RouteTable) {
+    api.section("masters", Operator, "Health, membership and backups.");
+    api.add(
+        "GET /regency/status get_status",
+        "Get this master's view of the cluster",
+    )
+    .axum_handler(status::status)
+    .returns::<Status<regency_tls::Status>>(200);
+    api.add("GET /regency/problems list_problems", "List what is wrong")
+        .axum_handler(problems::list)
+        .returns::<ProblemReport>(200);
+    api.add(
+        "GET /regency/explain explain",
+        "Explain missing offers, or where a task is",
+    )
+    .axum_handler(explain::explain)
+    .query::<String>("role", "A role.")
+    .query::<String>("framework", "An id or name.")
+    .query::<String>("task", "An id or a prefix.")
+    .returns::<Explanation>(200);
+    api.add(
+        "GET /regency/targets list_targets",
+        "List what Prometheus is to scrape",
+    )
+    .query::<String>("kind", "master or agent.")
+    .returns::<Vec<Target>>(200);
+    api.add("GET /regency/snapshot save_snapshot", "Download a backup")
+        .axum_handler(admin::snapshot::get)
+        .access(Confidential)
+        .query::<bool>("consistent", "Include every acknowledged write.")
+        .returns_media(200, BYTES);
+    api.add("GET /regency/audit get_audit", "List changes and refusals")
+        .axum_handler(admin::audit::get)
+        .access(Confidential)
+        .query::<i64>("after", "A log index.")
+        .returns::<AuditLog>(200);
+    api.add(
+        "POST /regency/audit/log-level record_log_level",
+        "Internal: record a follower's change of its log level",
+    )
+    .axum_handler(admin::log_level::record_for_follower)
+    .effect(Action)
+    .query::<u32>("master", "Its id.")
+    .query::<u32>("level", "The new verbosity.")
+    .query::<u32>("duration_ms", "For how long it applies.")
+    .returns_nothing(202);
+    api.add("GET /regency/members list_members", "List masters")
+        .axum_handler(members::list)
+        .returns::<Membership>(200);
+    api.add(
+        "GET /regency/members/health get_health",
+        "Get the leader's assessment",
+    )
+    .axum_handler(members::health)
+    .returns::<Health>(200);
+    api.add("POST /regency/members add_member", "Add a learner")
+        .axum_handler(members::add)
+        .effect(Action)
+        .takes::<AddMember>()
+        .returns::<Membership>(200);
+    api.add(
+        "POST /regency/members/promote promote_members",
+        "Make learners voters",
+    )
+    .axum_handler(members::promote)
+    .effect(Action)
+    .takes::<MemberIds>()
+    .returns::<Membership>(200);
+    api.add(
+        "POST /regency/members/remove remove_members",
+        "Remove masters",
+    )
+    .axum_handler(members::remove)
+    .effect(Action)
+    .takes::<MemberIds>()
+    .returns::<Membership>(200);
+    api.add(
+        "POST /regency/members/replace replace_member",
+        "Replace a voter by a learner",
+    )
+    .axum_handler(members::replace)
+    .effect(Action)
+    .takes::<ReplaceMember>()
+    .returns::<Membership>(200);
+    api.add(
+        "POST /regency/members/transfer-leader transfer_leader",
+        "Transfer leadership",
+    )
+    .axum_handler(members::transfer_leader)
+    .effect(Action)
+    .takes::<TransferLeader>()
+    .returns::<Membership>(200);
+}
+
+fn agents(api: &mut RouteTable) {
+    api.section("agents", Operator, "Agents, and the tasks on them.");
+    api.add("GET /regency/usage get_usage", "Measure cpu and memory")
+        .handler(usage::measure)
+        .query::<String>("agent", "An id or host name.")
+        .returns::<Usage>(200);
+    api.add(
+        "POST /regency/exec start_exec",
+        "Run a command inside a task",
+    )
+    .handler(exec::start)
+    .effect(Action)
+    .access(Workload)
+    .takes::<ExecRequest>()
+    .returns_media(200, "application/recordio");
+    api.add("POST /regency/exec/input send_exec_input", "Send it input")
+        .handler(exec::input)
+        .effect(Action)
+        .access(Workload)
+        .takes::<ExecInput>()
+        .returns::<Map<String, Value>>(200);
+    api.add(
+        "POST /regency/exec/wait wait_for_exec",
+        "Get its exit status",
+    )
+    .handler(exec::wait)
+    .effect(Action)
+    .access(Workload)
+    .takes::<Session>()
+    .returns::<ExecExit>(200);
+    api.add(
+        "GET /regency/agents/{agent_id}/files/browse browse_files",
+        "List a directory, as in Mesos",
+    )
+    .handler(|it| agent_files::proxy(it, "browse"))
+    .query::<String>("path", FILE)
+    .returns::<Vec<Map<String, Value>>>(200);
+    api.add(
+        "GET /regency/agents/{agent_id}/files/read read_file",
+        "Read a part of a file, as in Mesos",
+    )
+    .handler(|it| agent_files::proxy(it, "read"))
+    .query::<String>("path", FILE)
+    .query::<i64>("offset", "Its first byte.")
+    .query::<i64>("length", "Its size.")
+    .returns_field::<String>("data");
+    api.add(
+        "GET /regency/agents/{agent_id}/files/download download_file",
+        "Download a file",
+    )
+    .handler(|it| agent_files::proxy(it, "download"))
+    .query::<String>("path", FILE)
+    .returns_media(200, BYTES)
+    .returns_media(206, BYTES);
+    api.add("GET /regency/drains list_drains", "List gentle drains")
+        .handler(scaling::drains)
+        .returns::<DrainList>(200);
+    api.add(
+        "PUT /regency/drains/{agent_id} drain_agent",
+        "Drain an agent gently",
+    )
+    .handler(scaling::drain)
+    .example(json!({}))
+    .takes::<DrainRequest>()
+    .returns::<DrainList>(200);
+    api.add(
+        "GET /regency/agent-groups list_agent_groups",
+        "List agent groups",
+    )
+    .handler(|it| scaling::groups(it, 0))
+    .returns::<GroupList>(200);
+    api.add(
+        "PUT /regency/agent-groups/{name} set_agent_group",
+        "Create or change an agent group",
+    )
+    .handler(scaling::set_group)
+    .takes::<GroupSettings>()
+    .returns::<GroupList>(200);
+    api.add(
+        "DELETE /regency/agent-groups/{name} remove_agent_group",
+        "Remove an agent group",
+    )
+    .handler(scaling::remove_group)
+    .returns::<GroupList>(200);
+}
+
+fn credentials(api: &mut RouteTable) {
+    api.section("credentials", Operator, "Secrets, tokens and certificates.");
+    api.add(
+        "GET /regency/secrets list_secrets",
+        "List secrets, without their values",
+    )
+    .handler(secrets::list)
+    .returns::<SecretList>(200);
+    api.add(
+        "PUT /regency/secrets/{*name} set_secret",
+        "Create or change a secret",
+    )
+    .handler(secrets::set)
+    .access(Secrets)
+    .takes::<SecretValue>()
+    .returns::<SecretList>(200);
+    api.add(
+        "DELETE /regency/secrets/{*name} remove_secret",
+        "Remove a secret",
+    )
+    .handler(secrets::remove)
+    .access(Secrets)
+    .query::<bool>("force", "Even if it is in use.")
+    .returns::<SecretList>(200);
+    api.add(
+        "POST /regency/reencrypt-secrets reencrypt_secrets",
+        "Encrypt all secrets with the first key",
+    )
+    .handler(secrets::reencrypt)
+    .access(Workload)
+    .returns::<SecretList>(200);
+    api.add(
+        "GET /regency/identity get_identity",
+        "Show the caller's principal and token",
+    )
+    .handler(tokens::identity)
+    .returns::<CallerIdentity>(200);
+    api.add("GET /regency/tokens list_tokens", "List tokens")
+        .handler(tokens::list)
+        .returns::<TokenList>(200);
+    api.add("POST /regency/tokens create_token", "Create a token")
+        .handler(tokens::create)
+        .takes::<TokenRequest>()
+        .returns::<CreatedToken>(200);
+    api.add("DELETE /regency/tokens/{id} revoke_token", "Revoke a token")
+        .handler(tokens::revoke)
+        .returns::<TokenStatus>(200);
+    api.add(
+        "POST /regency/agent-certificates issue_certificate",
+        "Sign the certificate of an agent",
+    )
+    .handler(agent_certificates::issue)
+    .effect(Action)
+    .access(AgentJoin)
+    .takes::<CertificateRequest>()
+    .returns::<IssuedCertificate>(200);
+}
+
+fn stores(api: &mut RouteTable) {
+    api.section(
+        "stores",
+        Operator,
+        "The room for services, jobs and secrets.",
+    );
+    api.add("GET /regency/stores list_stores", "List use and capacity")
+        .handler(stores::list)
+        .returns::<StoreList>(200);
+    api.add(
+        "PUT /regency/stores/{store} set_capacity",
+        "Set the capacity",
+    )
+    .handler(stores::set)
+    .example(json!({"documents": 20000}))
+    .takes::<StoreSettings>()
+    .returns::<StoreList>(200);
+    api.add(
+        "DELETE /regency/stores/{store} reset_capacity",
+        "Leave the capacity to the flags again",
+    )
+    .handler(stores::reset)
+    .returns::<StoreList>(200);
+    api.add(
+        "DELETE /regency/documents/{*key} remove_document",
+        "Remove a document that cannot be read",
+    )
+    .handler(stores::remove_document)
+    .returns_nothing(204);
+}

@@ -1,0 +1,167 @@
+//! The one table of the routes below `/regency`, and of Marathon and Metronome. The router, access control, the check of
+//! parameters, `/openapi.json` and `docs/routes.md` follow from it.
+//!
+//! It matches paths itself: the id of an app has slashes and stands in the middle of a path, which axum cannot express.
+
+mod cluster;
+mod jobs;
+mod query_check;
+mod services;
+pub(crate) mod table;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+use std::sync::LazyLock;
+
+use axum::Router;
+use axum::body::Bytes;
+use axum::extract::State;
+use axum::http::header::ALLOW;
+use axum::http::request::Parts;
+use axum::http::{Method, StatusCode};
+use axum::response::{IntoResponse as _, Response};
+use axum::routing::any;
+use percent_encoding::percent_decode_str;
+use regency_auth::Caller;
+
+pub(crate) use self::query_check::check_query;
+use self::table::{Route, RouteTable};
+use super::workload::{Parameters, RequestContext, WorkloadError};
+use crate::context::MasterContext;
+use crate::workload::WorkloadRights;
+
+pub(crate) static TABLE: LazyLock<RouteTable> = LazyLock::new(|| {
+    let mut table = RouteTable::default();
+    services::add_routes(&mut table);
+    jobs::add_routes(&mut table);
+    cluster::add_routes(&mut table);
+    table
+});
+
+/// A route, with the values of the parameters in its path.
+pub(crate) struct RouteMatch {
+    pub(crate) route: &'static Route,
+    values: Vec<(&'static str, String)>,
+}
+
+/// The route of a request, or else the methods that its path has.
+pub(crate) fn find(method: &Method, path: &str) -> Result<RouteMatch, Vec<&'static str>> {
+    let method = if method == Method::HEAD {
+        &Method::GET
+    } else {
+        method
+    };
+    let path = percent_decode_str(path).decode_utf8_lossy();
+    let segments: Vec<_> = path.split('/').filter(|it| !it.is_empty()).collect();
+    let mut matches: Vec<_> = TABLE
+        .routes()
+        .filter_map(|route| match_path(route, &segments))
+        .collect();
+    let specificity = |it: &RouteMatch| {
+        (
+            it.route.segments.len(),
+            it.route.segments.len() - it.values.len(),
+        )
+    };
+    let best = matches.iter().map(specificity).max();
+    matches.retain(|it| Some(specificity(it)) == best || it.route.takes_any_id);
+    let methods = matches
+        .iter()
+        .flat_map(|it| &it.route.methods)
+        .map(Method::as_str)
+        .collect();
+    let candidates = matches
+        .into_iter()
+        .filter(|it| it.route.methods.contains(method));
+    candidates.max_by_key(specificity).ok_or(methods)
+}
+
+fn match_path(route: &'static Route, mut segments: &[&str]) -> Option<RouteMatch> {
+    let n_surplus = segments.len().checked_sub(route.segments.len())?;
+    let mut values = Vec::new();
+    for pattern in &route.segments {
+        let length = if pattern.starts_with("{*") {
+            1 + n_surplus
+        } else {
+            1
+        };
+        let matched = segments.split_off(..length)?;
+        match pattern.strip_suffix('}') {
+            Some(name) => values.push((name.trim_start_matches(['{', '*']), matched.join("/"))),
+            None if matched[0] == pattern => {}
+            None => return None,
+        }
+    }
+    segments.is_empty().then_some(RouteMatch { route, values })
+}
+
+/// Sends the paths of the table to [`dispatch`]. Their forms here are the labels of the latency metric.
+pub(super) fn router() -> Router<MasterContext> {
+    let paths = TABLE
+        .routes()
+        .filter(|it| it.handler.is_some())
+        .map(|route| {
+            let path = route.path();
+            match path.split_once('{') {
+                _ if path.starts_with("/v2/") => "/v2/{*path}".to_owned(),
+                Some((prefix, _)) => format!("{prefix}{{*path}}"),
+                None => path,
+            }
+        });
+    BTreeSet::from_iter(paths)
+        .iter()
+        .fold(Router::new(), |router, path| {
+            router.route(path, any(dispatch))
+        })
+}
+
+async fn dispatch(
+    State(cx): State<MasterContext>,
+    caller: Caller,
+    head: Parts,
+    body: Bytes,
+) -> Result<Response, WorkloadError> {
+    let found = match find(&head.method, head.uri.path()) {
+        Ok(found) => found,
+        Err(methods) => return Ok(no_route(&head, &methods.join(", "))),
+    };
+    let handler = found
+        .route
+        .handler
+        .as_ref()
+        .expect("only such routes are sent here");
+    let request = RequestContext {
+        cx,
+        rights: WorkloadRights(caller),
+        parameters: Parameters::from_uri(&head.uri)?,
+        path_values: found.values,
+        head,
+        body,
+    };
+    Ok(handler(request).await)
+}
+
+fn no_route(head: &Parts, methods: &str) -> Response {
+    let path = head.uri.path();
+    if !methods.is_empty() {
+        let message = format!("{path} takes {methods}, not {}", head.method);
+        return (
+            [(ALLOW, methods)],
+            WorkloadError::Status(StatusCode::METHOD_NOT_ALLOWED, message),
+        )
+            .into_response();
+    }
+    // Also for features: by 404 the CLI of DC/OS sees that there are no pods.
+    let message = match path
+        .strip_prefix("/v2/")
+        .and_then(|it| it.split('/').next())
+    {
+        Some(feature @ ("pods" | "plugins" | "artifacts")) => {
+            format!("{feature} are not supported")
+        }
+        Some("eventSubscriptions") => "callbacks are not supported; read /v2/events".to_owned(),
+        _ => format!("{path} does not exist"),
+    };
+    WorkloadError::Status(StatusCode::NOT_FOUND, message).into_response()
+}

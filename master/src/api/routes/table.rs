@@ -1,0 +1,234 @@
+//! The entries of the table of routes, and their builder.
+
+use axum::body::Body;
+use axum::extract::Request;
+use axum::http::Method;
+use axum::response::{IntoResponse, Response};
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use schemars::{JsonSchema, Schema, SchemaGenerator};
+use serde_json::Value;
+
+use crate::access::route::RouteAccess;
+use crate::api::workload::RequestContext;
+use crate::context::MasterContext;
+
+pub(crate) const JSON: &str = "application/json";
+pub(crate) const TEXT: &str = "text/plain";
+
+pub(crate) type SchemaSource = fn(&mut SchemaGenerator) -> Schema;
+type Handler = Box<dyn Fn(RequestContext) -> BoxFuture<'static, Response> + Send + Sync>;
+
+#[derive(Default)]
+pub(crate) struct RouteTable {
+    pub(crate) sections: Vec<Section>,
+}
+
+pub(crate) struct Section {
+    pub(crate) name: &'static str,
+    pub(crate) description: &'static str,
+    /// That of its routes, unless they name another.
+    access: RouteAccess,
+    pub(crate) routes: Vec<Route>,
+}
+
+/// What a route does to the cluster.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum RouteEffect {
+    #[default]
+    Read,
+    /// It changes documents or settings, through the write loop.
+    Change,
+    /// The same, but the run that it creates names the caller, instead of an audit record.
+    Submission,
+    /// It acts outside of the replicated state, such as on the membership or in a task.
+    Action,
+}
+
+/// One method of one path.
+#[derive(Default)]
+pub(crate) struct Route {
+    /// The first is described; others mean the same.
+    pub(crate) methods: Vec<Method>,
+    /// `{name}` is one segment, and `{*name}` one or more.
+    pub(crate) segments: Vec<String>,
+    /// The name of the function in generated clients, so it never changes.
+    pub(crate) id: String,
+    pub(crate) summary: &'static str,
+    pub(crate) access: RouteAccess,
+    pub(crate) effect: RouteEffect,
+    pub(crate) parameters: Vec<QueryParameter>,
+    pub(crate) body: Option<SchemaSource>,
+    /// For a body of which `examples.jsonl` has none.
+    pub(crate) example: Option<Value>,
+    pub(crate) responses: Vec<ResponseType>,
+    /// Whether its id may end in a word that other routes have below it.
+    pub(super) takes_any_id: bool,
+    /// `None` if the operator API serves it.
+    pub(super) handler: Option<Handler>,
+}
+
+pub(crate) struct QueryParameter {
+    pub(crate) name: &'static str,
+    pub(crate) description: &'static str,
+    pub(crate) schema: SchemaSource,
+}
+
+/// Several of one status are alternatives.
+#[derive(Default)]
+pub(crate) struct ResponseType {
+    pub(crate) status: u16,
+    pub(crate) media_type: Option<&'static str>,
+    pub(crate) schema: Option<SchemaSource>,
+    /// The only field of an object around the value.
+    pub(crate) field: Option<&'static str>,
+}
+
+impl RouteTable {
+    pub(crate) fn routes(&self) -> impl Iterator<Item = &Route> {
+        self.sections.iter().flat_map(|section| &section.routes)
+    }
+
+    pub(super) fn section(
+        &mut self,
+        name: &'static str,
+        access: RouteAccess,
+        description: &'static str,
+    ) {
+        self.sections.push(Section {
+            name,
+            description,
+            access,
+            routes: Vec::new(),
+        });
+    }
+
+    /// `line` is `METHOD PATH ID`, with `|` between methods that mean the same.
+    pub(super) fn add(&mut self, line: &str, summary: &'static str) -> &mut Route {
+        let [methods, path, id] = line.split(' ').collect::<Vec<_>>()[..] else {
+            panic!("'{line}' is not METHOD PATH ID");
+        };
+        let section = self.sections.last_mut().expect("a section comes first");
+        section.routes.push(Route {
+            methods: methods
+                .split('|')
+                .map(|it| it.parse().expect("a method"))
+                .collect(),
+            segments: path.split('/').skip(1).map(str::to_owned).collect(),
+            id: id.to_owned(),
+            summary,
+            access: section.access,
+            effect: if methods == "GET" {
+                RouteEffect::Read
+            } else {
+                RouteEffect::Change
+            },
+            ..Route::default()
+        });
+        section.routes.last_mut().expect("it was just added")
+    }
+}
+
+impl Route {
+    /// As OpenAPI writes it.
+    pub(crate) fn path(&self) -> String {
+        format!("/{}", self.segments.join("/").replace('*', ""))
+    }
+
+    pub(crate) fn has_parameter(&self, name: &str) -> bool {
+        self.parameters.iter().any(|it| it.name == name)
+    }
+
+    pub(super) fn handler<F>(
+        &mut self,
+        handler: impl Fn(RequestContext) -> F + Send + Sync + 'static,
+    ) -> &mut Self
+    where
+        F: Future<Output: IntoResponse> + Send + 'static,
+    {
+        self.handler = Some(Box::new(move |request| {
+            handler(request).map(|it| it.into_response()).boxed()
+        }));
+        self
+    }
+
+    /// For a handler that takes the extractors of axum.
+    pub(super) fn axum_handler<T>(
+        &mut self,
+        handler: impl axum::handler::Handler<T, MasterContext>,
+    ) -> &mut Self {
+        self.handler(move |it| {
+            handler
+                .clone()
+                .call(Request::from_parts(it.head, Body::from(it.body)), it.cx)
+        })
+    }
+
+    pub(super) fn access(&mut self, access: RouteAccess) -> &mut Self {
+        self.access = access;
+        self
+    }
+
+    pub(super) fn effect(&mut self, effect: RouteEffect) -> &mut Self {
+        self.effect = effect;
+        self
+    }
+
+    pub(super) fn takes_any_id(&mut self) -> &mut Self {
+        self.takes_any_id = true;
+        self
+    }
+
+    pub(super) fn query<T: JsonSchema>(
+        &mut self,
+        name: &'static str,
+        description: &'static str,
+    ) -> &mut Self {
+        let schema = SchemaGenerator::subschema_for::<T>;
+        self.parameters.push(QueryParameter {
+            name,
+            description,
+            schema,
+        });
+        self
+    }
+
+    pub(super) fn takes<T: JsonSchema>(&mut self) -> &mut Self {
+        self.body = Some(SchemaGenerator::subschema_for::<T>);
+        self
+    }
+
+    pub(super) fn example(&mut self, body: Value) -> &mut Self {
+        self.example = Some(body);
+        self
+    }
+
+    pub(super) fn returns<T: JsonSchema>(&mut self, status: u16) -> &mut Self {
+        self.returns_media(status, JSON).last_response().schema =
+            Some(SchemaGenerator::subschema_for::<T>);
+        self
+    }
+
+    /// A response with the status 200 that has its value in one field.
+    pub(super) fn returns_field<T: JsonSchema>(&mut self, name: &'static str) -> &mut Self {
+        self.returns::<T>(200).last_response().field = Some(name);
+        self
+    }
+
+    pub(super) fn returns_media(&mut self, status: u16, media_type: &'static str) -> &mut Self {
+        self.returns_nothing(status).last_response().media_type = Some(media_type);
+        self
+    }
+
+    pub(super) fn returns_nothing(&mut self, status: u16) -> &mut Self {
+        self.responses.push(ResponseType {
+            status,
+            ..ResponseType::default()
+        });
+        self
+    }
+
+    fn last_response(&mut self) -> &mut ResponseType {
+        self.responses.last_mut().expect("one was just added")
+    }
+}

@@ -1,0 +1,68 @@
+//! Problems of the stores of documents: lack of room, history that is pruned for it, and unreadable documents.
+
+use regency_api::problems::{Problem, ProblemArea};
+use regency_types::{ClusterTime, DurationMs};
+use regency_workload::store::{Capacity, Store, StoreUsage};
+
+use super::{Observations, problem};
+use crate::documents::kind_of;
+
+pub(super) const USED_RATIO_MAX: f64 = 0.85;
+/// For how long pruning stays listed.
+const PRUNING_LISTED: DurationMs = DurationMs::from_secs(3600);
+
+/// The leader's observation of one store.
+#[derive(Debug)]
+pub(super) struct StoreObservation {
+    pub(super) store: Store,
+    pub(super) usage: StoreUsage,
+    pub(super) capacity: Capacity,
+    pub(super) last_pruning: Option<ClusterTime>,
+}
+
+pub(super) fn problems(observations: &Observations<'_>) -> Vec<Problem> {
+    let mut all = Vec::new();
+    for it in &observations.stores {
+        let (area, runbook, content) = match it.store {
+            Store::Services => (
+                ProblemArea::Services,
+                "documents-fill-up",
+                "app definitions",
+            ),
+            Store::Jobs => (ProblemArea::Jobs, "job-store-fills-up", "jobs and runs"),
+            _ => (ProblemArea::Services, "secret-store-fills-up", "secrets"),
+        };
+        let ratio = it.usage.total().ratio(it.capacity.size);
+        let users = it.usage.describe_largest_users(it.capacity);
+        if ratio > USED_RATIO_MAX {
+            let message = format!(
+                "the store of {content} is {:.0} % full; {users}",
+                ratio * 100.0
+            );
+            all.push(problem(area, runbook, "cluster", message));
+        }
+        if it
+            .last_pruning
+            .is_some_and(|time| observations.now.since(time) < PRUNING_LISTED)
+        {
+            let message = format!(
+                "the store of {content} has lost history for lack of room within the last hour; {users}"
+            );
+            all.push(problem(area, "history-pruned", it.store.name(), message));
+        }
+    }
+    for (key, error) in &observations.unreadable_documents {
+        let (area, runbook) = match kind_of(key).map(|kind| kind.store) {
+            Some(Store::Services) => (ProblemArea::Services, "service-set-aside"),
+            Some(Store::Jobs) => (ProblemArea::Jobs, "job-set-aside"),
+            _ => (ProblemArea::Masters, "document-unreadable"),
+        };
+        all.push(problem(
+            area,
+            runbook,
+            key,
+            format!("the leader cannot read {key}: {error}"),
+        ));
+    }
+    all
+}

@@ -1,0 +1,126 @@
+//! The rounds of the service engine at the leader.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use regency_auth::Access;
+use regency_runtime::IdGenerator;
+use regency_services::engine::{Engine, Inputs, Round};
+use regency_state::{Command, ExpireFilters, WriteDocuments};
+use regency_types::ClusterTime;
+use regency_workload::framework::{BuiltinFramework, SERVICES};
+use tokio::time::Instant;
+
+use super::{RoundReport, Services};
+use crate::leader::Leader;
+use crate::metrics::services::{ENGINE_RESTARTS, ROUND_SECONDS};
+use crate::workload::driver::{Pace, RoundContext, Rounds};
+use crate::workload::{self, EngineError, WorkloadRights};
+
+/// Back-offs end and agents attach without an entry.
+const IDLE_MAX: Duration = Duration::from_millis(200);
+
+/// The handles that the engine's rounds need beside the leader.
+#[derive(Debug, Clone)]
+pub(crate) struct ServiceRounds {
+    pub(crate) services: Arc<Services>,
+    pub(crate) ids: Arc<dyn IdGenerator>,
+    pub(crate) access: Access,
+}
+
+impl Rounds for ServiceRounds {
+    const NAME: &str = "service engine";
+    const RESTARTS: &str = ENGINE_RESTARTS;
+    type Memory = ();
+
+    fn framework(&self) -> Option<(BuiltinFramework, &str)> {
+        Some((SERVICES, &self.services.flags.service_role))
+    }
+
+    fn pace(&self) -> Pace<'_> {
+        Pace {
+            pause_max: IDLE_MAX,
+            eager_rounds: Some(0),
+            request: None,
+        }
+    }
+
+    /// Waits for the first document, so that a cluster without apps has no framework for them.
+    async fn begin_term(&self) {
+        let mut catalogs = self.services.feed.catalogs();
+        let is_used = catalogs.wait_for(|(_, it)| it.is_used()).await.is_ok();
+        assert!(is_used, "the sender is part of `self.services`");
+        *self.services.engine.lock().await = Engine::new(self.ids.uuid());
+    }
+
+    fn end_term(&self) {
+        self.services.last_round.send_replace(None);
+    }
+
+    async fn round(&self, cx: &RoundContext, (): &mut ()) -> Result<bool, EngineError> {
+        let mut engine = Arc::clone(&self.services.engine).lock_owned().await;
+        let rounds = self.clone();
+        let decision =
+            cx.decide(move |leader, now| (decide(&rounds, leader, &mut engine, now), engine));
+        let (round, _locked) = decision.await?;
+        let has_work = !round.is_empty();
+        let session = cx.session();
+        let calls = round.calls.into_iter().map(|call| {
+            session.call(call.into_wire(cx.leader.cluster, SERVICES, &session.framework))
+        });
+        join_all(calls)
+            .await
+            .into_iter()
+            .collect::<Result<(), _>>()?;
+        let writes = round.writes;
+        if !writes.is_empty() {
+            cx.commit(Command::WriteDocuments(WriteDocuments { writes }))
+                .await?;
+        }
+        if round.needs_entry {
+            // As the leader's probe: it changes nothing that is not due anyway.
+            cx.commit(Command::ExpireFilters(ExpireFilters)).await?;
+        }
+        Ok(has_work)
+    }
+
+    async fn recover(&self, leader: &Leader) {
+        let catalog = self.services.catalog(&leader.consensus);
+        let mut engine = self.services.engine.lock().await;
+        if let Some(app) = engine.set_culprit_aside(&catalog) {
+            tracing::error!(%app, "service engine failed on an app; skipping the app until it is changed");
+        }
+    }
+}
+
+fn decide(cx: &ServiceRounds, leader: &Leader, engine: &mut Engine, now: ClusterTime) -> Round {
+    let (began, index) = (Instant::now(), leader.state().index);
+    let round = engine.round(Inputs {
+        catalog: &cx.services.catalog(&leader.consensus),
+        is_attached: &|agent| leader.attachments.is_attached(agent),
+        authorize: &|it| {
+            WorkloadRights(cx.access.caller(it.author.as_deref())).check_launch(
+                &it.app.run_as(),
+                &leader.state().state,
+                &leader.config.secret_keys,
+            )
+        },
+        region: workload::region(leader),
+        default_roles: cx.services.flags.accepted_resource_roles_default_behavior,
+        versions_max: cx.services.flags.service_versions_kept.into(),
+        now,
+        wall: leader.clock.wall(),
+    });
+    if round.prunes_for_room {
+        cx.services.last_pruning.send_replace(Some(now));
+    }
+    let report = RoundReport {
+        index,
+        queue: engine.queue().cloned().collect(),
+        set_aside: engine.set_aside(),
+    };
+    cx.services.last_round.send_replace(Some(Arc::new(report)));
+    ::metrics::histogram!(ROUND_SECONDS).record(began.elapsed());
+    round
+}

@@ -1,0 +1,206 @@
+//! The leader's one driver of the rounds of services, jobs and scaling.
+//!
+//! An engine is restarted after a failure, since ending the term would let one bad app depose every leader in turn. Its
+//! framework then subscribes again. That entry follows all of its earlier proposals in the log, so the state then shows
+//! what became of those whose outcome was unknown.
+
+use std::convert::Infallible;
+use std::future::pending;
+use std::sync::Arc;
+use std::time::Duration;
+
+use regency_runtime::{IdGenerator, spawn_blocking};
+use regency_state::{Command, Refusal};
+use regency_types::ClusterTime;
+use regency_workload::framework::BuiltinFramework;
+use tokio::sync::Notify;
+use tokio::time::sleep;
+
+use super::{EngineError, while_subscribed};
+use crate::leader::{Duty, Leader, Restartable};
+use crate::scheduler::session::{BuiltinSession, SessionError};
+
+/// The pause of an idle engine before it looks at new entries, which are mostly those of other frameworks.
+const IDLE_MIN: Duration = Duration::from_millis(20);
+
+/// What an engine supplies to the driver.
+pub(crate) trait Rounds: Send + Sync + 'static {
+    /// For the log.
+    const NAME: &'static str;
+    /// The counter of its restarts.
+    const RESTARTS: &'static str;
+    /// What it keeps from round to round, until a restart.
+    type Memory: Default + Send;
+
+    /// Its framework with the first role, if it launches tasks.
+    fn framework(&self) -> Option<(BuiltinFramework, &str)> {
+        None
+    }
+
+    fn pace(&self) -> Pace<'_>;
+
+    /// Prepares a term; it may wait until the engine is needed.
+    fn begin_term(&self) -> impl Future<Output = ()> + Send {
+        async {}
+    }
+
+    /// Clears what it reports of a term.
+    fn end_term(&self) {}
+
+    /// Decides a round and carries it out. Returns whether the next one follows at once.
+    fn round(
+        &self,
+        cx: &RoundContext,
+        memory: &mut Self::Memory,
+    ) -> impl Future<Output = Result<bool, EngineError>> + Send;
+
+    /// Sets aside what has made a round fail.
+    fn recover(&self, _leader: &Leader) -> impl Future<Output = ()> + Send {
+        async {}
+    }
+}
+
+/// The events that end an engine's pause.
+#[derive(Debug, Default)]
+pub(crate) struct Pace<'a> {
+    pub(crate) pause_max: Duration,
+    /// If set, a new log entry does: at once for so many idle rounds, then after [`IDLE_MIN`].
+    pub(crate) eager_rounds: Option<u32>,
+    pub(crate) request: Option<&'a Notify>,
+}
+
+/// The means of a round.
+pub(crate) struct RoundContext {
+    pub(crate) leader: Arc<Leader>,
+    session: Option<BuiltinSession>,
+}
+
+impl RoundContext {
+    pub(crate) fn session(&self) -> &BuiltinSession {
+        self.session
+            .as_ref()
+            .expect("only an engine with a framework makes calls")
+    }
+
+    /// Runs a decision, with the cluster's time, on a thread that may block.
+    pub(crate) async fn decide<T: Send + 'static>(
+        &self,
+        decide: impl FnOnce(&Leader, ClusterTime) -> T + Send + 'static,
+    ) -> Result<T, EngineError> {
+        let leader = Arc::clone(&self.leader);
+        let now = leader
+            .consensus
+            .cluster_time()
+            .ok_or(SessionError::Closed)?;
+        spawn_blocking(move || decide(&leader, now))
+            .await
+            .map_err(|_| EngineError::Panicked)
+    }
+
+    /// Commits a command. A document that has changed meanwhile is no failure: the next round sees it.
+    pub(crate) async fn commit(&self, command: Command) -> Result<(), EngineError> {
+        match self
+            .leader
+            .consensus
+            .propose(command)
+            .await
+            .map_err(SessionError::from)?
+        {
+            Ok(_) | Err(Refusal::DocumentChanged(_)) => Ok(()),
+            Err(refusal) => Err(EngineError::Refused(refusal)),
+        }
+    }
+}
+
+/// The duty that runs an engine in each term.
+pub(crate) fn duty<E: Rounds>(engine: E, ids: &Arc<dyn IdGenerator>) -> Duty {
+    Duty::restarting(
+        E::NAME,
+        Driver {
+            engine,
+            ids: Arc::clone(ids),
+        },
+    )
+}
+
+struct Driver<E> {
+    engine: E,
+    ids: Arc<dyn IdGenerator>,
+}
+
+struct TermGuard<'a, E: Rounds>(&'a E);
+
+impl<E: Rounds> Drop for TermGuard<'_, E> {
+    fn drop(&mut self) {
+        self.0.end_term();
+    }
+}
+
+impl<E: Rounds> Restartable for Driver<E> {
+    type Error = EngineError;
+
+    async fn begin_term(&self) -> impl Send {
+        self.engine.begin_term().await;
+        TermGuard(&self.engine)
+    }
+
+    async fn run(&self, leader: &Arc<Leader>) -> Result<Infallible, EngineError> {
+        let rounds = |session| {
+            run_rounds(
+                &self.engine,
+                RoundContext {
+                    leader: Arc::clone(leader),
+                    session,
+                },
+            )
+        };
+        match self.engine.framework() {
+            Some((framework, role)) => {
+                while_subscribed(framework, role, &self.ids, leader, |it| rounds(Some(it))).await
+            }
+            None => rounds(None).await,
+        }
+    }
+
+    async fn recover(&self, leader: &Leader) {
+        self.engine.recover(leader).await;
+    }
+
+    fn report_restart(&self, error: Option<EngineError>) {
+        tracing::warn!(error = %error.unwrap_or(EngineError::Panicked), "restarting {}", E::NAME);
+        ::metrics::counter!(E::RESTARTS).increment(1);
+    }
+}
+
+async fn run_rounds<E: Rounds>(engine: &E, cx: RoundContext) -> Result<Infallible, EngineError> {
+    let pace = engine.pace();
+    let mut states = cx.leader.consensus.state();
+    let mut memory = E::Memory::default();
+    let mut n_idle = 0_u32;
+    loop {
+        while engine.round(&cx, &mut memory).await? {
+            n_idle = 0;
+        }
+        n_idle = n_idle.saturating_add(1);
+        let request = async {
+            match pace.request {
+                Some(request) => request.notified().await,
+                None => pending().await,
+            }
+        };
+        let entry = async {
+            match pace.eager_rounds {
+                Some(eager_rounds) if n_idle <= eager_rounds => {}
+                Some(_) => sleep(IDLE_MIN).await,
+                None => pending().await,
+            }
+            states.changed().await
+        };
+        tokio::select! {
+            biased;
+            () = request => n_idle = 0,
+            changed = entry => drop(changed.map_err(|_| SessionError::Closed)?),
+            () = sleep(pace.pause_max) => {}
+        }
+    }
+}

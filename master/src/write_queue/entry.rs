@@ -1,0 +1,175 @@
+//! The draft of a log entry that several requests share. Each is planned on the state after those before it. Pure.
+
+use std::collections::BTreeMap;
+
+use regency_state::{
+    AtomicBatch, Audited, Command, DocumentWrite, FEATURE_LEVEL_SHARED_STORE, Proposal, Refusal,
+    State, WriteDocuments,
+};
+use regency_types::ClusterTime;
+use regency_workload::document::{self, ENTRY_OVERHEAD_BYTES, WRITE_OVERHEAD_BYTES};
+
+/// The limits of a shared entry. A larger change has one of its own.
+const WRITES_MAX: usize = 2_000;
+const BYTES_MAX: usize = 1 << 20;
+/// The documents that every change of their store rewrites.
+const HEADS: [&str; 2] = ["services/head", "jobs/head"];
+
+/// What one request commits.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Change {
+    pub(crate) writes: Vec<DocumentWrite>,
+    /// For settings that are no documents.
+    pub(crate) command: Option<Command>,
+    /// Without a command.
+    pub(crate) audit: Option<Audited>,
+}
+
+impl Change {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.writes.is_empty() && self.command.is_none()
+    }
+
+    fn bytes(&self) -> usize {
+        let writes = self
+            .writes
+            .iter()
+            .map(|it| document::size(it) + WRITE_OVERHEAD_BYTES);
+        ENTRY_OVERHEAD_BYTES + writes.sum::<usize>()
+    }
+}
+
+impl From<Vec<DocumentWrite>> for Change {
+    fn from(writes: Vec<DocumentWrite>) -> Self {
+        Self {
+            writes,
+            ..Self::default()
+        }
+    }
+}
+
+impl From<Command> for Change {
+    fn from(command: Command) -> Self {
+        Self {
+            command: Some(command),
+            ..Self::default()
+        }
+    }
+}
+
+/// The state on which a request is planned. `clone` costs O(1).
+#[derive(Debug, Clone, Default)]
+pub(crate) struct PlanBase {
+    pub(crate) state: State,
+    pub(crate) now: ClusterTime,
+    /// These two are of earlier states until a plan needs them.
+    pub(super) services: regency_services::Catalog,
+    pub(super) jobs: regency_jobs::Catalog,
+}
+
+impl PlanBase {
+    pub(crate) fn services(&mut self) -> regency_services::Catalog {
+        self.services.advance(&self.state);
+        self.services.clone()
+    }
+
+    /// What [`Self::services`] has last returned.
+    pub(crate) fn planned_services(&self) -> regency_services::Catalog {
+        self.services.clone()
+    }
+
+    pub(crate) fn jobs(&mut self) -> regency_jobs::Catalog {
+        self.jobs.advance(&self.state);
+        self.jobs.clone()
+    }
+
+    pub(super) fn apply(&mut self, change: &Change) -> Result<(), Refusal> {
+        let writes = Command::WriteDocuments(WriteDocuments {
+            writes: change.writes.clone(),
+        });
+        let commands = change.command.iter().cloned().chain([writes]).collect();
+        let proposal = Proposal {
+            proposed_at: self.now,
+            wall: self.state.wall(),
+            command: Command::AtomicBatch(AtomicBatch { commands }),
+        };
+        self.state.apply(&proposal).verdict.map(drop)
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct EntryDraft {
+    writes: BTreeMap<String, DocumentWrite>,
+    commands: Vec<Command>,
+    audit_records: Vec<Audited>,
+    bytes: usize,
+    bytes_max: usize,
+}
+
+impl EntryDraft {
+    pub(super) fn new(feature_level: u32, proposal_bytes_max: usize) -> Self {
+        let is_shared = feature_level >= FEATURE_LEVEL_SHARED_STORE;
+        Self {
+            bytes_max: if is_shared {
+                BYTES_MAX.min(proposal_bytes_max / 2)
+            } else {
+                0
+            },
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.bytes == 0
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.bytes > self.bytes_max
+    }
+
+    /// A second change of a document waits for the next entry, because events are derived from the states between entries.
+    pub(super) fn has_room(&self, change: &Change) -> bool {
+        let overwrites = |write: &DocumentWrite| {
+            self.writes.contains_key(&write.key) && !HEADS.contains(&&*write.key)
+        };
+        self.is_empty()
+            || (self.bytes + change.bytes() <= self.bytes_max
+                && self.writes.len() + change.writes.len() <= WRITES_MAX
+                && !change.writes.iter().any(overwrites))
+    }
+
+    pub(super) fn add(&mut self, change: Change) {
+        self.bytes += change.bytes();
+        for write in change.writes {
+            let expected = self.writes.get(&write.key).unwrap_or(&write).expected;
+            self.writes
+                .insert(write.key.clone(), DocumentWrite { expected, ..write });
+        }
+        self.commands.extend(change.command);
+        self.audit_records.extend(change.audit);
+    }
+
+    /// A single change gets a command that earlier feature levels have too.
+    pub(super) fn into_command(mut self) -> Option<Command> {
+        if !self.writes.is_empty() {
+            let writes = self.writes.into_values().collect();
+            self.commands
+                .push(Command::WriteDocuments(WriteDocuments { writes }));
+        }
+        if self.commands.len() > 1 || self.audit_records.len() > 1 {
+            self.commands
+                .extend(self.audit_records.into_iter().map(Command::Audited));
+            return Some(Command::AtomicBatch(AtomicBatch {
+                commands: self.commands,
+            }));
+        }
+        let command = self.commands.pop()?;
+        Some(match self.audit_records.pop() {
+            Some(record) => Command::Audited(Audited {
+                command: Some(Box::new(command)),
+                ..record
+            }),
+            None => command,
+        })
+    }
+}

@@ -1,0 +1,237 @@
+//! The leader's queues of requests that write. Those that wait together share a log entry.
+
+mod entry;
+
+use std::collections::VecDeque;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use regency_raft_store::{Consensus, ProposeError};
+use regency_state::Refusal;
+use regency_workload::store::Store;
+use tokio::sync::{mpsc, oneshot};
+
+use self::entry::EntryDraft;
+pub(crate) use self::entry::{Change, PlanBase};
+use crate::jobs::Jobs;
+use crate::services::Services;
+
+/// The requests that are planned between two rounds of an engine.
+const REQUESTS_MAX: usize = 256;
+
+/// The reason why a planned change has not taken effect, or may not have.
+#[derive(Debug, Clone)]
+pub(crate) enum WriteFailure {
+    /// The state machine refuses this change.
+    Refused(Refusal),
+    /// Another entry came between the plan and its commit.
+    Outdated(Refusal),
+    Proposal(ProposeError),
+    Panicked,
+}
+
+type Reply = oneshot::Sender<Result<PlanBase, WriteFailure>>;
+
+struct QueuedWrite {
+    plan: Box<dyn Fn(&mut PlanBase) -> Change + Send>,
+    reply: Reply,
+}
+
+/// One queue for each engine, and one for all other writes.
+#[derive(Debug)]
+pub(crate) struct WriteQueues {
+    source: BaseSource,
+    /// Each request holds a clone until its verdict.
+    waiting: Arc<()>,
+    services: mpsc::Sender<QueuedWrite>,
+    jobs: mpsc::Sender<QueuedWrite>,
+    settings: mpsc::Sender<QueuedWrite>,
+}
+
+#[derive(Debug, Clone)]
+struct BaseSource {
+    consensus: Consensus,
+    services: Arc<Services>,
+    jobs: Arc<Jobs>,
+}
+
+impl BaseSource {
+    fn newest(&self) -> Result<PlanBase, WriteFailure> {
+        let not_leader = WriteFailure::Proposal(ProposeError::NotLeader { leader: None });
+        // The catalogs first: they can only advance.
+        Ok(PlanBase {
+            services: self.services.feed.newest().1,
+            jobs: self.jobs.last_catalog(),
+            state: self.consensus.state().get().state.clone(),
+            now: self.consensus.cluster_time().ok_or(not_leader)?,
+        })
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl WriteQueues {
+    pub(crate) fn start(consensus: &Consensus, services: &Arc<Services>, jobs: &Arc<Jobs>) -> Self {
+        let source = BaseSource {
+            consensus: consensus.clone(),
+            services: Arc::clone(services),
+            jobs: Arc::clone(jobs),
+        };
+        let start = |engine| {
+            let (sender, receiver) = mpsc::channel(REQUESTS_MAX);
+            regency_runtime::spawn(serve(source.clone(), engine, receiver));
+            sender
+        };
+        Self {
+            services: start(Arc::clone(&services.engine) as _),
+            jobs: start(Arc::clone(&jobs.engine) as _),
+            settings: start(Arc::new(tokio::sync::Mutex::new(()))),
+            source,
+            waiting: Arc::default(),
+        }
+    }
+
+    pub(crate) fn n_waiting(&self) -> usize {
+        Arc::strong_count(&self.waiting) - 1
+    }
+
+    /// Commits a plan's change. Returns the plan's result, which may be an error, and the state right after the change.
+    pub(crate) async fn commit<T: Send + 'static>(
+        &self,
+        store: Store,
+        plan: impl Fn(&mut PlanBase) -> (Change, T) + Send + 'static,
+    ) -> Result<(T, PlanBase), WriteFailure> {
+        let _waiting = Arc::clone(&self.waiting);
+        let last_result = Arc::new(Mutex::new(None));
+        let slot = Arc::clone(&last_result);
+        let plan = Box::new(move |base: &mut PlanBase| {
+            let (change, result) = plan(base);
+            *lock(&slot) = Some(result);
+            change
+        });
+        let queue = match store {
+            Store::Services => &self.services,
+            Store::Jobs => &self.jobs,
+            _ => &self.settings,
+        };
+        let (reply, verdict) = oneshot::channel();
+        queue
+            .send(QueuedWrite { plan, reply })
+            .await
+            .map_err(|_| WriteFailure::Panicked)?;
+        let after = verdict.await.map_err(|_| WriteFailure::Panicked)??;
+        let result = lock(&last_result)
+            .take()
+            .expect("a plan precedes its verdict");
+        Ok((result, after))
+    }
+
+    /// The same, but only on a copy of the state.
+    pub(crate) fn preview<T>(
+        &self,
+        plan: impl Fn(&mut PlanBase) -> (Change, T),
+    ) -> Result<(T, PlanBase), WriteFailure> {
+        let mut base = self.source.newest()?;
+        let (change, result) = plan(&mut base);
+        base.apply(&change).map_err(WriteFailure::Refused)?;
+        Ok((result, base))
+    }
+}
+
+/// Commits one entry after the other. The engine is locked from the plans to the commit, so neither refuses the other.
+async fn serve(
+    source: BaseSource,
+    engine: Arc<tokio::sync::Mutex<dyn Send>>,
+    mut queue: mpsc::Receiver<QueuedWrite>,
+) {
+    let mut waiting = VecDeque::new();
+    loop {
+        if waiting.is_empty() {
+            let Some(first) = queue.recv().await else {
+                return;
+            };
+            waiting.push_back(first);
+        }
+        let _engine = engine.lock().await;
+        while waiting.len() < REQUESTS_MAX
+            && let Ok(next) = queue.try_recv()
+        {
+            waiting.push_back(next);
+        }
+        let base_source = source.clone();
+        let planned = regency_runtime::spawn_blocking(move || {
+            (plan_entry(&base_source, &mut waiting), waiting)
+        });
+        // A panic drops the replies, which their requests report.
+        let (entry, remaining) = planned.await.unwrap_or_default();
+        waiting = remaining;
+        let verdict = match entry.draft.into_command() {
+            None => Ok(()),
+            Some(command) => match source.consensus.propose(command).await {
+                Ok(verdict) => verdict.map(drop).map_err(WriteFailure::Outdated),
+                Err(error) => Err(WriteFailure::Proposal(error)),
+            },
+        };
+        for (reply, own_verdict) in entry.replies {
+            send(reply, verdict.clone().and(own_verdict));
+        }
+    }
+}
+
+fn send(reply: Reply, verdict: Result<PlanBase, WriteFailure>) {
+    // Its client may have left.
+    drop(reply.send(verdict));
+}
+
+#[derive(Default)]
+struct PlannedEntry {
+    draft: EntryDraft,
+    /// Also a refusal holds only if the changes before it are committed.
+    replies: Vec<(Reply, Result<PlanBase, WriteFailure>)>,
+}
+
+/// Takes as many requests as fit into one entry.
+fn plan_entry(source: &BaseSource, waiting: &mut VecDeque<QueuedWrite>) -> PlannedEntry {
+    let mut base = match source.newest() {
+        Ok(base) => base,
+        Err(failure) => {
+            waiting
+                .drain(..)
+                .for_each(|it| send(it.reply, Err(failure.clone())));
+            return PlannedEntry::default();
+        }
+    };
+    let mut draft = EntryDraft::new(
+        base.state.feature_level(),
+        source.consensus.proposal_bytes_max(),
+    );
+    let mut replies = Vec::new();
+    waiting.retain(|it| !it.reply.is_closed());
+    while !draft.is_full()
+        && let Some(write) = waiting.pop_front()
+    {
+        let mut after = base.clone();
+        let verdict = match catch_unwind(AssertUnwindSafe(|| (write.plan)(&mut after))) {
+            Err(_) => Err(WriteFailure::Panicked),
+            Ok(change) if change.is_empty() => Ok(()),
+            Ok(change) if draft.has_room(&change) => after
+                .apply(&change)
+                .map(|()| draft.add(change))
+                .map_err(WriteFailure::Refused),
+            Ok(_) => {
+                waiting.push_front(write);
+                break;
+            }
+        };
+        let verdict = verdict
+            .map(|()| after)
+            .inspect(|after| base = after.clone());
+        match draft.is_empty() {
+            true => send(write.reply, verdict),
+            false => replies.push((write.reply, verdict)),
+        }
+    }
+    PlannedEntry { draft, replies }
+}
