@@ -66,7 +66,7 @@ pub fn run_seed(seed: u64) -> CheckResult<ServiceCoverage> {
     for (n, op) in history(seed, N_STEPS_MAX).into_iter().enumerate() {
         run.world.step(n, op)?;
         // A deployment takes many more commits than a history has calm moments.
-        while run.rng.chance(40) {
+        while run.rng.chance(50) {
             run.act()?;
             run.fail_broken_releases();
             run.world.calm_step(n, op)?;

@@ -179,7 +179,13 @@ impl History {
     }
 
     fn submit(&mut self, client: usize, now: ClusterTime) -> CheckResult {
-        let request = Request::Submit(job_id(self.submissions[client]), Submission::default());
+        let request = match self.submissions[client] {
+            // The first of the workload's jobs.
+            "array" if client.is_multiple_of(2) => {
+                Request::ApplyAndStart(self.workload.json()[0].take())
+            }
+            job => Request::Submit(job_id(job), Submission::default()),
+        };
         self.request(&request, &client_name(client), now)
     }
 
@@ -196,7 +202,7 @@ impl History {
             .plan(&self.replica.catalog, cx)
             .map_err(refused)?
             .writes;
-        if writes.is_empty() && matches!(request, Request::Submit(..)) {
+        if writes.is_empty() && matches!(request, Request::Submit(..) | Request::ApplyAndStart(_)) {
             self.ledger.count("repeated submissions");
         }
         let command =
