@@ -198,13 +198,14 @@ def leader(servers: list[System]) -> System:
 
 
 @contextmanager
-def regency(program: str, shape: Shape, directory: Path) -> Iterator[System]:
+def regency(program: str, shape: Shape, directory: Path, *master_flags: str) -> Iterator[System]:
     command = [program, "local", "--json", "--no-demo", "--no-restart", "--port-base=0", "--agents=1"]
     command += [
         f"--masters={shape.servers}",
         f"--agent-resources=cpus:{shape.slots};mem:{2 * shape.slots * TASK_MEMORY_MIB};disk:8192",
         # Nomad's raw_exec sets no limits either.
         "--agent-flag=--isolation=process",
+        *(f"--master-flag={it}" for it in master_flags),
     ]
     with process(command, stdout=subprocess.PIPE, env={**os.environ, "TMPDIR": str(directory)}) as local:
         if not (line := local.stdout.readline()):
