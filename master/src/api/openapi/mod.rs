@@ -11,7 +11,7 @@ use axum::response::IntoResponse as _;
 use serde_json::{Value, json};
 use utoipa::openapi::path::{Operation, Parameter, ParameterIn};
 use utoipa::openapi::request_body::RequestBody;
-use utoipa::openapi::schema::AnyOf;
+use utoipa::openapi::schema::{AnyOf, SchemaType};
 use utoipa::openapi::security::{Http, HttpAuthScheme, SecurityRequirement, SecurityScheme};
 use utoipa::openapi::{
     Components, Content, Info, Object, OpenApi, Paths, Ref, RefOr, Required, Response, Schema, Tag,
@@ -156,7 +156,8 @@ fn response<'a>(types: impl Iterator<Item = &'a ResponseType>, schemas: &mut Sch
     let mut response = Response::builder().description("Success");
     for (media_type, mut items) in alternatives {
         let schema = match items.len() {
-            0 | 1 => items.pop(),
+            0 => Some(Schema::Object(Object::with_type(SchemaType::AnyValue)).into()),
+            1 => items.pop(),
             _ => Some(
                 Schema::AnyOf(AnyOf {
                     items,
