@@ -130,8 +130,7 @@ pub(super) async fn set(request: RequestContext) -> Reply {
                 value: cx
                     .secret_keys
                     .keyring()
-                    .encrypt(&name, &value, rand::random())
-                    .map_err(Error::Conflict)?,
+                    .encrypt(&name, &value, rand::random())?,
                 updated_ms: cx.clock.wall().0,
                 author: rights.principal().map(str::to_owned),
             };
@@ -182,13 +181,9 @@ pub(super) async fn reencrypt(request: RequestContext) -> Reply {
     for name in outdated {
         let keyring = Arc::clone(&keyring);
         let write = request.write(Store::Secrets, move |request, base| {
-            let mut secret = store::find(&base.state, &name).map_err(Error::Conflict)?;
-            let plain = keyring
-                .decrypt(&name, &secret.value)
-                .map_err(Error::Conflict)?;
-            secret.value = keyring
-                .encrypt(&name, &plain, rand::random())
-                .map_err(Error::Conflict)?;
+            let mut secret = store::find(&base.state, &name)?;
+            let plain = keyring.decrypt(&name, &secret.value)?;
+            secret.value = keyring.encrypt(&name, &plain, rand::random())?;
             let capacity = request.cx.store_capacity(Store::Secrets, &base.state);
             let writes = vec![store::put(&base.state, &name, &secret, capacity)?];
             Ok(WritePlan {

@@ -370,7 +370,7 @@ impl<'a> SessionDriver<'a> {
                 task_info,
             )
         {
-            tracing::warn!(task_id = %launch.task.task, error, "cannot resolve secrets of task");
+            tracing::warn!(task_id = %launch.task.task, %error, "cannot resolve secrets of task");
         }
         command
     }

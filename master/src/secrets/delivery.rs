@@ -5,6 +5,7 @@ use prost::Message as _;
 use regency_state::State;
 use regency_wire::v1::{Secret, TaskInfo};
 
+use super::error::SecretError;
 use super::{Keyring, store};
 
 /// The most bytes that secrets add to one task, so that it fits in a message to its agent.
@@ -17,14 +18,14 @@ pub(crate) fn values(
     state: &State,
     keyring: &Keyring,
     names: &[String],
-) -> Result<Vec<Bytes>, String> {
+) -> Result<Vec<Bytes>, SecretError> {
     let mut n_bytes = 0;
     let values = names.iter().map(|name| {
         let value = store::value(state, keyring, name)?;
         n_bytes += value.len();
         (n_bytes <= TASK_BYTES_MAX)
             .then_some(value)
-            .ok_or_else(|| format!("its secrets have more than {TASK_BYTES_MAX} bytes together"))
+            .ok_or(SecretError::TaskLimit(TASK_BYTES_MAX))
     });
     values.collect()
 }
@@ -37,8 +38,12 @@ pub(crate) fn referenced_names(task: &mut TaskInfo) -> Vec<String> {
 }
 
 /// Replaces names by values in an encoded task of an app or job. After an error it is unchanged, and its agent refuses it.
-pub(crate) fn resolve(state: &State, keyring: &Keyring, encoded: &mut Bytes) -> Result<(), String> {
-    let mut task = TaskInfo::decode(encoded.clone()).map_err(|error| error.to_string())?;
+pub(crate) fn resolve(
+    state: &State,
+    keyring: &Keyring,
+    encoded: &mut Bytes,
+) -> Result<(), SecretError> {
+    let mut task = TaskInfo::decode(encoded.clone())?;
     let values = values(state, keyring, &referenced_names(&mut task))?;
     if !values.is_empty() {
         task.secrets_mut()

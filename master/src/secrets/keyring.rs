@@ -7,8 +7,9 @@ use ring::hkdf::{HKDF_SHA256, Salt};
 use ring::hmac;
 use serde::{Deserialize, Serialize};
 
+use super::error::SecretError;
+
 const KEY_CHARS_MIN: usize = 32;
-const HOW_TO_MAKE: &str = "make a key with 'regency secret keygen'";
 
 /// The first key encrypts, and each one decrypts.
 #[derive(Debug, Default)]
@@ -32,27 +33,41 @@ pub(crate) struct Ciphertext {
 
 impl Keyring {
     /// Each line is a key, unless it is empty or begins with `#`. No error quotes one.
-    pub(crate) fn parse(text: &str) -> Result<Self, String> {
+    pub(crate) fn parse(text: &str) -> Result<Self, SecretError> {
         let lines = text
             .split(['\n', '\r'])
             .map(str::trim)
             .filter(|it| !it.is_empty() && !it.starts_with('#'));
-        let keys = lines.zip(1..).map(|(line, n)| {
+        let keys = lines.zip(1..).map(|(line, number)| {
             if line.len() < KEY_CHARS_MIN || !line.bytes().all(|it| it.is_ascii_graphic()) {
-                return Err(format!("key {n} is not one word of {KEY_CHARS_MIN} or more ASCII characters; {HOW_TO_MAKE}"));
+                return Err(SecretError::InvalidKey {
+                    number,
+                    chars_min: KEY_CHARS_MIN,
+                });
             }
             let secret = Salt::new(HKDF_SHA256, b"regency secrets").extract(line.as_bytes());
-            let key = secret.expand(&[b"encryption"], &CHACHA20_POLY1305).expect("a key is short enough for HKDF");
-            let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, line.as_bytes()), b"regency key id");
+            let key = secret
+                .expand(&[b"encryption"], &CHACHA20_POLY1305)
+                .expect("a key is short enough for HKDF");
+            let tag = hmac::sign(
+                &hmac::Key::new(hmac::HMAC_SHA256, line.as_bytes()),
+                b"regency key id",
+            );
             Ok(MasterKey {
-                id: tag.as_ref()[..4].iter().map(|it| format!("{it:02x}")).collect(),
+                id: tag.as_ref()[..4]
+                    .iter()
+                    .map(|it| format!("{it:02x}"))
+                    .collect(),
                 encryption: LessSafeKey::new(key.into()),
-                fingerprint: secret.expand(&[b"fingerprint"], hmac::HMAC_SHA256).expect("as above").into(),
+                fingerprint: secret
+                    .expand(&[b"fingerprint"], hmac::HMAC_SHA256)
+                    .expect("as above")
+                    .into(),
             })
         });
         let keys: Vec<_> = keys.collect::<Result<_, _>>()?;
         match keys.is_empty() {
-            true => Err(format!("it has no key; {HOW_TO_MAKE}")),
+            true => Err(SecretError::EmptyKeyFile),
             false => Ok(Self(keys)),
         }
     }
@@ -77,12 +92,8 @@ impl Keyring {
         name: &str,
         value: &[u8],
         nonce: [u8; NONCE_LEN],
-    ) -> Result<Ciphertext, String> {
-        let key = self.0.first().ok_or_else(|| {
-            format!(
-                "the leader has no --secrets-key-file; {HOW_TO_MAKE}, and give it to all masters"
-            )
-        })?;
+    ) -> Result<Ciphertext, SecretError> {
+        let key = self.0.first().ok_or(SecretError::NoKeyFile)?;
         let mut bytes = value.to_vec();
         key.encryption
             .seal_in_place_append_tag(
@@ -90,28 +101,31 @@ impl Keyring {
                 Aad::from(name),
                 &mut bytes,
             )
-            .map_err(|_| "the value is too long to be encrypted")?;
+            .map_err(|_| SecretError::ValueTooLong)?;
         Ok(Ciphertext {
             key: key.id.clone(),
             data: BASE64_STANDARD.encode([&nonce[..], &bytes].concat()),
         })
     }
 
-    fn key(&self, name: &str, value: &Ciphertext) -> Result<&LessSafeKey, String> {
+    fn key(&self, name: &str, value: &Ciphertext) -> Result<&LessSafeKey, SecretError> {
         let key = self
             .0
             .iter()
             .find(|it| it.id == value.key)
             .map(|it| &it.encryption);
-        key.ok_or_else(|| format!("secret '{name}' is encrypted with the key {}, which the master's --secrets-key-file lacks", value.key))
+        key.ok_or_else(|| SecretError::UnknownKey {
+            name: name.to_owned(),
+            key: value.key.clone(),
+        })
     }
 
     /// Checks that it has the key of a value.
-    pub(crate) fn check(&self, name: &str, value: &Ciphertext) -> Result<(), String> {
+    pub(crate) fn check(&self, name: &str, value: &Ciphertext) -> Result<(), SecretError> {
         self.key(name, value).map(drop)
     }
 
-    pub(crate) fn decrypt(&self, name: &str, value: &Ciphertext) -> Result<Bytes, String> {
+    pub(crate) fn decrypt(&self, name: &str, value: &Ciphertext) -> Result<Bytes, SecretError> {
         let key = self.key(name, value)?;
         let plain = BASE64_STANDARD
             .decode(&value.data)
@@ -123,7 +137,7 @@ impl Keyring {
                         .ok()?,
                 ))
             });
-        plain.ok_or_else(|| format!("secret '{name}' is damaged; set it again"))
+        plain.ok_or_else(|| SecretError::Damaged(name.to_owned()))
     }
 }
 
@@ -149,6 +163,7 @@ mod tests {
         assert!(
             both.decrypt("other", &written)
                 .unwrap_err()
+                .to_string()
                 .contains("damaged")
         );
         assert!(
@@ -156,13 +171,16 @@ mod tests {
                 .unwrap()
                 .decrypt("db", &written)
                 .unwrap_err()
+                .to_string()
                 .contains(&written.key)
         );
     }
 
     #[test]
     fn an_invalid_key_is_named_and_not_quoted() {
-        let error = Keyring::parse(&format!("{OLD}\nhunter2")).unwrap_err();
+        let error = Keyring::parse(&format!("{OLD}\nhunter2"))
+            .unwrap_err()
+            .to_string();
         assert!(
             error.starts_with("key 2 ") && !error.contains("hunter2"),
             "{error}"

@@ -8,6 +8,7 @@
 //! | this one | the key file |
 
 pub(crate) mod delivery;
+mod error;
 mod keyring;
 pub(crate) mod store;
 
@@ -106,6 +107,7 @@ impl KeyFile {
                 store::find(state, name)
                     .and_then(|it| keyring.check(name, &it.value))
                     .err()
+                    .map(|error| error.to_string())
             })
         })?;
         Some(("secret-unreadable", why))

@@ -7,6 +7,7 @@ use regency_workload::document::{self, DocumentKind};
 use regency_workload::store::{Capacity, Owner, Store, StoreSize, StoreUsage};
 use serde::{Deserialize, Serialize};
 
+use super::error::SecretError;
 use super::keyring::{Ciphertext, Keyring};
 
 const PREFIX: &str = "secrets/";
@@ -47,14 +48,14 @@ pub(crate) fn usage(state: &State) -> StoreUsage {
     usage
 }
 
-pub(crate) fn find(state: &State, name: &str) -> Result<StoredSecret, String> {
+pub(crate) fn find(state: &State, name: &str) -> Result<StoredSecret, SecretError> {
     let stored = state
         .document(&format!("{PREFIX}{name}"))
-        .ok_or_else(|| format!("secret '{name}' does not exist; see 'regency secret set'"))?;
-    document::decode(stored).map_err(|why| format!("cannot read secret '{name}': {why}"))
+        .ok_or_else(|| SecretError::NotFound(name.to_owned()))?;
+    document::decode(stored).map_err(|error| SecretError::Unreadable(name.to_owned(), error))
 }
 
-pub(crate) fn value(state: &State, keyring: &Keyring, name: &str) -> Result<Bytes, String> {
+pub(crate) fn value(state: &State, keyring: &Keyring, name: &str) -> Result<Bytes, SecretError> {
     keyring.decrypt(name, &find(state, name)?.value)
 }
 

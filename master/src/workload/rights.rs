@@ -32,7 +32,9 @@ impl WorkloadRights {
         let Some((action, object)) =
             required_actions(app).find(|(action, object)| !self.0.may(*action, Some(object)))
         else {
-            return delivery::values(state, &keys.keyring(), &app.secrets).map(drop);
+            return delivery::values(state, &keys.keyring(), &app.secrets)
+                .map(drop)
+                .map_err(|error| error.to_string());
         };
         let principal = self.principal().map(str::to_owned);
         Err(AccessDenied::Unauthorized {
