@@ -35,7 +35,11 @@ impl Replica {
                 .total()
                 .bytes
                 .saturating_sub(used.bytes);
-            if self.catalog.store_usage().total().documents > used.documents {
+            let changes = self.state.documents_since(&before);
+            let mut created = changes
+                .filter(|it| it.before.is_none())
+                .filter_map(|it| it.after);
+            if created.any(|it| it.key.starts_with("jobs/run/")) {
                 self.check_due_times()?;
             } else if growth > 1 {
                 // One byte is a further digit of the head.
