@@ -19,13 +19,16 @@
 //! | 11 | [`Command::SetEvacuation`]; in documents, apps with `autoscale` and agent groups |
 //! | 12 | in documents, secrets, tokens, and apps and jobs that use secrets |
 //! | 13 | [`Command::AtomicBatch`]; a larger store of documents; completed tasks without payload; in documents, receipts, capacities and jobs with a lifetime |
+//! | 14 | whole adoption after a restore; in documents, holds, the volumes of instances, and orders to destroy volumes |
 
 use crate::command::{Command, LaunchSpec, Operation};
 use crate::model::AgentSpec;
 
 /// The highest level that this program supports.
-pub const FEATURE_LEVEL: u32 = 13;
+pub const FEATURE_LEVEL: u32 = 14;
 
+/// The level from which on orphans are kept, and a restored cluster holds what its agents contradict.
+pub const FEATURE_LEVEL_ORPHANS: u32 = 14;
 /// The level from which on requests share entries, stores have reserves, and completed tasks are small.
 pub const FEATURE_LEVEL_SHARED_STORE: u32 = 13;
 /// The level from which on the cluster stores secrets and tokens.

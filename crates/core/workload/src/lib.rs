@@ -23,6 +23,7 @@ pub mod json;
 pub mod offers;
 pub mod pool;
 pub mod preview;
+pub mod restore;
 mod rights;
 pub mod roles;
 pub mod schema;
