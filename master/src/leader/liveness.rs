@@ -37,7 +37,7 @@ pub(crate) async fn run(leader: Arc<Leader>) {
 mod tests {
     use super::*;
     use crate::query::fixture::Cluster;
-    use regency_leader_core::liveness::{Presence, marked_max};
+    use regency_leader_core::liveness::{Presence, marked_max, silence};
     use regency_state::model::Capabilities;
     use regency_state::{
         ClearSuspicion, Command, MarkAgentUnreachable, RescindOffers, SuspectAgents,
@@ -102,6 +102,20 @@ mod tests {
                 agent
             })]
         );
+    }
+
+    #[test]
+    fn a_suspicion_that_was_never_cleared_does_not_shorten_the_timeout_after_a_contact() {
+        let mut cluster = Cluster::new();
+        let agent = cluster.agent(1, "cpus:1");
+        cluster.ok(Command::SuspectAgents(SuspectAgents {
+            agents: vec![(agent, ClusterTime(0))],
+        }));
+        let n_marked = |now_ms| {
+            let presence = silence(Some(60_000), 0, now_ms, |_| 0);
+            judge(&cluster.state, ClusterTime(now_ms), TIMEOUT, |_| presence).len()
+        };
+        assert_eq!([94_000, 134_999, 135_000].map(n_marked), [0, 0, 1]);
     }
 
     #[test]

@@ -35,6 +35,19 @@ pub struct Presence {
     pub missed: Duration,
     /// Whether it was attached to this leader and is not any more.
     pub left: bool,
+    /// Whether this leader has had contact with it, so that `silent` is all of its silence.
+    pub was_heard: bool,
+}
+
+impl Presence {
+    /// The same, for a leader that has expected its agents only for this long.
+    #[must_use]
+    pub fn within(self, expected_for: Duration) -> Self {
+        Self {
+            silent: self.silent.min(expected_for),
+            ..self
+        }
+    }
 }
 
 /// The commands to propose about silent agents.
@@ -53,7 +66,10 @@ pub fn judge(
             silent,
             missed,
             left,
+            was_heard,
         } = presence(&agent.id);
+        // A suspicion outlives a contact until its clearing is committed.
+        let is_heard_in_time = was_heard && silent < timeout;
         let timeout = if silent < timeout {
             timeout + missed
         } else {
@@ -64,6 +80,7 @@ pub fn judge(
                 let ms = u64::try_from(silent.as_millis()).unwrap_or(u64::MAX);
                 suspect.push((agent.id.clone(), ClusterTime(now.0.saturating_sub(ms))));
             }
+            Some(_) if silent >= grace && is_heard_in_time => {}
             Some(since) if silent >= grace && now.since(since).to_std() >= timeout => {
                 marked.push((since, agent.id.clone()));
             }
@@ -114,5 +131,6 @@ pub fn silence(
         silent: elapsed.saturating_sub(missed),
         missed,
         left: false,
+        was_heard: heard_ms.is_some(),
     }
 }
