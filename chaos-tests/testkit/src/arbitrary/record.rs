@@ -246,6 +246,7 @@ fn ancestor(rng: &mut Rng) -> Ancestor {
         index: rng.any_size(),
         wall: wall(rng),
         n_frameworks: rng.any_size(),
+        allows_holds: rng.chance(50),
     }
 }
 

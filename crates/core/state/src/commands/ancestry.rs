@@ -39,11 +39,13 @@ pub(crate) fn change_cluster(state: &mut State, command: ChangeCluster) -> Apply
         }
     }
     state.counters.generation += bounds::GENERATIONS_SKIPPED;
+    let allows_holds = state.feature_level() >= crate::FEATURE_LEVEL_ORPHANS;
     state.ancestors.push_back(Ancestor {
         cluster: command.from,
         index: command.index,
         wall: state.wall,
         n_frameworks: state.counters.framework,
+        allows_holds,
     });
     while state.ancestors.len() > bounds::ANCESTORS_MAX {
         state.ancestors.pop_front();

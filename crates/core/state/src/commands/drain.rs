@@ -174,7 +174,7 @@ pub(crate) fn set_evacuation(state: &mut State, command: &SetEvacuation) -> Appl
 
 /// Stops offering the agent's resources; its tasks keep running. It is no longer scaled in.
 pub(crate) fn deactivate(state: &mut State, command: &DeactivateAgent) -> ApplyResult {
-    if let Err(refusal) = agent_unless_down(state, &command.agent) {
+    if let Err(refusal) = agent_for_activation(state, &command.agent) {
         return refusal.into();
     }
     let mut effects = Vec::new();
@@ -187,16 +187,16 @@ pub(crate) fn deactivate(state: &mut State, command: &DeactivateAgent) -> ApplyR
 }
 
 /// Reactivates an agent, including a drained one. Refused while the agent is draining, because the kills cannot be
-/// undone.
+/// undone, unless the drain may be long over.
 pub(crate) fn reactivate(state: &mut State, command: &ReactivateAgent) -> ApplyResult {
-    let agent = match agent_unless_down(state, &command.agent) {
+    let agent = match agent_for_activation(state, &command.agent) {
         Ok(agent) => agent,
         Err(refusal) => return refusal.into(),
     };
     if !agent.deactivated {
         return Refusal::AgentNotDeactivated(command.agent.clone()).into();
     }
-    if agent.is_draining() {
+    if agent.is_draining() && !may_be_outdated(state, &agent) {
         return Refusal::AgentDraining(command.agent.clone()).into();
     }
     if let Some(agent) = state.agent_mut(&command.agent) {
@@ -258,6 +258,19 @@ pub(crate) fn forget(state: &mut State, command: &ForgetAgents) -> ApplyResult {
         }
     }
     ApplyResult::ok(Outcome::Removed { n }, effects)
+}
+
+/// Whether the record may be that of a backup, whose drain or maintenance the former cluster has ended since.
+fn may_be_outdated(state: &State, agent: &Agent) -> bool {
+    agent.inventory_due && state.feature_level() >= crate::FEATURE_LEVEL_ORPHANS
+}
+
+/// Returns an agent that can be deactivated and reactivated.
+fn agent_for_activation(state: &State, id: &AgentId) -> Result<Arc<Agent>, Refusal> {
+    match state.agents.get(id) {
+        Some(agent) if may_be_outdated(state, agent) => Ok(Arc::clone(agent)),
+        _ => agent_unless_down(state, id),
+    }
 }
 
 /// Returns an agent that operator commands can target: a registered or an unreachable one.

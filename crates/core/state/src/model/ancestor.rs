@@ -14,4 +14,18 @@ pub struct Ancestor {
     /// The count of framework numbers that the former cluster had issued, as far as this state knows. A framework with
     /// a higher number came later, and may subscribe here.
     pub n_frameworks: u64,
+    /// Whether the id changed at [`FEATURE_LEVEL_ORPHANS`](crate::FEATURE_LEVEL_ORPHANS) or above. Only then does a
+    /// leader hold the intent of the backup; a later upgrade holds nothing.
+    pub allows_holds: bool,
+}
+
+/// The command by which an operator continued a state under a new cluster id.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RestoreKind {
+    /// `regency snapshot restore`.
+    Restore,
+    /// `regency snapshot restore --no-hold`.
+    RestoreWithoutHold,
+    /// `regency recover`.
+    Recover,
 }

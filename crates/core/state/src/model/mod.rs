@@ -19,7 +19,7 @@ mod term;
 
 pub use access::{AuditRecord, OwnedId};
 pub use agent::{Agent, AgentCommand, AgentPhase, AgentSpec, Drain, DrainProgress, Evacuation};
-pub use ancestor::Ancestor;
+pub use ancestor::{Ancestor, RestoreKind};
 pub use claim::{Claim, ClaimPart};
 pub use document::Document;
 pub use executor::{Executor, ExecutorKey, TaskExecutor};

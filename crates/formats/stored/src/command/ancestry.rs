@@ -32,6 +32,7 @@ impl Stored<proto::Ancestor> for Ancestor {
             index: self.index,
             wall_ms: self.wall.0,
             n_frameworks: self.n_frameworks,
+            allows_holds: self.allows_holds,
         }
     }
 
@@ -41,6 +42,7 @@ impl Stored<proto::Ancestor> for Ancestor {
             index: message.index,
             wall: WallTime(message.wall_ms),
             n_frameworks: message.n_frameworks,
+            allows_holds: message.allows_holds,
         })
     }
 }

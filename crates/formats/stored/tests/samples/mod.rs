@@ -909,6 +909,7 @@ pub(crate) fn state_with_ancestor() -> State {
         index: 98,
         wall: WallTime(97),
         n_frameworks: 3,
+        allows_holds: false,
     }];
     parts.agents[0].inventory_due = true;
     State::from_parts(parts).expect("the sample's records fit together")
