@@ -12,6 +12,7 @@ const KINDS: &[&[DocumentKind]] = &[
     regency_services::DOCUMENT_KINDS,
     regency_jobs::DOCUMENT_KINDS,
     regency_scaling::DOCUMENT_KINDS,
+    regency_workload::restore::DOCUMENT_KINDS,
     &[
         crate::secrets::store::KIND,
         crate::tokens::KIND,

@@ -10,6 +10,7 @@
 //! | [`trial`], [`preview`] | trial placement, and the effect of a change before it is made |
 //! | [`offers`], [`roles`], [`Call`] | their offers and scheduler calls |
 //! | [`pool`] | the facts about pools that the allocator needs too |
+//! | [`restore`] | the phases after a restore, and the drains that it holds |
 //! | [`Rights`] | the interface to the ACLs |
 
 mod call;

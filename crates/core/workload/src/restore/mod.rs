@@ -1,0 +1,41 @@
+//! The phases in which a restored cluster looks before it acts.
+//!
+//! A leader commits the [`preparation`] before it serves anybody, and then regularly the [`next_step`]. Engines do
+//! nothing while the cluster [`awaits_agents`], and no silence counts while it [`is_idle`].
+//!
+//! | key | value |
+//! |---|---|
+//! | `restore/record` | the kind and phase of the last restore |
+//! | `restore/drain/AGENT` | a drain of the backup that is held |
+//! | `restore/maintenance/MACHINE` | a machine of the backup's maintenance schedule that is held |
+
+mod drains;
+mod problems;
+mod record;
+mod steps;
+
+use regency_state::FEATURE_LEVEL_ORPHANS;
+
+pub use self::drains::DrainRelease;
+pub use self::problems::{RestoreProblem, problems};
+pub use self::record::{awaits_agents, is_idle, restored_at};
+pub use self::steps::{
+    Release, abandon_preparation, needs_preparation, next_step, preparation, release, write_batches,
+};
+use crate::document::DocumentKind;
+use crate::store::Store;
+
+/// The kinds of documents of a restore.
+pub const DOCUMENT_KINDS: &[DocumentKind] = &[
+    DocumentKind::new::<record::RestoreRecord>(record::KEY, Store::Settings, FEATURE_LEVEL_ORPHANS),
+    DocumentKind::new::<drains::HeldDrain>(
+        drains::DRAIN_PREFIX,
+        Store::Settings,
+        FEATURE_LEVEL_ORPHANS,
+    ),
+    DocumentKind::new::<drains::HeldMaintenance>(
+        drains::MAINTENANCE_PREFIX,
+        Store::Settings,
+        FEATURE_LEVEL_ORPHANS,
+    ),
+];

@@ -1,0 +1,54 @@
+//! The problems of a restored cluster: its wait for agents, and the drains that it holds.
+
+use regency_state::{FEATURE_LEVEL_ORPHANS, State};
+
+use super::drains::{DRAIN_PREFIX, HeldDrain, HeldMaintenance, MAINTENANCE_PREFIX, held};
+use super::record::{RestorePhase, awaited_agents, phase};
+
+/// Something that waits since a restore. Its runbook is `restore-waits`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RestoreProblem {
+    /// `cluster`, or a host name.
+    pub subject: String,
+    /// For people.
+    pub message: String,
+}
+
+/// All that waits, apart from apps and runs.
+#[must_use]
+pub fn problems(state: &State) -> Vec<RestoreProblem> {
+    let mut all = Vec::from_iter(waiting_reason(state).map(|reason| RestoreProblem {
+        subject: "cluster".to_owned(),
+        message: format!("the restored cluster launches, kills and schedules nothing: {reason}"),
+    }));
+    let problem = |subject: &str, hold: String| RestoreProblem {
+        subject: subject.to_owned(),
+        message: format!(
+            "{hold} is held since the restore; resume it with 'regency snapshot release', or end it with 'regency snapshot release --discard-drains'"
+        ),
+    };
+    for (_, hold) in held::<HeldDrain>(state, DRAIN_PREFIX) {
+        all.push(problem(&hold.hostname, hold.to_string()));
+    }
+    for (_, hold) in held::<HeldMaintenance>(state, MAINTENANCE_PREFIX) {
+        all.push(problem(hold.name(), hold.to_string()));
+    }
+    all
+}
+
+fn waiting_reason(state: &State) -> Option<String> {
+    Some(match phase(state) {
+        RestorePhase::Active => return None,
+        RestorePhase::Unprepared => "its holds could not be stored, see the leader's log; compare the apps with their tasks, then run 'regency snapshot release'".to_owned(),
+        RestorePhase::Idle if state.feature_level() < FEATURE_LEVEL_ORPHANS => "no agent has attached; if all are lost, start a new one, or run 'regency agents gone' for each".to_owned(),
+        RestorePhase::Idle => "no agent has attached; if none is left, run 'regency snapshot release', but never on a copy for inspection".to_owned(),
+        RestorePhase::Reporting(_) => match awaited_agents(state).next() {
+            Some(first) => format!(
+                "{} agent(s) of the backup, such as {}, have not reported and are not unreachable yet",
+                awaited_agents(state).count(),
+                first.spec.hostname
+            ),
+            None => "it waits briefly for agents that are newer than the backup".to_owned(),
+        },
+    })
+}

@@ -1,0 +1,118 @@
+//! The record of the last restore, and the phase that follows from it. The record is a stored format.
+
+use regency_state::model::{Agent, RestoreKind};
+use regency_state::{DocumentWrite, State};
+use regency_types::ClusterTime;
+use serde::{Deserialize, Serialize};
+
+use crate::document;
+
+pub(super) const KEY: &str = "restore/record";
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) struct RestoreRecord {
+    /// The id that the restore gave the cluster. A backup may bring the record of an earlier restore.
+    cluster: String,
+    #[serde(with = "StoredKind")]
+    pub(super) kind: RestoreKind,
+    /// No time in the backup is later.
+    at: ClusterTime,
+    pub(super) phase: RestorePhase,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "RestoreKind", rename_all = "snake_case")]
+enum StoredKind {
+    Restore,
+    RestoreWithoutHold,
+    Recover,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum RestorePhase {
+    /// The holds are not all committed. If that fails, only a release ends this phase.
+    Unprepared,
+    /// No agent has reported.
+    Idle,
+    /// The agents of the backup are awaited since this time.
+    Reporting(ClusterTime),
+    Active,
+}
+
+fn cluster_id(state: &State) -> String {
+    state.cluster().map(|id| id.to_string()).unwrap_or_default()
+}
+
+impl RestoreRecord {
+    pub(super) fn new(state: &State, kind: RestoreKind) -> Self {
+        Self {
+            cluster: cluster_id(state),
+            kind,
+            at: state.now(),
+            phase: RestorePhase::Unprepared,
+        }
+    }
+
+    /// An unreadable record counts as none; the list of problems has it.
+    pub(super) fn current(state: &State) -> Option<Self> {
+        let record: Self = document::decode(state.document(KEY)?).ok()?;
+        (record.cluster == cluster_id(state)).then_some(record)
+    }
+
+    pub(super) fn enter(self, state: &State, phase: RestorePhase) -> DocumentWrite {
+        document::put(state, KEY.to_owned(), &Self { phase, ..self }, None)
+    }
+}
+
+/// Without a record, as below its feature level, the agents alone determine the phase.
+pub(super) fn phase(state: &State) -> RestorePhase {
+    let Some(parent) = state.ancestors().next_back() else {
+        return RestorePhase::Active;
+    };
+    if let Some(record) = RestoreRecord::current(state) {
+        return record.phase;
+    }
+    if parent.allows_holds && !has_report(state) {
+        RestorePhase::Unprepared
+    } else if awaited_agents(state).next().is_none() {
+        RestorePhase::Active
+    } else if has_report(state) {
+        RestorePhase::Reporting(state.now())
+    } else {
+        RestorePhase::Idle
+    }
+}
+
+/// Whether any agent has sent its inventory.
+pub(super) fn has_report(state: &State) -> bool {
+    state.agents().any(|agent| !agent.inventory_due)
+}
+
+/// The agents of the backup that have not reported and are not unreachable.
+pub(super) fn awaited_agents(state: &State) -> impl Iterator<Item = &Agent> {
+    // The id of an agent begins with that of the cluster in which it registered.
+    let cluster = cluster_id(state);
+    state.agents().map(|agent| &**agent).filter(move |agent| {
+        agent.inventory_due && agent.is_registered() && !agent.id.as_str().starts_with(&cluster)
+    })
+}
+
+/// Whether a restored cluster does not know yet what its agents run. That is always among the [`problems`](super::problems()).
+#[must_use]
+pub fn awaits_agents(state: &State) -> bool {
+    phase(state) != RestorePhase::Active
+}
+
+/// Whether no agent has found a restored cluster yet, so that it may be a copy for inspection.
+#[must_use]
+pub fn is_idle(state: &State) -> bool {
+    matches!(phase(state), RestorePhase::Unprepared | RestorePhase::Idle) && !has_report(state)
+}
+
+/// The time of the last restore, if it is known. What was recorded until then may be outdated.
+#[must_use]
+pub fn restored_at(state: &State) -> Option<ClusterTime> {
+    let recorded = RestoreRecord::current(state).map(|record| record.at);
+    recorded.or_else(|| awaits_agents(state).then(|| state.now()))
+}
