@@ -218,6 +218,7 @@ impl Driver for CommandDriver {
             | Nemesis::DeletedDataDir
             | Nemesis::BitFlip
             | Nemesis::AgentGone
+            | Nemesis::PartitionAgents
             | Nemesis::SnapshotRestore => unavailable("not supported with --cluster"),
             untold if untold.failpoint().is_some() => unavailable("the masters have no failpoints"),
             on_disks if on_disks.on_disks() => {

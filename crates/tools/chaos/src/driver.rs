@@ -22,6 +22,8 @@ use crate::scenario::Nemesis;
 const PANICKED: i32 = 101;
 /// Default of `--framework-grace`.
 const FRAMEWORK_GRACE: Duration = Duration::from_secs(75);
+/// The masters' end of each link of [`Driver::agent_links`]; the other end is the number of an agent.
+pub const ANY_MASTER: u64 = 0;
 
 /// Kind of a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -231,6 +233,11 @@ pub trait Driver: Send {
 
     /// The links between masters, if faults can be injected into them.
     fn links(&self) -> Option<&Arc<Links>> {
+        None
+    }
+
+    /// The links between agents and [`ANY_MASTER`], if faults can be injected into them.
+    fn agent_links(&self) -> Option<&Arc<Links>> {
         None
     }
 

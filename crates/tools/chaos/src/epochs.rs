@@ -240,6 +240,8 @@ fn add_history(history: &mut History, mut later: History, at_us: u64) {
         jobs.triggers.extend(later.triggers);
         (jobs.ledger, jobs.slow_succeeded) = (later.ledger, later.slow_succeeded);
     }
+    // Its ledger continues through all epochs.
+    history.stateful = later.stateful;
     history.healed_after_ms = later.healed_after_ms;
     history.not_healed = later.not_healed;
 }

@@ -10,6 +10,7 @@ use crate::app_history::App;
 use crate::job_history::JobHistory;
 use crate::outages::Outage;
 pub use crate::samples::{AgentSample, SampleContent, StateSample};
+use crate::stateful_history::StatefulHistory;
 
 /// All observations of one run.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -64,6 +65,9 @@ pub struct History {
     /// The workflow of jobs, if the scenario has one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub jobs: Option<JobHistory>,
+    /// The apps that outlive restores, if the scenario has them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stateful: Option<StatefulHistory>,
     /// Outcomes of `overload` faults.
     #[serde(default)]
     pub overloads: Vec<OverloadOutcome>,

@@ -6,7 +6,7 @@
 //! - [`links`], [`namespaces`] and [`disk`]: injected faults of the network between masters, and of their disks.
 //! - [`faults`]: injects faults and checks that they take effect. Wrong behaviour of the cluster is a [`finding`].
 //! - [`workload`]: clients that use the public APIs and record the [`history`], with [`app_history`],
-//!   [`job_history`] and [`samples`].
+//!   [`job_history`], [`stateful_history`] from the [`stateful_ledger`], and [`samples`].
 //! - [`invariants`]: checks on that history, with [`linearizable`].
 //! - [`run`]: a whole run; [`epochs`] continues one after a restore from a backup.
 //! - [`report`], [`html_report`] and [`progress`]: the results as JSON and HTML, and the progress output.
@@ -36,5 +36,7 @@ pub mod run;
 pub mod samples;
 pub mod scenario;
 pub mod schedule;
+pub mod stateful_history;
+pub mod stateful_ledger;
 pub mod status;
 pub mod workload;

@@ -1,7 +1,8 @@
 //! Links between masters, as proxies in this process: each master is known to the others by the address of
 //! its proxy, so messages can be lost, delayed or blocked.
 //!
-//! The caller is identified by the process that owns the socket.
+//! The caller is identified by the process that owns the socket. A second set of links, whose callers are agents, may
+//! lie before the masters' ports for agents.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};

@@ -31,6 +31,7 @@ fn leaves_majority(nemesis: Nemesis) -> bool {
             | Nemesis::PartitionAsymmetric
             | Nemesis::PartitionLeader
             | Nemesis::PartitionBridge
+            | Nemesis::PartitionAgents
             | Nemesis::HalfOpen
             | Nemesis::SlowReader
             | Nemesis::SnapshotSave

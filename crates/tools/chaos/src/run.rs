@@ -24,13 +24,14 @@ use crate::report::{
 };
 use crate::scenario::{Nemesis, Scenario};
 use crate::schedule::Step;
+use crate::stateful_ledger::StatefulLedger;
 use crate::status::{leader, poll_masters};
 use crate::workload::{Clients, TASK_PREFIX};
 
 /// Invariants that only some scenarios test; all others must be tested by every run with the necessary
 /// clients. On a user's own cluster, state comparisons depend on its flags, and its processes cannot be
 /// observed.
-const OPTIONAL_INVARIANTS: [&str; 7] = ["I8", "I17", "I19", "S1", "S4", "S5", "S6"];
+const OPTIONAL_INVARIANTS: [&str; 8] = ["I8", "I17", "I19", "S1", "S4", "S5", "S6", "holds"];
 const LOCAL_INVARIANTS: [&str; 3] = ["I13", "I18", "crashes"];
 /// Invariants that a harness error can violate.
 const LIVENESS: [&str; 2] = ["I16", "J2"];
@@ -151,6 +152,12 @@ pub async fn run<D: Driver>(plan: &Plan, driver: &mut D) -> Report {
     trouble.extend(errors.iter().filter_map(|error| record.classify(error)));
     if let Some(dir) = ledger {
         record.history().ledger = Some(read_ledger(&dir));
+        if workload.stateful {
+            match StatefulLedger::in_dir(&dir).history(&work_dirs(driver)) {
+                Ok(stateful) => record.history().stateful = Some(stateful),
+                Err(error) => trouble.push(format!("{error:#}")),
+            }
+        }
     }
     live.close();
     let mut history = std::mem::take(&mut *record.history());
@@ -192,6 +199,13 @@ pub async fn run<D: Driver>(plan: &Plan, driver: &mut D) -> Report {
         buckets: buckets(&history, ran_ms),
         history,
     }
+}
+
+/// The work directories of the agents, as far as they are accessible.
+fn work_dirs<D: Driver>(driver: &D) -> Vec<PathBuf> {
+    let members = driver.members().into_iter().map(|place| place.member);
+    let agents = members.filter(|member| member.kind == Kind::Agent);
+    agents.filter_map(|agent| driver.data_dir(agent)).collect()
 }
 
 /// Whether all violations are of time limits.

@@ -66,6 +66,7 @@ const EMBEDDED: &[(&str, &str)] = &[
     ("upgrade", include_str!("../scenarios/upgrade.toml")),
     ("services", include_str!("../scenarios/services.toml")),
     ("jobs", include_str!("../scenarios/jobs.toml")),
+    ("stateful", include_str!("../scenarios/stateful.toml")),
     ("mixed", include_str!("../scenarios/mixed.toml")),
     ("everything", include_str!("../scenarios/everything.toml")),
 ];
@@ -148,11 +149,13 @@ pub enum Nemesis {
     Upgrade,
     /// All masters are stopped for 90 % of the time.
     Overload,
+    /// Some or all agents are cut off from the masters until they are unreachable.
+    PartitionAgents,
 }
 
 impl Nemesis {
     /// All kinds of fault.
-    pub const ALL: [Self; 37] = [
+    pub const ALL: [Self; 38] = [
         Self::LeaderKill,
         Self::LeaderFreeze,
         Self::AnyKill,
@@ -190,6 +193,7 @@ impl Nemesis {
         Self::PacketLoss,
         Self::Upgrade,
         Self::Overload,
+        Self::PartitionAgents,
     ];
 
     /// Its name in scenarios and reports.
@@ -233,6 +237,7 @@ impl Nemesis {
             Self::PacketLoss => "packet-loss",
             Self::Upgrade => "upgrade",
             Self::Overload => "overload",
+            Self::PartitionAgents => "partition-agents",
         }
     }
 
@@ -354,6 +359,8 @@ pub struct Workload {
     pub apps: u32,
     /// Whether a workflow of jobs runs on a schedule and on request.
     pub jobs: bool,
+    /// Whether apps with data run through all restores; they and the jobs are then in pools.
+    pub stateful: bool,
 }
 
 impl Default for Workload {
@@ -370,6 +377,7 @@ impl Default for Workload {
             visitors: 1,
             apps: 0,
             jobs: false,
+            stateful: false,
         }
     }
 }
@@ -509,6 +517,21 @@ impl Scenario {
         if let Some(kind) = scenario.demanded().iter().find(|kind| !listed(kind)) {
             anyhow::bail!("'demand' names {}, which is not in 'nemesis'", kind.name());
         }
+        if scenario.partitions_agents() {
+            anyhow::ensure!(
+                !scenario.workload.tasks && scenario.workload.apps == 0,
+                "partition-agents needs 'workload.tasks = false' and 'workload.apps = 0', whose invariants allow no \
+                 unreachable agent; use 'workload.stateful'"
+            );
+            anyhow::ensure!(
+                !scenario.needs_namespaces(),
+                "'nemesis' has partition-agents beside cable-pull or packet-loss; use two scenarios"
+            );
+        }
+        anyhow::ensure!(
+            !(scenario.workload.stateful && listed(&Nemesis::AgentGone)),
+            "agent-gone deletes the volumes that 'workload.stateful' checks; remove one of them"
+        );
         Ok(scenario)
     }
 
@@ -561,6 +584,14 @@ impl Scenario {
         self.nemesis.iter().any(|fault| fault.kind.on_packets())
     }
 
+    /// Whether agents need proxies to the masters.
+    #[must_use]
+    pub fn partitions_agents(&self) -> bool {
+        self.nemesis
+            .iter()
+            .any(|fault| fault.kind == Nemesis::PartitionAgents)
+    }
+
     /// Whether masters need proxies between them.
     #[must_use]
     pub fn needs_links(&self) -> bool {
@@ -609,10 +640,10 @@ mod tests {
     }
 
     #[test]
-    fn the_everything_scenario_demands_all_faults_but_upgrade() {
+    fn the_everything_scenario_demands_all_faults_that_can_be_combined() {
         let everything = Scenario::find("everything").expect("a scenario");
         let mut all = Nemesis::ALL.to_vec();
-        all.retain(|nemesis| *nemesis != Nemesis::Upgrade);
+        all.retain(|nemesis| !matches!(nemesis, Nemesis::Upgrade | Nemesis::PartitionAgents));
         assert_eq!(everything.demanded(), all);
     }
 
@@ -628,5 +659,13 @@ mod tests {
         assert!(wrong(&text).contains("minimum 3s exceeds maximum 1s"));
         let text = format!("{head}{fault}often = 3");
         assert!(wrong(&text).contains("often"));
+        let partition = fault.replace("any-kill", "partition-agents");
+        assert!(wrong(&format!("{head}{partition}")).contains("'workload.tasks = false'"));
+        for kind in ["cable-pull", "agent-gone"] {
+            let other = fault.replace("any-kill", kind);
+            let text =
+                format!("{head}[workload]\ntasks = false\nstateful = true\n{partition}{other}");
+            assert!(wrong(&text).contains(kind));
+        }
     }
 }

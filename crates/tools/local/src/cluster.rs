@@ -132,12 +132,13 @@ impl Cluster {
     }
 
     /// Prepares one more master, to be added to the cluster, without starting it: with the flags of the first
-    /// master, and the ports of a free `slot`. Other masters reach it at `raft_proxy`.
+    /// master, and the ports of a free `slot`. Other masters reach it at `raft_proxy`, and agents at `agent_proxy`.
     pub fn add_master(
         &mut self,
         id: u16,
         slot: u16,
         raft_proxy: Option<u16>,
+        agent_proxy: Option<u16>,
     ) -> anyhow::Result<&mut Member> {
         anyhow::ensure!(
             (1..=MASTERS_MAX).contains(&slot),
@@ -158,7 +159,11 @@ impl Cluster {
         let enter = self.netns.enter(slot);
         argv.splice(0..enter.len(), enter);
         let host = self.netns.host(slot).to_owned();
-        let spec = format!("{id}={host}:{}:{http}:{agents}", raft_proxy.unwrap_or(raft));
+        let spec = format!(
+            "{id}={host}:{}:{http}:{}",
+            raft_proxy.unwrap_or(raft),
+            agent_proxy.unwrap_or(agents)
+        );
         for (flag, value) in [
             ("--id", id.to_string()),
             ("--data-dir", dir.to_string_lossy().into_owned()),

@@ -42,6 +42,8 @@ pub struct Config {
     pub agent_flags: Vec<String>,
     /// Ports of proxies through which masters reach each other, in the order of their ids; empty without proxies.
     pub raft_proxies: Vec<u16>,
+    /// Ports of proxies through which agents reach the masters, spare ones included; empty without proxies.
+    pub agent_proxies: Vec<u16>,
     /// Network namespaces of the masters.
     pub netns: Netns,
     /// Number of masters that may be added later; agents know their addresses from the start.
@@ -67,6 +69,7 @@ impl Config {
             master_flags: Vec::new(),
             agent_flags: Vec::new(),
             raft_proxies: Vec::new(),
+            agent_proxies: Vec::new(),
             netns: Netns::default(),
             spare_masters: 0,
         }

@@ -28,7 +28,7 @@ impl Layout<'_> {
                     self.config.netns.host(id),
                     proxy.unwrap_or_else(|| self.ports.master_raft(id)),
                     self.ports.master_http(id),
-                    self.ports.master_agents(id)
+                    self.advertised_agent_port(id)
                 )
             })
             .collect();
@@ -77,6 +77,12 @@ impl Layout<'_> {
         })
     }
 
+    /// The port at which agents reach a master.
+    fn advertised_agent_port(&self, id: u16) -> u16 {
+        let proxy = self.config.agent_proxies.get(usize::from(id) - 1).copied();
+        proxy.unwrap_or_else(|| self.ports.master_agents(id))
+    }
+
     /// The configured resources, with the agent's ports unless they name some or are not a plain list.
     fn agent_resources(&self, id: u16) -> String {
         let configured = self.config.agent_resources.trim().trim_end_matches(';');
@@ -96,7 +102,7 @@ impl Layout<'_> {
         let masters: Vec<String> = (1..=n_masters)
             .map(|id| {
                 let host = self.config.netns.host(id);
-                format!("{host}:{}", self.ports.master_agents(id))
+                format!("{host}:{}", self.advertised_agent_port(id))
             })
             .collect();
         let http = self.ports.agent_http(id);

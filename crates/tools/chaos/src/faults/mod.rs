@@ -4,6 +4,7 @@
 //! leader. The submodules implement the faults.
 
 mod agent_gone;
+mod agent_partition;
 mod bit_flip;
 mod clients;
 mod clock;
@@ -155,6 +156,7 @@ impl<D: Driver> FaultInjector<'_, D> {
             | Nemesis::DieBeforeAcknowledgement
             | Nemesis::DieBeforeReportsCommitted => self.die_before_send(step.nemesis, lasts).await,
             Nemesis::AgentGone => self.remove_agent(step.pick, lasts).await,
+            Nemesis::PartitionAgents => self.partition_agents(step.pick, lasts).await,
             Nemesis::SnapshotRestore => self.restore(step).await,
             Nemesis::CablePull | Nemesis::PacketLoss => self.lose_packets(step, lasts).await,
             Nemesis::ClockJump => self.jump_clock(step.pick, lasts).await,

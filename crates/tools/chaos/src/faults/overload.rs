@@ -77,7 +77,7 @@ impl<D: Driver> FaultInjector<'_, D> {
     }
 
     /// Waits until all masters follow one leader, to which all agents are attached.
-    async fn wait_for_registrations(&self) -> anyhow::Result<Option<Registrations>> {
+    pub(super) async fn wait_for_registrations(&self) -> anyhow::Result<Option<Registrations>> {
         let deadline = Instant::now() + WHOLE_WITHIN;
         let (masters, n_agents) = (
             self.record.masters(),

@@ -16,7 +16,9 @@ use crate::driver::{Driver, Kind};
 use crate::history::{Outcome, SampleContent};
 use crate::recorder::Recorder;
 use crate::schedule::Step;
+use crate::stateful_ledger::StatefulLedger;
 use crate::workload::operator;
+use crate::workload::stateful::StatefulClient;
 
 /// Timeout for the program to save a snapshot.
 const SAVED_WITHIN: Duration = Duration::from_secs(60);
@@ -41,11 +43,12 @@ struct ClusterContent {
 
 impl<D: Driver> FaultInjector<'_, D> {
     /// Makes a backup, stops all masters permanently, and restores the cluster from it. Later writes are lost by
-    /// design, so no client may be active.
+    /// design, so no client may be active. The restored cluster is left alone for the duration of the step.
     pub(super) async fn restore(&mut self, step: &Step) -> anyhow::Result<FaultEffect> {
         let file = self.scratch.join(format!("{}.backup", step.at_ms));
         let kept = self.backup(&file).await?;
         self.write_after_backup().await?;
+        self.change_apps_after_backup(step).await?;
         let n_masters = self.members_of_kind(Kind::Master).len();
         let old = self.record.addresses();
 
@@ -73,6 +76,7 @@ impl<D: Driver> FaultInjector<'_, D> {
             now == kept,
             "the restored cluster has {now:?}, but the backup was made of {kept:?}"
         );
+        sleep(Duration::from_millis(step.lasts_ms)).await;
         std::fs::remove_file(&file).with_context(|| format!("cannot access {}", file.display()))?;
         Ok(FaultEffect {
             targets: old,
@@ -138,6 +142,22 @@ impl<D: Driver> FaultInjector<'_, D> {
             }
         }
         anyhow::bail!("no write succeeded after the backup")
+    }
+
+    /// Makes the agents contradict the backup, if the scenario has apps that outlive it.
+    async fn change_apps_after_backup(&self, step: &Step) -> anyhow::Result<()> {
+        let Some(dir) = self.driver.ledger_dir() else {
+            return Ok(());
+        };
+        let ledger = StatefulLedger::in_dir(&dir);
+        if ledger.events()?.is_empty() {
+            return Ok(());
+        }
+        let name = format!("backup-{}", step.at_ms);
+        let mut client = StatefulClient::new(&self.record, &name, ledger.clone());
+        let changed = tokio::time::timeout(WHOLE_WITHIN, client.outdate_backup(step.pick)).await;
+        changed.context("the deployments after the backup timed out")??;
+        ledger.note_restore()
     }
 
     /// Reads the content of the cluster from any master.

@@ -26,10 +26,12 @@ mod i19_overload;
 mod jobs;
 mod linearizability;
 mod services;
+mod stateful;
 
 use serde::{Deserialize, Serialize};
 
 use crate::history::History;
+pub use stateful::check_stateful;
 
 /// Maximum number of listed violations of an invariant; all are counted.
 const LISTED_MAX: usize = 20;
@@ -121,6 +123,7 @@ pub fn check_all(history: &History) -> Vec<Verdict> {
     ];
     verdicts.extend(services::check(history));
     verdicts.extend(jobs::check(history));
+    verdicts.extend(history.stateful.iter().flat_map(check_stateful));
     verdicts
 }
 

@@ -19,6 +19,7 @@ use super::requests::{PAUSE, RetryingClient};
 use crate::finding::expect;
 use crate::job_history::{CHILD, CLEANUP, LedgerLine, ROOT, SLOW, UNREACHABLE};
 use crate::recorder::Recorder;
+use crate::stateful_ledger::complete_lines;
 
 /// Between two due times; a divisor of 60.
 const PERIOD_SECS: u64 = 3;
@@ -37,15 +38,17 @@ pub(super) struct JobClient {
     client: RetryingClient,
     /// Unique for each epoch.
     name: String,
+    pool: Option<&'static str>,
 }
 
 impl JobClient {
-    pub(super) fn new(record: &Arc<Recorder>, run: &str) -> Self {
+    pub(super) fn new(record: &Arc<Recorder>, run: &str, pool: Option<&'static str>) -> Self {
         let name = format!("{run}-jobs");
         Self {
             record: Arc::clone(record),
             client: RetryingClient::new(record, &name, 0),
             name,
+            pool,
         }
     }
 
@@ -55,9 +58,9 @@ impl JobClient {
         ledger_dir: Option<PathBuf>,
         phase: watch::Receiver<Phase>,
     ) -> anyhow::Result<()> {
-        let ledger = ledger_dir.context("jobs are judged by a file that their tasks write, so they need a local cluster; remove --driver")?;
+        let ledger = ledger_dir.context("jobs are judged by a file that their tasks write, so they need a local cluster; remove --cluster")?;
         let ledger = ledger.join("jobs.ledger");
-        self.request(Method::PUT, "", definitions(&ledger).to_string())
+        self.request(Method::PUT, "", definitions(&ledger, self.pool).to_string())
             .await?;
         let from = now_secs()? + 1;
         while *phase.borrow() == Phase::Running {
@@ -114,16 +117,8 @@ impl JobClient {
 
     /// Records the ledger and the masters' count; returns whether no task is missing.
     async fn is_complete(&mut self, ledger: &Path) -> anyhow::Result<bool> {
-        let text = match std::fs::read_to_string(ledger) {
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => String::new(),
-            text => text.with_context(|| format!("cannot read {}", ledger.display()))?,
-        };
-        // The last line may be in the middle of its write.
-        let lines = text
-            .split_inclusive('\n')
-            .filter_map(|line| line.strip_suffix('\n'));
-        let lines = lines.map(|line| {
-            LedgerLine::parse(line).with_context(|| format!("invalid line in ledger: {line}"))
+        let lines = complete_lines(ledger)?.into_iter().map(|line| {
+            LedgerLine::parse(&line).with_context(|| format!("invalid line in ledger: {line}"))
         });
         let lines = lines.collect::<anyhow::Result<_>>()?;
         let slow = self
@@ -151,9 +146,12 @@ impl JobClient {
     }
 }
 
-fn definitions(ledger: &Path) -> Value {
+fn definitions(ledger: &Path, pool: Option<&str>) -> Value {
     let job = |id: &str, command: &str, dependencies: Value| {
-        let run = json!({"cmd": format!("{SIGN}{command}"), "cpus": 0.01, "mem": 32, "env": {"LEDGER": ledger}});
+        let mut run = json!({"cmd": format!("{SIGN}{command}"), "cpus": 0.01, "mem": 32, "env": {"LEDGER": ledger}});
+        if let Some(pool) = pool {
+            run["pools"] = json!([pool]);
+        }
         json!({"id": id, "run": run, "dependencies": dependencies})
     };
     let mut root = job(ROOT, ROOT_COMMAND, json!([]));

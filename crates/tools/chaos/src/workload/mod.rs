@@ -8,6 +8,7 @@ mod registers;
 mod requests;
 mod sampler;
 mod settings;
+pub(crate) mod stateful;
 mod tasks;
 mod visitors;
 mod watchers;
@@ -105,14 +106,24 @@ impl Clients {
                 tokio::spawn(watchers::watch(Arc::clone(record), reader, rng))
             })
             .collect();
-        let deployers = (0..workload.apps)
+        let mut deployers: Vec<_> = (0..workload.apps)
             .map(|_| {
                 tokio::spawn(apps::Deployer::new(record, &run, ledger.as_ref()).run(seen.clone()))
             })
             .collect();
+        if workload.stateful {
+            let client = stateful::run(
+                Arc::clone(record),
+                run.clone(),
+                ledger.clone(),
+                seen.clone(),
+            );
+            deployers.push(tokio::spawn(client));
+        }
         let jobs = workload.jobs.then(|| {
             record.history().jobs.get_or_insert_default();
-            tokio::spawn(jobs::JobClient::new(record, &run).run(ledger.clone(), seen.clone()))
+            let pool = workload.stateful.then_some(stateful::JOB_POOL);
+            tokio::spawn(jobs::JobClient::new(record, &run, pool).run(ledger.clone(), seen.clone()))
         });
         let (open_tasks, open) = watch::channel(Vec::new());
         let framework = workload.tasks.then(|| {

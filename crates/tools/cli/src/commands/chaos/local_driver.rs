@@ -26,6 +26,7 @@ use regency_master::failpoint;
 use tokio::net::TcpListener;
 use tokio::time::{Instant, sleep};
 
+use super::agent_proxies::AgentProxies;
 use super::networks::Networks;
 use super::programs::Programs;
 use crate::LogFlags;
@@ -59,6 +60,9 @@ const FRAMEWORK_GRACE: Duration = Duration::from_secs(20);
 pub(super) struct LocalDriver {
     cluster: Cluster,
     links: Option<Arc<Links>>,
+    agent_links: Option<Arc<Links>>,
+    /// The port of the proxy for agents of each slot; empty without `agent_links`.
+    agent_proxy_ports: Vec<u16>,
     disks: Disks,
     networks: Networks,
     /// Port slot of each master, by id.
@@ -86,6 +90,8 @@ impl LocalDriver {
         let grace = humantime::format_duration(FRAMEWORK_GRACE);
         master_flags.push(format!("--framework-grace={grace}"));
         master_flags.extend(plan.master_flags.iter().cloned());
+        let agent_proxies = AgentProxies::for_plan(plan, SLOTS).await?;
+        master_flags.extend(agent_proxies.master_flags(&plan.master_flags));
         let networks = Networks::for_plan(plan, SLOTS);
         let mut proxies = Vec::new();
         if plan.scenario.needs_links() {
@@ -100,6 +106,7 @@ impl LocalDriver {
             master_flags,
             netns: networks.netns(),
             raft_proxies: proxies.iter().map(|(_, port)| *port).collect(),
+            agent_proxies: agent_proxies.ports(),
             log_format: logs.log_format,
             log_filter: logs.log_filter.clone(),
             ..Config::new(&plan.program)
@@ -113,12 +120,17 @@ impl LocalDriver {
                 links.forward(listener, u64::from(master.id), target);
             }
         }
+        let agent_links = agent_proxies.forward(&cluster)?;
         let programs = Programs::for_plan(plan, &mut cluster)?;
         let disks = Disks::mount_all(plan, &cluster)?;
         // The proxies identify a caller by its pid, so pids must be known before the first election.
         for member in cluster.masters.iter_mut().chain(&mut cluster.agents) {
             let pid = member.start()?;
-            if let (Some(links), MemberKind::Master) = (&links, member.kind) {
+            let outgoing = match member.kind {
+                MemberKind::Master => &links,
+                MemberKind::Agent => &agent_links,
+            };
+            if let Some(links) = outgoing {
                 links.register_pid(pid, u64::from(member.id));
             }
         }
@@ -128,6 +140,8 @@ impl LocalDriver {
             slots: (1..=n_masters).map(|id| (u64::from(id), id)).collect(),
             cluster,
             links,
+            agent_links,
+            agent_proxy_ports: config.agent_proxies.clone(),
             disks,
             networks,
             next_id: n_masters + 1,
@@ -196,16 +210,17 @@ impl LocalDriver {
             None => None,
         };
         let port = proxy.as_ref().map(|(_, port)| *port);
-        let master = self.cluster.add_master(id, slot, port)?;
+        let agent_proxy = self.agent_proxy_ports.get(usize::from(slot) - 1).copied();
+        let master = self.cluster.add_master(id, slot, port, agent_proxy)?;
         let target = raft_address(master)?;
         let dir = master.dir.clone();
         let candidate = NewMaster {
             id: u64::from(id),
             raft: SocketAddr::new(target.ip(), port.unwrap_or(target.port())).to_string(),
             http: master.http.clone(),
-            agent: master
-                .grpc
-                .clone()
+            agent: agent_proxy
+                .map(|port| SocketAddr::new(target.ip(), port).to_string())
+                .or_else(|| master.grpc.clone())
                 .context("master without an agent port")?,
         };
         self.programs
@@ -356,7 +371,9 @@ impl Driver for LocalDriver {
 
     fn unavailable(&self, nemesis: Nemesis) -> Option<String> {
         match nemesis {
-            Nemesis::AgentKill | Nemesis::AgentGone if self.cluster.agents.is_empty() => {
+            Nemesis::AgentKill | Nemesis::AgentGone | Nemesis::PartitionAgents
+                if self.cluster.agents.is_empty() =>
+            {
                 Some("the scenario has no agents".to_owned())
             }
             within if within.needs_test_build() && !failpoint::BUILT => {
@@ -374,7 +391,11 @@ impl Driver for LocalDriver {
     async fn start(&mut self, member: Member) -> anyhow::Result<()> {
         self.record_exits()?;
         let pid = self.find_member_mut(member)?.start()?;
-        if let (Some(links), Kind::Master) = (&self.links, member.kind) {
+        let outgoing = match member.kind {
+            Kind::Master => &self.links,
+            Kind::Agent => &self.agent_links,
+        };
+        if let Some(links) = outgoing {
             links.register_pid(pid, member.id);
         }
         Ok(())
@@ -426,6 +447,10 @@ impl Driver for LocalDriver {
 
     fn links(&self) -> Option<&Arc<Links>> {
         self.links.as_ref()
+    }
+
+    fn agent_links(&self) -> Option<&Arc<Links>> {
+        self.agent_links.as_ref()
     }
 
     fn data_dir(&self, member: Member) -> Option<PathBuf> {
@@ -520,6 +545,8 @@ mod tests {
         let mut driver = LocalDriver {
             cluster,
             links: None,
+            agent_links: None,
+            agent_proxy_ports: Vec::new(),
             disks: Disks::default(),
             networks: Networks::default(),
             slots: BTreeMap::new(),

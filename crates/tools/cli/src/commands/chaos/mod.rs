@@ -3,6 +3,7 @@
 //! Exit statuses: 0 passed, 1 an invariant was violated, 2 invalid command line, 3 inconclusive, 4 harness
 //! error without a violated invariant.
 
+mod agent_proxies;
 mod local_driver;
 mod networks;
 mod programs;

@@ -1,0 +1,199 @@
+//! A workload client that upgrades, scales and suspends the apps of [`crate::stateful_history`].
+//!
+//! The apps outlive the client. The ledger stands for the operator's files, which a restore does not turn back.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Context;
+use http::Method;
+use serde_json::{Value, json};
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+use super::Phase;
+use super::requests::{PAUSE, RetryingClient};
+use crate::finding::expect;
+use crate::recorder::Recorder;
+use crate::stateful_history::{AppKind, AppOrder, AppState};
+use crate::stateful_ledger::{APP_POOL, StatefulLedger};
+
+/// The pool of the jobs that run beside the apps.
+pub(super) const JOB_POOL: &str = "chaos-batch";
+/// Between two rounds of changes, so that faults also meet apps at rest.
+const REST: Duration = Duration::from_secs(2);
+/// Each restore adds a database, up to this number of apps.
+const APPS_MAX: usize = 12;
+
+pub(crate) struct StatefulClient {
+    client: RetryingClient,
+    ledger: StatefulLedger,
+}
+
+/// Applies all definitions, which ends the holds of a restore, and changes them until the run winds down.
+pub(super) async fn run(
+    record: Arc<Recorder>,
+    run: String,
+    ledger_dir: Option<PathBuf>,
+    phase: watch::Receiver<Phase>,
+) -> anyhow::Result<()> {
+    let dir = ledger_dir.context("'workload.stateful' needs a local cluster; remove --cluster")?;
+    let mut client = StatefulClient::new(&record, &run, StatefulLedger::in_dir(&dir));
+    client.set_pools().await?;
+    let mut orders: Vec<AppOrder> = client.apps()?.into_iter().map(|app| app.order).collect();
+    if orders.is_empty() {
+        orders.extend(AppKind::ALL.map(|kind| first_order(kind, 0)));
+    }
+    loop {
+        client.deploy(&orders).await?;
+        if *phase.borrow() == Phase::Running {
+            sleep(REST).await;
+            // A kill that a fault has caused must be judged by the order under which it was decided.
+            client.wait_for_rest().await?;
+        }
+        if *phase.borrow() != Phase::Running {
+            return Ok(());
+        }
+        orders = client.apps()?.iter().map(next_order).collect();
+    }
+}
+
+impl StatefulClient {
+    /// `name` must be unique in the run.
+    pub(crate) fn new(record: &Arc<Recorder>, name: &str, ledger: StatefulLedger) -> Self {
+        Self {
+            client: RetryingClient::new(record, &format!("{name}-stateful"), 0),
+            ledger,
+        }
+    }
+
+    /// Creates a database, and changes the first app and those that the bits of `pick` choose until each has a new
+    /// revision.
+    pub(crate) async fn outdate_backup(&mut self, pick: u64) -> anyhow::Result<()> {
+        let saved = self.apps()?;
+        let is_chosen = |index: usize| index == 0 || pick & (1 << index) != 0;
+        let mut orders = Vec::new();
+        if saved.len() < APPS_MAX {
+            orders.push(first_order(AppKind::Database, saved.len()));
+        }
+        loop {
+            let state = self.ledger.state()?;
+            for (index, before) in saved.iter().enumerate() {
+                let app = &state.apps[&before.order.app];
+                if is_chosen(index) && app.order.revision == before.order.revision {
+                    orders.push(next_order(app));
+                }
+            }
+            if orders.is_empty() {
+                return Ok(());
+            }
+            self.deploy(&orders).await?;
+            orders.clear();
+        }
+    }
+
+    fn apps(&self) -> anyhow::Result<Vec<AppState>> {
+        Ok(self.ledger.state()?.apps.into_values().collect())
+    }
+
+    async fn set_pools(&mut self) -> anyhow::Result<()> {
+        let pools = [
+            (APP_POOL, json!({"guarantee": {"cpus": 1}, "lend": true})),
+            (JOB_POOL, json!({"limit": {"cpus": 1}, "priority": 40})),
+        ];
+        for (pool, settings) in pools {
+            // Forced, since no guarantee fits while all agents are unreachable.
+            let path = format!("/regency/pools/{pool}?force=true");
+            self.request(Method::PUT, &path, settings.to_string())
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Applies whole definitions, and waits until all apps are at rest.
+    async fn deploy(&mut self, orders: &[AppOrder]) -> anyhow::Result<()> {
+        for order in orders {
+            let definition = self.ledger.note_order(order)?;
+            let path = format!("/v2/apps/{}?partialUpdate=false", order.app);
+            self.request(Method::PUT, &path, definition.to_string())
+                .await?;
+        }
+        self.wait_for_rest().await
+    }
+
+    async fn wait_for_rest(&mut self) -> anyhow::Result<()> {
+        while !self.is_at_rest().await? {
+            sleep(PAUSE).await;
+        }
+        Ok(())
+    }
+
+    /// Whether the ordered processes serve, and the masters know these and no others.
+    async fn is_at_rest(&mut self) -> anyhow::Result<bool> {
+        let apps = self.apps()?;
+        if !apps.iter().all(AppState::is_settled) {
+            return Ok(false);
+        }
+        for app in apps {
+            let path = format!("/v2/apps/{}", app.order.app);
+            let answer = self.request(Method::GET, &path, String::new()).await?;
+            let tasks = answer["app"]["tasks"]
+                .as_array()
+                .context("an app without 'tasks'")?;
+            // Idle volumes are listed as finished.
+            let listed: BTreeSet<_> = tasks
+                .iter()
+                .filter(|task| task["state"] != "TASK_FINISHED")
+                .map(|task| (task["id"].as_str(), task["state"] == "TASK_RUNNING"))
+                .collect();
+            let serving: BTreeSet<_> = app
+                .serving
+                .iter()
+                .map(|task| (Some(task.as_str()), true))
+                .collect();
+            if listed != serving || answer["app"]["deployments"][0].is_object() {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    async fn request(&mut self, method: Method, path: &str, body: String) -> anyhow::Result<Value> {
+        let answer = self.client.request(method.clone(), path, body).await;
+        expect(answer.status.is_success(), || {
+            format!("{method} {path}: {} {}", answer.status, answer.text())
+        })?;
+        serde_json::from_slice(&answer.body)
+            .with_context(|| format!("invalid answer to {method} {path}"))
+    }
+}
+
+/// The numbers of instances that an app goes through. A repeated number is an upgrade.
+fn instance_cycle(kind: AppKind) -> &'static [usize] {
+    match kind {
+        AppKind::Database => &[1, 1, 2, 1, 1, 0],
+        AppKind::Single => &[1],
+        AppKind::Web => &[3, 3, 4, 4],
+    }
+}
+
+fn first_order(kind: AppKind, number: usize) -> AppOrder {
+    AppOrder {
+        app: format!("chaos-{}-{number}", kind.name()),
+        kind,
+        revision: 0,
+        instances: instance_cycle(kind)[0],
+    }
+}
+
+fn next_order(app: &AppState) -> AppOrder {
+    let cycle = instance_cycle(app.order.kind);
+    let instances = cycle[(app.n_changes + 1) % cycle.len()];
+    AppOrder {
+        revision: app.order.revision + usize::from(instances == app.order.instances),
+        instances,
+        ..app.order.clone()
+    }
+}
