@@ -3,6 +3,8 @@
 //! `REGENCY_RELEASED=$(chaos-tests/released VERSION) cargo test --workspace --test released -- --ignored`
 //! builds that release and runs them.
 
+mod workloads;
+
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
@@ -165,6 +167,11 @@ async fn directories_are_opened_whole(engine: &str) {
     upgrade.finish().await;
 }
 
+fn released_program() -> PathBuf {
+    let program = std::env::var_os(RELEASED).map(PathBuf::from);
+    program.unwrap_or_else(|| panic!("{RELEASED} must name an earlier release"))
+}
+
 /// A cluster of the earlier release, and what must outlive its upgrade.
 struct Upgrade {
     cluster: Cluster,
@@ -181,8 +188,7 @@ struct Upgrade {
 impl Upgrade {
     /// Starts the cluster, and a task on each agent.
     async fn begin(flags: &[&str]) -> Self {
-        let old = std::env::var_os(RELEASED).map(PathBuf::from);
-        let old = old.unwrap_or_else(|| panic!("{RELEASED} must name an earlier release"));
+        let old = released_program();
         let cluster = Cluster::start_program(&old, &[&FLAGS[..], flags].concat()).await;
         let dir = tempfile::tempdir().expect("a directory");
         let text = |path: &Path| path.to_str().expect("a path in UTF-8").to_owned();
@@ -261,6 +267,11 @@ impl Upgrade {
 
     /// Lets a master lead, and launch a task.
     async fn lead(&mut self, id: u64) {
+        self.transfer_leadership(id).await;
+        self.launch().await;
+    }
+
+    async fn transfer_leadership(&mut self, id: u64) {
         let cluster = &self.cluster;
         let operator = Operator::for_masters(cluster.masters());
         let to = id.to_string();
@@ -273,7 +284,6 @@ impl Upgrade {
             None
         });
         self.scheduler.receive_during(led).await;
-        self.launch().await;
     }
 
     /// Waits until the cluster is at the highest level of this release, and all masters have the same state.
