@@ -234,6 +234,7 @@ def _black_box_tests() -> list[Step]:
     return [
         test("chaos-kills", "60 masters die by kill -9", f"{chaos} --scenario kills --for 10m --kills 60", 240),
         test("chaos-jobs", "no run is doubled or missed", f"{chaos} --scenario jobs --for 10m --kills 10", 120),
+        test("chaos-stateful", "data outlives a restore", f"{chaos} --scenario stateful --for 20s", 120),
         replace(
             test("chaos-disks", "disks are full, stalled or broken", f"{chaos} --scenario disks --for 1m", 150),
             missing=fuse,
