@@ -47,6 +47,7 @@ pub(crate) mod testing;
 mod tokens;
 mod usage;
 mod versions;
+mod volumes;
 mod workload;
 
 use std::sync::Arc;

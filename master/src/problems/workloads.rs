@@ -4,105 +4,23 @@
 use std::collections::BTreeMap;
 
 use regency_api::problems::{Problem, ProblemArea};
-use regency_services::{Definition, Service, Status};
-use regency_types::{DurationMs, TaskState};
+use regency_types::DurationMs;
 
 use super::{Observations, problem, short_duration};
 
-/// Maximum time that a new deployment may leave its app without a serving instance.
-const START_TIME: DurationMs = DurationMs::from_secs(60);
-const DEPLOYMENT_TIME_MAX: DurationMs = DurationMs::from_secs(3600);
 const ROLE_WAIT_MAX: DurationMs = DurationMs::from_secs(15 * 60);
 const UPDATE_AGE_MAX: DurationMs = DurationMs::from_secs(10 * 60);
 const STREAM_BUFFER_USED_MAX: f64 = 0.5;
-/// Characters of a task's message that are shown.
-const CAUSE_MAX: usize = 200;
 
 pub(super) fn service_problems(seen: &Observations<'_>) -> Vec<Problem> {
-    let mut all = Vec::new();
-    let mut add = |runbook, subject: &str, text: String| {
-        all.push(problem(ProblemArea::Services, runbook, subject, text))
-    };
-    let deployments = seen.catalog.deployments(seen.rights);
-    let ages: BTreeMap<&String, DurationMs> = deployments
-        .iter()
-        .map(|it| (&it.id, seen.now.since(it.began)))
-        .collect();
-    for (service, definition) in seen.catalog.apps(seen.rights) {
-        let id = service.id.as_str();
-        if service.status(seen.state.wall()) == Status::Failing {
-            add("service-failing", id, failing_message(service));
-        }
-        let age = service.deployment.as_ref().and_then(|id| ages.get(id));
-        let is_starting = age.is_some_and(|age| *age < START_TIME)
-            && service
-                .instances()
-                .all(|it| it.state() != TaskState::Unreachable);
-        if definition.app.instances > 0 && service.counts().serving == 0 && !is_starting {
-            add("service-down", id, down_message(service, definition));
-        }
-    }
-    for deployment in deployments
-        .iter()
-        .filter(|it| ages[&it.id] > DEPLOYMENT_TIME_MAX && !it.is_handed_over())
-    {
-        let open = deployment
-            .changes
-            .iter()
-            .find(|it| !it.is_done(seen.catalog));
-        let app = open
-            .map(|it| format!(", and waits for {}", it.app))
-            .unwrap_or_default();
-        let (id, age) = (
-            &deployment.id,
-            short_duration(ages[&deployment.id].to_std()),
-        );
-        add(
-            "deployment-stalled",
-            id,
-            format!("deployment {id} has been running for {age}{app}"),
-        );
-    }
+    let mut all = regency_services::problems::list(seen.catalog, seen.rights, seen.now);
     if seen.rights.may_view(None) {
-        for app in &seen.set_aside {
-            add(
-                "service-set-aside",
-                app,
-                format!("the leader failed on app {app}, and skips it"),
-            );
-        }
+        all.extend(seen.set_aside.iter().map(|app| {
+            let message = format!("the leader failed on app {app}, and skips it");
+            problem(ProblemArea::Services, "service-set-aside", app, message)
+        }));
     }
     all
-}
-
-fn failing_message(service: &Service) -> String {
-    let failures = service.failures().cloned().unwrap_or_default();
-    let cause = failures
-        .attempts
-        .front()
-        .map(|it| it.cause_of_end())
-        .unwrap_or_default();
-    let cause: String = cause
-        .lines()
-        .next()
-        .unwrap_or_default()
-        .chars()
-        .take(CAUSE_MAX)
-        .collect();
-    format!(
-        "app {} keeps failing, {} times so far; last: {cause}",
-        service.id, failures.count
-    )
-}
-
-fn down_message(service: &Service, definition: &Definition) -> String {
-    let why = definition
-        .app
-        .unsupported()
-        .map(str::to_owned)
-        .or_else(|| service.obstacle());
-    let why = why.unwrap_or_else(|| format!("see 'regency service status {}'", service.id));
-    format!("app {} has no instance that serves; {why}", service.id)
 }
 
 pub(super) fn framework_problems(seen: &Observations<'_>) -> Vec<Problem> {

@@ -1,7 +1,10 @@
 //! Automatic rollbacks of the upgrades of apps that ask for them.
 
+use std::sync::Arc;
+
 use regency_api::short_id;
 use regency_types::{ClusterTime, DurationMs, WallTime};
+use regency_workload::restore;
 use serde_json::json;
 
 use crate::request::{Context, Plan, Request, UpdateMode};
@@ -83,7 +86,20 @@ fn rollback<'a>(
         cause.extend(detail.map(|it| format!(": {it:.CAUSE_CHARS_MAX$}")));
         Some((service, service.version(change.before?)?, cause))
     })?;
-    // Undoing the creation of an app destroys its volumes, which only a person may decide.
+    // The version of a backup may be older than the app's data.
+    let is_in_doubt = |it: &Arc<Service>| {
+        it.has_open_review()
+            || it
+                .definition()
+                .is_some_and(|it| it.confirmed == Some(deployment.version))
+    };
+    let mut services = deployment
+        .own_changes()
+        .filter_map(|it| catalog.services.get(&it.app));
+    if services.any(is_in_doubt) || restore::awaits_agents(&catalog.state) {
+        return None;
+    }
+    // Undoing the creation of an app deletes it. If it has data, only a person may decide that.
     let created = deployment.own_changes().filter(|it| it.before.is_none());
     if created
         .filter_map(|it| catalog.definition(&it.app))

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use imbl::ordmap::DiffItem;
 use imbl::{OrdMap, OrdSet};
 use regency_state::State;
-use regency_types::{AgentId, TaskId, TaskKey, WallTime};
+use regency_types::{AgentId, ClusterTime, TaskId, TaskKey, WallTime};
 use regency_workload::constraint::{Host, Hosts};
 use regency_workload::framework;
 use regency_workload::store::{Capacity, Store, StoreUsage};
@@ -46,12 +46,14 @@ impl PartialEq for EditToken {
 /// [`Catalog::advance`] costs what changed.
 #[derive(Debug, Clone, Default)]
 pub struct Catalog {
-    /// Empty as long as there are no documents of services.
+    /// Empty as long as there are no documents of services, unless the cluster was restored.
     pub(crate) state: State,
     /// The feature level and term of the newest state, tracked even without documents.
     pub(crate) feature_level: u32,
     pub(crate) term: u64,
     pub(crate) head: Version,
+    /// The newest version of an instance. After a restore it may be ahead of the head, and of the clock.
+    pub(crate) newest_launched: Version,
     pub(crate) services: OrdMap<PathId, Arc<Service>>,
     /// For each service, a token that is replaced at each change. Unlike the services, these can be compared.
     edits: OrdMap<PathId, EditToken>,
@@ -64,6 +66,8 @@ pub struct Catalog {
     pub(crate) unacknowledged: OrdSet<TaskKey>,
     /// Instances in their warm-up, by its end.
     pub(crate) warming: OrdSet<(WallTime, TaskId)>,
+    /// Unreachable instances, by the time at which they are no longer listed.
+    pub(crate) expunging: OrdSet<(ClusterTime, TaskId)>,
     /// Those of the newest definitions.
     pub(crate) service_ports: ServicePorts,
     unreadable: OrdMap<String, String>,
@@ -79,10 +83,10 @@ impl Catalog {
         catalog
     }
 
-    /// Whether any app or group was ever written.
+    /// Whether any app or group was ever written, or has left orphans.
     #[must_use]
     pub fn is_used(&self) -> bool {
-        self.store_usage.total().documents > 0
+        self.store_usage.total().documents > 0 || !self.services.is_empty()
     }
 
     /// The part of the document store that services take.

@@ -6,6 +6,7 @@ use regency_types::{ClusterTime, DurationMs, TaskId};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::instance::instance_of;
 use crate::{Catalog, Group, PathId, Rights, RunAs, Service, Version};
 
 /// How long a deployment is kept after its end, to answer a retry of its request.
@@ -153,11 +154,14 @@ impl Deployment {
     }
 
     /// Whether other changes of its apps need `force`. Marathon has no warm-up, so its clients send their next request
-    /// as soon as the tasks run.
+    /// as soon as the tasks run. A held app waits for a request.
     pub(crate) fn holds_lock(&self, catalog: &Catalog) -> bool {
         !self.own_changes().all(|change| {
             let service = catalog.services.get(&change.app);
-            change.is_done(catalog) || service.is_some_and(|it| it.lacks_only_default_uptime())
+            change.is_done(catalog)
+                || service.is_some_and(|it| {
+                    it.lacks_only_default_uptime() || it.contradiction().is_some()
+                })
         })
     }
 
@@ -165,7 +169,7 @@ impl Deployment {
     pub(crate) fn is_done(&self, catalog: &Catalog) -> bool {
         let is_killed = |service: &Service, task: &TaskId| {
             service.instances.get(task).is_none_or(|it| !it.is_active())
-                && !(self.wipe && service.volumes_of(task).is_some())
+                && !(self.wipe && service.knows_volume(instance_of(task)))
         };
         let are_killed = |(app, tasks): (&PathId, &BTreeSet<TaskId>)| {
             catalog
@@ -204,7 +208,7 @@ impl Change {
         };
         let counts = service.counts();
         let Some(after) = service.definition() else {
-            return counts.present == 0;
+            return counts.present == service.orphans().filter(|it| it.is_present()).count();
         };
         let wanted = after.app.instances as usize;
         let before = self.before.and_then(|version| service.version(version));

@@ -4,25 +4,37 @@
 //! | key | value |
 //! |---|---|
 //! | `services/head` | the newest version of anything; each request rewrites it, which puts them in one order |
-//! | `services/app/ID@VERSION` | a definition, or null for a deletion; the newest one counts |
+//! | `services/app/ID@VERSION` | a definition, or a deletion with the volumes that it destroys; the newest one counts |
 //! | `services/count/ID` | the count of an app with `autoscale`, and its last changes |
+//! | `services/volumes/ID` | the ledger of an app's volumes |
+//! | `services/review/ID` | the comparison of an app with the agents' reports after a restore |
 //! | `services/group/ID` | the dependencies of a group |
 //! | `services/deployment/ID` | a deployment, until a minute after its end |
 
 use std::fmt;
 
-use regency_state::{DocumentWrite, State};
+use regency_state::{DocumentWrite, FEATURE_LEVEL_ORPHANS, State};
 use regency_workload::document::{self, DocumentKind, SERVICES_PREFIX};
 use regency_workload::store::Store;
 use serde::Serialize;
 
+use crate::restore::Review;
+use crate::revision::Revision;
 use crate::service::ScaledCount;
-use crate::{Definition, Deployment, Group, PathId, Version};
+use crate::volume::VolumeLedger;
+use crate::{Deployment, Group, PathId, Version};
 
 /// The kinds of documents of services.
 pub const DOCUMENT_KINDS: &[DocumentKind] = &[
     DocumentKind::new::<Version>("services/head", Store::Services, 6),
-    DocumentKind::new::<Option<Definition>>("services/app/", Store::Services, 6),
+    DocumentKind {
+        prefix: "services/app/",
+        store: Store::Services,
+        feature_level: 6,
+        check: |it| Revision::decode(it).map(drop),
+    },
+    DocumentKind::new::<VolumeLedger>("services/volumes/", Store::Services, FEATURE_LEVEL_ORPHANS),
+    DocumentKind::new::<Review>("services/review/", Store::Services, FEATURE_LEVEL_ORPHANS),
     DocumentKind::new::<ScaledCount>("services/count/", Store::Services, 11),
     DocumentKind::new::<Group>("services/group/", Store::Services, 6),
     DocumentKind::new::<Deployment>("services/deployment/", Store::Services, 6),
@@ -33,6 +45,8 @@ pub(crate) enum Key {
     Head,
     App(PathId, Version),
     Count(PathId),
+    Volumes(PathId),
+    Review(PathId),
     Group(PathId),
     Deployment(String),
 }
@@ -48,6 +62,8 @@ impl Key {
                 Self::App(PathId::new(id).ok()?, version.parse().ok()?)
             }
             ("count", id) => Self::Count(PathId::new(id).ok()?),
+            ("volumes", id) => Self::Volumes(PathId::new(id).ok()?),
+            ("review", id) => Self::Review(PathId::new(id).ok()?),
             ("group", id) => Self::Group(PathId::new(id).ok()?),
             ("deployment", id) => Self::Deployment(id.to_owned()),
             _ => return None,
@@ -76,6 +92,8 @@ impl fmt::Display for Key {
             Self::Head => write!(f, "services/head"),
             Self::App(id, version) => write!(f, "services/app{id}@{version}"),
             Self::Count(id) => write!(f, "services/count{id}"),
+            Self::Volumes(id) => write!(f, "services/volumes{id}"),
+            Self::Review(id) => write!(f, "services/review{id}"),
             Self::Group(id) => write!(f, "services/group{id}"),
             Self::Deployment(id) => write!(f, "services/deployment/{id}"),
         }

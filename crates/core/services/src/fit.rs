@@ -68,9 +68,7 @@ impl<'a> AppRequirements<'a> {
         let constraints = definition.constraints().unwrap_or_default();
         let service = catalog.services.get(&app.id).into_iter();
         let placed: Vec<&Host> = if app.is_resident() {
-            let sets = service
-                .flat_map(|it| it.volumes.values())
-                .filter(|it| it.serves(definition));
+            let sets = service.flat_map(|it| it.volumes.values().filter(|set| it.owns(set)));
             sets.filter_map(|it| catalog.hosts.get(&it.agent))
                 .map(|it| &**it)
                 .collect()

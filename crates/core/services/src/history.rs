@@ -100,7 +100,7 @@ impl Service {
 mod tests {
     use super::*;
 
-    use crate::service::Revision;
+    use crate::revision::Revision;
 
     #[test]
     fn versions_of_earlier_releases_are_counted_from_a_neighbour() {

@@ -8,9 +8,10 @@ use regency_types::{TaskId, TaskState, WallTime};
 use regency_wire::check_options::CheckOptions;
 use regency_wire::v1::{self, TaskInfo, TaskStatus};
 use regency_workload::constraint::Host;
+use regency_workload::framework;
 
 use crate::task_info::InstanceLabels;
-use crate::{PathId, Version};
+use crate::{PathId, RunAs, Version};
 
 /// A task of an app.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -35,6 +36,8 @@ pub struct Instance {
     pub(crate) is_warm: bool,
     /// Whether its agent is evacuated; the catalog records it.
     pub(crate) is_displaced: bool,
+    /// Whether it has been unreachable for so long that it is not listed; the catalog records it.
+    pub(crate) is_expunged: bool,
 }
 
 impl Instance {
@@ -77,6 +80,7 @@ impl Instance {
             reported: WallTime((status.timestamp.unwrap_or(0.0) * 1000.0) as u64),
             is_warm: marks.warm_up_ms() == 0,
             is_displaced: false,
+            is_expunged: false,
             marks,
             host,
         }
@@ -185,6 +189,23 @@ impl Instance {
         self.state() == TaskState::Running
             && self.ready
             && self.healthy.unwrap_or(!self.marks.has_health_check)
+    }
+
+    /// Whether it passes its checks, or was adopted from an agent that reported no result of them.
+    pub(crate) fn may_serve(&self) -> bool {
+        self.passes_checks() || (self.state() == TaskState::Running && self.task.status.is_empty())
+    }
+
+    /// The identity that it runs as, without its secrets.
+    pub(crate) fn run_as(&self) -> RunAs {
+        let info = TaskInfo::decode(self.task.info.clone()).expect("its labels were read from it");
+        let user = info.command.and_then(|it| it.user);
+        RunAs {
+            user: user.unwrap_or_else(|| framework::USER.to_owned()),
+            roles: vec![self.task.role.clone()],
+            has_volumes: !self.task.resources.persistent_volumes().is_empty(),
+            secrets: Vec::new(),
+        }
     }
 
     /// Whether it has not ended and is not being killed.

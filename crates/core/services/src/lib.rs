@@ -6,6 +6,8 @@
 //! | [`request`] | a catalog and a client's request | one write of documents |
 //! | [`engine`] | a catalog, the attached agents and the time | scheduler calls and writes of documents |
 //! | [`autoscaler`] | a catalog and samples of load | writes of the counts of apps |
+//! | [`restore`] | a restored catalog | reviews of apps, and their holds |
+//! | [`problems`] | a catalog | the problems of apps |
 //! | [`view`] | a catalog | the JSON of `/v2` |
 //! | [`events`] | two catalogs | the events of `/v2/events` |
 //!
@@ -27,13 +29,16 @@ mod fit;
 mod history;
 mod id;
 mod instance;
+mod orphan;
+pub mod problems;
 pub mod request;
+pub mod restore;
+mod revision;
 mod service;
 mod task_info;
 mod version;
 pub mod view;
 mod volume;
-mod volume_use;
 
 pub use catalog::{Catalog, Group};
 pub use deployment::{Action, Change, Deployment, DeploymentEnd};

@@ -13,8 +13,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::app::App;
 use crate::instance::instance_of;
-use crate::volume::VolumeSet;
-use crate::volume_use::VolumeUse;
+use crate::restore::Review;
+use crate::revision::Revision;
+use crate::volume::{VolumeLedger, VolumeSet, VolumeUse};
 use crate::{Failures, Instance, PathId, RunAs, Version};
 
 /// One version of an app.
@@ -38,6 +39,9 @@ pub struct Definition {
     /// Set if an automatic rollback wrote it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rollback_reason: Option<String>,
+    /// The last version that was given whole while a restore held the app, which ends the hold.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) confirmed: Option<Version>,
     /// The principal that wrote it.
     #[serde(skip)]
     pub author: Option<String>,
@@ -46,9 +50,15 @@ pub struct Definition {
     pub(crate) bytes: usize,
     #[serde(skip)]
     pub(crate) compiled: OnceLock<Result<Vec<Constraint>, String>>,
+    #[serde(skip)]
+    pub(crate) digest: OnceLock<u64>,
 }
 
 impl Definition {
+    pub(crate) fn config_digest(&self) -> u64 {
+        *self.digest.get_or_init(|| self.app.config_digest())
+    }
+
     /// Its constraints, compiled at the first use.
     pub(crate) fn constraints(&self) -> Result<&[Constraint], &String> {
         let compile = || {
@@ -59,23 +69,6 @@ impl Definition {
                 .collect()
         };
         self.compiled.get_or_init(compile).as_deref()
-    }
-}
-
-/// The content of the document of one version.
-#[derive(Debug, Clone)]
-pub(crate) enum Revision {
-    Defined(Arc<Definition>),
-    Deleted,
-    Unreadable,
-}
-
-impl Revision {
-    pub(crate) fn definition(&self) -> Option<&Arc<Definition>> {
-        match self {
-            Self::Defined(definition) => Some(definition),
-            Self::Deleted | Self::Unreadable => None,
-        }
     }
 }
 
@@ -187,6 +180,8 @@ impl Deref for InstanceMap {
 /// The overall status of an app.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Status {
+    /// The agents contradict what a restore brought back.
+    Held,
     /// Its instances fail again and again.
     Failing,
     /// A deployment changes it.
@@ -206,6 +201,7 @@ impl Status {
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
+            Self::Held => "held",
             Self::Failing => "failing",
             Self::Deploying => "deploying",
             Self::Suspended => "suspended",
@@ -244,6 +240,8 @@ pub struct Service {
     /// By role and instance. Who may reserve for another role cannot displace them by copying their labels.
     pub(crate) volumes: OrdMap<(String, String), Arc<VolumeSet>>,
     pub(crate) volume_use: VolumeUse,
+    pub(crate) ledger: Arc<VolumeLedger>,
+    pub(crate) review: Option<Arc<Review>>,
     pub(crate) cache: Cache,
 }
 
@@ -261,6 +259,8 @@ impl Service {
             instances: InstanceMap::default(),
             volumes: OrdMap::new(),
             volume_use: VolumeUse::default(),
+            ledger: Arc::default(),
+            review: None,
             cache: Cache::default(),
         }
     }
@@ -302,12 +302,19 @@ impl Service {
             .definition()
             .is_some_and(|it| it.app.waits_for_unreachable());
         let all = self.instances.values();
-        all.filter(move |it| it.is_present() || it.is_active() || (waits && !it.task.is_terminal()))
+        all.filter(move |it| {
+            it.is_present()
+                || (it.is_active() && !it.is_expunged)
+                || (waits && !it.task.is_terminal())
+        })
     }
 
-    /// Returns why too few instances are serving, if the existing instances are the cause.
+    /// Returns why too few instances are serving, if a hold or the existing instances are the cause.
     #[must_use]
     pub fn obstacle(&self) -> Option<String> {
+        if let Some(reason) = self.hold_reason() {
+            return Some(reason);
+        }
         let definition = self.definition()?;
         if self.counts().up_to_date >= definition.app.instances as usize {
             return None;
@@ -366,7 +373,9 @@ impl Service {
     #[must_use]
     pub fn status(&self, now: WallTime) -> Status {
         let wanted = self.definition().map_or(0, |it| it.app.instances as usize);
-        if wanted > 0 && self.failures().is_some_and(|it| it.is_crash_loop(now)) {
+        if self.hold_reason().is_some() {
+            Status::Held
+        } else if wanted > 0 && self.failures().is_some_and(|it| it.is_crash_loop(now)) {
             Status::Failing
         } else if self.deployment.is_some() {
             Status::Deploying
@@ -384,7 +393,7 @@ impl Service {
     /// Returns the version at which the app was deleted, if it is deleted.
     pub(crate) fn deleted(&self) -> Option<Version> {
         match self.history.get_max()? {
-            (version, Revision::Deleted) => Some(*version),
+            (version, Revision::Deleted(_)) => Some(*version),
             _ => None,
         }
     }
@@ -393,6 +402,7 @@ impl Service {
     pub(crate) fn run_as(&self) -> Option<RunAs> {
         let last = self.history.values().rev().find_map(Revision::definition);
         last.map(|it| it.app.run_as())
+            .or_else(|| Some(self.instances.get_min()?.1.run_as()))
     }
 
     /// Whether it has the instances that it should have, and no others.
@@ -420,6 +430,12 @@ impl Service {
     pub(crate) fn volumes_of(&self, task: &TaskId) -> Option<&Arc<VolumeSet>> {
         let role = self.definition()?.app.role.clone();
         self.volumes.get(&(role, instance_of(task).to_owned()))
+    }
+
+    /// Whether an instance has volumes in any role, or is listed as having lost them.
+    pub(crate) fn knows_volume(&self, instance: &str) -> bool {
+        self.volumes.values().any(|it| it.instance == instance)
+            || self.ledger.lost.iter().any(|it| it.instance == instance)
     }
 
     /// The volumes that no task uses.

@@ -34,6 +34,7 @@ pub mod stores;
 pub mod targets;
 pub mod tokens;
 pub mod usage;
+pub mod volumes;
 
 #[cfg(test)]
 mod tests;

@@ -4,6 +4,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::volumes::VolumeChanges;
+
 /// One field that differs between two definitions.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
@@ -34,6 +36,9 @@ pub struct ChangePlan {
     pub stops: usize,
     /// The reason why it would not start now, such as a lack of room or a missing secret.
     pub obstacle: Option<String>,
+    /// What would become of its persistent volumes.
+    #[serde(skip_serializing_if = "VolumeChanges::is_empty")]
+    pub volumes: VolumeChanges,
 }
 
 /// The versions of an app that are kept, the newest first.

@@ -99,6 +99,7 @@ fn audit_record(request: &Request, deployment: &Deployment) -> (&'static str, St
         Request::UpdateApp(..) | Request::UpdateApps(..) => "update_app",
         Request::RestartApp(_) => "restart_app",
         Request::DeleteApp(_) => "delete_app",
+        Request::DestroyVolume(_) => "destroy_volume",
         Request::Kill(_, KillMode::Wipe) => "wipe_instances",
         Request::Kill(..) => "kill_instances",
         Request::CreateGroup(..) => "create_group",
@@ -108,7 +109,7 @@ fn audit_record(request: &Request, deployment: &Deployment) -> (&'static str, St
         Request::Cancel(_) => "cancel_deployment",
     };
     let object = match request {
-        Request::Cancel(id) => id.clone(),
+        Request::Cancel(id) | Request::DestroyVolume(id) => id.clone(),
         _ => audit::list(&deployment.scope),
     };
     (action, object)

@@ -2,6 +2,7 @@
 
 use regency_api::plan::{ChangePlan, VersionList};
 use regency_api::scaling::AutoscaleStatus;
+use regency_api::volumes::VolumeList;
 use regency_services::app::App;
 use regency_services::request::{Request, TaskSelection};
 use regency_services::view::bodies::{
@@ -18,7 +19,7 @@ use crate::access::route::RouteAccess::Workload;
 use crate::api::marathon::read::{self, ReadRequest};
 use crate::api::marathon::{self, events, queue, write};
 use crate::api::workload::RequestContext;
-use crate::api::{scaling, versions};
+use crate::api::{scaling, versions, volumes};
 
 /// The definition of a group, or a change of it.
 #[derive(JsonSchema)]
@@ -114,6 +115,21 @@ pub(super) fn add_routes(api: &mut RouteTable) {
     apps(api);
     groups(api);
     deployments(api);
+    api.section(
+        "volumes",
+        Workload,
+        "Persistent volumes, with their owners.",
+    );
+    api.add("GET /regency/volumes list_volumes", "List volumes")
+        .handler(volumes::list)
+        .returns::<VolumeList>(200);
+    api.add(
+        "DELETE /regency/volumes/{volume} destroy_volume",
+        "Destroy an idle volume of an app, or forget a lost one",
+    )
+    .writes(|it| Ok(Request::DestroyVolume(it.path("volume").to_owned())))
+    .returns::<DeploymentResult<'_>>(200)
+    .previews();
 }
 
 fn apps(api: &mut RouteTable) {

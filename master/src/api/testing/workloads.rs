@@ -199,7 +199,17 @@ impl WorkloadMaster {
         let text = |value: &Value| value.as_str().expect("text").to_owned();
         let run = text(&started["runs"]["backup"]);
         self.hold_run(&format!("jobs/run/backup/{run}")).await;
+        let ledger = json!({
+            "created": first["version"], "adopted": [], "volumes": [], "is_order_guessed": false,
+            "lost": [{"instance": "site_web.instance-1a2b3c4d", "hostname": "a1"}],
+        });
+        self.put(
+            "services/volumes/site/web",
+            &json!({"format": 1, "value": ledger}).to_string(),
+        )
+        .await;
         let fixed = [
+            ("{volume}", "site_web.1a2b3c4d"),
             ("{app}", "site/web"),
             ("{group}", "site"),
             ("{job}", "backup"),

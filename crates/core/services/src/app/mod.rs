@@ -215,6 +215,16 @@ impl App {
         self.labels.get(MIN_UPTIME_LABEL)?.parse().ok()
     }
 
+    /// Equal for apps that differ only in their counts.
+    pub(crate) fn config_digest(&self) -> u64 {
+        let config = Self {
+            instances: 0,
+            autoscale: None,
+            ..self.clone()
+        };
+        xxhash_rust::xxh3::xxh3_64(serde_json::json!(config).to_string().as_bytes())
+    }
+
     /// Whether two of its instances must never run together.
     pub(crate) fn is_single_instance(&self) -> bool {
         let label = self.labels.get(SINGLE_INSTANCE_LABEL);
@@ -350,6 +360,6 @@ pub(crate) enum UnreachableStrategy {
 pub(crate) struct UnreachableTimeouts {
     /// The time until an unreachable instance is replaced.
     pub(crate) inactive_after_seconds: u32,
-    /// The time until it is forgotten.
+    /// The time until it is no longer listed.
     pub(crate) expunge_after_seconds: u32,
 }

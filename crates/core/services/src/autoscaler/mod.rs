@@ -54,7 +54,7 @@ fn policy(service: &Service) -> Option<(&Definition, &Autoscale)> {
     Some((definition, definition.app.autoscale.as_ref()?))
 }
 
-fn decisions(service: &Service, definition: &Definition) -> Vec<ScalingDecision> {
+pub(crate) fn decisions(service: &Service, definition: &Definition) -> Vec<ScalingDecision> {
     let stored = service
         .scaled_count
         .as_ref()
@@ -182,8 +182,15 @@ impl Autoscaler {
         now: ClusterTime,
         wall: WallTime,
     ) -> Vec<DocumentWrite> {
+        if regency_workload::restore::awaits_agents(&catalog.state) {
+            return Vec::new();
+        }
         let (mut before, mut writes) = (std::mem::take(&mut self.apps), Vec::new());
-        for service in catalog.services.values() {
+        for service in catalog
+            .services
+            .values()
+            .filter(|it| it.contradiction().is_none())
+        {
             let key = || Key::Count(service.id.clone());
             let Some((definition @ Definition { app, .. }, policy)) = policy(service) else {
                 writes.extend(

@@ -2,25 +2,29 @@
 
 use std::sync::Arc;
 
-use regency_state::model::{Agent, Document, Task};
+use regency_state::model::{Agent, AgentPhase, Document, Task};
 use regency_state::{Difference, State};
-use regency_types::{TaskId, TaskState, WallTime};
+use regency_types::{ClusterTime, DurationMs, TaskId, TaskState, WallTime};
 use regency_workload::document::{self, SERVICES_PREFIX};
 use regency_workload::framework;
 use serde::de::DeserializeOwned;
 
 use super::{Catalog, EditToken, Group};
 use crate::document::Key;
-use crate::service::{Cache, Revision};
+use crate::restore::Review;
+use crate::revision::Revision;
+use crate::service::Cache;
 use crate::volume::VolumeSet;
-use crate::{Definition, Deployment, Instance, PathId, Service};
+use crate::{Deployment, Instance, PathId, Service};
 
 impl Catalog {
     /// Makes this the catalog of a later state. It costs nothing in a cluster without services.
     pub fn advance(&mut self, state: &State) {
         self.feature_level = state.feature_level();
         self.term = state.term().map_or(0, |it| it.term.0);
-        if !self.is_used() && state.documents(SERVICES_PREFIX).next().is_none() {
+        let may_have_orphans = state.ancestors().next().is_some();
+        if !self.is_used() && !may_have_orphans && state.documents(SERVICES_PREFIX).next().is_none()
+        {
             return;
         }
         let before = std::mem::replace(&mut self.state, state.clone());
@@ -41,6 +45,45 @@ impl Catalog {
             .tasks_since(&before)
             .for_each(|it| self.task_changed(it));
         self.end_warm_ups();
+        while self
+            .expunging
+            .get_min()
+            .is_some_and(|(due, _)| *due <= state.now())
+            && let Some((_, id)) = self.expunging.remove_min()
+        {
+            self.refresh_instance(&id);
+        }
+    }
+
+    /// Derives again what an instance takes from its agent, its app and the time.
+    fn refresh_instance(&mut self, id: &TaskId) {
+        if let Some(instance) = self
+            .instances
+            .get(id)
+            .and_then(|it| self.instance_of(&it.task))
+        {
+            self.put_instance(instance);
+        }
+    }
+
+    /// The time since which the agent of an instance is unreachable.
+    pub(crate) fn unreachable_since(&self, instance: &Instance) -> Option<ClusterTime> {
+        if instance.task.state != TaskState::Unreachable {
+            return None;
+        }
+        match self.state.agent(&instance.task.agent)?.phase {
+            AgentPhase::Unreachable { since, .. } => Some(since),
+            _ => None,
+        }
+    }
+
+    fn expunge_time(&self, instance: &Instance) -> Option<ClusterTime> {
+        let since = self.unreachable_since(instance)?;
+        let timeouts = self
+            .definition(instance.app())?
+            .app
+            .unreachable_timeouts()?;
+        Some(since + DurationMs::from_secs(timeouts.expunge_after_seconds.into()))
     }
 
     /// By the clock in the newest entry, so that all masters agree. That of a new leader may be behind.
@@ -75,6 +118,12 @@ impl Catalog {
 
     fn put_instance(&mut self, instance: Arc<Instance>) {
         let id = instance.id().clone();
+        self.newest_launched = self.newest_launched.max(instance.version());
+        let expunge_time = self
+            .expunge_time(&instance)
+            .filter(|_| !instance.is_expunged);
+        self.expunging
+            .extend(expunge_time.map(|due| (due, id.clone())));
         self.warming
             .extend(instance.warm_up_end().map(|end| (end, id.clone())));
         self.edit(instance.app(), |service| {
@@ -97,6 +146,8 @@ impl Catalog {
             && service.scaled_count.is_none()
             && service.instances.is_empty()
             && service.volumes.is_empty()
+            && service.ledger.is_empty()
+            && service.review.is_none()
         {
             self.services.remove(id);
             self.edits.remove(id);
@@ -121,15 +172,11 @@ impl Catalog {
             None => {}
             Some(Key::Head) => self.head = self.read(document).unwrap_or(self.head),
             Some(Key::App(id, version)) => {
-                let bytes = document.map(|it| it.value.len());
-                let revision = bytes.map(|bytes| match self.read(document) {
-                    Some(Some(read)) => Revision::Defined(Arc::new(Definition {
-                        author,
-                        bytes,
-                        ..read
-                    })),
-                    Some(None) => Revision::Deleted,
-                    None => Revision::Unreadable,
+                let revision = document.map(|it| {
+                    Revision::decode(it).unwrap_or_else(|error| {
+                        self.unreadable.insert(key.to_owned(), error.to_string());
+                        Revision::Unreadable
+                    })
                 });
                 for port in self.service_ports_of(&id) {
                     self.service_ports.remove(port);
@@ -139,6 +186,28 @@ impl Catalog {
                     service.apply_scaled_count();
                 });
                 self.service_ports.reserve(&self.service_ports_of(&id));
+                let service = self
+                    .services
+                    .get(&id)
+                    .filter(|it| it.counts().present < it.instances.len())
+                    .cloned();
+                for instance in service
+                    .iter()
+                    .flat_map(|it| it.instances.values())
+                    .filter(|it| !it.is_present())
+                {
+                    self.refresh_instance(instance.id());
+                }
+            }
+            Some(Key::Volumes(id)) => {
+                let ledger = self.read(document).unwrap_or_default();
+                self.edit(&id, |service| service.ledger = ledger);
+            }
+            Some(Key::Review(id)) => {
+                let review = self
+                    .read(document)
+                    .or_else(|| document.map(|_| Review::unreadable()));
+                self.edit(&id, |service| service.review = review.map(Arc::new));
             }
             Some(Key::Count(id)) => {
                 let count = self.read(document);
@@ -191,13 +260,7 @@ impl Catalog {
             .filter(|(old, new)| old.evacuation != new.evacuation)
         {
             for key in &agent.tasks {
-                let known = self
-                    .instances
-                    .get(&key.task)
-                    .filter(|it| it.task.key == *key);
-                if let Some(instance) = known.and_then(|it| self.instance_of(&it.task)) {
-                    self.put_instance(instance);
-                }
+                self.refresh_instance(&key.task);
             }
         }
         if before.map(|it| &it.checkpointed) == after.map(|it| &it.checkpointed) {
@@ -207,7 +270,16 @@ impl Catalog {
             .into_iter()
             .flat_map(|agent| VolumeSet::all_on(agent))
         {
-            self.edit(&set.app, |service| drop(service.volumes.remove(&set.key())));
+            self.edit(&set.app, |service| {
+                // Its agent may have got another id, whose record was read first.
+                if service
+                    .volumes
+                    .get(&set.key())
+                    .is_some_and(|it| it.agent == set.agent)
+                {
+                    service.volumes.remove(&set.key());
+                }
+            });
         }
         for set in after.into_iter().flat_map(|agent| VolumeSet::all_on(agent)) {
             self.edit(&set.app.clone(), |service| {
@@ -227,6 +299,9 @@ impl Catalog {
             .is_some_and(|it| it.evacuation.is_some());
         Some(Arc::new(Instance {
             is_displaced,
+            is_expunged: self
+                .expunge_time(&instance)
+                .is_some_and(|due| due <= self.state.now()),
             ..instance
         }))
     }

@@ -9,7 +9,7 @@ use crate::{Catalog, PathId, Service, Version};
 /// Sets of apps, kept up to date from the changes of the catalog.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct AppIndex {
-    /// Apps that lack instances, have others than they should, or have idle volumes.
+    /// Apps that lack instances, have others than they should, have idle volumes, or whose records are due.
     pub(super) unsettled: BTreeSet<PathId>,
     /// Apps with more versions than are kept.
     pub(super) expiring: BTreeSet<PathId>,
@@ -67,7 +67,11 @@ impl AppIndex {
 
     fn insert(&mut self, service: &Service, versions_max: usize) {
         let id = || service.id.clone();
-        if !service.is_steady() || service.idle_volumes().next().is_some() {
+        if !service.is_steady()
+            || service.idle_volumes().next().is_some()
+            || service.has_open_review()
+            || service.ledger_update(&BTreeSet::new()).is_some()
+        {
             self.unsettled.insert(id());
         }
         if let Some(version) = service

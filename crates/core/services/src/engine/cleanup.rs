@@ -11,7 +11,7 @@ use super::app_index::AppIndex;
 use super::{Inputs, Round};
 use crate::deployment::DEPLOYMENT_RETENTION;
 use crate::document::Key;
-use crate::service::Revision;
+use crate::revision::Revision;
 use crate::{Deployment, DeploymentEnd, PathId, Service, Version};
 
 /// Most bytes in the versions of one app: a large app keeps fewer.
@@ -19,7 +19,7 @@ const HISTORY_BYTES_MAX: usize = 1024 * 1024;
 /// Most deletions whose apps keep their versions, for the rollback of their groups.
 const DELETED_MAX: usize = 100;
 
-/// Adds the cleanup writes that fit into one entry; the next round does the rest.
+/// Adds the cleanup writes, and keeps the writes that fit into one entry; the next round does the rest.
 pub(super) fn add_writes(inputs: Inputs<'_>, index: &AppIndex, round: &mut Round) {
     let (catalog, state) = (inputs.catalog, &inputs.catalog.state);
     let successors: BTreeSet<_> = catalog.running().flat_map(Deployment::successors).collect();
@@ -54,7 +54,9 @@ pub(super) fn add_writes(inputs: Inputs<'_>, index: &AppIndex, round: &mut Round
     let versions = versions
         .into_iter()
         .map(|(version, id)| Key::App(id.clone(), version).remove(state));
-    let all: Vec<_> = deployments
+    let all: Vec<_> = std::mem::take(&mut round.writes)
+        .into_iter()
+        .chain(deployments)
         .chain(versions)
         .take(bounds::DocumentLimits::FIRST.writes)
         .collect();
@@ -162,8 +164,16 @@ pub(super) fn versions_beyond_limits(
         .enumerate()
         .filter_map(move |(n, (version, revision))| {
             bytes += revision.definition().map_or(0, |it| it.bytes);
-            let is_needed =
-                n < n_needed || service.rollback_target.is_some_and(|it| it <= *version);
+            let has_volumes_left = || {
+                revision.definition().is_none()
+                    && service
+                        .volumes
+                        .values()
+                        .any(|it| service.deletion_of(it) == Some(*version))
+            };
+            let is_needed = n < n_needed
+                || has_volumes_left()
+                || service.rollback_target.is_some_and(|it| it <= *version);
             (!is_needed && (n >= versions_max || bytes > HISTORY_BYTES_MAX)).then_some(*version)
         })
 }

@@ -1,12 +1,11 @@
 //! Reconciliation of one app: the instances to kill and to launch, given the running deployments.
 
-use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use regency_resources::Resources;
-use regency_state::model::{Agent, AgentPhase};
-use regency_types::{ClusterTime, DurationMs, Generation, TaskId, WallTime};
+use regency_state::model::Agent;
+use regency_types::{ClusterTime, DurationMs, Generation, TaskId, TaskState, WallTime};
 use regency_workload::constraint::Host;
 use regency_workload::fit::PendingTasks;
 use regency_workload::pool::AppDemand;
@@ -14,10 +13,14 @@ use regency_workload::pool::AppDemand;
 use super::{Inputs, rollout};
 use crate::fit::{AppRequirements, Volumes};
 use crate::instance::instance_of;
-use crate::volume::VolumeSet;
+use crate::restore::Contradiction;
+use crate::volume::{Ownership, VolumeSet, WipedInstances};
 use crate::{
     AcceptedRoles, Action, Catalog, Change, Definition, Instance, PathId, Service, evacuation,
 };
+
+/// The time that a returned agent gets to report what happened while it was unreachable.
+const RETURN_REPORT_MS: u64 = 5_000;
 
 /// Instances that an app lacks.
 #[derive(Debug, Clone)]
@@ -127,13 +130,18 @@ pub(super) struct DeploymentDirectives<'a> {
     /// Apps whose step has not come, each with an app that it waits for.
     waiting: BTreeMap<&'a PathId, (&'a Change, &'a PathId)>,
     kills: BTreeMap<&'a PathId, BTreeSet<&'a TaskId>>,
-    /// Instances whose volumes are destroyed.
-    wiped: BTreeSet<&'a str>,
+    pub(super) wiped: WipedInstances<'a>,
+    /// Whether all of them wait, because the cluster was restored and has not heard from its agents.
+    pub(super) awaits_agents: bool,
 }
 
 impl<'a> DeploymentDirectives<'a> {
     pub(super) fn from_catalog(catalog: &'a Catalog) -> Self {
-        let mut orders = Self::default();
+        let mut orders = Self {
+            wiped: catalog.wiped_instances(),
+            awaits_agents: regency_workload::restore::awaits_agents(&catalog.state),
+            ..Self::default()
+        };
         for deployment in catalog.running() {
             if let Some(open) = deployment.own_changes().find(|it| !it.is_done(catalog)) {
                 let later = deployment.own_changes().filter(|it| it.step > open.step);
@@ -143,9 +151,6 @@ impl<'a> DeploymentDirectives<'a> {
             }
             for (app, tasks) in &deployment.kills {
                 orders.kills.entry(app).or_default().extend(tasks);
-                if deployment.wipe {
-                    orders.wiped.extend(tasks.iter().map(instance_of));
-                }
             }
         }
         orders
@@ -160,11 +165,13 @@ impl<'a> DeploymentDirectives<'a> {
         self.kills.contains_key(app)
     }
 
-    /// Whether volumes are to be destroyed. Never those of an app that is merely unknown or unreadable.
-    pub(super) fn is_obsolete(&self, service: &Service, set: &VolumeSet) -> bool {
-        self.wiped.contains(set.instance.as_str())
-            || (service.deleted().is_some() && !self.waiting.contains_key(&service.id))
-            || service.definition().is_some_and(|it| !set.serves(it))
+    /// Whether an order names a volume, and its time has come.
+    pub(super) fn may_destroy(&self, service: &Service, set: &VolumeSet) -> bool {
+        let is_deferred = service.contradiction().is_some()
+            || (service.deleted().is_some() && self.waiting.contains_key(&service.id));
+        !self.awaits_agents
+            && service.ownership(set, &self.wiped) == Ownership::Obsolete
+            && (!is_deferred || self.wiped.contains(set.instance.as_str()))
     }
 }
 
@@ -176,7 +183,10 @@ pub(super) fn reconcile_app<'a>(
     service: &'a Service,
     is_confirmed: &dyn Fn(&Instance) -> bool,
 ) -> (Vec<&'a Instance>, Option<Demand>) {
-    let named = orders.kills.get(&service.id);
+    let named = orders
+        .kills
+        .get(&service.id)
+        .filter(|_| !orders.awaits_agents);
     let active = service
         .instances
         .values()
@@ -185,20 +195,25 @@ pub(super) fn reconcile_app<'a>(
     let (mut kills, mut active): (Vec<_>, Vec<_>) =
         active.partition(|it| named.is_some_and(|ids| ids.contains(it.id())));
     let waiting = orders.waiting.get(&service.id);
+    let restore_hold = match orders.awaits_agents {
+        true => Some(
+            "the restored cluster waits for the reports of its agents; see 'regency status'"
+                .to_owned(),
+        ),
+        false => service.hold_reason(),
+    };
     let Some(newest) = service.definition() else {
-        if service.deleted().is_some() && waiting.is_none() {
-            kills.append(&mut active);
+        if service.deleted().is_some() && waiting.is_none() && restore_hold.is_none() {
+            kills.extend(active.into_iter().filter(|it| service.has_deleted(it)));
         }
         return (kills, None);
     };
-    if let Some(after) = newest.app.unreachable_timeouts() {
-        kills.extend(active.extract_if(.., |it| {
-            is_unreachable_for(inputs, it, after.expunge_after_seconds)
-        }));
-        active.retain(|it| !is_unreachable_for(inputs, it, after.inactive_after_seconds));
-    }
+    let given_up: Vec<_> = active
+        .extract_if(.., |it| is_given_up(inputs, newest, it))
+        .collect();
     let demand = |definition: &Arc<Definition>, count: usize, hold: Option<LaunchHold>| {
-        let usable = |set: &&Arc<VolumeSet>| !orders.is_obsolete(service, set);
+        let usable =
+            |set: &&Arc<VolumeSet>| service.ownership(set, &orders.wiped) == Ownership::Owned;
         let n_volumes = service.volumes.values().filter(usable).count();
         (count > 0).then(|| Demand {
             definition: Arc::clone(definition),
@@ -216,6 +231,23 @@ pub(super) fn reconcile_app<'a>(
         .filter(|it| it.marks.config == newest.config)
         .count();
     let n_lacking = (newest.app.instances as usize).saturating_sub(n_current);
+    if let Some(reason) = restore_hold {
+        let demand = match service.contradiction() {
+            Some(Contradiction::MoreInstances(count)) if !orders.awaits_agents => {
+                let mut reported = Definition::clone(newest);
+                reported.app.instances = count;
+                let n_ended = (count as usize).saturating_sub(active.len());
+                demand(&Arc::new(reported), n_ended, refusal(inputs, newest))
+            }
+            _ => demand(newest, n_lacking, Some(LaunchHold::Refused(reason))),
+        };
+        return (kills, demand);
+    }
+    if newest.app.is_single_instance()
+        && active.iter().any(|it| it.task.state == TaskState::Running)
+    {
+        kills.extend(given_up);
+    }
     // A step that has begun continues, even if an app of an earlier step loses an instance.
     let has_begun = |change: &Change| change.action != Action::Scale && n_current > 0;
     if let Some((change, earlier)) = waiting.filter(|(change, _)| !has_begun(change)) {
@@ -257,7 +289,14 @@ pub(super) fn reconcile_app<'a>(
                 inputs.is_attached,
             )
     };
-    let step = rollout::step(newest, active, room, is_confirmed, &may_interrupt);
+    let step = rollout::step(
+        newest,
+        active,
+        room,
+        is_confirmed,
+        &|it| has_just_returned(inputs, it),
+        &may_interrupt,
+    );
     kills.extend(step.kills);
     (kills, demand(newest, step.n_launches, None))
 }
@@ -273,7 +312,7 @@ fn resumable_volumes(
     let sets = service.volumes.values().filter(usable).cloned();
     let (used, mut idle): (Vec<_>, Vec<_>) =
         sets.partition(|it| users.contains(it.instance.as_str()));
-    idle.sort_by_cached_key(|it| Reverse(service.volume_use.rank(&it.instance)));
+    idle.sort_by_cached_key(|it| service.resumption_rank(it));
     idle.truncate((definition.app.instances as usize).saturating_sub(used.len()));
     idle
 }
@@ -286,15 +325,30 @@ fn refusal(inputs: Inputs<'_>, definition: &Definition) -> Option<LaunchHold> {
         .map(LaunchHold::Refused)
 }
 
-fn is_unreachable_for(inputs: Inputs<'_>, instance: &Instance, seconds: u32) -> bool {
-    let phase = || {
+/// Whether an unreachable instance is replaced. It is not killed: it may be all that serves when its agent returns.
+fn is_given_up(inputs: Inputs<'_>, newest: &Definition, instance: &Instance) -> bool {
+    inputs
+        .catalog
+        .unreachable_since(instance)
+        .is_some_and(|since| {
+            let timeouts = newest.app.unreachable_timeouts();
+            instance.marks.config != newest.config
+                || timeouts.is_some_and(|it| {
+                    inputs.now.since(since)
+                        >= DurationMs::from_secs(it.inactive_after_seconds.into())
+                })
+        })
+}
+
+/// Whether its status may still be the one from before a partition.
+fn has_just_returned(inputs: Inputs<'_>, instance: &Instance) -> bool {
+    let returned = || {
         inputs
             .catalog
             .state
-            .agent(&instance.task.agent)
-            .map(|agent| &agent.phase)
+            .agent(&instance.task.agent)?
+            .reregistered
     };
-    !instance.is_present()
-        && matches!(phase(), Some(AgentPhase::Unreachable { since, .. })
-            if inputs.now.since(*since) >= DurationMs::from_secs(seconds.into()))
+    instance.reached(TaskState::Unreachable).is_some()
+        && returned().is_some_and(|at| at.0.abs_diff(inputs.wall.0) < RETURN_REPORT_MS)
 }

@@ -9,6 +9,7 @@ mod backoff;
 mod cleanup;
 mod demand;
 mod placement;
+mod records;
 mod roles;
 mod rollout;
 
@@ -61,7 +62,7 @@ pub struct Round {
     pub calls: Vec<Call>,
     /// One write of documents, unless it is empty.
     pub writes: Vec<DocumentWrite>,
-    /// Whether any entry is needed, because the time in it ends the warm-up of an instance.
+    /// Whether any entry is needed, because the time in it ends the warm-up of an instance, or expunges one.
     pub needs_entry: bool,
     /// Whether it removes versions that a larger store would keep.
     pub prunes_for_room: bool,
@@ -129,16 +130,26 @@ impl Engine {
             .retain(|id, version| catalog.definition(id).map(|it| it.version) == *version);
         let before = std::mem::take(&mut self.queue);
         let (mut kills, mut obsolete) = (Vec::new(), Vec::new());
+        let mut records = BTreeMap::new();
         for service in unsettled {
-            if !self.set_aside.contains_key(&service.id) {
-                obsolete.extend(
-                    service
-                        .idle_volumes()
-                        .filter(|set| orders.is_obsolete(service, set)),
-                );
-                if !service.is_steady() || orders.kills_in(&service.id) {
-                    kills.extend(self.decide(inputs, &orders, service, before.get(&service.id)));
-                }
+            if self.set_aside.contains_key(&service.id) {
+                continue;
+            }
+            let writes = records::due_writes(catalog, &orders, service);
+            if !writes.is_empty() {
+                records.insert(&service.id, writes);
+                continue;
+            }
+            obsolete.extend(
+                service
+                    .idle_volumes()
+                    .filter(|set| orders.may_destroy(service, set)),
+            );
+            if !service.is_steady()
+                || orders.kills_in(&service.id)
+                || service.contradiction().is_some()
+            {
+                kills.extend(self.decide(inputs, &orders, service, before.get(&service.id)));
             }
         }
         let mut calls = roles::calls(index, framework, &before, &self.queue, &obsolete);
@@ -149,11 +160,16 @@ impl Engine {
             calls.extend(self.place(placement, framework));
         }
         calls.extend(kills.into_iter().take(ROUND_MAX));
-        calls.extend(acknowledgements(catalog));
+        calls.extend(acknowledgements(catalog, |app| records.contains_key(app)));
         let oldest = catalog.warming.get_min();
         let mut round = Round {
             calls,
-            needs_entry: oldest.is_some_and(|(end, _)| *end <= inputs.wall),
+            writes: records.into_values().flatten().collect(),
+            needs_entry: oldest.is_some_and(|(end, _)| *end <= inputs.wall)
+                || catalog
+                    .expunging
+                    .get_min()
+                    .is_some_and(|(due, _)| *due <= inputs.now),
             ..Round::default()
         };
         cleanup::add_writes(inputs, index, &mut round);
@@ -234,10 +250,19 @@ impl Engine {
     }
 }
 
-fn acknowledgements(catalog: &Catalog) -> impl Iterator<Item = Call> {
+fn acknowledgements(
+    catalog: &Catalog,
+    is_deferred: impl Fn(&PathId) -> bool,
+) -> impl Iterator<Item = Call> {
     catalog
         .unacknowledged
         .iter()
+        .filter(move |key| {
+            !catalog
+                .instances
+                .get(&key.task)
+                .is_some_and(|it| is_deferred(it.app()))
+        })
         .take(ROUND_MAX)
         .filter_map(|key| {
             let task = catalog.state.task(key)?;

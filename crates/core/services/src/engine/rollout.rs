@@ -34,11 +34,12 @@ pub(super) fn step<'a>(
     mut active: Vec<&'a Instance>,
     room: usize,
     is_confirmed: &dyn Fn(&Instance) -> bool,
+    has_just_returned: &dyn Fn(&Instance) -> bool,
     may_interrupt: &dyn Fn() -> bool,
 ) -> Step<'a> {
     let app = &definition.app;
     let (wanted, capacity) = (app.instances as usize, app.capacity());
-    let counts = |it: &Instance| it.is_serving() && is_confirmed(it);
+    let counts = |it: &Instance| it.is_serving() && is_confirmed(it) && !has_just_returned(it);
     let mut n_healthy = active.iter().filter(|it| counts(it)).count();
 
     // From the instance to keep longest to the one to kill first.
@@ -46,7 +47,7 @@ pub(super) fn step<'a>(
     if app.kill_selection == KillSelection::OldestFirst {
         active.reverse();
     }
-    active.sort_by_key(|it| !it.is_serving());
+    active.sort_by_key(|it| (!it.is_serving(), !it.is_present(), has_just_returned(it)));
     let (mut current, outdated): (Vec<_>, Vec<_>) = active
         .into_iter()
         .partition(|it| it.marks.config == definition.config);
@@ -63,17 +64,17 @@ pub(super) fn step<'a>(
     let surplus = current.into_iter().skip(wanted);
 
     let mut kills = Vec::new();
-    for instance in surplus.chain(outdated).rev() {
+    for instance in surplus.chain(outdated).rev().filter(|it| it.is_present()) {
         let n_others = n_healthy - usize::from(counts(instance));
         // An instance that is warming up cannot replace another, but may be the healthy one to keep.
-        if !instance.passes_checks() || n_others >= capacity.healthy_min {
+        if !instance.may_serve() || n_others >= capacity.healthy_min {
             kills.push(instance);
             n_healthy = n_others;
         }
     }
-    for instance in displaced.into_iter().rev() {
+    for instance in displaced.into_iter().rev().filter(|it| it.is_present()) {
         let n_others = n_healthy - usize::from(counts(instance));
-        let is_replaced = n_current > wanted && (n_others >= wanted || !instance.passes_checks());
+        let is_replaced = n_current > wanted && (n_others >= wanted || !instance.may_serve());
         let goes_first =
             || !app.may_overlap() && kills.is_empty() && n_others + 1 >= wanted && may_interrupt();
         if is_replaced || goes_first() {

@@ -124,6 +124,20 @@ impl Draft<'_> {
         {
             refuse_manual_scaling(&app)?;
         }
+        let is_whole = || {
+            app::read(id, group, body, None, defaults).is_ok_and(|alone| {
+                self.with_service_ports(alone) == self.with_service_ports(app.clone())
+            })
+        };
+        if self
+            .catalog
+            .services
+            .get(id)
+            .is_some_and(|it| it.has_open_review())
+            && (base.is_none() || is_whole())
+        {
+            self.confirmed.insert(id.clone());
+        }
         self.define(app, None)
     }
 

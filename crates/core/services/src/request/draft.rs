@@ -6,12 +6,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use regency_api::plan::VersionOutcome;
 use regency_api::short_id;
-use regency_state::{FEATURE_LEVEL_AUTOSCALING, FEATURE_LEVEL_SECRETS};
+use regency_state::{FEATURE_LEVEL_AUTOSCALING, FEATURE_LEVEL_ORPHANS, FEATURE_LEVEL_SECRETS};
 
 use super::Context;
 use crate::app::{App, ServicePorts};
 use crate::id::derived_uuid;
-use crate::{Catalog, Definition, Deployment, Error, Group, PathId, RunAs, Version};
+use crate::{Catalog, Definition, Deployment, Error, Group, PathId, RunAs, Service, Version};
 
 pub(super) struct Draft<'a> {
     pub(super) catalog: &'a Catalog,
@@ -30,6 +30,10 @@ pub(super) struct Draft<'a> {
     pub(super) predecessors: Vec<Deployment>,
     /// Whether it undoes a running deployment.
     pub(super) is_rollback: bool,
+    /// Whether it names the apps that it deletes, so that their volumes go too.
+    pub(super) destroys_volumes: bool,
+    /// Apps under review that it defines whole.
+    pub(super) confirmed: BTreeSet<PathId>,
     /// Set if the request is an automatic rollback.
     pub(super) rollback_reason: Option<&'a str>,
     /// Whether the caller was allowed anything.
@@ -40,7 +44,7 @@ pub(super) struct Draft<'a> {
 
 impl<'a> Draft<'a> {
     pub(super) fn new(catalog: &'a Catalog, cx: Context<'a>, digest: u128) -> Self {
-        let version = catalog.head.next(cx.wall);
+        let version = catalog.head.max(catalog.newest_launched).next(cx.wall);
         let record = Deployment {
             id: derived_uuid(digest, version.0.0),
             version,
@@ -62,6 +66,8 @@ impl<'a> Draft<'a> {
             ended: BTreeMap::new(),
             predecessors: Vec::new(),
             is_rollback: false,
+            destroys_volumes: false,
+            confirmed: BTreeSet::new(),
             rollback_reason: None,
             is_authorized: Cell::new(false),
             service_ports: catalog.service_ports.clone(),
@@ -77,14 +83,15 @@ impl<'a> Draft<'a> {
     /// Checks that the caller may stop the existing app with this id, and adds the id to the request's scope.
     pub(super) fn claim(&mut self, id: &PathId) -> Result<(), Error> {
         self.record.scope.insert(id.clone());
-        match self.catalog.services.get(id) {
-            Some(service) if service.deleted().is_none() => self.authorize(
-                service
-                    .definition()
-                    .map(|it| it.app.run_as().for_stopping())
-                    .as_ref(),
-            ),
-            _ => Ok(()),
+        let Some(service) = self.catalog.services.get(id) else {
+            return Ok(());
+        };
+        match service.definition() {
+            Some(it) => self.authorize(Some(&it.app.run_as().for_stopping())),
+            None if service.is_unreadable() => self.authorize(None),
+            None => service
+                .orphans()
+                .try_for_each(|it| self.authorize(Some(&it.run_as()))),
         }
     }
 
@@ -147,14 +154,27 @@ impl<'a> Draft<'a> {
                 .filter(|it| !service.was_bad(it.version) && it.app.has_config_of(&app));
             Some(equal.find(|it| service.is_served_by(it))?.config)
         };
+        service.map_or(Ok(()), |it| check_takeover(it, &app, catalog.feature_level))?;
+        let is_confirmed = self.confirmed.contains(&app.id);
         let config = config
+            .or_else(|| {
+                reported_config(service.filter(|_| is_confirmed || before.is_none())?, &app)
+            })
             .or(unchanged)
             .or_else(still_serving)
             .unwrap_or(version);
         if let Some(before) = before {
-            keeps_volumes(&before.app, &app)?;
+            // After the backup it may have been created again, with other volumes.
+            let mut sets = service.iter().flat_map(|it| it.volumes.values());
+            if !(is_confirmed && sets.all(|it| it.has_layout_of(&app))) {
+                keeps_volumes(&before.app, &app)?;
+            }
             // Another author takes the app over, which matters once the first has lost its rights.
-            if before.app == app && before.config == config && before.author == self.record.author {
+            if before.app == app
+                && before.config == config
+                && before.author == self.record.author
+                && !is_confirmed
+            {
                 return Ok(());
             }
         }
@@ -177,11 +197,22 @@ impl<'a> Draft<'a> {
                 created,
                 number: Some(previous_number.unwrap_or(0) + 1),
                 previous_outcome,
+                confirmed: is_confirmed
+                    .then_some(version)
+                    .or(before.and_then(|it| it.confirmed)),
                 rollback_reason: self.rollback_reason.map(str::to_owned),
                 ..Definition::default()
             }),
         );
         self.check_count()
+    }
+
+    /// An app with the service ports that it would get; `None` if none are free.
+    pub(super) fn with_service_ports(&self, mut app: App) -> Option<App> {
+        let before = self.catalog.service_ports_of(&app.id);
+        app.assign_service_ports(&before, &mut self.service_ports.clone())
+            .ok()?;
+        Some(app)
     }
 
     /// With `autoscale`, `instances` is only the first count, and never lowers that of an app that exists.
@@ -352,6 +383,43 @@ pub(super) fn refuse_manual_scaling(app: &App) -> Result<(), Error> {
         app.id, policy.min, policy.max
     );
     Err(Error::invalid("/instances", message))
+}
+
+/// The configuration of the newest instance that was launched from this definition, if its record was lost.
+fn reported_config(service: &Service, app: &App) -> Option<Version> {
+    let digest = Some(app.config_digest());
+    let instances = service.instances.values();
+    let equal = instances
+        .filter(|it| it.is_active() && it.marks.digest == digest && !service.has_deleted(it));
+    equal
+        .max_by_key(|it| it.version())
+        .map(|it| it.marks.config)
+}
+
+/// Refuses a new app that would harm the orphans of its id.
+fn check_takeover(service: &Service, app: &App, feature_level: u32) -> Result<(), Error> {
+    let mut sets = service.volumes.values();
+    if service.definition().is_none()
+        && sets.any(|it| it.has_data() && service.deletion_of(it).is_none())
+    {
+        Error::require_level(
+            "an app whose id has orphaned volumes",
+            FEATURE_LEVEL_ORPHANS,
+            feature_level,
+        )?;
+    }
+    let Some(orphan) = service
+        .orphans()
+        .find(|it| !service.could_take_over(app, it))
+    else {
+        return Ok(());
+    };
+    Err(Error::Conflict(format!(
+        "{0} runs without a definition, as user '{1}' in role '{2}'; to take it over, give it that user and role and the same persistent volumes, or stop it with 'regency service remove {0}'",
+        app.id,
+        orphan.run_as().user,
+        orphan.task.role
+    )))
 }
 
 fn keeps_volumes(before: &App, after: &App) -> Result<(), Error> {

@@ -71,6 +71,7 @@ impl Draft<'_> {
 
     pub(super) fn delete_group(&mut self, id: &PathId) -> Result<(), Error> {
         self.require_group(id)?;
+        self.destroys_volumes = true;
         self.prune(id, |_| true, |_| true)
     }
 

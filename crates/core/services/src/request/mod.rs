@@ -5,6 +5,7 @@ mod dependencies;
 mod draft;
 mod groups;
 mod locks;
+mod removal;
 mod seal;
 
 use regency_state::DocumentWrite;
@@ -28,8 +29,10 @@ pub enum Request {
     UpdateApps(Value, UpdateMode),
     /// Replaces the instances of an app.
     RestartApp(PathId),
-    /// Stops an app and destroys its volumes.
+    /// Stops an app and destroys its volumes, or stops the orphaned instances of this id.
     DeleteApp(PathId),
+    /// Destroys the idle volume with this name, or forgets a lost one.
+    DestroyVolume(String),
     /// Kills tasks.
     Kill(TaskSelection, KillMode),
     /// Creates a group that must not exist, at or below this path.
@@ -162,7 +165,8 @@ impl Request {
             Self::UpdateApp(id, body, update) => draft.update_app(id, body, *update),
             Self::UpdateApps(body, update) => draft.update_apps(body, *update),
             Self::RestartApp(id) => draft.restart_app(id),
-            Self::DeleteApp(id) => catalog.app(id, cx.rights).and_then(|_| draft.delete(id)),
+            Self::DeleteApp(id) => draft.delete_app(id),
+            Self::DestroyVolume(name) => draft.destroy_volume(name),
             Self::Kill(tasks, after) => draft.kill(tasks, *after),
             Self::CreateGroup(id, body) => draft.create_group(id, body),
             Self::UpdateGroup(id, body) => draft.update_group(id, body),

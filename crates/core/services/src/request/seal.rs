@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use regency_state::DocumentWrite;
 use regency_state::bounds::DocumentLimits;
+use regency_state::{DocumentWrite, FEATURE_LEVEL_ORPHANS};
 use regency_workload::document::{self, ENTRY_OVERHEAD_BYTES, WRITE_OVERHEAD_BYTES};
 use regency_workload::store::{Owner, StoreSize, has_free_slot};
 
@@ -150,7 +150,13 @@ impl Draft<'_> {
             Key::Deployment(self.record.id.clone()).put(state, &self.record, author),
         ];
         for (id, definition) in &self.apps {
-            writes.push(Key::App(id.clone(), version).put(state, definition, author));
+            let key = Key::App(id.clone(), version);
+            writes.push(match definition {
+                None if self.catalog.feature_level >= FEATURE_LEVEL_ORPHANS => {
+                    key.put(state, &self.deletion(id), author)
+                }
+                _ => key.put(state, definition, author),
+            });
         }
         for (id, group) in &self.groups {
             let key = Key::Group(id.clone());
@@ -192,6 +198,9 @@ impl Draft<'_> {
                 Some(Key::Deployment(id)) if self.ended.contains_key(id.as_str()) => continue,
                 Some(Key::Deployment(_)) => {
                     (limits.document_bytes, self.advice("split the request"))
+                }
+                Some(Key::App(id, _)) if self.apps[&id].is_none() => {
+                    (limits.document_bytes, "wipe some of its instances first")
                 }
                 _ if write.expected.is_some() => continue,
                 _ => (DocumentLimits::FIRST.document_bytes, "make it smaller"),

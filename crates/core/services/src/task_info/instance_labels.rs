@@ -20,6 +20,8 @@ pub(crate) struct InstanceLabels {
     pub(crate) app: PathId,
     pub(crate) version: Version,
     pub(crate) config: Version,
+    /// Of its configuration, by which a restored cluster recognizes the file. Releases before 0.4.0 did not label it.
+    pub(crate) digest: Option<u64>,
     pub(crate) ports: Vec<u16>,
     /// The HTTP status codes that mean ready; none without a readiness check.
     pub(crate) ready_codes: Vec<u16>,
@@ -46,6 +48,7 @@ impl InstanceLabels {
             ("app", definition.app.id.to_string()),
             ("version", definition.version.to_string()),
             ("config", definition.config.to_string()),
+            ("digest", format!("{:x}", definition.config_digest())),
             ("ports", comma_separated(launch.host_ports.iter().flatten())),
             (
                 "ready",
@@ -88,6 +91,7 @@ impl InstanceLabels {
             app: PathId::new(label("app")?).ok()?,
             version: label("version")?.parse().ok()?,
             config: label("config")?.parse().ok()?,
+            digest: label("digest").and_then(|it| u64::from_str_radix(it, 16).ok()),
             ports: numbers("ports")?,
             ready_codes: numbers("ready")?,
             has_health_check: task.health_check.is_some(),

@@ -12,5 +12,6 @@ pub mod plan;
 pub mod queue;
 mod selector;
 pub mod task;
+pub mod volume;
 
 pub use selector::LabelSelector;

@@ -61,6 +61,7 @@ pub fn changes(
     check_launch: &dyn Fn(&RunAs) -> Result<(), String>,
 ) -> Vec<ChangePlan> {
     let (mut preview, mut all) = (FitPreview::new(&after.state, &after.hosts), Vec::new());
+    let wiped = after.wiped_instances();
     for service in deployment
         .changes
         .iter()
@@ -86,12 +87,19 @@ pub fn changes(
             starts: wanted - kept.len(),
             stops: stopped.len(),
             obstacle: None,
+            volumes: super::volume::changes(service, &wiped, rights),
         };
+        let n_volumes = plan.volumes.adopted.len()
+            + service
+                .volumes
+                .values()
+                .filter(|it| service.owns(it))
+                .count();
         let pending = |count| {
             let needs = AppRequirements::beside(after, new?, default_roles, region, |_| true);
             Some(
                 needs
-                    .with_new_volumes(wanted.saturating_sub(service.volumes.len()))
+                    .with_new_volumes(wanted.saturating_sub(n_volumes))
                     .into_pending(count),
             )
         };
@@ -110,5 +118,21 @@ pub fn changes(
         });
         all.push(plan);
     }
+    let wiped_apps = deployment.kills.iter().filter(|_| deployment.wipe);
+    all.extend(wiped_apps.filter_map(|(id, tasks)| {
+        let service = after.services.get(id)?;
+        let n_running = tasks
+            .iter()
+            .filter(|it| service.instances.contains_key(*it))
+            .count();
+        Some(ChangePlan {
+            id: id.to_string(),
+            action: "update".to_owned(),
+            starts: n_running,
+            stops: n_running,
+            volumes: super::volume::changes(service, &wiped, rights),
+            ..ChangePlan::default()
+        })
+    }));
     all
 }

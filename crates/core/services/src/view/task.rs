@@ -33,7 +33,7 @@ pub fn app_tasks(service: &Service) -> impl Iterator<Item = Value> {
     tasks.chain(
         service
             .idle_volumes()
-            .filter_map(move |it| suspended(it, definition?)),
+            .filter_map(move |it| suspended(service, it)),
     )
 }
 
@@ -45,13 +45,17 @@ pub fn killed(catalog: &Catalog, request: &Deployment) -> impl Iterator<Item = V
         let definition = catalog.definition(app).map(|it| &**it);
         match catalog.instance(id) {
             Some(instance) => Some(task(&instance, definition)),
-            None => suspended(catalog.services.get(app)?.volumes_of(id)?, definition?),
+            None => {
+                let service = catalog.services.get(app)?;
+                suspended(service, service.volumes_of(id)?)
+            }
         }
     })
 }
 
-fn suspended(set: &VolumeSet, definition: &Definition) -> Option<Value> {
-    set.serves(definition).then(|| {
+fn suspended(service: &Service, set: &VolumeSet) -> Option<Value> {
+    let definition = service.definition()?;
+    service.owns(set).then(|| {
         json!(AppTask {
             id: set.task_id().into(),
             app_id: set.app.as_str().into(),

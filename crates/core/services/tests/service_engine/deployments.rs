@@ -118,15 +118,15 @@ fn an_unreachable_instance_is_replaced_first_and_given_up_later() {
     let (lost, new) = (TaskState::Unreachable, TaskState::Staging);
     for (ms, states) in [(9_999, &[lost][..]), (1, &[lost, new]), (10_000, &[new])] {
         scene.pass(ms);
+        let (web, _) = scene.catalog.app(&id("web"), &Unrestricted).unwrap();
+        let mut listed: Vec<_> = web.instances().collect();
+        listed.sort_by_key(|it| it.task.generation);
         assert_eq!(
-            scene
-                .tasks("web")
-                .iter()
-                .map(|it| it.state)
-                .collect::<Vec<_>>(),
+            listed.iter().map(|it| it.state()).collect::<Vec<_>>(),
             states
         );
     }
+    assert_eq!(scene.tasks("web").len(), 2, "expunging kills nothing");
 }
 
 #[test]

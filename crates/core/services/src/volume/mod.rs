@@ -1,27 +1,39 @@
-//! The persistent volumes of app instances. The labels of their reservations name the owner, so no document lists them.
+//! The persistent volumes of app instances. The labels of their reservations name app and instance.
+
+mod last_use;
+mod ledger;
+mod ownership;
 
 use std::collections::BTreeMap;
 
+use regency_api::short_id;
 use regency_resources::{
-    DiskInfo, Persistence, Reservation, ResourceKey, Resources, Value, Volume, VolumeMode,
+    DiskInfo, Milli, Persistence, Reservation, ResourceKey, Resources, Value, Volume, VolumeMode,
 };
 use regency_state::model::Agent;
 use regency_types::AgentId;
 
+pub(crate) use self::last_use::VolumeUse;
+pub(crate) use self::ledger::VolumeLedger;
+pub(crate) use self::ownership::{Ownership, WipedInstances};
+use crate::app::App;
 use crate::instance::task_id;
 use crate::{Definition, PathId, Version};
 
 const APP: &str = "regency.service.app";
 const CREATED: &str = "regency.service.created";
 const INSTANCE: &str = "regency.service.instance";
+const USER: &str = "regency.service.user";
 
 /// The persistent volumes of one instance.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct VolumeSet {
     pub(crate) app: PathId,
-    /// The version at which the app was created: a later app with the same id does not get the data.
+    /// The version at which the app was created.
     pub(crate) created: Version,
     pub(crate) instance: String,
+    /// The user of the app at that time. Releases before 0.4.0 did not label it.
+    user: Option<String>,
     pub(crate) agent: AgentId,
     pub(crate) hostname: String,
     pub(crate) role: String,
@@ -56,6 +68,7 @@ impl VolumeSet {
             app: PathId::new(label(APP)?).ok()?,
             created: label(CREATED)?.parse().ok()?,
             instance: label(INSTANCE)?.to_owned(),
+            user: label(USER).map(str::to_owned),
             agent: agent.id.clone(),
             hostname: agent.spec.hostname.clone(),
             role: reservation.role.clone(),
@@ -72,14 +85,32 @@ impl VolumeSet {
         (self.role.clone(), self.instance.clone())
     }
 
-    /// Whether an instance of this app can run with it.
-    pub(crate) fn serves(&self, definition: &Definition) -> bool {
-        self.created == definition.created
-            && self.role == definition.app.role
-            && self
-                .resources
-                .iter()
-                .any(|(key, _)| key.is_persistent_volume())
+    /// Its short name and its host, for messages.
+    pub(crate) fn describe(&self) -> String {
+        format!("{} on {}", short_id::task(&self.instance), self.hostname)
+    }
+
+    /// False if only its reservation is left.
+    pub(crate) fn has_data(&self) -> bool {
+        self.resources
+            .iter()
+            .any(|(key, _)| key.is_persistent_volume())
+    }
+
+    /// Whether it has the role, paths and sizes that an app asks for.
+    pub(crate) fn has_layout_of(&self, app: &App) -> bool {
+        let size_at = |path: &str| {
+            let mounted = self.resources.filter(|it| {
+                let volume = it.key.disk.as_ref().and_then(|disk| disk.volume.as_ref());
+                volume.is_some_and(|volume| volume.container_path == path)
+            });
+            mounted.scalar("disk")
+        };
+        self.role == app.role
+            && self.resources.iter().count() == app.persistent_volumes().count()
+            && app
+                .persistent_volumes()
+                .all(|(path, size)| size_at(path) == Milli::from_units(size.into()))
     }
 }
 
@@ -94,6 +125,7 @@ pub(crate) fn new_volumes(
         (APP, app.id.to_string()),
         (CREATED, definition.created.to_string()),
         (INSTANCE, instance.to_owned()),
+        (USER, app.run_as().user),
     ];
     let mut reserved = disk.clone();
     reserved.reservations.push(Reservation {

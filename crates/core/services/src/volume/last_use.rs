@@ -1,4 +1,5 @@
-//! The order in which the instances of an app last used their persistent volumes, to resume the most recent.
+//! The order in which volumes were last used, as far as completed tasks show it. It stands in for the ledger below its
+//! feature level, and gives a ledger its first order.
 
 use imbl::Vector;
 use regency_types::{TaskState, WallTime};

@@ -1,0 +1,63 @@
+//! Orphaned instances: those that run without a definition, as when their app is newer than a restored backup.
+
+use crate::app::App;
+use crate::instance::instance_of;
+use crate::revision::Revision;
+use crate::volume::{Ownership, VolumeSet, WipedInstances};
+use crate::{Instance, Service};
+
+impl Service {
+    /// Whether a deletion of the app came after the version of an instance.
+    pub(crate) fn has_deleted(&self, instance: &Instance) -> bool {
+        let mut later = self.history.range(instance.version()..);
+        later.any(|(_, it)| matches!(it, Revision::Deleted(_)))
+    }
+
+    pub(crate) fn is_unreadable(&self) -> bool {
+        matches!(self.history.get_max(), Some((_, Revision::Unreadable)))
+    }
+
+    /// The active instances of an app that has no definition, and that no deletion stops.
+    pub(crate) fn orphans(&self) -> impl Iterator<Item = &Instance> {
+        let is_undefined = self.definition().is_none() && !self.is_unreadable();
+        let instances = self.instances.values().take_while(move |_| is_undefined);
+        instances
+            .map(|it| &**it)
+            .filter(|it| it.is_active() && !self.has_deleted(it))
+    }
+
+    /// Whether an app has the role and user of an instance, and could use its volumes.
+    pub(crate) fn could_take_over(&self, app: &App, instance: &Instance) -> bool {
+        instance.task.role == app.role
+            && instance.run_as().user == app.run_as().user
+            && self
+                .mounted_volumes(instance)
+                .is_none_or(|set| set.has_layout_of(app))
+    }
+
+    /// An orphan that was reported after an app of its id was created, and that this app does not take over.
+    pub(crate) fn conflicting_orphan(&self) -> Option<&Instance> {
+        let definition = self.definition().filter(|_| !self.is_steady())?;
+        let is_taken_over = |instance: &Instance| match self.mounted_volumes(instance) {
+            Some(set) => self.ownership(set, &WipedInstances::new()) != Ownership::Orphan,
+            None => self
+                .versions()
+                .any(|it| self.could_take_over(&it.app, instance)),
+        };
+        let mut instances = self.instances.values().map(|it| &**it);
+        instances.find(|it| {
+            it.version() < definition.created
+                && it.is_active()
+                && !self.has_deleted(it)
+                && !is_taken_over(it)
+        })
+    }
+
+    fn mounted_volumes(&self, instance: &Instance) -> Option<&VolumeSet> {
+        let key = (
+            instance.task.role.clone(),
+            instance_of(instance.id()).to_owned(),
+        );
+        self.volumes.get(&key).map(|it| &**it)
+    }
+}

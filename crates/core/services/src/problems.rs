@@ -1,0 +1,177 @@
+//! The problems of apps: failures, stalled deployments, holds, orphans and lost volumes.
+
+use std::time::Duration;
+
+use regency_api::problems::{Problem, ProblemArea, Severity};
+use regency_api::short_id;
+use regency_types::{ClusterTime, DurationMs, TaskState};
+
+use crate::volume::{Ownership, WipedInstances};
+use crate::{Catalog, Definition, Deployment, Rights, Service, Status};
+
+/// Maximum time that a new deployment may leave its app without a serving instance.
+const START_TIME: DurationMs = DurationMs::from_secs(60);
+const DEPLOYMENT_TIME_MAX: DurationMs = DurationMs::from_secs(3600);
+/// Characters of a task's message that are shown.
+const CAUSE_MAX: usize = 200;
+
+/// The problems of the apps that the reader may see.
+#[must_use]
+pub fn list(catalog: &Catalog, rights: &dyn Rights, now: ClusterTime) -> Vec<Problem> {
+    let mut all = Vec::new();
+    let wiped = catalog.wiped_instances();
+    for service in catalog.services.values() {
+        let id = service.id.as_str();
+        all.extend(
+            orphan_message(service, &wiped, rights).map(|it| problem("service-orphans", id, it)),
+        );
+        if !rights.may_view(service.run_as().as_ref()) {
+            continue;
+        }
+        all.extend(
+            service
+                .hold_reason()
+                .map(|it| problem("service-held", id, format!("app {id} is {it}"))),
+        );
+        let Some(definition) = service.definition() else {
+            continue;
+        };
+        all.extend(volume_message(service).map(|it| problem("volume-lost", id, it)));
+        if service.status(catalog.state.wall()) == Status::Failing {
+            all.push(problem("service-failing", id, failing_message(service)));
+        }
+        let deployment = service
+            .deployment
+            .as_ref()
+            .and_then(|id| catalog.deployments.get(id));
+        let is_starting = deployment.is_some_and(|it| now.since(it.began) < START_TIME)
+            && service
+                .instances()
+                .all(|it| it.state() != TaskState::Unreachable);
+        if definition.app.instances > 0 && service.counts().serving == 0 && !is_starting {
+            all.push(problem(
+                "service-down",
+                id,
+                down_message(service, definition),
+            ));
+        }
+    }
+    let deployments = catalog.deployments(rights).into_iter();
+    all.extend(deployments.filter_map(|it| stalled_deployment(catalog, it, now)));
+    all
+}
+
+fn problem(runbook: &str, subject: &str, message: String) -> Problem {
+    Problem {
+        area: ProblemArea::Services,
+        message,
+        runbook: runbook.to_owned(),
+        severity: Severity::Warning,
+        subject: subject.to_owned(),
+    }
+}
+
+fn stalled_deployment(
+    catalog: &Catalog,
+    deployment: &Deployment,
+    now: ClusterTime,
+) -> Option<Problem> {
+    let age = now.since(deployment.began);
+    if age <= DEPLOYMENT_TIME_MAX || deployment.is_handed_over() {
+        return None;
+    }
+    let age = humantime::format_duration(Duration::from_secs(age.0 / 60_000 * 60));
+    let mut message = format!("deployment {} has been running for {age}", deployment.id);
+    let open = deployment.changes.iter().find(|it| !it.is_done(catalog));
+    message.extend(open.map(|it| format!(", and waits for {}", it.app)));
+    Some(problem("deployment-stalled", &deployment.id, message))
+}
+
+fn orphan_message(
+    service: &Service,
+    wiped: &WipedInstances<'_>,
+    rights: &dyn Rights,
+) -> Option<String> {
+    let id = &service.id;
+    let n_instances = service
+        .orphans()
+        .filter(|it| rights.may_view(Some(&it.run_as())))
+        .count();
+    if n_instances > 0 {
+        return Some(format!(
+            "app {id} runs {n_instances} instance(s) without a definition; apply its file to take them over, or stop them with 'regency service remove {id}'"
+        ));
+    }
+    let mut orphans = service.volume_ownership(wiped);
+    orphans.retain(|(set, it)| {
+        *it == Ownership::Orphan && rights.may_view(service.volume_run_as(set).as_ref())
+    });
+    let (first, _) = orphans.first()?;
+    let remedy = match service.definition() {
+        None => "apply its file to take them over",
+        Some(it) if service.could_adopt(&it.app, first) => {
+            "the app has other volumes now; keep them"
+        }
+        Some(_) => "the app has another role, user or volume size now; keep them",
+    };
+    Some(format!(
+        "app {id} has left {} orphaned volume(s), such as {}; {remedy}, or use 'regency volume destroy'",
+        orphans.len(),
+        first.describe()
+    ))
+}
+
+fn volume_message(service: &Service) -> Option<String> {
+    let id = &service.id;
+    let Some(lost) = service.ledger.lost.first() else {
+        return service.ledger.is_order_guessed.then(|| format!(
+            "app {id} has more volumes than instances, and the record of the one that it used last was lost; check its data, and destroy the spare ones of 'regency volume list'"
+        ));
+    };
+    let name = short_id::task(&lost.instance);
+    let host = &lost.hostname;
+    Some(
+        match service
+            .volumes
+            .values()
+            .any(|it| it.instance == lost.instance && it.has_data())
+        {
+            true => format!(
+                "the lost volume {name} of app {id} is back on {host}, and not in use; copy its data, or wipe the instance that replaced it"
+            ),
+            false => format!(
+                "app {id} has lost its volume {name} on {host}, so that instance gets an empty or older one; restore its data, then run 'regency volume destroy {name}'"
+            ),
+        },
+    )
+}
+
+fn failing_message(service: &Service) -> String {
+    let failures = service.failures().cloned().unwrap_or_default();
+    let cause = failures
+        .attempts
+        .front()
+        .map(|it| it.cause_of_end())
+        .unwrap_or_default();
+    let cause: String = cause
+        .lines()
+        .next()
+        .unwrap_or_default()
+        .chars()
+        .take(CAUSE_MAX)
+        .collect();
+    format!(
+        "app {} keeps failing, {} times so far; last: {cause}",
+        service.id, failures.count
+    )
+}
+
+fn down_message(service: &Service, definition: &Definition) -> String {
+    let why = definition
+        .app
+        .unsupported()
+        .map(str::to_owned)
+        .or_else(|| service.obstacle());
+    let why = why.unwrap_or_else(|| format!("see 'regency service status {}'", service.id));
+    format!("app {} has no instance that serves; {why}", service.id)
+}

@@ -1,0 +1,93 @@
+//! Requests that name what they remove. Only these destroy data.
+
+use regency_api::short_id;
+use regency_api::volumes::VolumeState;
+use regency_types::TaskId;
+
+use super::Draft;
+use crate::instance::task_id;
+use crate::revision::Deletion;
+use crate::{Error, PathId, view};
+
+impl Draft<'_> {
+    pub(super) fn delete_app(&mut self, id: &PathId) -> Result<(), Error> {
+        let rights = self.cx.rights;
+        let Err(unknown) = self.catalog.app(id, rights) else {
+            self.destroys_volumes = true;
+            return self.delete(id);
+        };
+        let undefined = self
+            .catalog
+            .services
+            .get(id)
+            .filter(|it| it.definition().is_none());
+        let orphan = undefined.and_then(|it| Some(it.orphans().next()?.run_as()));
+        let held = || {
+            undefined
+                .filter(|it| it.contradiction().is_some())?
+                .run_as()
+        };
+        let run_as = orphan
+            .or_else(held)
+            .filter(|it| rights.may_view(Some(it)))
+            .ok_or(unknown)?;
+        self.authorize(Some(&run_as.for_stopping()))?;
+        self.claim(id)?;
+        self.apps.insert(id.clone(), None);
+        Ok(())
+    }
+
+    /// The order for an app that the request deletes. One that goes as a side effect leaves its volumes.
+    pub(super) fn deletion(&self, id: &PathId) -> Deletion {
+        let service = self
+            .catalog
+            .services
+            .get(id)
+            .filter(|_| self.destroys_volumes);
+        let owned = service
+            .into_iter()
+            .flat_map(|it| it.volumes.values().filter(|set| it.owns(set)));
+        Deletion {
+            destroys: owned.map(|it| it.instance.clone()).collect(),
+        }
+    }
+
+    pub(super) fn destroy_volume(&mut self, name: &str) -> Result<(), Error> {
+        let mut named = view::volume::of_apps(self.catalog, self.cx.rights);
+        named.retain(|it| it.volume.has_name(name));
+        let found = match &named[..] {
+            [] => return Err(Error::unknown("Volume", name)),
+            [found] => found,
+            _ => {
+                return Err(Error::Conflict(format!(
+                    "{} volumes have the name '{name}'; see 'regency volume list --json'",
+                    named.len()
+                )));
+            }
+        };
+        self.authorize(found.run_as.as_ref())?;
+        let app = &found.service.id;
+        if found.volume.is_in_use {
+            let remedy = match found.volume.state {
+                VolumeState::Destroying => "it is destroyed when that has ended".to_owned(),
+                _ if found.service.definition().is_none() => {
+                    format!("stop that first, with 'regency service remove {app}'")
+                }
+                _ => format!(
+                    "'regency service wipe {app} {}' ends both",
+                    short_id::task(name)
+                ),
+            };
+            return Err(Error::Conflict(format!(
+                "an instance uses the volume {name}; {remedy}"
+            )));
+        }
+        let task = TaskId::new(task_id(&found.volume.name, 1))
+            .map_err(|error| Error::invalid("volume", error.to_string()))?;
+        self.record.scope.insert(app.clone());
+        self.record.kills.insert(app.clone(), [task].into());
+        self.record.wipe = true;
+        self.record.listed = false;
+        Ok(())
+    }
+}

@@ -1,0 +1,326 @@
+//! The review of apps after a restore: what the agents report is compared with the backup, and a contradiction holds the
+//! app.
+//!
+//! A review is written before any agent is admitted. It stays when it finds agreement, since an agent may report late.
+
+use std::collections::BTreeMap;
+
+use regency_api::short_id;
+use regency_state::{DocumentWrite, State};
+use regency_types::{AgentId, WallTime};
+use serde::{Deserialize, Serialize};
+
+use crate::document::Key;
+use crate::service::ScaledCount;
+use crate::{Catalog, Error, Instance, PathId, Service, Version};
+
+/// Most agents that the review of one app remembers.
+const AGENTS_MAX: usize = 16;
+
+/// One app as the backup has it, and the result of the comparison.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Review {
+    /// The id of the restored cluster.
+    cluster: String,
+    /// Launches up to this one were made by former clusters.
+    generation: u64,
+    version: Version,
+    config: Version,
+    instances: u32,
+    /// The boot ids of agents on which it ran, until an instance is found running.
+    boots: BTreeMap<AgentId, String>,
+    contradiction: Option<Contradiction>,
+}
+
+/// The report of the agents that holds an app.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Contradiction {
+    OtherVersion(Version),
+    MoreInstances(u32),
+    AllEnded,
+    /// The backup was taken during its removal, which may have been rolled back.
+    NotRemoved,
+    Unreadable,
+}
+
+/// The reviews that a restored cluster still lacks.
+#[must_use]
+pub fn review_writes(catalog: &Catalog) -> Vec<DocumentWrite> {
+    let state = &catalog.state;
+    let writes = catalog.services.values().filter_map(|service| {
+        let is_reviewed = service.review.as_ref().is_some_and(|it| it.is_of(state));
+        let review = Review::from_backup(service, state).filter(|_| !is_reviewed)?;
+        Some(Key::Review(service.id.clone()).put(state, &review, None))
+    });
+    writes.collect()
+}
+
+/// The writes that end the reviews and holds of these apps; without any, of all.
+///
+/// # Errors
+/// If one of them is unknown.
+pub fn release_writes(catalog: &Catalog, apps: &[PathId]) -> Result<Vec<DocumentWrite>, Error> {
+    if let Some(unknown) = apps.iter().find(|id| !catalog.services.contains_key(*id)) {
+        return Err(Error::unknown("App", unknown));
+    }
+    let reviewed = catalog.services.values().filter(|it| it.review.is_some());
+    let released = reviewed.filter(|it| apps.is_empty() || apps.contains(&it.id));
+    Ok(released
+        .map(|it| Key::Review(it.id.clone()).remove(&catalog.state))
+        .collect())
+}
+
+/// The apps that the agents contradict.
+#[must_use]
+pub fn held_apps(catalog: &Catalog) -> Vec<PathId> {
+    let held = catalog
+        .services
+        .values()
+        .filter(|it| it.contradiction().is_some());
+    held.map(|it| it.id.clone()).collect()
+}
+
+/// The writes that bring the review of an app up to date with the agents' reports.
+pub(crate) fn review_update(
+    state: &State,
+    service: &Service,
+    awaits_agents: bool,
+) -> Vec<DocumentWrite> {
+    let Some(stored) = service.review.as_deref() else {
+        return Vec::new();
+    };
+    let key = Key::Review(service.id.clone());
+    if stored.is_superseded(service) {
+        return vec![key.remove(state)];
+    }
+    if !stored.is_of(state) {
+        return Vec::new();
+    }
+    let mut review = stored.clone();
+    review.contradiction = stored.find_contradiction(state, service, awaits_agents);
+    let runs = service
+        .instances
+        .values()
+        .any(|it| is_reported_active(state, it));
+    if runs && !awaits_agents {
+        review.boots.clear();
+    }
+    let mut writes = Vec::new();
+    if let Some(scaled) = review.reported_scaling(state, service) {
+        review.instances = scaled.count;
+        writes.push(Key::Count(service.id.clone()).put(state, &scaled, None));
+    }
+    writes.extend((review != *stored).then(|| key.put(state, &review, None)));
+    writes
+}
+
+fn is_reported_active(state: &State, instance: &Instance) -> bool {
+    instance.is_active()
+        && instance.is_present()
+        && state
+            .agent(&instance.task.agent)
+            .is_some_and(|it| !it.inventory_due)
+}
+
+fn cluster_name(state: &State) -> String {
+    state.cluster().map(|it| it.to_string()).unwrap_or_default()
+}
+
+fn boot_of(state: &State, agent: &AgentId) -> Option<String> {
+    Some(format!("{:x}", state.agent(agent)?.boot.0))
+}
+
+impl Review {
+    /// The stand-in for a damaged document, which holds its app until it is released.
+    pub(crate) fn unreadable() -> Self {
+        Self {
+            version: Version(WallTime(u64::MAX)),
+            contradiction: Some(Contradiction::Unreadable),
+            ..Self::default()
+        }
+    }
+
+    fn from_backup(service: &Service, state: &State) -> Option<Self> {
+        let definition = service.definition();
+        let instances = definition.map_or(0, |it| it.app.instances);
+        let active = service
+            .instances
+            .values()
+            .filter(|it| instances > 0 && !it.task.is_terminal());
+        let boots =
+            active.filter_map(|it| Some((it.task.agent.clone(), boot_of(state, &it.task.agent)?)));
+        let review = Self {
+            cluster: cluster_name(state),
+            generation: state.counters().generation,
+            version: service.history.get_max()?.0,
+            config: definition.map(|it| it.config).unwrap_or_default(),
+            instances,
+            boots: boots.take(AGENTS_MAX).collect(),
+            contradiction: service.contradiction(),
+        };
+        (!review.is_superseded(service)).then_some(review)
+    }
+
+    fn is_of(&self, state: &State) -> bool {
+        self.cluster == cluster_name(state)
+    }
+
+    /// Whether the app was defined or removed since, or its removal is complete.
+    fn is_superseded(&self, service: &Service) -> bool {
+        match (service.definition(), service.deleted()) {
+            (Some(it), _) => it.confirmed.unwrap_or(it.created) > self.version,
+            (None, Some(deleted)) => deleted > self.version || !service.is_being_removed(),
+            (None, None) => service.history.is_empty(),
+        }
+    }
+
+    fn find_contradiction(
+        &self,
+        state: &State,
+        service: &Service,
+        awaits_agents: bool,
+    ) -> Option<Contradiction> {
+        let Some(app) = service.definition().map(|it| &it.app) else {
+            let is_left = service.deleted().is_some() && !awaits_agents;
+            return self
+                .contradiction
+                .or(is_left.then_some(Contradiction::NotRemoved));
+        };
+        let n_reported = self.n_reported(state, service);
+        let n_allowed = app
+            .autoscale
+            .as_ref()
+            .map_or(app.instances, |it| it.max)
+            .max(self.instances);
+        let mut newer = self
+            .former_instances(service)
+            .filter(|it| it.version() > self.version);
+        let has_grown = n_reported > n_allowed && newer.any(Instance::is_active);
+        match (self.contradiction, self.other_version(service)) {
+            (Some(Contradiction::OtherVersion(_) | Contradiction::Unreadable), _) => {
+                self.contradiction
+            }
+            (_, Some(version)) => Some(Contradiction::OtherVersion(version)),
+            (Some(Contradiction::MoreInstances(count)), _) => {
+                Some(Contradiction::MoreInstances(count.max(n_reported)))
+            }
+            _ if has_grown => Some(Contradiction::MoreInstances(n_reported)),
+            (Some(Contradiction::AllEnded), _) if n_reported == 0 => self.contradiction,
+            _ => {
+                let mut boots = self.boots.iter();
+                let is_unexplained = boots.any(|(agent, boot)| {
+                    app.is_resident() || boot_of(state, agent).as_ref() == Some(boot)
+                });
+                let have_ended = service.instances.values().all(|it| it.task.is_terminal());
+                (have_ended && is_unexplained && !awaits_agents).then_some(Contradiction::AllEnded)
+            }
+        }
+    }
+
+    /// The instances that this cluster did not launch.
+    fn former_instances<'a>(&'a self, service: &'a Service) -> impl Iterator<Item = &'a Instance> {
+        let instances = service.instances.values().map(|it| &**it);
+        instances.filter(|it| it.task.generation.0 <= self.generation)
+    }
+
+    fn n_reported(&self, state: &State, service: &Service) -> u32 {
+        let current = self
+            .former_instances(service)
+            .filter(|it| it.marks.config == self.config);
+        current.filter(|it| is_reported_active(state, it)).count() as u32
+    }
+
+    /// The newest version after the backup that runs with another configuration, or that has written to a volume.
+    fn other_version(&self, service: &Service) -> Option<Version> {
+        let app = &service.definition()?.app;
+        let changed = self
+            .former_instances(service)
+            .filter(|it| it.marks.config != self.config && (it.is_active() || app.is_resident()));
+        let sets = service.volumes.values().filter(|it| it.role == app.role);
+        let newest = changed
+            .map(Instance::version)
+            .chain(sets.map(|it| it.created))
+            .max();
+        newest.filter(|it| *it > self.version)
+    }
+
+    /// The count to which the former cluster's autoscaler has raised an app.
+    fn reported_scaling(&self, state: &State, service: &Service) -> Option<ScaledCount> {
+        let definition = service
+            .definition()
+            .filter(|_| self.contradiction.is_none())?;
+        let count = definition
+            .app
+            .autoscale
+            .as_ref()?
+            .bounded(self.n_reported(state, service));
+        (count > self.instances.max(definition.app.instances)).then(|| ScaledCount {
+            version: definition.version,
+            count,
+            decisions: crate::autoscaler::decisions(service, definition),
+        })
+    }
+
+    fn describe(&self, contradiction: Contradiction) -> String {
+        match contradiction {
+            Contradiction::OtherVersion(version) => format!(
+                "the backup has version {}, and the agents report {version}",
+                self.version
+            ),
+            Contradiction::MoreInstances(count) => format!(
+                "the backup has {} instance(s), and the agents report {count}",
+                self.instances
+            ),
+            Contradiction::AllEnded => format!(
+                "the backup has {} instance(s), and the agents report none",
+                self.instances
+            ),
+            Contradiction::NotRemoved => {
+                "the backup has it as removed, and the agents still have its instances or volumes"
+                    .to_owned()
+            }
+            Contradiction::Unreadable => "its comparison with the backup cannot be read".to_owned(),
+        }
+    }
+}
+
+impl Service {
+    pub(crate) fn contradiction(&self) -> Option<Contradiction> {
+        let review = self.review.as_ref()?;
+        review.contradiction.filter(|_| !review.is_superseded(self))
+    }
+
+    /// Whether the engine must look at its review, even if it has the instances that it should have.
+    pub(crate) fn has_open_review(&self) -> bool {
+        let review = self.review.as_ref();
+        review.is_some_and(|it| {
+            !it.boots.is_empty() || it.contradiction.is_some() || it.is_superseded(self)
+        })
+    }
+
+    /// Why the engine leaves the app as it is, and what ends that.
+    pub(crate) fn hold_reason(&self) -> Option<String> {
+        if let Some((review, contradiction)) = self.review.as_ref().zip(self.contradiction()) {
+            return Some(format!(
+                "held after a restore: {}; apply its current file, remove it, or return to the backup with 'regency snapshot release {}'",
+                review.describe(contradiction),
+                self.id
+            ));
+        }
+        let task = short_id::task(self.conflicting_orphan()?.id().as_str());
+        Some(format!(
+            "held: {task} is of an earlier app with this id, and has another user, role or volume; see 'regency volume list', or run 'regency kill {task}'"
+        ))
+    }
+
+    fn is_being_removed(&self) -> bool {
+        self.instances
+            .values()
+            .any(|it| it.is_active() && self.has_deleted(it))
+            || self
+                .volumes
+                .values()
+                .any(|it| self.deletion_of(it).is_some())
+    }
+}

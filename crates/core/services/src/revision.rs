@@ -1,0 +1,47 @@
+//! The document of one version of an app: a definition or a deletion.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use regency_state::model::Document;
+use regency_workload::document::{self, DecodeError};
+use serde::{Deserialize, Serialize};
+
+use crate::Definition;
+
+/// The content of the document of one version.
+#[derive(Debug, Clone)]
+pub(crate) enum Revision {
+    Defined(Arc<Definition>),
+    /// Below feature level 14 a deletion is stored as null, and destroys all volumes of the apps created before it.
+    Deleted(Option<Arc<Deletion>>),
+    Unreadable,
+}
+
+/// The order to delete an app.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Deletion {
+    /// The instances whose volumes go with it.
+    pub(crate) destroys: BTreeSet<String>,
+}
+
+impl Revision {
+    pub(crate) fn decode(stored: &Document) -> Result<Self, DecodeError> {
+        match document::decode(stored) {
+            Ok(Some(definition)) => Ok(Self::Defined(Arc::new(Definition {
+                author: stored.principal.clone(),
+                bytes: stored.value.len(),
+                ..definition
+            }))),
+            Ok(None) => Ok(Self::Deleted(None)),
+            Err(error) => document::decode(stored).map(Self::Deleted).or(Err(error)),
+        }
+    }
+
+    pub(crate) fn definition(&self) -> Option<&Arc<Definition>> {
+        match self {
+            Self::Defined(definition) => Some(definition),
+            Self::Deleted(_) | Self::Unreadable => None,
+        }
+    }
+}

@@ -1,0 +1,134 @@
+//! The list of all persistent volumes, and what a request does to those of an app.
+
+use std::collections::BTreeSet;
+
+use regency_api::volumes::{Volume, VolumeChanges, VolumeList, VolumeState};
+use regency_resources::{Resources, Value};
+use regency_state::State;
+use regency_state::model::Agent;
+
+use crate::volume::{Ownership, VolumeSet, WipedInstances};
+use crate::{Catalog, Rights, RunAs, Service};
+
+/// A volume with the labels of an app.
+pub(crate) struct AppVolume<'a> {
+    pub(crate) service: &'a Service,
+    /// `None` if no record names its user; it is then for administrators.
+    pub(crate) run_as: Option<RunAs>,
+    pub(crate) volume: Volume,
+}
+
+/// The volumes that the reader may see. Those of other frameworks are for readers of all tasks and of their role.
+#[must_use]
+pub fn list(
+    catalog: &Catalog,
+    state: &State,
+    rights: &dyn Rights,
+    may_view_role: &dyn Fn(&str) -> bool,
+) -> VolumeList {
+    let mut volumes: Vec<_> = of_apps(catalog, rights)
+        .into_iter()
+        .map(|it| it.volume)
+        .collect();
+    if rights.may_view(None) {
+        let others = state.agents().flat_map(|agent| of_frameworks(agent));
+        volumes.extend(others.filter(|it| may_view_role(&it.role)));
+    }
+    VolumeList { volumes }
+}
+
+pub(crate) fn of_apps<'a>(catalog: &'a Catalog, rights: &dyn Rights) -> Vec<AppVolume<'a>> {
+    let wiped = catalog.wiped_instances();
+    let mut all = Vec::new();
+    for service in catalog.services.values() {
+        let idle: BTreeSet<_> = service.idle_volumes().map(|it| &it.instance).collect();
+        for (set, ownership) in service.volume_ownership(&wiped) {
+            let volume = Volume {
+                name: set.instance.clone(),
+                app: Some(service.id.to_string()),
+                role: set.role.clone(),
+                agent_id: Some(set.agent.to_string()),
+                hostname: set.hostname.clone(),
+                size_mib: set.resources.scalar("disk").to_f64(),
+                state: match ownership {
+                    Ownership::Owned => VolumeState::Owned,
+                    Ownership::Adoptable | Ownership::Orphan => VolumeState::Orphan,
+                    Ownership::Obsolete => VolumeState::Destroying,
+                },
+                is_in_use: !idle.contains(&set.instance),
+            };
+            all.push(AppVolume {
+                service,
+                run_as: service.volume_run_as(set),
+                volume,
+            });
+        }
+        for lost in service
+            .ledger
+            .lost
+            .iter()
+            .filter(|it| !idle.contains(&it.instance))
+        {
+            let volume = Volume {
+                name: lost.instance.clone(),
+                app: Some(service.id.to_string()),
+                role: service
+                    .definition()
+                    .map(|it| it.app.role.clone())
+                    .unwrap_or_default(),
+                hostname: lost.hostname.clone(),
+                state: VolumeState::Lost,
+                ..Volume::default()
+            };
+            all.push(AppVolume {
+                service,
+                run_as: service.run_as().map(RunAs::for_stopping),
+                volume,
+            });
+        }
+    }
+    all.retain(|it| rights.may_view(it.run_as.as_ref()));
+    all
+}
+
+fn of_frameworks(agent: &Agent) -> Vec<Volume> {
+    let of_apps = VolumeSet::all_on(agent).fold(Resources::new(), |sum, set| sum + &set.resources);
+    let others = agent.checkpointed.less(&of_apps);
+    let volumes = others.iter().filter_map(|(key, value)| {
+        let Value::Scalar(size) = value else {
+            return None;
+        };
+        Some(Volume {
+            name: key.disk.as_ref()?.persistence.as_ref()?.id.clone(),
+            app: None,
+            role: key.reserved_role()?.to_owned(),
+            agent_id: Some(agent.id.to_string()),
+            hostname: agent.spec.hostname.clone(),
+            size_mib: size.to_f64(),
+            state: VolumeState::Owned,
+            is_in_use: agent.allocated.iter().any(|(used, _)| used == key),
+        })
+    });
+    volumes.collect()
+}
+
+/// What the engine will do with the volumes of an app, in the catalog after a request.
+pub(super) fn changes(
+    service: &Service,
+    wiped: &WipedInstances<'_>,
+    rights: &dyn Rights,
+) -> VolumeChanges {
+    let mut changes = VolumeChanges::default();
+    for (set, ownership) in service.volume_ownership(wiped) {
+        let list = match ownership {
+            Ownership::Obsolete => &mut changes.destroyed,
+            Ownership::Adoptable => &mut changes.adopted,
+            Ownership::Orphan if rights.may_view(service.volume_run_as(set).as_ref()) => {
+                &mut changes.orphaned
+            }
+            Ownership::Orphan | Ownership::Owned => continue,
+        };
+        list.push(set.describe());
+    }
+    changes
+}

@@ -1,0 +1,151 @@
+//! The ledger of an app's volumes: which ones its instances return to, which it took over, and which were lost.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use regency_types::TaskState;
+use serde::{Deserialize, Serialize};
+
+use super::{Ownership, VolumeSet, WipedInstances};
+use crate::instance::instance_of;
+use crate::{Definition, Service, Version};
+
+/// Most volumes in one ledger, so that it fits into a log entry.
+const ENTRIES_MAX: usize = 2_000;
+/// Most lost volumes that one app lists.
+const LOST_MAX: usize = 20;
+
+/// The value of the document. The engine commits each change before it acts on the app again.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct VolumeLedger {
+    /// The version that created the app.
+    created: Version,
+    /// The versions that created the apps whose volumes it has taken over.
+    adopted: BTreeSet<Version>,
+    /// An app with n instances has the first n.
+    volumes: Vec<LedgerEntry>,
+    /// Volumes that disappeared without an order.
+    pub(crate) lost: Vec<LedgerEntry>,
+    /// Whether no record showed which of several idle volumes was used last.
+    pub(crate) is_order_guessed: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct LedgerEntry {
+    pub(crate) instance: String,
+    pub(crate) hostname: String,
+}
+
+impl VolumeLedger {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.volumes.is_empty() && self.lost.is_empty()
+    }
+
+    pub(super) fn has_adopted(&self, definition: &Definition, set: &VolumeSet) -> bool {
+        self.created == definition.created && self.adopted.contains(&set.created)
+    }
+
+    /// Drops the volumes that go by an order, and moves those that disappeared to the lost ones.
+    fn remove_absent(&mut self, sets: &[(&VolumeSet, Ownership)], wiped: &WipedInstances<'_>) {
+        let with_data = sets.iter().filter(|(set, _)| set.has_data());
+        let present: BTreeMap<_, _> = with_data
+            .map(|(set, ownership)| (&set.instance, *ownership))
+            .collect();
+        for absent in self
+            .volumes
+            .extract_if(.., |it| !present.contains_key(&it.instance))
+        {
+            if !self.lost.contains(&absent) {
+                self.lost.push(absent);
+            }
+        }
+        self.volumes
+            .retain(|it| present[&it.instance] != Ownership::Obsolete);
+        self.lost.retain(|it| !wiped.contains(it.instance.as_str()));
+        self.lost.truncate(LOST_MAX);
+    }
+}
+
+impl Service {
+    /// The order in which idle volumes are resumed; the least first.
+    pub(crate) fn resumption_rank(&self, set: &VolumeSet) -> impl Ord + use<> {
+        let position = self
+            .ledger
+            .volumes
+            .iter()
+            .position(|it| it.instance == set.instance);
+        (
+            position.unwrap_or(usize::MAX),
+            Reverse((self.volume_use.rank(&set.instance), set.created)),
+        )
+    }
+
+    /// The ledger that its volumes and instances call for, if that differs from the stored one.
+    pub(crate) fn ledger_update(&self, wiped: &WipedInstances<'_>) -> Option<VolumeLedger> {
+        if self.volumes.is_empty() && self.ledger.is_empty() {
+            return None;
+        }
+        let sets = self.volume_ownership(wiped);
+        let mut ledger = VolumeLedger::clone(&self.ledger);
+        ledger.remove_absent(&sets, wiped);
+        if let Some(definition) = self.definition() {
+            if std::mem::replace(&mut ledger.created, definition.created) != definition.created {
+                ledger.adopted.clear();
+            }
+            let kept = sets
+                .iter()
+                .filter(|(_, it)| matches!(it, Ownership::Owned | Ownership::Adoptable));
+            let kept: Vec<_> = kept.map(|(set, _)| *set).collect();
+            let origins = kept.iter().map(|it| it.created);
+            ledger
+                .adopted
+                .extend(origins.filter(|it| *it != definition.created));
+            self.enter_volumes(&mut ledger, &kept, definition.app.instances as usize);
+        } else if self.deleted().is_some() {
+            ledger.lost.clear();
+        }
+        if ledger.is_empty() {
+            ledger = VolumeLedger::default();
+        }
+        (ledger != *self.ledger).then_some(ledger)
+    }
+
+    /// Adds the volumes that the ledger lacks, and moves those in use to its front.
+    fn enter_volumes(&self, ledger: &mut VolumeLedger, kept: &[&VolumeSet], wanted: usize) {
+        // A crashed instance counts too: its end is acknowledged only after this is stored.
+        let users = self.instances.values().filter(|it| {
+            it.task.kill.is_none()
+                && !matches!(it.task.state, TaskState::Killing | TaskState::Killed)
+        });
+        let used: BTreeSet<_> = users.map(|it| instance_of(it.id())).collect();
+        let is_idle = |set: &VolumeSet| !used.contains(set.instance.as_str());
+        let listed: BTreeSet<_> = ledger.volumes.iter().map(|it| &it.instance).collect();
+        let mut added: Vec<_> = kept
+            .iter()
+            .filter(|it| !listed.contains(&it.instance))
+            .collect();
+        added.sort_by_cached_key(|it| self.resumption_rank(it));
+        added.truncate(ENTRIES_MAX.saturating_sub(listed.len()));
+        let has_unranked = added
+            .iter()
+            .any(|it| is_idle(it) && self.volume_use.rank(&it.instance).is_none());
+        ledger.is_order_guessed |= has_unranked && used.len() < wanted.max(1);
+        ledger.is_order_guessed &= kept.len() > wanted.max(1);
+        ledger.volumes.extend(added.iter().map(|set| LedgerEntry {
+            instance: set.instance.clone(),
+            hostname: set.hostname.clone(),
+        }));
+        ledger.lost.retain(|lost| {
+            !kept
+                .iter()
+                .any(|it| it.instance == lost.instance && !is_idle(it))
+        });
+        // The order among the first n does not matter, so a restart writes nothing.
+        let mut spare = ledger.volumes.iter().skip(wanted.max(used.len()));
+        if spare.any(|it| used.contains(it.instance.as_str())) {
+            ledger
+                .volumes
+                .sort_by_key(|it| !used.contains(it.instance.as_str()));
+        }
+    }
+}

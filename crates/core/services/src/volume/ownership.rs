@@ -1,0 +1,144 @@
+//! The owner of each volume. The engine, plans, lists and problems all ask here what becomes of one.
+
+use std::collections::BTreeSet;
+use std::ops::Bound;
+
+use super::VolumeSet;
+use crate::app::App;
+use crate::instance::instance_of;
+use crate::revision::Revision;
+use crate::{Catalog, RunAs, Service, Version};
+
+/// What becomes of a volume.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Ownership {
+    /// Its app keeps it.
+    Owned,
+    /// An app of its id is about to take it over.
+    Adoptable,
+    /// It is left alone, and listed.
+    Orphan,
+    /// An order names it, or only its reservation is left. It is destroyed.
+    Obsolete,
+}
+
+/// The instances whose volumes running requests destroy.
+pub(crate) type WipedInstances<'a> = BTreeSet<&'a str>;
+
+impl Catalog {
+    pub(crate) fn wiped_instances(&self) -> WipedInstances<'_> {
+        let wipes = self.running().filter(|it| it.wipe);
+        wipes
+            .flat_map(|it| it.kills.values().flatten())
+            .map(instance_of)
+            .collect()
+    }
+}
+
+impl Service {
+    /// Each of its volumes, with what becomes of it.
+    pub(crate) fn volume_ownership(
+        &self,
+        wiped: &WipedInstances<'_>,
+    ) -> Vec<(&VolumeSet, Ownership)> {
+        let sets = self.volumes.values().map(|it| &**it);
+        let mut all: Vec<_> = sets.map(|set| (set, self.ownership(set, wiped))).collect();
+        let n_owned = all.iter().filter(|(_, it)| *it == Ownership::Owned).count();
+        // An app that has all its volumes may have newer data on them.
+        let adopter = self
+            .definition()
+            .filter(|it| n_owned < it.app.instances.max(1) as usize);
+        for (set, ownership) in &mut all {
+            if *ownership == Ownership::Orphan
+                && adopter.is_some_and(|it| self.could_adopt(&it.app, set))
+            {
+                *ownership = Ownership::Adoptable;
+            }
+        }
+        all
+    }
+
+    /// Without regard to takeovers that are due.
+    pub(crate) fn ownership(&self, set: &VolumeSet, wiped: &WipedInstances<'_>) -> Ownership {
+        if wiped.contains(set.instance.as_str())
+            || self.deletion_of(set).is_some()
+            || !set.has_data()
+        {
+            return Ownership::Obsolete;
+        }
+        let is_owned = self.definition().is_some_and(|definition| {
+            let is_adopted = self.ledger.has_adopted(definition, set);
+            set.role == definition.app.role && (set.created == definition.created || is_adopted)
+        });
+        if is_owned {
+            Ownership::Owned
+        } else {
+            Ownership::Orphan
+        }
+    }
+
+    /// Whether a volume is the app's, also while it is being wiped.
+    pub(crate) fn owns(&self, set: &VolumeSet) -> bool {
+        self.ownership(set, &WipedInstances::new()) == Ownership::Owned
+    }
+
+    /// The version of the deletion that destroys a volume, unless a rollback has undone it.
+    pub(crate) fn deletion_of(&self, set: &VolumeSet) -> Option<Version> {
+        let may_be_undone = |deleted: Version| {
+            let mut later = self
+                .history
+                .range((Bound::Excluded(deleted), Bound::Unbounded));
+            later.any(|(_, revision)| match revision {
+                Revision::Defined(definition) => definition.created < deleted,
+                Revision::Deleted(_) => false,
+                Revision::Unreadable => true,
+            })
+        };
+        self.history.iter().find_map(|(version, revision)| {
+            let is_named = match revision {
+                Revision::Deleted(Some(deletion)) => deletion.destroys.contains(&set.instance),
+                Revision::Deleted(None) => set.created < *version,
+                Revision::Defined(_) | Revision::Unreadable => false,
+            };
+            (is_named && !may_be_undone(*version)).then_some(*version)
+        })
+    }
+
+    /// Whether an app has the role, user and layout of a volume. If no record names the user, the role decides.
+    pub(crate) fn could_adopt(&self, app: &App, set: &VolumeSet) -> bool {
+        set.has_layout_of(app)
+            && self
+                .volume_run_as(set)
+                .is_none_or(|it| it.user == app.run_as().user)
+    }
+
+    /// The identity that last had a volume, if it is known.
+    pub(crate) fn volume_run_as(&self, set: &VolumeSet) -> Option<RunAs> {
+        let owner = self.definition().filter(|_| self.owns(set));
+        let running = || {
+            let mut instances = self.instances.values();
+            let instance = instances.find(|it| instance_of(it.id()) == set.instance)?;
+            Some(instance.run_as().user)
+        };
+        let defined = || {
+            let mut versions = self.history.values().rev().filter_map(Revision::definition);
+            Some(
+                versions
+                    .find(|it| it.created == set.created)?
+                    .app
+                    .run_as()
+                    .user,
+            )
+        };
+        let user = owner
+            .map(|it| it.app.run_as().user)
+            .or_else(running)
+            .or_else(defined);
+        Some(RunAs {
+            user: user.or_else(|| set.user.clone())?,
+            roles: vec![set.role.clone()],
+            has_volumes: true,
+            secrets: Vec::new(),
+        })
+    }
+}
