@@ -119,6 +119,9 @@ enum Command {
     /// Show who uses the stores of services, jobs and secrets, and set their capacity.
     #[command(subcommand)]
     Store(commands::store::StoreCommand),
+    /// List persistent volumes with their owners, and destroy them by name.
+    #[command(subcommand)]
+    Volume(commands::volume::VolumeCommand),
     /// Kill tasks, and wait until they have ended.
     Kill(commands::tasks::kill::Flags),
     /// Stop all tasks on this machine without contacting the masters, for example before a shutdown.
@@ -214,6 +217,7 @@ fn main() -> ExitCode {
         Command::Exec(flags) => commands::tasks::exec::run(flags),
         Command::Secret(command) => commands::secret::run(command),
         Command::Store(command) => commands::store::run(command),
+        Command::Volume(command) => commands::volume::run(command),
         Command::Token(command) => commands::token::run(command),
         Command::Top(flags) => commands::top::run(&flags),
         Command::Events(flags) => commands::events::run(&flags),

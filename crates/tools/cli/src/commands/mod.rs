@@ -5,6 +5,7 @@ pub(crate) mod agents;
 pub(crate) mod audit;
 pub(crate) mod chaos;
 pub(crate) mod completions;
+mod confirmation;
 mod connection;
 pub(crate) mod debug;
 mod definitions;
@@ -39,6 +40,7 @@ pub(crate) mod tls;
 pub(crate) mod token;
 pub(crate) mod top;
 pub(crate) mod version;
+pub(crate) mod volume;
 
 use anyhow::Context;
 use regency_operator::OperatorClient;

@@ -45,13 +45,28 @@ fn describe(plan: &ChangePlan) -> String {
             .map(|why| format!("DOES NOT FIT: {}", printable(why)))
             .or((plan.action != "remove").then(|| "fits".to_owned())),
     );
+    let volumes: String = volume_effects(plan).map(|it| format!("\n  {it}")).collect();
     format!(
-        "{} {}{}\n  {}",
+        "{} {}{}\n  {}{volumes}",
         plan.action,
         plan.id,
         fields(&plan.fields),
         effects.join("; ")
     )
+}
+
+/// A line for each volume that is concerned.
+pub(super) fn volume_effects(plan: &ChangePlan) -> impl Iterator<Item = String> {
+    let effects = [
+        ("DESTROYS", &plan.volumes.destroyed, "with its data"),
+        ("leaves", &plan.volumes.orphaned, "as an orphan"),
+        ("takes over", &plan.volumes.adopted, "with its data"),
+    ];
+    effects.into_iter().flat_map(|(verb, names, rest)| {
+        names
+            .iter()
+            .map(move |name| format!("{verb} the volume {}, {rest}", printable(name)))
+    })
 }
 
 fn fields(changes: &[FieldChange]) -> String {

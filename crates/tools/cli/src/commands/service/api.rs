@@ -52,9 +52,9 @@ impl DeploymentRequest {
         self.path.starts_with("/v2/apps/")
     }
 
-    /// Whether it replaces a group, which deletes the apps that it leaves out.
-    pub(super) fn replaces_group(&self) -> bool {
-        self.path.starts_with("/v2/groups")
+    /// Whether it is a removal or a rollback, or replaces a group, which deletes the apps that it leaves out.
+    pub(super) fn may_delete(&self) -> bool {
+        self.method == Method::DELETE || self.path.starts_with("/v2/groups")
     }
 
     /// Whether it names this app, or a group around it.
@@ -214,16 +214,41 @@ impl MarathonClient {
     }
 
     /// Fails as the change would, and changes nothing. Returns the apps that it would delete.
-    pub(super) async fn dry_run(
+    pub(super) async fn deletions(
         &self,
         change: &DeploymentRequest,
         force: bool,
-    ) -> anyhow::Result<Vec<String>> {
+    ) -> anyhow::Result<Vec<ChangePlan>> {
         let parameters = format!("force={force}&dryRun=true");
         let steps = DryRun::deserialize(self.send(change, &parameters).await?)?.steps;
         let actions = steps.into_iter().flat_map(|it| it.actions);
-        let stops = actions.filter(DeploymentAction::is_stop);
-        Ok(stops.map(|it| it.app.into_owned()).collect())
+        let stops: Vec<_> = actions
+            .filter(DeploymentAction::is_stop)
+            .map(|it| ChangePlan {
+                id: it.app.into_owned(),
+                ..ChangePlan::default()
+            })
+            .collect();
+        if stops.is_empty() {
+            return Ok(stops);
+        }
+        let answer = self
+            .send(change, &format!("{parameters}&plan=true"))
+            .await?;
+        // Masters of 0.2.0 make no plans.
+        let plans = DryRun::deserialize(answer)?.plan;
+        Ok(plans.map_or(stops, |all| {
+            all.into_iter().filter(|it| it.action == "remove").collect()
+        }))
+    }
+
+    /// False for masters before 0.4.0, whose plans name no volumes.
+    pub(super) async fn lists_volumes(&self) -> anyhow::Result<bool> {
+        match self.0.get(routes::VOLUMES).await {
+            Ok(_) => Ok(true),
+            Err(CallError::Refused { .. }) => Ok(false),
+            Err(failure) => Err(readable_error(failure, &Value::Null)),
+        }
     }
 
     /// The effect that a change would have, also while a deployment is in progress.

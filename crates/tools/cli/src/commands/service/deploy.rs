@@ -16,12 +16,10 @@ use crate::commands::execute::print;
 use crate::commands::tasks::logs;
 use crate::commands::terminal::{deployment_name, shows_short_ids};
 
-const DELETIONS_LISTED_MAX: usize = 20;
-
 /// Flags of the commands that start a deployment.
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct DeployFlags {
-    /// Cancel a deployment of the same app that is in progress. `remove` always does.
+    /// Cancel a deployment of the same app that is in progress.
     #[arg(long)]
     pub(super) force: bool,
 
@@ -123,7 +121,7 @@ pub(super) async fn rollback(
     ))
 }
 
-/// Starts the changes, unless one would be refused, and waits for them. `outcome` is the word for their success.
+/// Starts the changes, and waits for them. `outcome` is the word for their success.
 pub(super) async fn deploy(
     changes: &[DeploymentRequest],
     flags: &DeployFlags,
@@ -144,25 +142,6 @@ async fn start_all<'a>(
     changes: &'a [DeploymentRequest],
     flags: &DeployFlags,
 ) -> anyhow::Result<Vec<(&'a DeploymentRequest, DeploymentResult<'static>)>> {
-    for change in changes
-        .iter()
-        .filter(|it| it.replaces_group() || changes.len() > 1)
-    {
-        let deleted = api.dry_run(change, flags.force).await?;
-        if !deleted.is_empty() {
-            let more = if deleted.len() > DELETIONS_LISTED_MAX {
-                ", …"
-            } else {
-                ""
-            };
-            let named = deleted[..deleted.len().min(DELETIONS_LISTED_MAX)].join(", ");
-            let n = deleted.len();
-            writeln!(
-                std::io::stderr(),
-                "deleting {n} app(s) that the group leaves out, with their volumes: {named}{more}"
-            )?;
-        }
-    }
     let mut started = Vec::new();
     for change in changes {
         started.push((change, api.change(change, flags.force).await?));

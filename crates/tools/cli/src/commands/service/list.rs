@@ -19,6 +19,9 @@ pub(super) async fn show(common: &QueryFlags) -> anyhow::Result<()> {
     }
     let rows = Vec::<App>::deserialize(apps)?.into_iter().map(|app| {
         let status = match reasons.remove(&app.id).or(app.condition.obstacle.clone()) {
+            _ if app.condition.status == "held" => {
+                app.condition.obstacle.clone().unwrap_or_default()
+            }
             _ if app.is_failing() => {
                 let last = app.condition.failures.first().map(|it| it.cause());
                 format!(

@@ -2,6 +2,7 @@
 
 mod api;
 mod autoscale;
+mod deletions;
 mod deploy;
 mod file;
 mod list;
@@ -19,6 +20,7 @@ use serde_json::{Value, json};
 
 use self::api::{DeploymentRequest, MarathonClient, app_path};
 use self::deploy::{DeployFlags, deploy, rollback};
+use super::confirmation::ConfirmationFlags;
 use super::execute::{block_on, print};
 use super::tasks::logs;
 use super::{ClusterFlags, QueryFlags, plan, request};
@@ -36,6 +38,8 @@ pub(crate) enum ServiceCommand {
         /// Refuse if the app is no longer at this version, such as `v3`, which `plan` prints. For a file with one app.
         #[arg(long, value_name = "VERSION", value_parser = |it: &str| it.trim_start_matches('v').parse::<u32>())]
         if_version: Option<u32>,
+        #[command(flatten)]
+        confirmation: ConfirmationFlags,
         #[command(flatten)]
         flags: DeployFlags,
     },
@@ -64,6 +68,8 @@ pub(crate) enum ServiceCommand {
         /// Instance id as printed by `regency service status`, or the full task id.
         instance: String,
         #[command(flatten)]
+        confirmation: ConfirmationFlags,
+        #[command(flatten)]
         common: QueryFlags,
     },
     /// Change the number of instances of an app.
@@ -90,6 +96,8 @@ pub(crate) enum ServiceCommand {
         #[arg(long, value_name = "VERSION")]
         to: Option<String>,
         #[command(flatten)]
+        confirmation: ConfirmationFlags,
+        #[command(flatten)]
         flags: DeployFlags,
     },
     /// List the versions of an app, newest first.
@@ -102,10 +110,13 @@ pub(crate) enum ServiceCommand {
         #[command(flatten)]
         common: QueryFlags,
     },
-    /// Stop all instances of an app, and delete it.
+    /// Stop all instances of an app, and delete it with its persistent volumes. A deployment in progress is canceled.
+    #[command(mut_arg("force", |it| it.hide(true)))]
     Remove {
         /// Id of the app.
         app: String,
+        #[command(flatten)]
+        confirmation: ConfirmationFlags,
         #[command(flatten)]
         flags: DeployFlags,
     },
@@ -134,10 +145,15 @@ pub(crate) fn run(command: ServiceCommand) -> anyhow::Result<ExitCode> {
             ServiceCommand::Wipe {
                 app,
                 instance,
+                confirmation,
                 common,
             } => {
                 let api = MarathonClient::connect(&common.masters).await?;
                 let task = api.app(&app).await?.task(&instance)?.id.clone();
+                confirmation.confirm(&format!(
+                    "Destroy the volumes of {}, with their data?",
+                    super::terminal::task_name(&task)
+                ))?;
                 api.wipe(&app, &task).await?;
                 return print(match common.json {
                     true => json!({"taskId": task}).to_string(),
@@ -198,6 +214,7 @@ pub(crate) fn run(command: ServiceCommand) -> anyhow::Result<ExitCode> {
             ServiceCommand::Apply {
                 file,
                 if_version,
+                confirmation,
                 flags,
             } => {
                 let mut changes = file::read(&file)?;
@@ -208,6 +225,7 @@ pub(crate) fn run(command: ServiceCommand) -> anyhow::Result<ExitCode> {
                         "--if-version takes a file with one app"
                     ),
                 }
+                deletions::confirm(&changes, None, &flags, confirmation).await?;
                 return deploy(&changes, &flags, "deployed").await;
             }
             ServiceCommand::Scale {
@@ -226,15 +244,39 @@ pub(crate) fn run(command: ServiceCommand) -> anyhow::Result<ExitCode> {
                 DeploymentRequest::new(Method::POST, app_path(&app) + "/restart", Value::Null),
                 flags,
             ),
-            ServiceCommand::Remove { app, mut flags } => {
+            ServiceCommand::Remove {
+                app,
+                confirmation,
+                mut flags,
+            } => {
                 // As in the API, a removal does not wait for a deployment in progress.
                 flags.force = true;
                 let change = DeploymentRequest::new(Method::DELETE, app_path(&app), Value::Null);
+                deletions::confirm(
+                    std::slice::from_ref(&change),
+                    Some(&app),
+                    &flags,
+                    confirmation,
+                )
+                .await?;
                 return deploy(&[change], &flags, "removed").await;
             }
-            ServiceCommand::Rollback { app, to, mut flags } => {
+            ServiceCommand::Rollback {
+                app,
+                to,
+                confirmation,
+                mut flags,
+            } => {
                 let api = MarathonClient::connect(&flags.common.masters).await?;
-                (rollback(&api, &app, to, &mut flags.force).await?, flags)
+                let change = rollback(&api, &app, to, &mut flags.force).await?;
+                deletions::confirm(
+                    std::slice::from_ref(&change),
+                    Some(&app),
+                    &flags,
+                    confirmation,
+                )
+                .await?;
+                (change, flags)
             }
         };
         deploy(&[change], &flags, "deployed").await

@@ -1,0 +1,109 @@
+//! The `regency volume` commands, which list and destroy persistent volumes through `/regency/volumes`.
+
+use std::process::ExitCode;
+
+use anyhow::{Context as _, ensure};
+use http::Method;
+use regency_api::routes::VOLUMES;
+use regency_api::volumes::{Volume, VolumeList, VolumeState};
+use serde::de::IgnoredAny;
+use serde_json::json;
+
+use super::QueryFlags;
+use super::confirmation::ConfirmationFlags;
+use super::execute::{block_on, print};
+use super::request::{below, send, show};
+use super::table::lines;
+use super::terminal::task_name;
+
+#[derive(Debug, Clone, clap::Subcommand)]
+pub(crate) enum VolumeCommand {
+    /// List volumes with agent, size, app and whether they are orphans.
+    List(QueryFlags),
+    /// Destroy an idle volume of an app with its data, or forget a lost one.
+    Destroy {
+        /// Its whole name, as `regency volume list` prints it.
+        name: String,
+        #[command(flatten)]
+        confirmation: ConfirmationFlags,
+        #[command(flatten)]
+        common: QueryFlags,
+    },
+}
+
+pub(crate) fn run(command: VolumeCommand) -> anyhow::Result<ExitCode> {
+    block_on(async {
+        match command {
+            VolumeCommand::List(common) => show(&common, Method::GET, VOLUMES, None, report).await,
+            VolumeCommand::Destroy {
+                name,
+                confirmation,
+                common,
+            } => destroy(&name, confirmation, &common).await,
+        }
+    })
+}
+
+async fn destroy(
+    name: &str,
+    confirmation: ConfirmationFlags,
+    common: &QueryFlags,
+) -> anyhow::Result<()> {
+    let client = common.masters.client()?.with_all_members().await?;
+    let list: VolumeList = send(&client, Method::GET, VOLUMES, None).await?;
+    let found = list.volumes.iter().find(|it| it.has_name(name));
+    let volume = found
+        .with_context(|| format!("no volume has the name '{name}'; see 'regency volume list'"))?;
+    ensure!(
+        volume.app.is_some(),
+        "{name} is a volume of another framework; destroy it there, or with the operator call DESTROY_VOLUMES"
+    );
+    let is_lost = volume.state == VolumeState::Lost;
+    let path = below(VOLUMES, name)?;
+    if confirmation.asks() && !is_lost {
+        send::<IgnoredAny>(
+            &client,
+            Method::DELETE,
+            &format!("{path}?dryRun=true"),
+            None,
+        )
+        .await?;
+        confirmation.confirm(&format!(
+            "Destroy {name} on {}, with its data?",
+            volume.hostname
+        ))?;
+    }
+    send::<IgnoredAny>(&client, Method::DELETE, &path, None).await?;
+    print(match is_lost {
+        _ if common.json => json!({"name": volume.name}).to_string(),
+        true => format!("the lost volume {name} is forgotten"),
+        false => format!("{name} is being destroyed; 'regency volume list' shows it until then"),
+    })
+}
+
+fn report(list: &VolumeList) -> String {
+    lines(
+        ["volume", "agent", "MiB", "app", "role", "state"],
+        list.volumes.iter().map(row),
+    )
+}
+
+fn row(volume: &Volume) -> [String; 6] {
+    let state = match (volume.state, volume.is_in_use) {
+        (VolumeState::Owned, true) => "in use",
+        (VolumeState::Owned, false) => "idle",
+        (VolumeState::Orphan, true) => "orphan, in use",
+        (VolumeState::Orphan, false) => "orphan",
+        (VolumeState::Destroying, _) => "being destroyed",
+        (VolumeState::Lost, _) => "lost",
+        (VolumeState::Other, _) => "unknown",
+    };
+    [
+        task_name(&volume.name),
+        volume.hostname.clone(),
+        volume.size_mib.to_string(),
+        volume.app.as_deref().unwrap_or("-").to_owned(),
+        volume.role.clone(),
+        state.to_owned(),
+    ]
+}
