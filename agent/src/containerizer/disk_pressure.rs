@@ -137,9 +137,12 @@ impl DiskWatch {
                 .write(true)
                 .open(self.paths.lock())
                 .await;
-            let refused = opened
-                .err()
-                .filter(|error| error.kind() == io::ErrorKind::ReadOnlyFilesystem);
+            let refused = opened.err().filter(|error| {
+                matches!(
+                    error.kind(),
+                    io::ErrorKind::ReadOnlyFilesystem | io::ErrorKind::PermissionDenied
+                )
+            });
             let cause = refused.map(|error| format!("cannot write in --work-dir: {error}"));
             self.faults.set(Fault::DiskReadOnly, cause);
             let cause = match self.shortage().await {

@@ -23,7 +23,12 @@ pub(crate) const FAULT: &str = "fault";
 pub const LIMIT: &str = "limit";
 
 /// Values of the label [`FAULT`]. The masters get the same names.
-pub(crate) const FAULT_NAMES: [&str; 3] = ["disk-full", "disk-read-only", "docker-unreachable"];
+pub(crate) const FAULT_NAMES: [&str; 4] = [
+    "disk-full",
+    "disk-read-only",
+    "disk-write-failed",
+    "docker-unreachable",
+];
 const DONE_OR_NOT: [&str; 2] = ["succeeded", "failed"];
 const STATES: [&str; TaskState::ALL.len()] = {
     let mut names = [""; TaskState::ALL.len()];

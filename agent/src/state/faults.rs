@@ -11,6 +11,7 @@ use crate::metrics;
 pub(crate) enum Fault {
     DiskFull,
     DiskReadOnly,
+    DiskWriteFailed,
     DockerUnreachable,
 }
 

@@ -168,3 +168,32 @@ async fn only_the_task_that_fills_the_disk_is_ended_for_it() {
     master.wait_for("calm", calm, "TASK_KILLED").await;
     agent.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "mounts a file system"]
+async fn an_agent_that_cannot_write_stops_tasks_starts_none_and_recovers() {
+    let (master, disk, mut agent) = pair("size=16m", &["--disk-eviction=false"]);
+    let old = master.launch("old", "echo $$; exec sleep 1000");
+    let pid = agent.first_line("old").await.parse().expect("a number");
+    master.wait_for("old", old, "TASK_RUNNING").await;
+    master.wait_until_noted().await;
+    let n_written = master.with(|memory| memory.noted);
+    let foreign = disk.0.join("foreign");
+    std::fs::write(&foreign, vec![1; 16 << 20]).expect_err("it does not fit");
+    // Its checkpoint is larger than the space that the log has reserved.
+    let late = master.launch("late", &"#".repeat(2 << 20));
+    master.kill("old", old, None);
+    until_true("the task is killed", || !crate::common::lives(pid)).await;
+    has_faults(&master, &["disk-full", "disk-write-failed"]).await;
+    assert!(master.with(|memory| memory.noted) <= n_written);
+
+    std::fs::remove_file(foreign).expect("it is there");
+    master.wait_for("old", old, "TASK_KILLED").await;
+    master.wait_for("late", late, "TASK_FAILED").await;
+    has_faults(&master, &[]).await;
+    agent.restart(&master).await;
+    let next = master.launch("next", "true");
+    master.wait_for("next", next, "TASK_FINISHED").await;
+    assert_eq!(master.states("late", late), ["TASK_FAILED"]);
+    agent.stop().await;
+}

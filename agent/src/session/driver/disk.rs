@@ -1,10 +1,12 @@
-//! The driver's disk operations, checkpoint writes and volume destruction, which are retried while the disk is full.
+//! The driver's disk operations, checkpoint writes and volume destruction, and their retries after a failure.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::Context;
-use regency_agent_core::Record;
+use bytes::Bytes;
+use regency_agent_core::{Action, CheckpointOutage, Cursors, Record};
 use regency_runtime::{IdGenerator, RandomIds};
+use tokio::time::Instant;
 
 use super::Driver;
 use super::slow_write::keep_alive_during;
@@ -12,70 +14,206 @@ use crate::containerizer::gc::sandboxes;
 use crate::containerizer::volumes::VolumeError;
 use crate::metrics;
 use crate::session::host::Host;
-use crate::store::checkpoint::WriteError;
+use crate::state::faults::Fault;
+use crate::store::checkpoint::{Log, WriteError};
 
 /// Between two tries to write on a full disk.
 const SPACE_INTERVAL: Duration = Duration::from_millis(200);
+/// Longest wait for space before an outage begins. Masters give a stream up after 6 s of silence.
+const SPACE_TIMEOUT: Duration = Duration::from_secs(3);
+/// Between two tries to end an outage.
+const REPAIR_INTERVAL: Duration = Duration::from_secs(1);
+
+/// An outage of the checkpoints, and the time of the next try to end it.
+pub(super) struct DiskOutage {
+    rules: CheckpointOutage,
+    next_repair: Instant,
+}
+
+/// A failure of the disk that the agent outlives.
+#[derive(Debug, thiserror::Error)]
+enum DiskError {
+    #[error(transparent)]
+    Checkpoint(WriteError),
+    #[error(transparent)]
+    Volume(VolumeError),
+}
+
+impl DiskError {
+    fn is_full(&self) -> bool {
+        match self {
+            Self::Checkpoint(error) => matches!(error, WriteError::Full { .. }),
+            Self::Volume(error) => error.is_full(),
+        }
+    }
+}
 
 impl<H: Host> Driver<H> {
-    /// Makes records durable, however long the disk has no space for them.
+    /// Destroys the volumes of a step and makes its records durable. Returns the actions that may follow: all of them,
+    /// unless the disk has failed.
     ///
     /// # Errors
-    /// When they cannot be written for another cause.
-    pub(super) async fn make_durable(&mut self, mut records: Vec<Record>) -> anyhow::Result<()> {
-        let mut log = self.log.take().context("an earlier checkpoint failed")?;
-        let begun = Instant::now();
-        loop {
-            // Of this very step: nothing is decided while it is being written.
-            let picture = log.wants_rewrite().then(|| self.core.durable().clone());
-            let write = regency_runtime::spawn_blocking(move || {
-                let written = log.write(&records, picture);
-                (log, records, written)
+    /// When no disk could take the records.
+    pub(super) async fn checkpoint(
+        &mut self,
+        volumes: Vec<Bytes>,
+        mut records: Vec<Record>,
+        actions: Vec<Action>,
+    ) -> anyhow::Result<Vec<Action>> {
+        self.volumes_to_destroy.extend(volumes);
+        if self.outage.is_none()
+            && !records.is_empty()
+            && let Err(error) = self.write_step(&mut records).await?
+        {
+            self.report_failure(error);
+            self.outage = Some(DiskOutage {
+                rules: CheckpointOutage::new(self.written),
+                next_repair: Instant::now() + REPAIR_INTERVAL,
             });
-            let written;
-            (log, records, written) = keep_alive_during(write, self.attached_stream())
-                .await
-                .context("a checkpoint was interrupted")?;
-            match written {
-                Ok(()) => break,
-                Err(error @ WriteError::Full { .. }) => {
-                    self.wait_for_space(error.to_string()).await
-                }
-                Err(error) => return Err(error.into()),
-            }
         }
-        self.found_space();
-        ::metrics::histogram!(metrics::CHECKPOINT_SYNC_SECONDS).record(begun.elapsed());
-        ::metrics::gauge!(metrics::CHECKPOINT_BYTES).set(log.len_bytes() as f64);
-        self.log = Some(log);
+        let Some(outage) = &mut self.outage else {
+            return Ok(actions);
+        };
+        let step = outage.rules.restrict(&self.core, &records, actions);
+        self.failed_starts.extend(step.failures);
+        Ok(step.actions)
+    }
+
+    /// Ends an outage if the disk takes the whole state. That goes into a new file, because the content of the old one
+    /// is unknown.
+    ///
+    /// # Errors
+    /// Why the agent must end.
+    pub(super) async fn repair_checkpoints(&mut self) -> anyhow::Result<()> {
+        let Some(mut outage) = self.outage.take_if(|it| it.next_repair <= Instant::now()) else {
+            return Ok(());
+        };
+        let mut repaired = self.destroy_volumes();
+        if repaired.is_ok() {
+            let durable = self.core.durable().clone();
+            let written = self.with_log(move |log| log.rewrite(durable)).await?;
+            repaired = self.note_write(written)?;
+        }
+        if let Err(error) = repaired {
+            self.report_failure(error);
+            outage.next_repair = Instant::now() + REPAIR_INTERVAL;
+            self.outage = Some(outage);
+            return Ok(());
+        }
+        self.constants.faults.set(Fault::DiskWriteFailed, None);
+        if let Some((stream, _)) = self.stream {
+            self.leave(stream, "checkpoints are written again".to_owned(), None);
+        }
+        for action in outage.rules.end() {
+            self.act(action)?;
+        }
         Ok(())
     }
 
-    /// Takes the data of a volume away.
-    ///
-    /// # Errors
-    /// When it may still be there.
-    pub(super) async fn destroy_volume(&mut self, volume: &[u8]) -> Result<(), VolumeError> {
+    /// Leaves `records` as they were.
+    async fn write_step(
+        &mut self,
+        records: &mut Vec<Record>,
+    ) -> anyhow::Result<Result<(), DiskError>> {
+        let begun = Instant::now();
+        while let Err(error) = self.destroy_volumes() {
+            if !self.wait_for_space(&error, begun).await {
+                return Ok(Err(error));
+            }
+        }
+        self.grant_resources(records);
         loop {
-            match self.host.destroy_volume(volume, RandomIds.uuid()) {
-                Err(error) if error.is_full() => self.wait_for_space(error.to_string()).await,
-                done => return done,
+            // Of this very step: nothing is decided while it is being written.
+            let wants_rewrite = self.log.as_ref().is_some_and(Log::wants_rewrite);
+            let picture = wants_rewrite.then(|| self.core.durable().clone());
+            let batch = std::mem::take(records);
+            let (written, batch) = self
+                .with_log(move |log| (log.write(&batch, picture), batch))
+                .await?;
+            *records = batch;
+            let Err(error) = self.note_write(written)? else {
+                ::metrics::histogram!(metrics::CHECKPOINT_SYNC_SECONDS).record(begun.elapsed());
+                return Ok(Ok(()));
+            };
+            if !self.wait_for_space(&error, begun).await {
+                return Ok(Err(error));
             }
         }
     }
 
-    /// Frees disk space and pauses: the driver cannot continue on a full disk. Tasks keep running.
-    async fn wait_for_space(&mut self, error: String) {
+    async fn with_log<T: Send + 'static>(
+        &mut self,
+        write: impl FnOnce(&mut Log) -> T + Send + 'static,
+    ) -> anyhow::Result<T> {
+        let mut log = self
+            .log
+            .take()
+            .context("an earlier checkpoint was interrupted")?;
+        let writing = regency_runtime::spawn_blocking(move || (write(&mut log), log));
+        let (result, log) = keep_alive_during(writing, self.attached_stream())
+            .await
+            .context("a checkpoint was interrupted")?;
+        ::metrics::gauge!(metrics::CHECKPOINT_BYTES).set(log.len_bytes() as f64);
+        self.log = Some(log);
+        Ok(result)
+    }
+
+    /// The outer error ends the agent.
+    fn note_write(
+        &mut self,
+        written: Result<(), WriteError>,
+    ) -> anyhow::Result<Result<(), DiskError>> {
+        match written {
+            Ok(()) => {
+                self.written = Cursors::from(self.core.durable());
+                self.found_space();
+                Ok(Ok(()))
+            }
+            Err(error @ WriteError::TooLarge { .. }) => Err(error.into()),
+            Err(error) => Ok(Err(DiskError::Checkpoint(error))),
+        }
+    }
+
+    fn destroy_volumes(&mut self) -> Result<(), DiskError> {
+        while let Some(volume) = self.volumes_to_destroy.front() {
+            self.host
+                .destroy_volume(volume, RandomIds.uuid())
+                .map_err(DiskError::Volume)?;
+            self.volumes_to_destroy.pop_front();
+        }
+        Ok(())
+    }
+
+    fn report_failure(&mut self, error: DiskError) {
+        if error.is_full() {
+            self.free_space(&error);
+        }
+        let cause = format!("{:#}", anyhow::Error::from(error));
+        self.constants
+            .faults
+            .set(Fault::DiskWriteFailed, Some(cause));
+    }
+
+    /// Frees disk space and pauses, if that may help. Returns whether to try again.
+    async fn wait_for_space(&mut self, error: &DiskError, begun: Instant) -> bool {
+        if !error.is_full() || begun.elapsed() >= SPACE_TIMEOUT {
+            return false;
+        }
+        self.free_space(error);
+        tokio::time::sleep(SPACE_INTERVAL).await;
+        true
+    }
+
+    fn free_space(&mut self, error: &DiskError) {
         if !self.disk_full {
             self.disk_full = true;
             ::metrics::gauge!(metrics::DISK_FULL).set(1.0);
             tracing::error!(
-                error,
+                %error,
                 "disk full; removing the sandboxes of what ended, and waiting for space"
             );
         }
         self.host.free_disk(sandboxes::in_use(self.core.durable()));
-        tokio::time::sleep(SPACE_INTERVAL).await;
     }
 
     fn found_space(&mut self) {

@@ -67,7 +67,13 @@ impl<H: Host> Driver<H> {
             return;
         }
         let agent_id = self.core.durable().agent_id.as_ref();
-        let message = convert::to_master(message, &self.constants, agent_id);
+        let mut message = convert::to_master(message, &self.constants, agent_id);
+        if self.outage.is_some()
+            && let Some(rpc::agent_message::Message::Attach(attach)) = &mut message.message
+        {
+            // It covers changes that the cursors do not, which the masters would report as a bug.
+            attach.digest.clear();
+        }
         let messages = match self.takes_parts {
             true => resync::in_parts(message),
             false => vec![message],

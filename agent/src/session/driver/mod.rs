@@ -5,7 +5,7 @@
 //!
 //! * `batch`: the inputs of a step. `master`: messages from and to the master. `calls`: calls of executors.
 //! * `grants`: resources that executors get with their tasks.
-//! * `disk`: checkpoint writes, and waiting for space. `slow_write`: keep-alives during a write.
+//! * `disk`: checkpoint writes, and their failures. `slow_write`: keep-alives during a write.
 //! * `actions`: all other actions.
 
 mod actions;
@@ -16,12 +16,13 @@ mod grants;
 mod master;
 mod slow_write;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use regency_agent_core::{
-    ContainerId, Core, Cx, IdSource, Input, LaunchId, RecoveredProcess, Step, StreamNo,
+    ContainerId, Core, Cursors, Cx, IdSource, Input, LaunchId, RecoveredProcess, Step, StreamNo,
 };
 use regency_rpc::proto::regency::agent::v1 as rpc;
 use regency_runtime::{Clock, IdGenerator, RandomIds, SystemClock};
@@ -40,6 +41,7 @@ use crate::state::history::History;
 use crate::state::view::{View, ViewRequest};
 use crate::store::checkpoint::Log;
 use batch::Batch;
+use disk::DiskOutage;
 
 /// The channels on which the driver receives its inputs.
 pub(crate) struct Inbox<Held> {
@@ -54,6 +56,13 @@ pub(crate) struct Driver<H> {
     core: Core,
     /// Away only while it is being written.
     log: Option<Log>,
+    /// The cursors of the last checkpoint.
+    written: Cursors,
+    outage: Option<DiskOutage>,
+    /// Volumes whose data must go before the next checkpoint.
+    volumes_to_destroy: VecDeque<Bytes>,
+    /// The failures of what was not started during an outage, for the next step.
+    failed_starts: Vec<Input>,
     host: H,
     executors: Streams,
     /// A subscription that must not share a step with earlier inputs: the executor must receive SUBSCRIBED first.
@@ -97,6 +106,10 @@ impl<H: Host> Driver<H> {
         leaves: mpsc::Sender<Leave>,
     ) -> Self {
         Self {
+            written: Cursors::from(core.durable()),
+            outage: None,
+            volumes_to_destroy: VecDeque::new(),
+            failed_starts: Vec::new(),
             core,
             log: Some(log),
             host,
@@ -137,6 +150,9 @@ impl<H: Host> Driver<H> {
         loop {
             let tick = self.until_tick();
             let mut batch = Batch::default();
+            for failure in std::mem::take(&mut self.failed_starts) {
+                self.take_task_event(TaskEvent::Input(failure), &mut batch);
+            }
             if let Some(call) = self.subscription.take() {
                 self.take_call(call, &mut batch);
             } else {
@@ -180,6 +196,7 @@ impl<H: Host> Driver<H> {
             for answer in batch.answers {
                 answer();
             }
+            self.repair_checkpoints().await?;
         }
     }
 
@@ -246,9 +263,6 @@ impl<H: Host> Driver<H> {
     }
 
     async fn carry_out(&mut self, mut step: Step) -> anyhow::Result<()> {
-        for volume in step.take_destroyed_volumes() {
-            self.destroy_volume(&volume).await?;
-        }
         let records = step.take_records();
         if !records.is_empty() {
             counters::records(&records, self.core.durable());
@@ -256,11 +270,13 @@ impl<H: Host> Driver<H> {
                 let durable = self.core.durable();
                 Arc::make_mut(&mut self.history).follow(&records, durable);
             }
-            self.grant_resources(&records);
-            self.make_durable(records).await?;
             self.gauge_tasks();
         }
-        for action in step.take_actions() {
+        let volumes = step.take_destroyed_volumes();
+        for action in self
+            .checkpoint(volumes, records, step.take_actions())
+            .await?
+        {
             self.act(action)?;
         }
         let attached = self.core.attached_to().is_some();

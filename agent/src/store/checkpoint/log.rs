@@ -83,8 +83,8 @@ pub(crate) enum OpenError {
     },
 }
 
-/// The reason that a batch is not durable. Unless the disk is full, the agent must stop: the content of the file is no
-/// longer known.
+/// The reason that a batch is not durable. Unless the disk is full, the content of the file is no longer known, and
+/// the log must be rewritten.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum WriteError {
     /// There is no space for it. The log is as it was.
@@ -224,7 +224,7 @@ impl Log {
     /// as far as the disk has space for that.
     ///
     /// # Errors
-    /// When they are not durable. The log may be used again only after [`WriteError::Full`].
+    /// When they are not durable. After [`WriteError::Io`] only [`Self::rewrite`] may follow.
     pub(crate) fn write(
         &mut self,
         records: &[Record],
@@ -283,7 +283,7 @@ impl Log {
     ///
     /// # Errors
     /// As [`Self::write`].
-    fn rewrite(&mut self, durable: DurableState) -> Result<(), WriteError> {
+    pub(crate) fn rewrite(&mut self, durable: DurableState) -> Result<(), WriteError> {
         let mut bytes = preface(self.epoch);
         let picture = Record::Snapshot(Box::new(durable));
         encode(&mut bytes, &[picture], PREFACE_BYTES as u64)?;

@@ -14,7 +14,8 @@
 //!   are killed (unless they run in a custom executor, which decides itself).
 //! * A task is delivered to its executor at most once, unless the executor reports that it does not know the task. An
 //!   executor is started at most once.
-//! * `report_seq` never decreases, and a report is durable before it is sent.
+//! * `report_seq` never decreases, and a report is durable before it is sent. Only the end of a task is also reported
+//!   during a [`CheckpointOutage`].
 //! * Messages of a term lower than the highest one that the agent ever attached under are ignored.
 //!
 //! The crate deliberately knows nothing of protobuf, sockets or processes.
@@ -43,7 +44,9 @@ pub use executor::{
 pub use exit::Exit;
 pub use launch::{ContainerId, Launch, LaunchId};
 pub use limitation::{Limitation, LimitationKind};
-pub use machine::{Core, Input, RecoveredProcess, Timing};
+pub use machine::{
+    CheckpointOutage, Core, Cursors, Input, RecoveredProcess, RestrictedStep, Timing,
+};
 pub use message::{
     Adoption, AgentMessage, Command, Drain, Fence, GroupMember, MasterMessage, NumberedCommand,
     Refusal,

@@ -12,6 +12,7 @@
 //! * `processes`: events of task processes.
 //! * `commands`: commands of the masters. `removal`: removal of the agent. `recovery`: recovery after a restart.
 //! * `attachment`: attaching to the leader. `reports`: reports sent to it.
+//! * `outage`: what is safe while checkpoints cannot be written.
 
 mod attachment;
 mod checks;
@@ -22,6 +23,7 @@ mod groups;
 mod input;
 mod kills;
 mod limits;
+mod outage;
 mod processes;
 mod recovery;
 mod removal;
@@ -42,6 +44,7 @@ use crate::step::Cx;
 use connection::Attachment;
 
 pub use input::{Input, RecoveredProcess};
+pub use outage::{CheckpointOutage, Cursors, RestrictedStep};
 pub use state::Core;
 pub use timing::Timing;
 

@@ -48,7 +48,7 @@ pub(super) fn resync(core: &mut Core, stream: StreamNo, inventory: bool, cx: &mu
     cx.act(Action::Send(stream, resync));
 }
 
-fn report(core: &Core, id: &LaunchId, report_seq: u64) -> Option<Report> {
+pub(super) fn report(core: &Core, id: &LaunchId, report_seq: u64) -> Option<Report> {
     let task = core.durable.tasks.get(id)?;
     Some(Report {
         report_seq,

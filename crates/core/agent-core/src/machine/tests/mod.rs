@@ -6,6 +6,7 @@ mod executors;
 mod groups;
 mod kills;
 mod limits;
+mod outage;
 
 use std::collections::BTreeMap;
 
@@ -16,8 +17,8 @@ use regency_types::{
 };
 
 use crate::{
-    Action, AgentMessage, Command, ContainerId, Core, Cx, DurableState, Fence, IdSource, Input,
-    LaunchId, MasterMessage, NumberedCommand, ProcessRef, Step, StreamNo, Timing,
+    Action, AgentMessage, CheckpointOutage, Command, ContainerId, Core, Cx, DurableState, Fence,
+    IdSource, Input, LaunchId, MasterMessage, NumberedCommand, ProcessRef, Step, StreamNo, Timing,
 };
 
 const STREAM: StreamNo = StreamNo(1);
@@ -52,6 +53,8 @@ struct Fixture {
     n_records: usize,
     /// The state rebuilt from those records.
     disk: DurableState,
+    /// Set while the disk takes no records.
+    outage: Option<CheckpointOutage>,
 }
 
 impl Fixture {
@@ -64,6 +67,7 @@ impl Fixture {
             actions: Vec::new(),
             n_records: 0,
             disk: DurableState::default(),
+            outage: None,
         };
         bench.step(|core, cx| core.recover(BootId(1), &BTreeMap::new(), cx));
         bench
@@ -94,6 +98,13 @@ impl Fixture {
         };
         decide(&mut self.core, &mut cx);
         self.core.flush(&mut cx);
+        if let Some(outage) = &mut self.outage {
+            let restricted = outage.restrict(&self.core, &step.take_records(), step.take_actions());
+            self.actions.extend(restricted.actions);
+            for failure in restricted.failures {
+                self.input(failure);
+            }
+        }
         for record in step.take_records() {
             self.disk.apply(&record);
             self.n_records += 1;

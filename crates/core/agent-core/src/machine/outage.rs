@@ -1,0 +1,220 @@
+//! The rules for an agent that cannot write its checkpoints: it stops tasks and reports their ends, and starts nothing.
+//!
+//! The state machine continues in memory, and a crash would take it back to the last checkpoint. So it may do only what
+//! is still right after such a crash. The masters see the cursors of that checkpoint: they keep every later command, and
+//! use up no later report number. Ends reach them in resyncs, whose reports have no numbers.
+
+use std::collections::BTreeSet;
+
+use regency_types::TaskState;
+
+use super::input::Input;
+use super::reports;
+use super::state::Core;
+use crate::durable::{DurableState, Record, Task, TaskPhase};
+use crate::executor::ExecutorEvent;
+use crate::exit::Exit;
+use crate::launch::LaunchId;
+use crate::message::AgentMessage;
+use crate::step::Action;
+
+/// An agent's positions in the streams of reports and commands.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Cursors {
+    report_seq: u64,
+    command_seq: u64,
+}
+
+impl From<&DurableState> for Cursors {
+    fn from(durable: &DurableState) -> Self {
+        Self {
+            report_seq: durable.report_seq,
+            command_seq: durable.command_seq,
+        }
+    }
+}
+
+/// The part of a step that is safe without its checkpoint.
+#[derive(Debug, Default)]
+pub struct RestrictedStep {
+    /// To be carried out now.
+    pub actions: Vec<Action>,
+    /// The failures of what was not started, to be handled before any other input.
+    pub failures: Vec<Input>,
+}
+
+/// The time from a failed checkpoint until the whole state is written again.
+#[derive(Debug)]
+pub struct CheckpointOutage {
+    written: Cursors,
+    /// Launches that the masters would send again after a crash.
+    unwritten_launches: BTreeSet<LaunchId>,
+    /// Whether the masters wait for an inventory, which only an agent that can write may send.
+    is_inventory_due: bool,
+    last_resync: Option<Action>,
+    /// At most one for each launch and for each update that the state machine took.
+    deferred: Vec<Action>,
+}
+
+impl CheckpointOutage {
+    /// Begins an outage after the checkpoint that has these cursors.
+    #[must_use]
+    pub fn new(written: Cursors) -> Self {
+        Self {
+            written,
+            unwritten_launches: BTreeSet::new(),
+            is_inventory_due: false,
+            last_resync: None,
+            deferred: Vec::new(),
+        }
+    }
+
+    /// Restricts the latest step of `core`, whose records were not written.
+    pub fn restrict(
+        &mut self,
+        core: &Core,
+        records: &[Record],
+        actions: Vec<Action>,
+    ) -> RestrictedStep {
+        for record in records {
+            match record {
+                Record::Launched { launch, .. } => {
+                    self.unwritten_launches.insert(launch.id.clone());
+                }
+                Record::Adopted { .. } => self.is_inventory_due = true,
+                _ => {}
+            }
+        }
+        let mut step = RestrictedStep::default();
+        for action in actions {
+            self.restrict_action(action, &mut step);
+        }
+        let resync = self.resync(core);
+        if resync != self.last_resync {
+            step.actions.extend(resync.clone());
+            self.last_resync = resync;
+        }
+        step
+    }
+
+    /// Ends the outage once the whole state is durable, and returns the actions that waited for that. The agent must
+    /// then attach again, so that it sends the reports that were withheld.
+    #[must_use]
+    pub fn end(self) -> Vec<Action> {
+        self.deferred
+    }
+
+    fn restrict_action(&mut self, action: Action, step: &mut RestrictedStep) {
+        let failure =
+            |id| Input::LaunchFailed(id, "The agent cannot write its checkpoints".to_owned());
+        match action {
+            Action::Send(stream, message) => {
+                let message = self.restrict_message(message);
+                step.actions
+                    .extend(message.map(|message| Action::Send(stream, message)));
+            }
+            Action::Prepare(id) | Action::SendToExecutor(_, ExecutorEvent::Launch(id)) => {
+                step.failures.push(failure(id));
+            }
+            Action::SendToExecutor(_, ExecutorEvent::LaunchGroup(ids)) => {
+                step.failures.extend(ids.into_iter().map(failure));
+            }
+            Action::Run(id) => {
+                step.actions.push(Action::Abort(id.clone()));
+                step.failures.push(Input::Ended(id, Exit::NotStarted, None));
+            }
+            Action::Forget(..) | Action::SendToExecutor(_, ExecutorEvent::Acknowledged(..)) => {
+                if !self.deferred.contains(&action) {
+                    self.deferred.push(action);
+                }
+            }
+            Action::Reattach { .. }
+            | Action::Abort(_)
+            | Action::Check(_)
+            | Action::Terminate(_)
+            | Action::Destroy(_)
+            | Action::Stop(_)
+            | Action::SendToExecutor(
+                _,
+                ExecutorEvent::Subscribed
+                | ExecutorEvent::Kill(..)
+                | ExecutorEvent::Message(_)
+                | ExecutorEvent::Shutdown,
+            ) => step.actions.push(action),
+        }
+    }
+
+    fn restrict_message(&mut self, mut message: AgentMessage) -> Option<AgentMessage> {
+        match &mut message {
+            AgentMessage::Attach {
+                report_seq,
+                command_seq,
+                ..
+            } => {
+                *report_seq = self.written.report_seq;
+                *command_seq = self.written.command_seq;
+            }
+            // It confirms nothing: after an adoption the written number is that of another cluster.
+            AgentMessage::Pong { command_seq } => *command_seq = 0,
+            AgentMessage::ExecutorMessage { .. } => {}
+            AgentMessage::Reports { .. } | AgentMessage::ExecutorExit { .. } => return None,
+            AgentMessage::Resync { inventory, .. } => {
+                self.is_inventory_due |= *inventory;
+                self.last_resync = None;
+                return None;
+            }
+        }
+        Some(message)
+    }
+
+    /// Whether a task has ended, and would not run after a crash either.
+    fn is_end_final(&self, task: &Task) -> bool {
+        let may_be_delivered = !task.launch.has_command() && task.seen.is_empty();
+        task.phase == TaskPhase::Ended
+            && !may_be_delivered
+            && !self.unwritten_launches.contains(&task.launch.id)
+    }
+
+    /// A resync with the updates of tasks that have ended, and only the names of all others.
+    fn resync(&self, core: &Core) -> Option<Action> {
+        if self.is_inventory_due {
+            return None;
+        }
+        let stream = core.connection.attached()?.stream;
+        let durable = &core.durable;
+        let tasks = durable
+            .tasks
+            .iter()
+            .filter(|(_, task)| !task.silent)
+            .filter_map(|(id, task)| {
+                let mut report = reports::report(core, id, 0)?;
+                if !self.is_end_final(task) {
+                    report.head = None;
+                    // The masters move no task back to this state.
+                    report.latest_state = TaskState::Staging;
+                }
+                Some(report)
+            });
+        let with_tasks: BTreeSet<_> = durable
+            .tasks
+            .values()
+            .filter_map(|task| task.launch.executor.as_ref())
+            .collect();
+        // The end of an executor follows those of its tasks.
+        let executors = durable.executors.iter().filter(|(id, executor)| {
+            let is_end_withheld =
+                executor.report_seq > self.written.report_seq && with_tasks.contains(id);
+            !executor.silent && (!executor.is_ended() || is_end_withheld)
+        });
+        let resync = AgentMessage::Resync {
+            report_seq: self.written.report_seq,
+            command_seq: self.written.command_seq,
+            tasks: tasks.collect(),
+            executors: executors
+                .map(|(id, executor)| (id.clone(), executor.info.clone()))
+                .collect(),
+            inventory: false,
+        };
+        Some(Action::Send(stream, resync))
+    }
+}
