@@ -132,7 +132,14 @@ pub async fn run_until(
         operator::OperatorContext::new(description, context, containers, &flags, access, views)?;
     let routes = operator::routes(api).merge(executor::routes(senders.calls, &flags.updates));
     spawn_http_server(&mut jobs, &flags, &security, listener, guard, routes);
-    let attaching = keep_attached(&flags, &security, is_new_agent, senders.streams, leaves_rx);
+    let attaching = keep_attached(
+        &flags,
+        &directory,
+        &security,
+        is_new_agent,
+        senders.streams,
+        leaves_rx,
+    );
     jobs.spawn_endless("attach", after_predecessors(awaited_docker, attaching));
     regency_telemetry::systemd::notify_ready();
     let ended = tokio::select! {
@@ -455,13 +462,14 @@ fn spawn_http_server(
 
 fn keep_attached(
     flags: &AgentFlags,
+    directory: &WorkDirectory,
     security: &Security,
     is_new_agent: bool,
     events: mpsc::Sender<attach::Event>,
     leaves: mpsc::Receiver<attach::Leave>,
 ) -> impl Future<Output = ()> + use<> {
     attach::keep_attached(
-        flags.master.clone(),
+        attach::MasterList::stored(flags.master.clone(), directory.members(), is_new_agent),
         attach::dial(security.tls.connector(Expected::Master)),
         flags.registration_backoff_factor,
         is_new_agent,

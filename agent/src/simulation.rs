@@ -372,7 +372,7 @@ pub async fn run(flags: AgentFlags, machine: SimulatedMachine) -> anyhow::Result
     around.spawn_endless(
         "attach",
         attach::keep_attached(
-            flags.master,
+            attach::MasterList::new(flags.master),
             attach::dial(regency_tls::Connector::default()),
             flags.registration_backoff_factor,
             is_new_agent,

@@ -6,6 +6,7 @@
 //! <work_dir>/meta/agent/resources        resources detected at its first start
 //! <work_dir>/meta/agent/hostname         its address, and the host name found for that
 //! <work_dir>/meta/agent/isolation        the default isolators
+//! <work_dir>/meta/agent/members.json     addresses of the masters, as the leader last sent them
 //! <work_dir>/meta/agent/token-key        signs the tokens of executors
 //! <work_dir>/meta/agent/tls.{pem,key}    the certificate that it got by a join token
 //! <work_dir>/meta/agent/dropped-output   how much output of commands was dropped
@@ -94,6 +95,10 @@ impl WorkDirectory {
 
     pub(crate) fn checkpoint_log(&self) -> PathBuf {
         self.root.join("meta/agent/checkpoint.log")
+    }
+
+    pub(crate) fn members(&self) -> PathBuf {
+        self.root.join("meta/agent/members.json")
     }
 
     pub(crate) fn certificate(&self) -> PathBuf {

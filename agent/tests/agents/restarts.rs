@@ -446,3 +446,36 @@ fn walk(folder: &std::path::Path) -> String {
     }
     paths
 }
+
+#[tokio::test]
+async fn a_restarted_agent_tries_learnt_members_but_joins_no_other_cluster_there() {
+    use crate::common::master::CLUSTER;
+
+    let configured = Master::leader();
+    let learnt = Master::leader();
+    let members = [&configured, &learnt].map(|master| master.address.to_string());
+    configured.change(|manner| manner.members = members.to_vec());
+    let mut agent = Agent::new(&members[..1]);
+    assert!(!agent.start_and_attach(&configured).await.own_cluster_only);
+    let file = agent.work_dir().join("meta/agent/members.json");
+    until_true("the members are stored", || file.exists()).await;
+    let before = configured.launch("before", "true");
+    configured.wait_for("before", before, "TASK_FINISHED").await;
+    agent.stop().await;
+
+    configured.change(|manner| manner.refuses = Some(rpc::refused::Reason::NotLeader));
+    learnt.change(|manner| manner.cluster = CLUSTER + 1);
+    agent.start();
+    let second = until("a second attempt", || async {
+        learnt.with(|memory| memory.attaches.get(1).cloned())
+    })
+    .await;
+    assert!(second.own_cluster_only);
+    assert_eq!(second.cluster_id[..], CLUSTER.to_be_bytes());
+
+    let leader = configured.with(std::mem::take);
+    learnt.with(|memory| *memory = leader);
+    learnt.change(|manner| manner.cluster = CLUSTER);
+    let after = learnt.launch("after", "true");
+    learnt.wait_for("after", after, "TASK_FINISHED").await;
+}

@@ -94,6 +94,9 @@ impl ClusterState {
 #[derive(Debug, Clone)]
 pub(crate) struct Behavior {
     pub(crate) term: u64,
+    /// Any other than [`CLUSTER`] adopts the agents of that one.
+    pub(crate) cluster: u128,
+    pub(crate) members: Vec<String>,
     /// The leader's address, when it is another one.
     pub(crate) leader: Option<String>,
     pub(crate) refuses: Option<rpc::refused::Reason>,
@@ -168,6 +171,8 @@ impl Master {
         let address = listener.local_addr().expect("an address");
         let (manner, watched) = watch::channel(Behavior {
             term: 1,
+            cluster: CLUSTER,
+            members: Vec::new(),
             leader,
             refuses: None,
             pings: true,
@@ -316,8 +321,9 @@ impl AgentAttachment for Service {
 
 impl Service {
     fn envelope(&self, message: rpc::master_message::Message) -> rpc::MasterMessage {
+        let cluster = self.manner.borrow().cluster;
         rpc::MasterMessage {
-            cluster_id: Bytes::copy_from_slice(&CLUSTER.to_be_bytes()),
+            cluster_id: Bytes::copy_from_slice(&cluster.to_be_bytes()),
             term: self.manner.borrow().term,
             leader: self.node,
             message: Some(message),
@@ -368,7 +374,10 @@ impl Service {
                 SILENT_PING_TIMEOUT_MS
             },
             reattach_spread_ms: 0,
-            adoption: None,
+            adoption: (manner.cluster != CLUSTER).then(|| rpc::Adoption {
+                former_cluster_id: Bytes::copy_from_slice(&CLUSTER.to_be_bytes()),
+                ..rpc::Adoption::default()
+            }),
             master_hostname: "m1.example".to_owned(),
         };
         outbound
@@ -403,7 +412,8 @@ impl Service {
                     None => return Ok(()),
                 },
                 _ = pings.tick(), if manner.pings => {
-                    outbound.send(Ok(self.envelope(Say::Ping(rpc::Ping::default())))).await?;
+                    let ping = rpc::Ping { quorum_ack_age_ms: 0, member_addresses: manner.members.clone() };
+                    outbound.send(Ok(self.envelope(Say::Ping(ping)))).await?;
                 }
                 changed = self.manner.changed() => {
                     changed?;

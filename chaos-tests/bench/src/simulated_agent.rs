@@ -5,13 +5,14 @@
 
 mod tasks;
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use prost::Message as _;
-use regency_agent::attach::{Event, Leave, keep_attached};
+use regency_agent::attach::{Event, Leave, MasterList, keep_attached};
 use regency_agent_core::StreamNo;
 use regency_client::v1::AgentInfo;
 use regency_client::{ports, scalar};
@@ -90,10 +91,11 @@ impl SimulatedAgent {
     pub(crate) async fn run(
         mut self,
         masters: Vec<String>,
-        dial: impl Fn(&str) -> Result<AgentChannel, AddressError>,
+        dial: impl Fn(&str, Option<SocketAddr>) -> Result<AgentChannel, AddressError>,
     ) -> anyhow::Result<()> {
         let (events, happened) = mpsc::channel(4);
         let (leaves, left) = mpsc::channel(4);
+        let masters = MasterList::new(masters);
         let is_new_agent = self.attach.agent_id.is_empty();
         tokio::select! {
             () = keep_attached(masters, dial, BACKOFF_MAX, is_new_agent, events, left) => bail!("no masters"),

@@ -19,6 +19,7 @@ mod frameworks;
 mod liveness;
 mod load;
 mod maintenance;
+mod member_addresses;
 mod notices;
 mod reconciliation;
 mod registry_gc;
@@ -164,6 +165,8 @@ pub(crate) struct Leader {
     pub(crate) began_ms: u64,
     pub(crate) streams: FrameworkStreams,
     pub(crate) attachments: Attachments,
+    /// The agent ports of all members.
+    pub(crate) member_addresses: watch::Sender<Vec<String>>,
     pub(crate) load: load::LeaderLoad,
     batcher: batcher::Batcher,
     /// Frameworks that held offers for too long while others waited.

@@ -12,7 +12,8 @@ use super::load::LeaderLoad;
 use super::{AllocationRequests, Attachments, Duty, FrameworkStreams, Leader, LeaderConfig};
 use super::{
     allocation, batcher, effects, expiry, feature_level, frameworks, liveness, maintenance,
-    registry_gc, secrets, state_hashes, takeover, update_retries, weights, write_probe,
+    member_addresses, registry_gc, secrets, state_hashes, takeover, update_retries, weights,
+    write_probe,
 };
 use crate::metrics;
 
@@ -28,6 +29,7 @@ fn core_duties() -> Vec<Duty> {
         Duty::essential("heartbeats", frameworks::heartbeats),
         Duty::essential("liveness", liveness::run),
         Duty::essential("maintenance", maintenance::run),
+        Duty::essential("member-addresses", member_addresses::run),
         Duty::essential("registry", registry_gc::run),
         Duty::essential("audit", state_hashes::run),
         Duty::essential("feature-level", feature_level::run),
@@ -94,6 +96,7 @@ async fn lead(
         began_ms,
         streams: FrameworkStreams::new(departures),
         attachments: Attachments::default(),
+        member_addresses: watch::Sender::new(member_addresses::current(consensus)),
         load: LeaderLoad::new(config.admission, state.state.n_agents(), began_ms),
         batcher: batcher::Batcher::default(),
         held_offers: Mutex::default(),

@@ -230,7 +230,8 @@ impl AttachService {
             outbox.defer(leader, attach.agent_id.is_empty()).await;
             return None;
         };
-        let pings = Pinger::new(leader.ping_schedule(), attach.follows_ping_schedule);
+        let pings = Pinger::new(leader, attach.follows_ping_schedule);
+        let own_cluster_only = attach.own_cluster_only;
         let attach = match convert::attach(attach) {
             Ok(attach) => attach,
             Err(error) => {
@@ -239,6 +240,16 @@ impl AttachService {
                 return None;
             }
         };
+        if own_cluster_only && let Some(cluster) = attach.former_cluster(leader.cluster) {
+            let message = format!(
+                "the agent belongs to cluster {cluster}, which had a master at this address; it joins another \
+                 cluster only through a master in its --master"
+            );
+            outbox
+                .refuse(AttachRefusal::new(Reason::WrongCluster, message))
+                .await;
+            return None;
+        }
         let withdrawn = self.access.withdrawn(name, &attach);
         let allowed = self.access.check(&leader.state().state, name, &attach);
         if let Err(why) = allowed {

@@ -5,6 +5,7 @@ use std::time::Duration;
 use regency_leader_core::pacing::PingSchedule;
 use regency_rpc::proto::regency::agent::v1 as wire;
 use regency_rpc::proto::regency::agent::v1::master_message::Message as ToAgent;
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::attach::{Outbox, SessionEnded};
@@ -19,13 +20,17 @@ pub(super) struct Pinger {
     schedule: PingSchedule,
     /// Whether the agent accepts changes of the schedule.
     follows_schedule: bool,
+    member_addresses: watch::Receiver<Vec<String>>,
     next: Instant,
 }
 
 impl Pinger {
-    pub(super) fn new(schedule: PingSchedule, follows_schedule: bool) -> Self {
+    pub(super) fn new(leader: &Leader, follows_schedule: bool) -> Self {
+        let mut member_addresses = leader.member_addresses.subscribe();
+        member_addresses.mark_changed();
         Self {
-            schedule,
+            schedule: leader.ping_schedule(),
+            member_addresses,
             follows_schedule,
             next: Instant::now(),
         }
@@ -49,6 +54,14 @@ impl Pinger {
         }
     }
 
+    fn unsent_members(&mut self) -> Vec<String> {
+        let addresses = self.member_addresses.borrow_and_update();
+        match addresses.has_changed() {
+            true => addresses.clone(),
+            false => Vec::new(),
+        }
+    }
+
     pub(super) async fn send(
         &mut self,
         leader: &Leader,
@@ -63,7 +76,10 @@ impl Pinger {
         outbox.confirmed().await?;
         let age = leader.consensus.last_quorum_ack();
         let quorum_ack_age_ms = age.map_or(u64::MAX, ms);
-        let ping = ToAgent::Ping(wire::Ping { quorum_ack_age_ms });
+        let ping = ToAgent::Ping(wire::Ping {
+            quorum_ack_age_ms,
+            member_addresses: self.unsent_members(),
+        });
         outbox.send(ping).await?;
         self.next = Instant::now() + self.schedule.interval;
         Ok(())

@@ -2,17 +2,19 @@
 //!
 //! It tries the masters in turn until one keeps the stream, and starts over when the stream ends. A master that does
 //! not lead names the leader, which is tried next. An overloaded leader gets more time, and is retried after the delay
-//! that it requests. `search` logs what keeps the agent from attaching.
+//! that it requests. `masters` has the addresses, and `search` logs what keeps the agent from attaching.
 //!
 //! This module knows only addresses, delays and bytes. The state machine that receives each [`Event`] decides whether a
 //! stream is valid.
 
+mod masters;
 mod search;
 mod timeouts;
 
-use std::collections::VecDeque;
+use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use regency_agent_core::StreamNo;
 use regency_rpc::proto::regency::agent::v1 as rpc;
 use regency_rpc::proto::regency::agent::v1::agent_attachment_client::AgentAttachmentClient;
@@ -23,8 +25,11 @@ use regency_runtime::Backoff;
 use regency_runtime::backoff::jitter;
 use regency_tls::Connector;
 use tokio::sync::mpsc;
+use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::ReceiverStream;
 
+pub use masters::MasterList;
+use masters::Target;
 use search::{Failure, LeaderSearch};
 use timeouts::AnswerTimeouts;
 
@@ -66,6 +71,8 @@ struct Attempt {
     stood: bool,
     /// Whether the master replied that it is not the leader.
     follows: bool,
+    /// Whether the master belongs to the same cluster as the agent.
+    is_own_cluster: bool,
     /// It did not answer in time.
     unanswered: bool,
     /// The retry delay that the leader requested, if any.
@@ -104,45 +111,67 @@ impl Attempt {
 
 /// Returns a function that creates channels to masters. They have no HTTP/2 pings: the leader's own pings show that it
 /// is alive.
-pub fn dial(connector: Connector) -> impl Fn(&str) -> Result<AgentChannel, AddressError> + Clone {
-    let settings = ChannelSettings {
-        connector,
-        keepalive_interval: None,
-        ..ChannelSettings::default()
-    };
-    move |address| regency_rpc::agent_channel(address, &settings)
+pub fn dial(
+    connector: Connector,
+) -> impl Fn(&str, Option<SocketAddr>) -> Result<AgentChannel, AddressError> + Clone {
+    move |address, socket| {
+        let settings = ChannelSettings {
+            connector: connector.clone(),
+            socket,
+            keepalive_interval: None,
+            ..ChannelSettings::default()
+        };
+        regency_rpc::agent_channel(address, &settings)
+    }
 }
 
 /// Maintains a stream to the leader until the receiver of `events` is dropped. A new agent is one without an id.
 pub async fn keep_attached(
-    masters: Vec<String>,
-    dial: impl Fn(&str) -> Result<AgentChannel, AddressError>,
+    mut masters: MasterList,
+    dial: impl Fn(&str, Option<SocketAddr>) -> Result<AgentChannel, AddressError>,
     backoff_max: Duration,
     is_new_agent: bool,
     events: mpsc::Sender<Event>,
     mut leaves: mpsc::Receiver<Leave>,
 ) {
     let mut backoff = Backoff::new(BACKOFF_FIRST, backoff_max);
-    let mut order: VecDeque<String> = masters.iter().cloned().collect();
     let mut last_stream = StreamNo(0);
     let mut search = LeaderSearch::begin(Instant::now());
     let mut timeouts = AnswerTimeouts::at_start(is_new_agent);
     while !events.is_closed() {
-        for _ in 0..order.len() {
-            let Some(address) = order.pop_front() else {
-                return;
-            };
-            // The master being tried moves to the end of the queue.
-            order.push_back(address.clone());
-            let mut next = Some(address);
+        let mut round = masters.round();
+        if round.is_empty() {
+            return;
+        }
+        while let Some(target) = round.pop_front() {
+            if target.needs_lookup() {
+                match target.lookup().await {
+                    Ok(sockets) => masters.expand(&target, &sockets, &mut round),
+                    Err(error) => {
+                        let why = format!("cannot resolve the name: {error}");
+                        search.failed(
+                            &target.address,
+                            Failure {
+                                why,
+                                follows: false,
+                            },
+                        );
+                    }
+                }
+                continue;
+            }
+            let mut next = Some(target);
             let mut n_redirects = 0;
             let mut stood = false;
-            while let Some(address) = next.take() {
+            while let Some(target) = next.take() {
+                let address = target.to_string();
                 last_stream = StreamNo(last_stream.0 + 1);
                 let timeout = timeouts.take(&address, n_redirects > 0);
                 let master = Master {
                     address: &address,
-                    channel: dial(&address),
+                    is_learnt: target.is_learnt,
+                    list: &mut masters,
+                    channel: dial(&target.address, target.socket),
                     answer_timeout: timeout,
                 };
                 let attempt = attempt(master, last_stream, &events, &mut leaves, &mut search);
@@ -153,7 +182,7 @@ pub async fn keep_attached(
                     tracing::info!(master = address, why, "detached");
                     search = search.again(Instant::now());
                     timeouts = AnswerTimeouts::after_attachment(attempt.reattach_spread);
-                    order = order_after(&masters, &address);
+                    masters.note_lost(target);
                     tokio::time::sleep(jitter(attempt.reattach_spread)).await;
                     break;
                 }
@@ -163,11 +192,13 @@ pub async fn keep_attached(
                     timeouts.note_deferred(&address, timeout);
                     search.end_round(Instant::now());
                     tokio::time::sleep(within / 2 + jitter(within / 2)).await;
-                    next = Some(address).filter(|_| !events.is_closed());
+                    next = Some(target).filter(|_| !events.is_closed());
                 } else if attempt.unanswered {
                     timeouts.note_unanswered(&address, timeout);
                 } else if n_redirects < REDIRECTS_MAX {
-                    next = attempt.hint;
+                    next = attempt
+                        .hint
+                        .map(|hint| Target::new(&hint, attempt.is_own_cluster));
                     n_redirects += 1;
                 }
             }
@@ -182,17 +213,12 @@ pub async fn keep_attached(
     }
 }
 
-/// Returns the order in which to try masters after the stream to `leader` ended: that one last, since it is most likely
-/// down. Masters are usually listed by id, and the survivor with the lowest id campaigns first.
-fn order_after(masters: &[String], leader: &str) -> VecDeque<String> {
-    let mut order = masters.to_vec();
-    order.sort_by_key(|master| master == leader);
-    order.into()
-}
-
 /// The target of an attempt.
 struct Master<'a> {
     address: &'a str,
+    is_learnt: bool,
+    /// Takes the members that this master sends.
+    list: &'a mut MasterList,
     channel: Result<AgentChannel, AddressError>,
     answer_timeout: Duration,
 }
@@ -230,7 +256,7 @@ async fn attempt(
 async fn exchange_messages(
     master: Master<'_>,
     stream: StreamNo,
-    outbound: mpsc::Receiver<rpc::AgentMessage>,
+    mut outbound: mpsc::Receiver<rpc::AgentMessage>,
     events: &mpsc::Sender<Event>,
     leaves: &mut mpsc::Receiver<Leave>,
     attempt: &mut Attempt,
@@ -240,20 +266,27 @@ async fn exchange_messages(
     let mut client = AgentAttachmentClient::new(channel)
         .max_decoding_message_size(regency_rpc::MESSAGE_BYTES_MAX)
         .max_encoding_message_size(regency_rpc::MESSAGE_BYTES_MAX);
+    let is_learnt = master.is_learnt;
     let answer = async {
+        let mut request = outbound.recv().await.ok_or("the agent left the stream")?;
+        let mut own_cluster = Bytes::new();
+        if let Some(rpc::agent_message::Message::Attach(attach)) = &mut request.message {
+            attach.own_cluster_only = is_learnt;
+            own_cluster = attach.cluster_id.clone();
+        }
         let answer = client
-            .attach(ReceiverStream::new(outbound))
+            .attach(tokio_stream::once(request).chain(ReceiverStream::new(outbound)))
             .await
             .map_err(|status| search::explain(&status))?;
-        search::check_grpc(answer.metadata())?;
+        search::check_grpc(&answer)?;
         let mut inbound = answer.into_inner();
         let first = inbound
             .message()
             .await
             .map_err(|status| search::explain(&status))?;
-        Ok::<_, String>((inbound, first))
+        Ok::<_, String>((inbound, first, own_cluster))
     };
-    let (mut inbound, mut message) = tokio::select! {
+    let (mut inbound, mut message, own_cluster) = tokio::select! {
         answer = tokio::time::timeout(master.answer_timeout, answer) => match answer {
             Ok(answer) => answer?,
             Err(_) => {
@@ -266,7 +299,17 @@ async fn exchange_messages(
             return Ok(());
         }
     };
+    if let Some(first) = &message {
+        attempt.is_own_cluster = !own_cluster.is_empty() && first.cluster_id == own_cluster;
+        // Masters of earlier releases ignore `own_cluster_only`.
+        if is_learnt && !attempt.is_own_cluster {
+            return Err("this master is not of the agent's cluster; to join its cluster, name it in --master".to_owned());
+        }
+    }
     while let Some(said) = message {
+        if let Some(Message::Ping(ping)) = &said.message {
+            master.list.learn(&ping.member_addresses);
+        }
         let stands = matches!(said.message, Some(Message::Attached(_)));
         if let Some(message) = &said.message {
             attempt.note(message);
@@ -317,16 +360,4 @@ async fn wait_for_late_leave(
         .await
         .ok()
         .flatten()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_lost_leader_is_tried_last() {
-        let masters = ["a", "b", "c"].map(String::from);
-        assert_eq!(order_after(&masters, "b"), ["a", "c", "b"]);
-        assert_eq!(order_after(&masters, "by another name"), ["a", "b", "c"]);
-    }
 }

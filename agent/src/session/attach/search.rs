@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::error::Error;
 use std::time::{Duration, Instant};
 
-use tonic::metadata::MetadataMap;
-use tonic::{Code, Status};
+use axum::http::StatusCode;
+use tonic::{Code, Response, Status};
 
 /// Interval between warnings with the same reason.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(60);
@@ -97,18 +97,38 @@ impl LeaderSearch {
 ///
 /// # Errors
 /// That it does not, for people.
-pub(super) fn check_grpc(answer: &MetadataMap) -> Result<(), String> {
-    let kind = answer.get("content-type").map(|kind| kind.as_bytes());
-    match kind.is_some_and(|kind| kind.starts_with(b"application/grpc")) {
-        true => Ok(()),
-        false => Err(format!("this is the HTTP port; {AGENT_PORT}")),
+pub(super) fn check_grpc<T>(answer: &Response<T>) -> Result<(), String> {
+    let kind = answer
+        .metadata()
+        .get("content-type")
+        .map(|kind| kind.as_bytes());
+    if kind.is_some_and(|kind| kind.starts_with(b"application/grpc")) {
+        return Ok(());
     }
+    let status = answer
+        .extensions()
+        .get::<StatusCode>()
+        .copied()
+        .unwrap_or_default();
+    Err(match status {
+        StatusCode::NOT_FOUND | StatusCode::UNAUTHORIZED => format!(
+            "HTTP {status}: this is the HTTP port, or a proxy that does not forward gRPC; {AGENT_PORT}"
+        ),
+        _ if status.is_server_error() => {
+            format!(
+                "HTTP {status}: a proxy at this address reaches no master; check the masters behind it"
+            )
+        }
+        _ => format!("HTTP {status} instead of gRPC; check the proxy or server at this address"),
+    })
 }
 
 /// Describes why a call failed.
 pub(super) fn explain(status: &Status) -> String {
     if status.code() == Code::Unimplemented {
-        return format!("this is the port between masters; {AGENT_PORT}");
+        return format!(
+            "this is the port between masters, or a proxy without a route to them; {AGENT_PORT}"
+        );
     }
     let mut text = status.message().to_owned();
     let mut cause = status.source();
@@ -138,6 +158,26 @@ mod tests {
         }
         let warnings = search.warnings(search.since + Duration::from_secs(secs));
         warnings.into_iter().map(|(master, _)| master).collect()
+    }
+
+    #[test]
+    fn the_error_page_of_a_proxy_is_no_wrong_port() {
+        for (code, blames_port) in [
+            (404, true),
+            (403, false),
+            (429, false),
+            (502, false),
+            (503, false),
+            (504, false),
+        ] {
+            let mut answer = Response::new(());
+            answer
+                .extensions_mut()
+                .insert(StatusCode::from_u16(code).expect("a status"));
+            let why = check_grpc(&answer).expect_err("no gRPC");
+            assert!(why.contains(&code.to_string()), "{why}");
+            assert_eq!(why.contains("port"), blames_port, "{why}");
+        }
     }
 
     #[test]

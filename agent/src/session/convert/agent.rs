@@ -45,6 +45,8 @@ pub(crate) fn to_master(
             digest: bytes_of(digest.0.to_be_bytes()),
             abilities: abilities::to_names(&constants.abilities),
             follows_ping_schedule: true,
+            // Set by `attach`, which knows the address.
+            own_cluster_only: false,
             faults: faults(),
         }),
         AgentMessage::Reports {

@@ -1,6 +1,7 @@
 //! A fleet of simulated agents for the scale benchmark, on a runtime of its own.
 
 use std::collections::HashMap;
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use anyhow::Context as _;
@@ -93,11 +94,13 @@ impl Drop for Fleet {
 /// The channels of a group of agents, by the address of the master.
 type SharedChannels = Arc<Mutex<HashMap<String, AgentChannel>>>;
 
-fn sharing(shared: Option<SharedChannels>) -> impl Fn(&str) -> Result<AgentChannel, AddressError> {
+fn sharing(
+    shared: Option<SharedChannels>,
+) -> impl Fn(&str, Option<SocketAddr>) -> Result<AgentChannel, AddressError> {
     let dial = dial(Connector::default());
-    move |address| {
+    move |address, socket| {
         let Some(shared) = &shared else {
-            return dial(address);
+            return dial(address, socket);
         };
         let mut channels = shared.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(channel) = channels.get(address) {

@@ -1,6 +1,7 @@
 //! gRPC client channels, which connect lazily and reconnect after a failure.
 
 use std::io;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use http::Uri;
@@ -17,6 +18,9 @@ use tower::ServiceExt as _;
 pub struct ChannelSettings {
     /// Whether it uses TLS, and whose certificate it accepts.
     pub connector: Connector,
+    /// Which of the addresses of the host name to connect to; by default the first that accepts. TLS and HTTP/2 still
+    /// use the name.
+    pub socket: Option<SocketAddr>,
     /// Longest time to wait for a TCP connection.
     pub connect_timeout: Duration,
     /// Interval of HTTP/2 keep-alive pings, also on an idle connection.
@@ -31,6 +35,7 @@ impl Default for ChannelSettings {
     fn default() -> Self {
         Self {
             connector: Connector::default(),
+            socket: None,
             connect_timeout: Duration::from_secs(1),
             keepalive_interval: Some(Duration::from_secs(2)),
             keepalive_timeout: Duration::from_secs(3),
@@ -69,7 +74,7 @@ pub fn channel(address: &str, settings: &ChannelSettings) -> Result<Channel, Add
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .tcp_nodelay(true);
-    if settings.connector.mode() != Mode::Off {
+    if settings.connector.mode() != Mode::Off || settings.socket.is_some() {
         let settings = settings.clone();
         let connector = tower::service_fn(move |uri| {
             // A channel is polled only while a call waits (`poll_next_msg` in tower's `src/buffer/worker.rs`), and a
@@ -101,6 +106,13 @@ pub(crate) async fn connect(uri: Uri, settings: ChannelSettings) -> io::Result<T
     tcp.set_nodelay(true);
     tcp.set_connect_timeout(Some(settings.connect_timeout));
     let dial = || async {
+        if let Some(socket) = settings.socket {
+            let connecting =
+                tokio::time::timeout(settings.connect_timeout, TcpStream::connect(socket));
+            let stream = connecting.await??;
+            stream.set_nodelay(true)?;
+            return Ok::<_, io::Error>(from_tokio(stream));
+        }
         let stream = tcp.clone().oneshot(uri.clone()).await;
         Ok(from_tokio(stream.map_err(io::Error::other)?.into_inner()))
     };
@@ -141,6 +153,22 @@ fn check_address(address: &str) -> Result<(), AddressError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_given_socket_is_used_instead_of_the_name() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0")
+            .await
+            .expect("loopback");
+        let settings = ChannelSettings {
+            socket: listener.local_addr().ok(),
+            ..ChannelSettings::default()
+        };
+        assert!(
+            connect(Uri::from_static("http://localhost:0"), settings)
+                .await
+                .is_ok()
+        );
+    }
 
     #[tokio::test]
     async fn an_address_needs_a_host_and_a_port() {

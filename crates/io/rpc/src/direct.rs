@@ -52,7 +52,8 @@ pub fn http2_channel(
     ))
 }
 
-/// A channel that uses the direct transport, and HTTP/2 if the server does not know that.
+/// A channel that uses the direct transport, and HTTP/2 if the server does not know that. A response over HTTP/2 has
+/// its [`http::StatusCode`] as an extension, because tonic hides it (`create_response` in `src/client/grpc.rs`).
 ///
 /// # Errors
 /// When `address` is not of the form `host:port`.
@@ -76,11 +77,12 @@ pub fn agent_channel(
                 return Ok(call(stream, request.into_body()));
             }
             drop(stream);
-            Ok::<_, BoxError>(
-                channel::channel(&address, &settings)?
-                    .oneshot(request)
-                    .await?,
-            )
+            let mut response = channel::channel(&address, &settings)?
+                .oneshot(request)
+                .await?;
+            let status = response.status();
+            response.extensions_mut().insert(status);
+            Ok::<_, BoxError>(response)
         }
     });
     Ok(BoxCloneService::new(call.map_err(Status::from_error)))

@@ -1,0 +1,265 @@
+//! The addresses at which the agent looks for the leader: all of `--master`, and the members that it has learnt.
+
+use std::collections::VecDeque;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::time::Duration;
+use std::{fmt, io};
+
+use tokio::task::JoinHandle;
+
+use crate::store::members::StoredMembers;
+
+/// Most members that are kept, and most addresses of one name that are tried.
+const ADDRESSES_MAX: usize = 64;
+/// Enough for a second name server: the resolver waits 5 s for the first (resolv.conf(5)).
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(8);
+
+/// The destination of one attempt to attach.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Target {
+    /// "host:port".
+    pub(super) address: String,
+    /// One of the addresses of the host name.
+    pub(super) socket: Option<SocketAddr>,
+    /// Whether the agent's cluster named it, and not its operator. The agent changes its cluster at no such address.
+    pub(super) is_learnt: bool,
+}
+
+impl Target {
+    pub(super) fn new(address: &str, is_learnt: bool) -> Self {
+        Self {
+            address: address.to_owned(),
+            socket: None,
+            is_learnt,
+        }
+    }
+
+    /// Whether it is a name that may stand for several masters.
+    pub(super) fn needs_lookup(&self) -> bool {
+        let is_name = self.socket.is_none() && self.address.parse::<SocketAddr>().is_err();
+        is_name && !self.is_learnt && !regency_runtime::simulated()
+    }
+
+    pub(super) async fn lookup(&self) -> io::Result<Vec<SocketAddr>> {
+        let lookup = tokio::net::lookup_host(self.address.clone());
+        let sockets = tokio::time::timeout(LOOKUP_TIMEOUT, lookup).await??;
+        Ok(sockets.take(ADDRESSES_MAX).collect())
+    }
+
+    fn is_at(&self, address: &str) -> bool {
+        self.address == address
+            || self
+                .socket
+                .is_some_and(|socket| address.parse() == Ok(socket))
+    }
+}
+
+impl fmt::Display for Target {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.socket {
+            Some(socket) => write!(f, "{} ({socket})", self.address),
+            None => f.write_str(&self.address),
+        }
+    }
+}
+
+/// The masters that an agent knows.
+#[derive(Debug)]
+pub struct MasterList {
+    configured: Vec<String>,
+    /// The addresses of the configured names at their last lookup.
+    resolved: Vec<Target>,
+    /// Empty until `--master` has named a member by its advertised address: otherwise a proxy is meant.
+    members: Vec<String>,
+    lost_leader: Option<Target>,
+    file: Option<PathBuf>,
+    saving: Option<JoinHandle<()>>,
+}
+
+impl MasterList {
+    /// A list of these "host:port" addresses, which learns members only in memory.
+    #[must_use]
+    pub fn new(configured: Vec<String>) -> Self {
+        Self {
+            configured,
+            resolved: Vec::new(),
+            members: Vec::new(),
+            lost_leader: None,
+            file: None,
+            saving: None,
+        }
+    }
+
+    /// A list that keeps the members in `file`. Those of an earlier agent, or of another `--master`, are ignored.
+    pub(crate) fn stored(configured: Vec<String>, file: PathBuf, is_new_agent: bool) -> Self {
+        let mut list = Self::new(configured);
+        match StoredMembers::read(&file) {
+            Ok(stored) if stored.configured == list.configured && !is_new_agent => {
+                list.members = stored.members
+            }
+            Ok(_) => {}
+            Err(error) => {
+                tracing::warn!(file = %file.display(), %error, "cannot read stored masters; using only --master")
+            }
+        }
+        list.file = Some(file);
+        list
+    }
+
+    /// The targets of one round. A lost leader is last, since it is most likely down. Masters are usually listed by id,
+    /// and the survivor with the lowest id campaigns first.
+    pub(super) fn round(&self) -> VecDeque<Target> {
+        let configured = self
+            .configured
+            .iter()
+            .map(|address| Target::new(address, false));
+        let learnt = self
+            .members
+            .iter()
+            .filter(|address| !self.configured.contains(address));
+        let mut round: Vec<_> = configured
+            .chain(learnt.map(|address| Target::new(address, true)))
+            .collect();
+        round.sort_by_key(|target| {
+            self.lost_leader
+                .as_ref()
+                .is_some_and(|lost| lost.is_at(&target.address))
+        });
+        round.into()
+    }
+
+    /// Puts the addresses of a configured name at the front of `round`.
+    pub(super) fn expand(
+        &mut self,
+        name: &Target,
+        sockets: &[SocketAddr],
+        round: &mut VecDeque<Target>,
+    ) {
+        self.resolved
+            .retain(|target| target.address != name.address);
+        for socket in sockets.iter().rev() {
+            let target = Target {
+                socket: Some(*socket),
+                ..name.clone()
+            };
+            round.retain(|other| !other.is_learnt || !target.is_at(&other.address));
+            self.resolved.push(target.clone());
+            match &self.lost_leader {
+                Some(lost) if lost.is_at(&socket.to_string()) => round.push_back(target),
+                _ => round.push_front(target),
+            }
+        }
+    }
+
+    pub(super) fn note_lost(&mut self, leader: Target) {
+        self.lost_leader = Some(leader);
+    }
+
+    /// Takes the members that the leader has sent, if it has.
+    pub(super) fn learn(&mut self, members: &[String]) {
+        let members = &members[..members.len().min(ADDRESSES_MAX)];
+        let is_configured = |member: &String| {
+            self.configured.contains(member)
+                || self.resolved.iter().any(|target| target.is_at(member))
+        };
+        let is_direct = !self.members.is_empty() || members.iter().any(is_configured);
+        if is_direct && !members.is_empty() && self.members != members {
+            self.members = members.to_vec();
+            self.save();
+        }
+    }
+
+    /// In the background, so that a slow disk delays no ping.
+    fn save(&mut self) {
+        let Some(file) = self.file.clone() else {
+            return;
+        };
+        let stored = StoredMembers {
+            configured: self.configured.clone(),
+            members: self.members.clone(),
+        };
+        let earlier = self.saving.take();
+        let save = async move {
+            if let Some(earlier) = earlier {
+                earlier.await?;
+            }
+            regency_runtime::spawn_blocking(move || stored.write(&file)).await?
+        };
+        self.saving = Some(regency_runtime::spawn(async move {
+            let saved: io::Result<()> = save.await;
+            if let Err(error) = saved {
+                tracing::warn!(%error, "cannot store the addresses of the masters in --work-dir");
+            }
+        }));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn addresses(list: &str) -> Vec<String> {
+        list.split(' ').map(str::to_owned).collect()
+    }
+
+    /// Learnt targets have a question mark.
+    fn text(round: &VecDeque<Target>) -> String {
+        let mark = |target: &Target| format!("{target}{}", if target.is_learnt { "?" } else { "" });
+        round.iter().map(mark).collect::<Vec<_>>().join(" ")
+    }
+
+    #[test]
+    fn a_lost_leader_is_tried_last() {
+        let mut list = MasterList::new(addresses("a b c"));
+        list.note_lost(Target::new("b", true));
+        assert_eq!(text(&list.round()), "a c b");
+        list.note_lost(Target::new("by another name", true));
+        assert_eq!(text(&list.round()), "a b c");
+    }
+
+    #[test]
+    fn members_are_tried_besides_the_flag_unless_it_names_a_proxy() {
+        for (flag, round) in [("a", "a c? d?"), ("proxy", "proxy")] {
+            let mut list = MasterList::new(addresses(flag));
+            list.learn(&addresses("a b"));
+            list.learn(&addresses("c d"));
+            list.learn(&[]);
+            assert_eq!(text(&list.round()), round);
+        }
+    }
+
+    #[test]
+    fn each_address_of_a_name_is_tried_once() {
+        let mut list = MasterList::new(addresses("all:1"));
+        let sockets = [1, 2].map(|n| SocketAddr::from(([127, 0, 0, n], 1)));
+        for expected in [
+            "all:1 (127.0.0.1:1) all:1 (127.0.0.2:1)",
+            "all:1 (127.0.0.2:1) 127.0.0.3:1? all:1 (127.0.0.1:1)",
+        ] {
+            let mut round = list.round();
+            let name = round.pop_front().expect("the name");
+            assert!(name.needs_lookup());
+            list.expand(&name, &sockets, &mut round);
+            assert_eq!(text(&round), expected);
+            list.learn(&addresses("127.0.0.1:1 127.0.0.2:1 127.0.0.3:1"));
+            list.note_lost(Target::new("127.0.0.1:1", true));
+        }
+    }
+
+    #[tokio::test]
+    async fn members_outlive_a_restart_of_the_same_agent_with_the_same_flag() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let file = folder.path().join("members.json");
+        std::fs::write(&file, "damaged").expect("a file");
+        let open =
+            |flag, is_new_agent| MasterList::stored(addresses(flag), file.clone(), is_new_agent);
+        let mut list = open("a", false);
+        list.learn(&addresses("a b"));
+        list.learn(&addresses("a c"));
+        list.saving.expect("a write").await.expect("no panic");
+        assert_eq!(text(&open("a", false).round()), "a c?");
+        assert_eq!(text(&open("a", true).round()), "a");
+        assert_eq!(text(&open("other", false).round()), "other");
+    }
+}
