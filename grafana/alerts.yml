@@ -544,6 +544,17 @@ groups:
             While it leads without a key, tasks that need the secret do not start. `regency status` gives the cause.
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/secret-unreadable.md'
 
+      - alert: RegencyBackupOld
+        expr: >-
+          max by (subject) (regency:problem:present{problem="backup-old"})
+          unless on() regency:page:firing
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'The cluster has no recent backup'
+          description: None was stored within --backup-age-max. See `journalctl -u regency-backup`.
+          runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/backup-old.md'
+
       - alert: RegencyHistoryPruned
         expr: >-
           max by (subject) (regency:problem:present{problem="history-pruned"})

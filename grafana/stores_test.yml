@@ -14,7 +14,19 @@ tests:
         values: _x5 1x9 stale
       - series: 'regency_master_problem{instance="m1", problem="document-unreadable", subject="tokens/1"}'
         values: _x5 1x9 stale
+      - series: 'regency_master_problem{instance="m1", problem="backup-old", subject="cluster"}'
+        values: _x5 1x9 stale
     alert_rule_test:
+      - { alertname: RegencyBackupOld, eval_time: 9m }
+      - alertname: RegencyBackupOld
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: { severity: warning, subject: cluster }
+            exp_annotations:
+              summary: The cluster has no recent backup
+              description: None was stored within --backup-age-max. See `journalctl -u regency-backup`.
+              runbook_url: deploy/runbooks/backup-old.md
+      - { alertname: RegencyBackupOld, eval_time: 19m }
       - { alertname: RegencyHistoryPruned, eval_time: 9m }
       - alertname: RegencyHistoryPruned
         eval_time: 12m

@@ -367,6 +367,7 @@ PROBLEMS = [
         "file-invalid",
         where=INSTANCE,
     ),
+    Problem(TICKET, "No recent backup", subjects("backup-old"), "backup-old"),
     Problem(TICKET, "A secret cannot be read", subjects("secret-unreadable"), "secret-unreadable", where=SUBJECT),
     Problem(
         TICKET,

@@ -11,6 +11,7 @@
 //! | `problems`, `event_log` | what operators read in the status and in the log |
 //! | `context` | the handles that request handlers share |
 //! | `write_queue`, `documents` | the entries that requests share; the list of document kinds, and receipts |
+//! | [`backups`] | pure: the record of the last backup, and the counts of what one contains |
 //! | `scaling` | the leader's loops that scale apps and agent groups |
 //! | `services`, `jobs` | the built-in frameworks, which run Marathon apps and batch jobs |
 //! | `workload` | what those share: the driver of their rounds, and rights |
@@ -24,6 +25,7 @@
 mod access;
 mod advertised_ip;
 pub mod api;
+pub mod backups;
 mod context;
 mod convert;
 mod documents;

@@ -175,6 +175,7 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
         secret_keys,
         credentials: flags.credentials.clone(),
         scaling,
+        backup_age_max: flags.limits.backup_age_max,
         ui: flags.ui.clone(),
         http: Http::new(&tls),
         tls: tls.clone(),

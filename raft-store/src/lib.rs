@@ -72,7 +72,7 @@ pub use regency_log_engine::EngineError;
 pub use regency_log_engine::failpoint::enable_small_limits;
 pub use snapshot::{
     SnapshotError, SnapshotMember, SnapshotProgress, SnapshotSummary, inspect_snapshot,
-    verify_snapshot,
+    read_snapshot, verify_snapshot,
 };
 pub use startup::StartError;
 pub use state::{

@@ -61,6 +61,21 @@ async fn a_follower_gives_the_whole_state_of_a_busy_cluster_and_so_does_a_surviv
     assert_eq!(facts["members"].as_array().map(Vec::len), Some(3));
     assert_eq!(facts["compression"], "zstd");
 
+    let piped = Command::new("sh")
+        .args(["-c", r#""$0" snapshot save - | "$0" snapshot verify -"#])
+        .arg(binary::regency())
+        .env("REGENCY_MASTERS", masters.join(","))
+        .output()
+        .expect("a shell");
+    assert!(piped.status.success(), "{}", text(&piped.stderr));
+    std::fs::create_dir(path("kept")).expect("a directory");
+    for _ in 0..2 {
+        let saved = regency(save(masters.join(","), "kept", &["--keep=1"])).await;
+        // Without a warning, the masters have recorded it.
+        assert_eq!((saved.status.code(), &*text(&saved.stderr)), (Some(0), ""));
+    }
+    assert_eq!(std::fs::read_dir(path("kept")).expect("listed").count(), 1);
+
     // The first master in the list is dead, so the next one is tried.
     cluster.kill(Member::Master(leader.node_id)).await;
     let saved = regency(save(masters.join(","), "two", &[])).await;

@@ -16,6 +16,7 @@ const KINDS: &[&[DocumentKind]] = &[
     &[
         crate::secrets::store::KIND,
         crate::tokens::KIND,
+        crate::backups::KIND,
         receipts::KIND,
         CAPACITY_KIND,
     ],

@@ -57,6 +57,10 @@ pub struct LimitFlags {
     #[arg(long, default_value_t = 2, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=1000))]
     pub snapshots_kept: u64,
 
+    /// Age of the last backup above which a problem is listed, and its alert fires; `0s` turns that off.
+    #[arg(long, default_value = "25h", value_name = "TIME", value_parser = humantime::parse_duration)]
+    pub backup_age_max: Duration,
+
     /// Number of log entries kept although a snapshot contains them, so that a follower can catch up after a short
     /// outage without a snapshot transfer.
     #[arg(long, default_value_t = 10_000, value_name = "N")]

@@ -7,6 +7,7 @@
 //! | `services`, `problems`, `web` | apps, the list of problems, web pages |
 //! | [`mesos`] | the counters of Mesos' `/metrics/snapshot` |
 
+pub(crate) mod backups;
 pub(crate) mod cluster;
 pub(crate) mod credentials;
 pub(crate) mod jobs;
@@ -137,6 +138,7 @@ pub const CATALOGUE: &[&[Metric]] = &[
     pools::METRICS,
     scaling::METRICS,
     credentials::METRICS,
+    backups::METRICS,
     writes::METRICS,
     problems::METRICS,
     web::METRICS,

@@ -2,10 +2,11 @@
 //!
 //! | file | job |
 //! |---|---|
-//! | `masters`, `agents`, `workloads`, `jobs`, `pools`, `scaling`, `stores` | pure: from observations to problems |
+//! | `masters`, `agents`, `workloads`, `jobs`, `pools`, `scaling`, `stores`, `backups` | pure: from observations to problems |
 //! | `observe` | collects the observations at the leader, and reports those of this process |
 
 mod agents;
+mod backups;
 mod jobs;
 mod masters;
 mod observe;
@@ -81,6 +82,7 @@ struct Observations<'a> {
     stores: Vec<stores::StoreObservation>,
     /// The error of each, by key.
     unreadable_documents: BTreeMap<String, String>,
+    backup_age_max: Duration,
     pools: Vec<Pool>,
     scaling_holds: Vec<(PathId, ScalingHold)>,
     groups: &'a GroupList,
@@ -99,6 +101,7 @@ fn list(seen: &Observations<'_>) -> Vec<Problem> {
     all.extend(workloads::service_problems(seen));
     all.extend(jobs::problems(&seen.jobs));
     all.extend(pools::problems(&seen.pools, seen.state));
+    all.extend(backups::problems(seen.state, seen.backup_age_max));
     all.extend(stores::problems(seen));
     all.extend(scaling::problems(seen));
     all.extend(workloads::framework_problems(seen));

@@ -91,6 +91,7 @@ pub(crate) fn current(
             true => unreadable_documents(cx),
             false => BTreeMap::new(),
         },
+        backup_age_max: cx.backup_age_max,
         pools: if sees_frameworks {
             cx.jobs.pools(rights)
         } else {

@@ -101,6 +101,14 @@ pub fn inspect_snapshot(path: &Path) -> Result<SnapshotSummary, SnapshotError> {
     read(path).map(|(facts, ..)| facts)
 }
 
+/// As [`inspect_snapshot`], with the state.
+///
+/// # Errors
+/// As [`inspect_snapshot`].
+pub fn read_snapshot(path: &Path) -> Result<(SnapshotSummary, State), SnapshotError> {
+    read(path).map(|(facts, _, state)| (facts, state))
+}
+
 /// As [`inspect_snapshot`], and checks that the state in it keeps every rule of the state machine.
 ///
 /// # Errors

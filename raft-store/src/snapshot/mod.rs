@@ -19,7 +19,9 @@ pub use self::error::SnapshotError;
 pub(crate) use self::file::SnapshotFile;
 pub(crate) use self::format::{LoadedSnapshot, load};
 pub(crate) use self::inspect::load_verified;
-pub use self::inspect::{SnapshotMember, SnapshotSummary, inspect_snapshot, verify_snapshot};
+pub use self::inspect::{
+    SnapshotMember, SnapshotSummary, inspect_snapshot, read_snapshot, verify_snapshot,
+};
 pub(crate) use self::outgoing::{OutgoingSnapshots, SnapshotTransfer};
 pub(crate) use self::progress::ProgressThrottle;
 pub use self::progress::SnapshotProgress;

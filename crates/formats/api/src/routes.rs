@@ -77,6 +77,8 @@ pub const AGENT_CERTIFICATES: &str = "/regency/agent-certificates";
 
 /// `GET`: the whole state as a file, from any master; see [`snapshot`](crate::snapshot).
 pub const SNAPSHOT: &str = "/regency/snapshot";
+/// `PUT` a [`BackupReport`](crate::snapshot::BackupReport).
+pub const LAST_BACKUP: &str = "/regency/last-backup";
 /// `GET`: a list of [`Target`](crate::targets::Target)s, from any master.
 pub const TARGETS: &str = "/regency/targets";
 

@@ -26,6 +26,10 @@ pub(super) fn render(cx: &MasterContext) -> String {
         + &metrics::pools::text(cx.jobs.pools(&Unrestricted))
         + &scaling_gauges(cx)
         + &credential_gauges(cx)
+        + &metrics::backups::text(crate::backups::age(
+            &consensus.state().get().state,
+            cx.clock.wall(),
+        ))
         + &write_gauges(cx)
         + &problem_gauges(cx)
         + &cx.figures.text(consensus.newest_entry_age());

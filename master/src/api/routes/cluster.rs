@@ -9,6 +9,7 @@ use regency_api::members::{
 use regency_api::problems::ProblemReport;
 use regency_api::scaling::{DrainList, DrainRequest, GroupList, GroupSettings};
 use regency_api::secrets::{SecretList, SecretValue};
+use regency_api::snapshot::BackupReport;
 use regency_api::status::Status;
 use regency_api::stores::{StoreList, StoreSettings};
 use regency_api::targets::Target;
@@ -69,6 +70,14 @@ fn masters(api: &mut RouteTable) {
         .access(Confidential)
         .query::<bool>("consistent", "Include every acknowledged write.")
         .returns_media(200, BYTES);
+    api.add(
+        "PUT /regency/last-backup record_backup",
+        "Report that a backup was stored",
+    )
+    .handler(admin::last_backup::record)
+    .example(json!({"saved_ms": 1_700_000_000_000_u64}))
+    .takes::<BackupReport>()
+    .returns::<BackupReport>(200);
     api.add("GET /regency/audit get_audit", "List changes and refusals")
         .axum_handler(admin::audit::get)
         .access(Confidential)

@@ -172,6 +172,7 @@ impl TestMaster {
             files: Arc::default(),
             agent_files: crate::files::AgentFileLimits::new(1, 1 << 20, 1),
             services,
+            backup_age_max: flags.limits.backup_age_max,
             ui: flags.ui.clone(),
             http: regency_http::Http::default(),
             tls: regency_tls::Tls::default(),

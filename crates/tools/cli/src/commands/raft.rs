@@ -11,6 +11,7 @@ use regency_raft_store::offline::{
 };
 use serde_json::{Value, json};
 
+use super::data_owner::DataOwner;
 use super::snapshot::show;
 
 /// Subcommands of `regency raft`.
@@ -92,7 +93,9 @@ pub(crate) fn run(command: RaftCommand) -> anyhow::Result<ExitCode> {
             writeln!(out, "{shown}")
         }
         RaftCommand::Convert(flags) => {
-            let change = change_engine(&flags.data_dir, flags.to, flags.keep_old)?;
+            let dir = &flags.data_dir;
+            let change = DataOwner::from_dir(dir)?
+                .change(dir, || change_engine(dir, flags.to, flags.keep_old))?;
             if flags.json {
                 writeln!(out, "{}", conversion_json(&change))
             } else {

@@ -16,6 +16,8 @@ use regency_raft_store::recover::{self, RecoverError, Recovery, RecoveryOutcome,
 use regency_runtime::RandomIds;
 use serde_json::{Value, json};
 
+use super::data_owner::DataOwner;
+
 /// Limit for the displayed part of a command.
 const PREVIEW_CHARS_MAX: usize = 400;
 /// Digits of the digest that must be repeated.
@@ -81,7 +83,7 @@ fn recover_alone(flags: &Flags) -> anyhow::Result<(String, Value)> {
                     dir.display()
                 );
             }
-            return match recover::finish(dir)? {
+            return match DataOwner::from_dir(dir)?.change(dir, || recover::finish(dir))? {
                 Some(recovered) => Ok(recovery_result(dir, &recovered, json!({}))),
                 None => bail!("{} has no interrupted recovery", dir.display()),
             };
@@ -103,7 +105,8 @@ fn recover_alone(flags: &Flags) -> anyhow::Result<(String, Value)> {
             ids(&members)
         );
     }
-    let recovered = recovery.run(&RandomIds, env!("CARGO_PKG_VERSION"))?;
+    let recovered = DataOwner::from_dir(dir)?
+        .change(dir, || recovery.run(&RandomIds, env!("CARGO_PKG_VERSION")))?;
     Ok(recovery_result(dir, &recovered, shown))
 }
 
@@ -213,7 +216,8 @@ fn skip_entry(flags: &Flags, index: u64) -> anyhow::Result<(String, Value)> {
             &digest[..CONFIRM_DIGITS]
         );
     }
-    let plan = skip::run(&flags.data_dir, index, plan.digest)?;
+    let dir = &flags.data_dir;
+    let plan = DataOwner::from_dir(dir)?.change(dir, || skip::run(dir, index, plan.digest))?;
     let text = format!(
         "This master skips entry {index} from its next start on.\n\
          Run the same command on all masters before any of them starts, with --confirm {}.",

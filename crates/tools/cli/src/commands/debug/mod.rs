@@ -8,7 +8,7 @@ mod collect;
 mod redact;
 
 use std::io::Write;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::SystemTime;
 
@@ -16,7 +16,8 @@ use anyhow::Context;
 
 use self::bundle::Entry;
 use super::ClusterFlags;
-use super::execute::{block_on, print};
+use super::execute::block_on;
+use super::output_file::{OutputFile, partial_file};
 use super::table::table;
 
 /// Flags of the command.
@@ -25,7 +26,7 @@ pub(crate) struct Flags {
     #[command(flatten)]
     masters: ClusterFlags,
 
-    /// Output file, which must not exist. Default: `regency-debug-TIME.tar.gz` in the current directory.
+    /// Output file, which must not exist, or `-` for standard output. Default: `regency-debug-TIME.tar.gz` in the current directory.
     #[arg(long, value_name = "FILE")]
     output: Option<PathBuf>,
 
@@ -46,13 +47,17 @@ pub(crate) fn run(flags: Flags) -> anyhow::Result<ExitCode> {
         .output
         .clone()
         .unwrap_or_else(|| format!("{name}.tar.gz").into());
-    anyhow::ensure!(!file.exists(), "{} already exists", file.display());
+    let output = OutputFile::new(&file)?;
     block_on(async move {
         let entries = collect::collect_all(flags.masters.client()?, flags.agents).await?;
         let entries = bundle::truncate_to(entries, flags.max_bytes);
         let compressed = bundle::pack(&name, now, &entries)?;
-        write(&file, &compressed)?;
-        print(summary(&file, compressed.len(), &entries))
+        let mut partial = partial_file(&output.staging_dir())?;
+        partial
+            .write_all(&compressed)
+            .with_context(|| format!("cannot write {output}"))?;
+        output.persist(partial)?;
+        output.report(&summary(&output, compressed.len(), &entries))
     })
 }
 
@@ -62,30 +67,16 @@ fn name(now: SystemTime) -> String {
     format!("regency-debug-{}", time.replace([':', '-'], ""))
 }
 
-/// Creates the file atomically, accessible only to its owner.
-fn write(path: &Path, bytes: &[u8]) -> anyhow::Result<()> {
-    let folder = path.parent().filter(|parent| *parent != Path::new(""));
-    let folder = folder.unwrap_or(Path::new("."));
-    let written = tempfile::NamedTempFile::new_in(folder).and_then(|mut file| {
-        file.write_all(bytes)?;
-        file.as_file().sync_all()?;
-        Ok(file.persist_noclobber(path)?)
-    });
-    written.with_context(|| format!("cannot write {}", path.display()))?;
-    Ok(())
-}
-
-fn summary(file: &Path, compressed: usize, entries: &[Entry]) -> String {
+fn summary(output: &OutputFile, compressed: usize, entries: &[Entry]) -> String {
     let rows = entries.iter().map(|entry| {
         let note = entry.note.clone().unwrap_or_default();
         [entry.path.clone(), entry.text.len().to_string(), note]
     });
     format!(
-        "{}\n\nwrote {} ({compressed} bytes)\nIt has no environment variables, commands, labels or data of tasks; \
+        "{}\n\nwrote {output} ({compressed} bytes)\nIt has no environment variables, commands, labels or data of tasks; \
          what looks like a credential in flags, URLs\nand logs is replaced. Names of machines, roles, frameworks \
          and tasks are in it: look through it before you pass it on.",
-        table(["part", "bytes", "note"], rows),
-        file.display()
+        table(["part", "bytes", "note"], rows)
     )
 }
 
@@ -99,19 +90,5 @@ mod tests {
     fn a_bundle_is_named_after_its_time() {
         let time = SystemTime::UNIX_EPOCH + Duration::from_secs(1_798_129_841);
         assert_eq!(name(time), "regency-debug-20261224T163041Z");
-    }
-
-    #[test]
-    fn a_file_is_never_overwritten_and_is_for_its_owner_alone() {
-        use std::os::unix::fs::PermissionsExt;
-
-        let folder = tempfile::tempdir().expect("a folder");
-        let path = folder.path().join("bundle");
-        write(&path, b"first").expect("it is not there");
-        let error = write(&path, b"second").expect_err("it is there");
-        assert!(error.to_string().contains("bundle"), "{error}");
-        assert_eq!(std::fs::read(&path).expect("a file"), b"first");
-        let mode = std::fs::metadata(&path).expect("a file").permissions();
-        assert_eq!(mode.mode() & 0o777, 0o600);
     }
 }

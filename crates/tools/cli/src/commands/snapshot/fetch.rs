@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, anyhow, bail};
+use anyhow::{Context, bail};
 use http_body_util::BodyExt as _;
 use regency_http::Http;
 use regency_http::client::read_whole;
 use regency_operator::Denied;
-use tokio::io::AsyncWriteExt as _;
 
 /// Timeout for a master to start its response: it writes the snapshot first, for up to a minute.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(70);
@@ -16,16 +15,26 @@ const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum number of words shown of an error response.
 const REASON_WORDS_MAX: usize = 200;
 
+/// The master did not begin a response.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(super) struct NoResponse(String);
+
+/// A failure on this machine, which another master would not change.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot store the snapshot")]
+pub(super) struct WriteError(#[source] std::io::Error);
+
 /// Downloads a snapshot from `master` to `file`.
 pub(super) async fn fetch(
     http: &Http,
     master: &str,
     consistent: bool,
-    file: &mut tokio::fs::File,
+    file: &mut impl std::io::Write,
 ) -> anyhow::Result<()> {
     let path = regency_api::snapshot::path(consistent);
     let response = http.get_for_stream(master, &path, HEAD_TIMEOUT).await;
-    let response = response.map_err(|error| anyhow!("{error}"))?;
+    let response = response.map_err(|error| NoResponse(error.to_string()))?;
     if !response.status().is_success() {
         let answer = tokio::time::timeout(CHUNK_TIMEOUT, read_whole(master, response));
         let answer = answer.await.context("transfer stalled")??;
@@ -40,7 +49,7 @@ pub(super) async fn fetch(
         .context("transfer stalled")?
     {
         if let Ok(data) = frame?.into_data() {
-            file.write_all(&data).await?;
+            file.write_all(&data).map_err(WriteError)?;
         }
     }
     Ok(())

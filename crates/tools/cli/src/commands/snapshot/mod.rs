@@ -1,7 +1,9 @@
 //! The `regency snapshot` commands, which save, inspect, verify and restore snapshots of the cluster state.
 
 mod fetch;
+mod input;
 mod restore;
+mod retention;
 mod save;
 pub(super) mod show;
 
@@ -9,7 +11,7 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use regency_raft_store::{inspect_snapshot, verify_snapshot};
+use regency_raft_store::verify_snapshot;
 
 /// Subcommands of `regency snapshot`.
 #[derive(Debug, Clone, clap::Subcommand)]
@@ -27,7 +29,7 @@ pub(crate) enum SnapshotCommand {
 /// Flags of `regency snapshot inspect`.
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct InspectFlags {
-    /// The snapshot file.
+    /// The snapshot file, or `-` for standard input.
     file: PathBuf,
 
     /// Print one JSON object instead of a table.
@@ -38,7 +40,7 @@ pub(crate) struct InspectFlags {
 /// Flags of `regency snapshot verify`.
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct VerifyFlags {
-    /// The snapshot file.
+    /// The snapshot file, or `-` for standard input.
     file: PathBuf,
 }
 
@@ -46,24 +48,21 @@ pub(crate) struct VerifyFlags {
 pub(crate) fn run(command: SnapshotCommand) -> anyhow::Result<ExitCode> {
     let mut out = std::io::stdout();
     match command {
-        SnapshotCommand::Save(flags) => {
-            let saved = save::run(flags)?;
-            writeln!(out, "{saved}")?;
-        }
+        SnapshotCommand::Save(flags) => return super::execute::block_on(save::run(flags)),
         SnapshotCommand::Inspect(flags) => {
-            let facts = inspect_snapshot(&flags.file)?;
+            let backup = input::with_file(&flags.file, show::Backup::read)?;
             if flags.json {
-                writeln!(out, "{}", show::json(&facts))?;
+                writeln!(out, "{}", backup.json())?;
             } else {
-                write!(out, "{}", show::table(&facts))?;
+                write!(out, "{}", backup.table())?;
             }
         }
         SnapshotCommand::Restore(flags) => {
-            let restored = restore::run(&flags)?;
+            let restored = input::with_file(&flags.file, |file| restore::run(&flags, file))?;
             writeln!(out, "{restored}")?;
         }
         SnapshotCommand::Verify(flags) => {
-            let facts = verify_snapshot(&flags.file)?;
+            let facts = input::with_file(&flags.file, verify_snapshot)?;
             writeln!(
                 out,
                 "{} is valid: {}",

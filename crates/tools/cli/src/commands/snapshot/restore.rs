@@ -1,20 +1,23 @@
 //! The `regency snapshot restore` command, which creates the data directory of a new cluster from a snapshot file.
 
 use std::fmt::Write as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
+use anyhow::Context as _;
 use regency_master::Peer;
+use regency_master::backups::BackupContents;
 use regency_raft_store::{EngineKind, RestoreOutcome, RestoreRequest, restore_snapshot};
 use regency_runtime::RandomIds;
 use serde_json::json;
 
-use super::show;
+use super::show::Backup;
+use crate::commands::data_owner::DataOwner;
 
 /// Flags of the command.
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct Flags {
-    /// Snapshot file written by `regency snapshot save`.
-    file: PathBuf,
+    /// Snapshot file written by `regency snapshot save`, or `-` for standard input.
+    pub(super) file: PathBuf,
 
     /// Data directory to create for the first master of the new cluster. Must be empty or missing.
     #[arg(long, value_name = "DIR")]
@@ -24,6 +27,11 @@ pub(crate) struct Flags {
     /// only member; add the others with `regency members add`.
     #[arg(long, value_name = "MASTER")]
     member: Peer,
+
+    /// User that the master runs as, by name or as `UID:GID`; root gives the files to it. Default: the owner of
+    /// `--data-dir`, or of its nearest parent that exists.
+    #[arg(long, value_name = "USER", value_parser = DataOwner::parse)]
+    owner: Option<DataOwner>,
 
     /// Storage engine of the Raft log: `sled` or `segment`.
     #[arg(long, default_value_t = EngineKind::Sled, value_name = "ENGINE")]
@@ -35,15 +43,23 @@ pub(crate) struct Flags {
 }
 
 /// Restores the snapshot, and returns a summary.
-pub(super) fn run(flags: &Flags) -> anyhow::Result<String> {
+pub(super) fn run(flags: &Flags, file: &Path) -> anyhow::Result<String> {
+    let backup = Backup::read(file)?;
     let request = RestoreRequest {
-        snapshot: flags.file.clone(),
+        snapshot: file.to_owned(),
         data_dir: flags.data_dir.clone(),
         member: flags.member.spec(),
         engine: flags.log_engine,
         version: env!("CARGO_PKG_VERSION").to_owned(),
     };
+    let dir = &flags.data_dir;
+    let owner = flags.owner.map_or_else(|| DataOwner::from_dir(dir), Ok)?;
     let restored = restore_snapshot(&request, &RandomIds)?;
+    // Only after a success: a directory that was refused is in use.
+    owner
+        .take_over(dir, &["lost+found".into()])
+        .context("the snapshot was restored")?;
+    let reminders = reminders(&backup.contents, &DataOwner::from_dir(dir)?.name());
     Ok(if flags.json {
         let mut shown = json!({
             "cluster_id": restored.cluster.to_string(),
@@ -51,17 +67,22 @@ pub(super) fn run(flags: &Flags) -> anyhow::Result<String> {
             "node_id": flags.member.id,
             "incarnation": restored.incarnation.to_string(),
             "log_engine": flags.log_engine.name(),
+        "reminders": reminders,
         });
-        shown["snapshot"] = show::json(&restored.snapshot);
+        shown["snapshot"] = backup.json();
         shown.to_string()
     } else {
-        text(flags, &restored)
+        format!(
+            "{}\n{}",
+            text(flags, &backup, &restored),
+            reminders.join("\n")
+        )
     })
 }
 
-fn text(flags: &Flags, restored: &RestoreOutcome) -> String {
+fn text(flags: &Flags, backup: &Backup, restored: &RestoreOutcome) -> String {
     let dir = flags.data_dir.display();
-    let mut text = show::table(&restored.snapshot);
+    let mut text = backup.table();
     let _ = write!(
         text,
         "restored into {dir} as the new cluster {}\n\
@@ -71,4 +92,38 @@ fn text(flags: &Flags, restored: &RestoreOutcome) -> String {
         restored.cluster, flags.member.id, flags.log_engine,
     );
     text
+}
+
+/// What the operator has to do beside starting the master.
+fn reminders(contents: &BackupContents, owner: &str) -> Vec<String> {
+    let mut all = vec![format!(
+        "The files are owned by {owner}; if the master runs as another user, chown -R them."
+    )];
+    if contents.secrets > 0 {
+        all.push(format!("{} secret(s) have the values of the backup, and need the --secrets-key-file of that time.", contents.secrets));
+    }
+    if contents.tokens > 0 {
+        all.push(format!("{} token(s) are valid until they expire, even if they were revoked after the backup: check 'regency token list', and revoke those again.", contents.tokens));
+    }
+    all
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn secrets_and_tokens_are_mentioned_if_the_backup_has_some() {
+        assert_eq!(reminders(&BackupContents::default(), "root").len(), 1);
+        let contents = BackupContents {
+            secrets: 1,
+            tokens: 2,
+            ..BackupContents::default()
+        };
+        let text = reminders(&contents, "root").concat();
+        assert!(
+            text.contains("--secrets-key-file") && text.contains("2 token(s)"),
+            "{text}"
+        );
+    }
 }

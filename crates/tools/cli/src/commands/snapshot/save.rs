@@ -1,14 +1,26 @@
 //! The `regency snapshot save` command, which downloads a snapshot, verifies it and stores it atomically.
 
+use std::io::Write as _;
+use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, bail};
-use regency_operator::Denied;
-use regency_raft_store::verify_snapshot;
-use regency_runtime::files::create_private;
+use http::Method;
+use regency_api::routes::LAST_BACKUP;
+use regency_api::snapshot::BackupReport;
+use regency_operator::{Denied, OperatorClient};
+use regency_raft_store::{SnapshotSummary, verify_snapshot};
+use serde_json::{Value, json};
+use tempfile::NamedTempFile;
 
-use super::{fetch, show};
-use crate::commands::ClusterFlags;
+use super::fetch::{NoResponse, WriteError, fetch};
+use super::{retention, show};
+use crate::commands::output_file::{OutputFile, partial_file};
+use crate::commands::{ClusterFlags, request};
+
+/// Time for the masters to record a backup. Without a majority they cannot.
+const RECORD_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Flags of the command.
 #[derive(Debug, Clone, clap::Args)]
@@ -21,87 +33,113 @@ pub(crate) struct Flags {
     #[arg(long)]
     consistent: bool,
 
-    /// Output file, which must not exist.
+    /// Treat FILE as a directory: save there under a new name, then remove all but the newest N backups that this flag
+    /// made of this cluster.
+    #[arg(long, value_name = "N")]
+    keep: Option<NonZeroUsize>,
+
+    /// Output file, which must not exist; or a pipe, or `-` for standard output.
     file: PathBuf,
 }
 
-/// Saves and verifies a snapshot, and returns a summary.
-pub(super) fn run(flags: Flags) -> anyhow::Result<String> {
-    if flags.file.exists() {
-        bail!("{} already exists", flags.file.display());
-    }
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .context("cannot start the runtime")?;
-    runtime.block_on(save(&flags))
+/// A verified snapshot that is not at its destination yet.
+struct Download {
+    master: String,
+    file: NamedTempFile,
+    facts: SnapshotSummary,
 }
 
-async fn save(flags: &Flags) -> anyhow::Result<String> {
-    let mut failures = Vec::new();
+/// Saves and verifies a snapshot, prints a summary, and reports the backup to the masters.
+pub(super) async fn run(flags: Flags) -> anyhow::Result<()> {
+    let named_output = flags
+        .keep
+        .is_none()
+        .then(|| OutputFile::new(&flags.file))
+        .transpose()?;
+    let dir = named_output
+        .as_ref()
+        .map_or(flags.file, OutputFile::staging_dir);
     let operator = flags.masters.client()?;
+    let Download {
+        master,
+        file,
+        facts,
+    } = download(&operator, flags.consistent, &dir).await?;
+    let cluster = facts.cluster.to_string();
+    let output = named_output.unwrap_or_else(|| {
+        OutputFile::New(dir.join(retention::file_name(
+            SystemTime::now(),
+            &cluster,
+            facts.index,
+        )))
+    });
+    output.persist(file)?;
+    output.report(&format!(
+        "saved {output} from {master}: {}",
+        show::line(&facts)
+    ))?;
+    if let Err(error) = record(&operator.with_masters(vec![master]), &facts).await {
+        writeln!(
+            std::io::stderr(),
+            "warning: the backup is complete, but the masters did not record its time: {}",
+            regency_telemetry::printable(&format!("{error:#}"))
+        )?;
+    }
+    flags
+        .keep
+        .map_or(Ok(()), |n| retention::prune(&dir, &cluster, n.get()))
+}
+
+async fn download(
+    operator: &OperatorClient,
+    consistent: bool,
+    dir: &Path,
+) -> anyhow::Result<Download> {
+    let mut failures = Vec::new();
+    let mut advice = "check --masters";
     for master in operator.masters() {
-        let partial = PartialFile::new(&flags.file)?;
-        let saved = async {
-            let mut file = create_private(&partial.path)
-                .map(tokio::fs::File::from_std)
-                .with_context(|| format!("cannot create {}", partial.path.display()))?;
-            fetch::fetch(operator.http(), master, flags.consistent, &mut file).await?;
-            file.sync_all().await?;
-            verify_snapshot(&partial.path).context("received a damaged snapshot")
-        };
-        match saved.await {
+        let mut file = partial_file(dir)?;
+        let fetched = fetch(operator.http(), master, consistent, &mut file).await;
+        match fetched
+            .and_then(|()| verify_snapshot(file.path()).context("received a damaged snapshot"))
+        {
             Ok(facts) => {
-                partial.persist(&flags.file)?;
-                let file = flags.file.display();
-                return Ok(format!(
-                    "saved {file} from {master}: {}",
-                    show::line(&facts)
-                ));
+                return Ok(Download {
+                    master: master.clone(),
+                    file,
+                    facts,
+                });
             }
-            Err(error) if error.is::<Denied>() => return Err(error),
-            Err(error) => failures.push(format!("{master}: {error:#}")),
+            Err(error) if error.is::<Denied>() || error.is::<WriteError>() => return Err(error),
+            Err(error) => {
+                if !error.is::<NoResponse>() {
+                    advice = match consistent {
+                        true => "see 'regency status'; without a majority, leave out --consistent",
+                        false => "see 'regency status'",
+                    };
+                }
+                failures.push(format!("{master}: {error:#}"));
+            }
         }
     }
     bail!(
-        "no master returned a snapshot ({}); check --masters",
+        "no master returned a snapshot ({}); {advice}",
         failures.join("; ")
     )
 }
 
-/// A file that is not complete yet. Removed when it is dropped.
-struct PartialFile {
-    path: PathBuf,
-}
-
-impl PartialFile {
-    fn new(file: &Path) -> anyhow::Result<Self> {
-        let Some(name) = file.file_name() else {
-            bail!("'{}' is not a file name", file.display());
-        };
-        let mut name = name.to_owned();
-        name.push(format!(".partial-{}", std::process::id()));
-        Ok(Self {
-            path: file.with_file_name(name),
-        })
+/// Only the client knows that a download was stored.
+async fn record(operator: &OperatorClient, facts: &SnapshotSummary) -> anyhow::Result<()> {
+    if facts.feature_level < regency_state::FEATURE_LEVEL_ORPHANS {
+        return Ok(());
     }
-
-    /// Renames the file to its final name, unless that exists by now. Durable on return.
-    fn persist(&self, file: &Path) -> anyhow::Result<()> {
-        // Unlike a rename, a link never overwrites a file.
-        std::fs::hard_link(&self.path, file)
-            .with_context(|| format!("cannot create {}", file.display()))?;
-        let parent = file.parent().filter(|parent| *parent != Path::new(""));
-        let parent = parent.unwrap_or(Path::new("."));
-        std::fs::File::open(parent)
-            .and_then(|dir| dir.sync_all())
-            .with_context(|| format!("cannot sync {}", parent.display()))
-    }
-}
-
-impl Drop for PartialFile {
-    fn drop(&mut self) {
-        // Best effort: the name shows that the file is partial.
-        let _ = std::fs::remove_file(&self.path);
-    }
+    let body = json!(BackupReport {
+        saved_ms: facts.saved_ms
+    });
+    let sent = request::send::<Value>(operator, Method::PUT, LAST_BACKUP, Some(body));
+    tokio::time::timeout(RECORD_TIMEOUT, sent)
+        .await
+        .ok()
+        .context("no leader confirmed it; see 'regency status'")??;
+    Ok(())
 }

@@ -1,9 +1,63 @@
 //! Formatting of snapshot metadata as one line, a table, or JSON.
 
 use std::fmt::Write as _;
+use std::path::Path;
 
-use regency_raft_store::{SnapshotMember, SnapshotSummary};
+use regency_master::backups::BackupContents;
+use regency_raft_store::{SnapshotError, SnapshotMember, SnapshotSummary, read_snapshot};
 use serde_json::{Value, json};
+
+/// The summary of a snapshot, with the counts of what users have stored in it.
+pub(super) struct Backup {
+    facts: SnapshotSummary,
+    pub(super) contents: BackupContents,
+}
+
+impl Backup {
+    pub(super) fn read(file: &Path) -> Result<Self, SnapshotError> {
+        let (facts, state) = read_snapshot(file)?;
+        Ok(Self {
+            facts,
+            contents: BackupContents::from_state(&state),
+        })
+    }
+
+    fn counts(&self) -> [(&'static str, usize); 5] {
+        let it = &self.contents;
+        [
+            ("apps", it.apps),
+            ("jobs", it.jobs),
+            ("volumes", it.volumes),
+            ("secrets", it.secrets),
+            ("tokens", it.tokens),
+        ]
+    }
+
+    pub(super) fn json(&self) -> Value {
+        let mut object = json(&self.facts);
+        for (name, count) in self.counts() {
+            object[name] = count.into();
+        }
+        object["secret_keys"] = json!(self.contents.secret_keys);
+        object
+    }
+
+    pub(super) fn table(&self) -> String {
+        let mut text = table(&self.facts);
+        for (name, count) in self.counts() {
+            let _ = writeln!(text, "{name:<11} {count}");
+        }
+        for key in &self.contents.secret_keys {
+            let _ = writeln!(
+                text,
+                "{:<11} {}",
+                "secret key",
+                regency_telemetry::printable(key)
+            );
+        }
+        text
+    }
+}
 
 /// A one-line summary.
 pub(super) fn line(facts: &SnapshotSummary) -> String {
@@ -54,7 +108,7 @@ pub(in crate::commands) fn members(members: &[SnapshotMember]) -> Value {
 }
 
 /// Lines of a name and a value, at most 100 columns wide with ordinary host names.
-pub(super) fn table(facts: &SnapshotSummary) -> String {
+fn table(facts: &SnapshotSummary) -> String {
     let rows = [
         ("cluster", facts.cluster.to_string()),
         ("index", facts.index.to_string()),

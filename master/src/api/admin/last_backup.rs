@@ -1,0 +1,104 @@
+//! `PUT /regency/last-backup`: a client's report that it has stored a backup.
+
+use axum::Json;
+use regency_api::snapshot::BackupReport;
+use regency_auth::{Action, operation};
+use regency_workload::document;
+
+use crate::api::workload::{RequestContext, WorkloadError, WritePlan};
+use crate::backups::{KEY, KIND, LastBackup};
+
+pub(in crate::api) async fn record(
+    request: RequestContext,
+) -> Result<Json<BackupReport>, WorkloadError> {
+    request
+        .rights
+        .0
+        .authorize(Action::AdministerCluster, Some(operation::SNAPSHOTS))?;
+    let report: BackupReport = request.typed_body()?;
+    let write = request.write(KIND.store, move |request, base| {
+        let principal = request.rights.0.principal();
+        let last = LastBackup::after_report(
+            LastBackup::from_state(&base.state),
+            report.saved_ms,
+            request.cx.clock.wall(),
+        );
+        let writes = vec![document::put(&base.state, KEY.to_owned(), &last, principal)];
+        let mut plan = WritePlan::new("record_backup", "cluster", writes, last.saved_ms);
+        // The reports of a timer would displace all other records from the audit trail.
+        if base
+            .state
+            .document(KEY)
+            .is_some_and(|it| it.principal.as_deref() == principal)
+        {
+            plan.audit = None;
+        }
+        Ok(plan)
+    });
+    Ok(Json(BackupReport {
+        saved_ms: write.await?.result,
+    }))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use crate::api::testing::workloads::WorkloadMaster;
+    use crate::backups::{BackupContents, age};
+
+    #[tokio::test]
+    async fn an_old_backup_is_a_problem_until_a_newer_one_is_reported() {
+        let fixture = WorkloadMaster::start().await;
+        let now = fixture.cx().clock.wall();
+        for (hours, is_listed) in [(26, true), (24, false)] {
+            fixture
+                .ok(
+                    "PUT /regency/last-backup",
+                    json!({"saved_ms": now.0 - hours * 3_600_000}),
+                )
+                .await;
+            assert_eq!(age(&fixture.state(), now).unwrap().as_secs(), hours * 3600);
+            let problems = fixture.ok("GET /regency/problems", Value::Null).await;
+            assert_eq!(
+                problems.to_string().contains("backup-old"),
+                is_listed,
+                "{problems}"
+            );
+        }
+        assert_eq!(
+            fixture
+                .state()
+                .audit_trail()
+                .filter(|it| it.action == "record_backup")
+                .count(),
+            1
+        );
+    }
+
+    #[tokio::test]
+    async fn the_contents_count_apps_and_not_their_versions() {
+        let fixture = WorkloadMaster::start().await;
+        for (app, cmd) in [("a", "one"), ("a", "two"), ("b", "one")] {
+            fixture
+                .ok(
+                    &format!("PUT /v2/apps/{app}?force=true"),
+                    json!({"cmd": cmd}),
+                )
+                .await;
+        }
+        fixture
+            .ok("PUT /regency/secrets/s", json!({"data": "eA=="}))
+            .await;
+        let contents = BackupContents::from_state(&fixture.state());
+        assert_eq!(
+            [
+                contents.apps,
+                contents.jobs,
+                contents.secrets,
+                contents.secret_keys.len()
+            ],
+            [2, 0, 1, 1]
+        );
+    }
+}
