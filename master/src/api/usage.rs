@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use axum::Json;
+use regency_api::names;
 use regency_api::usage::{AgentUsage, Consumption, TaskUsage, Usage};
 use regency_auth::Action;
 use regency_state::State;
@@ -26,19 +27,13 @@ pub(super) async fn measure(request: RequestContext) -> Result<Json<Usage>, Work
         .authorize(Action::GetEndpoints, Some(CONTAINERS))?;
     let (cx, only) = (&request.cx, request.parameters.all("agent").next());
     let state = cx.consensus.state().get().state.clone();
-    let is_named = |it: &Agent, name| {
-        [
-            it.id.as_str(),
-            regency_api::short_id::agent(it.id.as_str()),
-            &it.spec.hostname,
-        ]
-        .contains(&name)
+    let selected = match only {
+        Some(name) => names::resolve(state.agents(), |it| {
+            names::match_agent(name, it.id.as_str(), &it.spec.hostname)
+        }),
+        None => state.agents().collect(),
     };
-    let ids: Vec<_> = state
-        .agents()
-        .filter(|it| only.is_none_or(|name| is_named(it, name)))
-        .map(|it| it.id.clone())
-        .collect();
+    let ids: Vec<_> = selected.into_iter().map(|it| it.id.clone()).collect();
     if let Some(name) = only.filter(|_| ids.is_empty()) {
         return Err(Error::unknown("Agent", name).into());
     }

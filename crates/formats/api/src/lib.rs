@@ -21,6 +21,7 @@ pub mod explain;
 pub mod jobs;
 pub mod leader_history;
 pub mod members;
+pub mod names;
 pub mod plan;
 pub mod pools;
 pub mod problems;

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use regency_api::names;
 use regency_resources::role;
 use regency_state::State;
 use regency_state::model::Framework;
@@ -61,14 +62,13 @@ pub(super) fn frameworks<'s>(
     state: &'s State,
     name: &str,
 ) -> Result<Vec<&'s Arc<Framework>>, NotFound> {
-    let is_meant = |one: &&Arc<Framework>| one.id.as_str() == name || one.spec.name == name;
-    let found: Vec<_> = state.frameworks().filter(is_meant).collect();
+    let matcher = |it: &Framework| names::match_framework(name, it.id.as_str(), &it.spec.name);
+    let found = names::resolve(state.frameworks(), |it| matcher(it));
     if !found.is_empty() {
         return Ok(found);
     }
     let mut ended = state.completed_frameworks().rev();
-    let ended =
-        ended.any(|one| one.framework.id.as_str() == name || one.framework.spec.name == name);
+    let ended = ended.any(|one| matcher(&one.framework).is_some());
     let shown = escape_control(name);
     let what = match ended {
         true => format!(

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use regency_api::explain::{Explanation, TaskExplanation};
+use regency_api::names;
 use regency_state::model::{Agent, AgentPhase, Framework, MasterStatus, StatusReason, Task};
 use regency_types::{ClusterTime, FrameworkId, TaskState, WallTime};
 use regency_wire::v1::TaskInfo;
@@ -24,36 +25,27 @@ enum TaskEntry<'s> {
     Refused(&'s MasterStatus),
 }
 
-/// Explains the tasks with this id, or with the only id that has this prefix.
+/// Explains the tasks with the only id that this name resolves to.
 pub(super) fn explain(
     outlook: &ExplainInput,
     id: &str,
     framework: Option<&str>,
 ) -> Result<Explanation, NotFound> {
     let all = index_tasks(outlook, framework)?;
-    let with = |is_meant: &dyn Fn(&str) -> bool| -> Vec<_> {
-        all.iter().filter(|((_, task), _)| is_meant(task)).collect()
-    };
-    let mut found = with(&|task| task == id);
-    if found.is_empty() {
-        found = with(&|task| task.starts_with(id));
-        if found.is_empty() {
-            found = with(&|task| regency_api::short_id::abbreviates_task(id, task));
-        }
-        let ids: BTreeSet<&str> = found.iter().map(|((_, task), _)| *task).collect();
-        if ids.len() > 1 {
-            let names = ids
-                .iter()
-                .take(5)
-                .map(|task| format!("'{}'", escape_control(&regency_api::short_id::task(task))));
-            let names = names.collect::<Vec<_>>().join(", ");
-            let what = format!(
-                "'{}' may be any of {} tasks: {names}",
-                escape_control(id),
-                ids.len()
-            );
-            return Err(NotFound(what));
-        }
+    let mut found = names::resolve(&all, |((_, task), _)| names::match_task(id, task));
+    let ids: BTreeSet<&str> = found.iter().map(|((_, task), _)| *task).collect();
+    if ids.len() > 1 {
+        let names = ids
+            .iter()
+            .take(5)
+            .map(|task| format!("'{}'", escape_control(&regency_api::short_id::task(task))));
+        let names = names.collect::<Vec<_>>().join(", ");
+        let what = format!(
+            "'{}' may be any of {} tasks: {names}",
+            escape_control(id),
+            ids.len()
+        );
+        return Err(NotFound(what));
     }
     if found.is_empty() {
         let what = format!(
@@ -85,9 +77,13 @@ fn index_tasks<'s>(
     let state = &outlook.state;
     let ended = state.completed_frameworks().map(|one| &one.framework);
     let lives = state.frameworks().map(AsRef::as_ref);
-    let is_meant =
-        |one: &&Framework| name.is_none_or(|name| one.id.as_str() == name || one.spec.name == name);
-    let meant: Vec<&Framework> = ended.chain(lives).filter(is_meant).collect();
+    let frameworks = ended.chain(lives);
+    let meant: Vec<&Framework> = match name {
+        Some(name) => names::resolve(frameworks, |it| {
+            names::match_framework(name, it.id.as_str(), &it.spec.name)
+        }),
+        None => frameworks.collect(),
+    };
     if let (true, Some(name)) = (meant.is_empty(), name) {
         lookup::frameworks(state, name)?;
     }

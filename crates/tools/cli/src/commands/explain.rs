@@ -48,7 +48,7 @@ enum Subject {
     },
     /// Explain where a task runs, what it waits for, or why it ended.
     Task {
-        /// Id of the task, or a unique prefix of it.
+        /// Id or short id of the task, or the whole name of an app or job that has one task.
         #[arg(value_name = "TASK")]
         id: String,
         /// Id or name of the task's framework; needed if several frameworks have a task with this id.

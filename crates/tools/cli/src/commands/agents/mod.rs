@@ -9,6 +9,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Subcommand;
+use regency_api::names;
 use regency_api::scaling::DrainStatus;
 use regency_api::targets::Target;
 use regency_operator::{CallError, OperatorClient, Parsed};
@@ -195,19 +196,16 @@ impl AgentArgs {
             other => other?,
         };
         let labels = targets.iter().map(|it| &it.labels);
-        let named = labels.filter(|it| {
-            [
-                it.hostname.as_deref(),
-                it.agent_id.as_deref().map(regency_api::short_id::agent),
-            ]
-            .contains(&Some(&self.agent))
+        let agents = labels.filter_map(|it| it.agent_id.as_deref().zip(it.hostname.as_deref()));
+        let named = names::resolve(agents, |(id, hostname)| {
+            names::match_agent(&self.agent, id, hostname)
         });
-        let ids: Vec<_> = named.filter_map(|it| it.agent_id.as_deref()).collect();
+        let ids: Vec<_> = named.into_iter().map(|(id, _)| id).collect();
         match ids[..] {
             [] => {}
             [id] => id.clone_into(&mut self.agent),
             _ => anyhow::bail!(
-                "several agents have the host name {}; give one id: {}",
+                "several agents have the host name or short id {}; give one id: {}",
                 self.agent,
                 ids.join(", ")
             ),

@@ -3,14 +3,16 @@
 use std::io::{self, IsTerminal as _, Write as _};
 use std::process::ExitCode;
 
-use anyhow::{Context as _, bail};
+use anyhow::Context as _;
+use regency_api::names::{NameMatch, match_task};
 use regency_operator::OperatorClient;
 use regency_runtime::{StopSignal, stop_signal};
 use regency_workload::framework::SERVICES;
 use tokio::signal::unix::{SignalKind, signal};
 
+use super::Task;
+use super::lookup::{candidates, choose};
 use super::session::{self, InputMode};
-use super::{Task, all_tasks, choose, find};
 use crate::commands::ClusterFlags;
 use crate::commands::execute::block_on_status;
 
@@ -20,7 +22,7 @@ const KILLED: u8 = 128 + 9;
 /// Flags of the command.
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct Flags {
-    /// Id of an app, for one of its running instances; or the id of a task, its short id, or a unique prefix.
+    /// Id of an app, for one of its running instances; or the id or short id of a task.
     #[arg(value_name = "APP|TASK")]
     target: String,
 
@@ -79,43 +81,17 @@ pub(crate) fn run(flags: Flags) -> anyhow::Result<ExitCode> {
 }
 
 async fn find_target(client: &OperatorClient, flags: &Flags) -> anyhow::Result<Task> {
-    if flags.framework.is_some() {
-        return find(client, &flags.target, flags.framework.as_deref()).await;
+    let found = candidates(client, &flags.target, flags.framework.as_deref()).await?;
+    let is_instance = |it: &Task| {
+        SERVICES.has_id(&it.framework_id.value)
+            && match_task(&flags.target, &it.task_id.value) == Some(NameMatch::Name)
+    };
+    if !found.iter().any(is_instance) {
+        return choose(found, &flags.target);
     }
-    let (all, prefix) = (
-        all_tasks(client).await?,
-        format!(
-            "{}.instance-",
-            flags.target.trim_matches('/').replace('/', "_")
-        ),
-    );
-    let mut instances = all
-        .iter()
-        .filter(|it| {
-            SERVICES.has_id(&it.framework_id.value) && it.task_id.value.starts_with(&prefix)
-        })
-        .peekable();
-    if instances.peek().is_none() {
-        let task = choose(all, &flags.target)?;
-        // `web` must not lead into the app `web-db`.
-        let app = task
-            .task_id
-            .value
-            .split_once(".instance-")
-            .map(|(app, _)| app)
-            .filter(|app| app.starts_with(&flags.target) && *app != flags.target);
-        if let Some(app) = app {
-            bail!(
-                "no app '{}' has instances; did you mean '{}'?",
-                flags.target,
-                app.replace('_', "/")
-            );
-        }
-        return Ok(task);
-    }
-    instances
-        .find(|it| it.state == "TASK_RUNNING")
-        .cloned()
+    found
+        .into_iter()
+        .find(|it| is_instance(it) && it.state == "TASK_RUNNING")
         .with_context(|| {
             format!(
                 "no instance of {0} is running; see 'regency service status {0}'",

@@ -20,7 +20,7 @@ const END_TIMEOUT: Duration = Duration::from_secs(60);
 /// Flags of the command.
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct Flags {
-    /// Ids of the tasks, or unique prefixes of them.
+    /// Ids or short ids of the tasks, or the whole names of apps or jobs that have one task each.
     #[arg(value_name = "TASK", required = true)]
     tasks: Vec<String>,
 

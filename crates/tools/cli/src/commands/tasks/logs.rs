@@ -21,7 +21,7 @@ const END_LINES: usize = 20;
 /// Flags of the command.
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct Flags {
-    /// Id of the task, or a unique prefix of it.
+    /// Id or short id of the task, or the whole name of an app or job that has one task.
     #[arg(value_name = "TASK")]
     pub(crate) task: String,
 

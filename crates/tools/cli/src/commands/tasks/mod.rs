@@ -1,20 +1,19 @@
-//! The task commands `regency ps`, `regency logs`, `regency exec` and `regency kill`, and their lookup of tasks by id or prefix.
+//! The task commands `regency ps`, `regency logs`, `regency exec` and `regency kill`.
 
 pub(crate) mod exec;
 pub(crate) mod kill;
 pub(crate) mod logs;
+mod lookup;
 pub(crate) mod ps;
 pub(crate) mod sandbox;
 pub(crate) mod session;
 mod terminal;
 
-use anyhow::bail;
-use regency_api::short_id;
 use regency_operator::OperatorClient;
 use serde::Deserialize;
 use serde_json::json;
 
-use super::request::get_frameworks;
+use lookup::find;
 use sandbox::Sandbox;
 
 /// Label that marks the framework of a detached `regency run`, which `regency kill` must tear down.
@@ -110,119 +109,4 @@ pub(super) async fn sandboxes_with_prefix(
         .iter()
         .map(|task| (task.task_id.value.clone(), task.sandbox()))
         .collect())
-}
-
-/// The ids of the frameworks that have this id or name, also of those that ended.
-async fn framework_ids(operator: &OperatorClient, name: &str) -> anyhow::Result<Vec<String>> {
-    let answer = get_frameworks(operator).await?;
-    let all = answer.frameworks.iter().chain(&answer.completed_frameworks);
-    let named = all
-        .filter(|it| it.framework_info.name == name)
-        .filter_map(|it| Some(it.framework_info.id.as_ref()?.value.as_str()));
-    // The caller may see tasks without seeing their framework.
-    Ok(named.chain([name]).map(str::to_owned).collect())
-}
-
-/// The task with this id, or the only one with this prefix or short id. Active tasks take precedence over ended ones.
-async fn find(
-    operator: &OperatorClient,
-    id: &str,
-    framework: Option<&str>,
-) -> anyhow::Result<Task> {
-    let mut all = all_tasks(operator).await?;
-    if let Some(framework) = framework {
-        let ids = framework_ids(operator, framework).await?;
-        all.retain(|task| ids.contains(&task.framework_id.value));
-    }
-    choose(all, id)
-}
-
-fn choose(all: Vec<Task>, id: &str) -> anyhow::Result<Task> {
-    let is_exact = all.iter().any(|task| task.task_id.value == id);
-    let is_prefix = all.iter().any(|task| task.task_id.value.starts_with(id));
-    let fits = |task: &Task| match &task.task_id.value {
-        whole if is_exact => whole == id,
-        whole if is_prefix => whole.starts_with(id),
-        whole => short_id::abbreviates_task(id, whole),
-    };
-    let mut found: Vec<Task> = all.into_iter().filter(fits).collect();
-    if found.iter().any(|task| !task.has_ended()) {
-        found.retain(|task| !task.has_ended());
-    }
-    // An id may be used again after the end of its task: the last use is meant.
-    let key = |task: &Task| (task.framework_id.value.clone(), task.task_id.value.clone());
-    let heard = |task: &Task| task.last_update_time().unwrap_or_default();
-    found.sort_by(|a, b| {
-        let by_time = heard(b).total_cmp(&heard(a));
-        key(a).cmp(&key(b)).then(by_time)
-    });
-    found.dedup_by_key(|task| key(task));
-    if found.len() > 1 {
-        let has_one_framework = found
-            .iter()
-            .all(|it| it.framework_id.value == found[0].framework_id.value);
-        let names = found.iter().take(5).map(|task| {
-            let name = short_id::task(&task.task_id.value);
-            if has_one_framework {
-                name
-            } else {
-                format!("{name} of framework {}", task.framework_id.value)
-            }
-        });
-        let names = names.collect::<Vec<_>>().join("; ");
-        let advice = if has_one_framework {
-            ""
-        } else {
-            ", or --framework"
-        };
-        bail!(
-            "'{id}' may be any of {} tasks ({names}); give more of the id{advice}; for an app, use 'regency service status' and 'regency service logs'",
-            found.len()
-        );
-    }
-    match found.pop() {
-        Some(task) => Ok(task),
-        None => bail!(
-            "no task '{id}' is known; 'regency ps --all' lists those that are, and an instance's digits alone take four or more"
-        ),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn task(id: &str, framework: &str, state: &str) -> Task {
-        let task = json!({"task_id": {"value": id}, "framework_id": {"value": framework},
-            "agent_id": {"value": "a"}, "state": state});
-        serde_json::from_value(task).expect("a task")
-    }
-
-    #[test]
-    fn a_task_is_found_by_a_unique_prefix_of_its_id() {
-        let all = || {
-            vec![
-                task("web.1", "f", "TASK_RUNNING"),
-                task("web.10", "f", "TASK_RUNNING"),
-                task("db.7", "f", "TASK_FAILED"),
-                task("db.7", "g", "TASK_RUNNING"),
-                task("job.1", "f", "TASK_FAILED"),
-                task("job.1", "f", "TASK_FINISHED"),
-            ]
-        };
-        let framework = |id| {
-            choose(all(), id)
-                .map(|task| task.framework_id.value)
-                .map_err(|e| e.to_string())
-        };
-        assert_eq!(framework("web.1"), Ok("f".into()), "it is one's whole id");
-        assert_eq!(framework("db"), Ok("g".into()), "that one lives");
-        assert!(framework("web").is_err_and(|why| why.contains("web.10")));
-        assert_eq!(
-            framework("job"),
-            Ok("f".into()),
-            "used twice, one after the other"
-        );
-        assert!(framework("x").is_err_and(|why| why.contains("'x'")));
-    }
 }

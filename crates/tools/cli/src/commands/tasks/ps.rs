@@ -5,11 +5,13 @@ use std::io::IsTerminal as _;
 use std::process::ExitCode;
 use std::time::{Duration, SystemTime};
 
-use regency_api::short_id;
+use regency_api::{names, short_id};
 use regency_operator::OperatorClient;
-use serde_json::json;
+use serde::Deserialize as _;
+use serde_json::{Value, json};
 
-use super::{Task, all_tasks, framework_ids};
+use super::lookup::framework_ids;
+use super::{Task, all_tasks};
 use crate::commands::QueryFlags;
 use crate::commands::execute::{self, print};
 use crate::commands::request::get_agents;
@@ -18,9 +20,9 @@ use crate::commands::table::{lines, table};
 /// Flags of the command.
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct Flags {
-    /// List only the tasks whose app, id or short id begins so.
-    #[arg(value_name = "APP|TASK", conflicts_with = "json")]
-    prefix: Option<String>,
+    /// List only the tasks of this app, group or job, or with this id or short id.
+    #[arg(value_name = "APP|TASK")]
+    name: Option<String>,
 
     /// Include tasks that have ended.
     #[arg(short, long)]
@@ -45,23 +47,20 @@ async fn show(flags: Flags) -> anyhow::Result<()> {
         Some(name) => Some(framework_ids(&operator, name).await?),
         None => None,
     };
-    let prefix = flags
-        .prefix
-        .as_deref()
-        .unwrap_or_default()
-        .trim_matches('/')
-        .replace('/', "_");
     let wanted = |task: &Task| {
         let id = &task.task_id.value;
         (flags.all || !task.has_ended())
-            && (id.starts_with(&prefix) || short_id::abbreviates_task(&prefix, id))
+            && flags
+                .name
+                .as_ref()
+                .is_none_or(|it| names::match_task(it, id).is_some() || names::is_in_group(it, id))
             && frameworks
                 .as_ref()
                 .is_none_or(|ids| ids.contains(&task.framework_id.value))
     };
     if flags.common.json {
-        let answer = operator.read_call(&json!({"type": "GET_TASKS"})).await?;
-        return print(&answer["get_tasks"]);
+        let mut answer = operator.read_call(&json!({"type": "GET_TASKS"})).await?;
+        return print(filter_lists(answer["get_tasks"].take(), wanted)?);
     }
     let tasks: Vec<Task> = all_tasks(&operator)
         .await?
@@ -93,6 +92,22 @@ async fn show(flags: Flags) -> anyhow::Result<()> {
         ),
         false => lines(header, rows),
     })
+}
+
+/// The lists of GET_TASKS with the wanted tasks, each with all its fields.
+fn filter_lists(mut lists: Value, wanted: impl Fn(&Task) -> bool) -> serde_json::Result<Value> {
+    let fields = lists
+        .as_object_mut()
+        .into_iter()
+        .flat_map(|it| it.values_mut());
+    for list in fields.filter_map(Value::as_array_mut) {
+        for task in std::mem::take(list) {
+            if wanted(&Task::deserialize(&task)?) {
+                list.push(task);
+            }
+        }
+    }
+    Ok(lists)
 }
 
 /// Names of agents' machines, by the ids of the agents.
@@ -131,6 +146,18 @@ fn row(task: &Task, hostnames: &BTreeMap<String, String>, now: Duration) -> [Str
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn filtered_json_keeps_its_lists_and_the_fields_of_tasks() {
+        let id = json!({"value": "t"});
+        let task = |state| json!({"task_id": id, "framework_id": id, "agent_id": id, "state": state, "more": 1});
+        let lists =
+            json!({"tasks": [task("TASK_RUNNING")], "completed_tasks": [task("TASK_FAILED")]});
+        assert_eq!(
+            filter_lists(lists, |it| !it.has_ended()).unwrap(),
+            json!({"tasks": [task("TASK_RUNNING")], "completed_tasks": []})
+        );
+    }
 
     #[test]
     fn a_row_has_the_host_of_a_task_and_why_it_ended() {

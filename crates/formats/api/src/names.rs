@@ -1,0 +1,212 @@
+//! The resolver of the names that people type for tasks, agents and frameworks.
+//!
+//! A name that a person chose counts only as a whole, so `cache` never selects `cache-prod`. Only the generated part of
+//! an id may be cut short. Apps and jobs have no such part, and are found by their ids alone.
+
+use crate::short_id;
+
+/// The least length of a word of hex digits that counts as generated, which is that of `regency run`.
+const GENERATED_CHARS_MIN: usize = 6;
+
+/// The way in which a text names an object, the closest first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum NameMatch {
+    /// Its whole id.
+    Id,
+    /// Its whole name; of a task, that of its app or job.
+    Name,
+    /// The beginning of a task's id or short id, or of its instance's UUID.
+    Abbreviation,
+}
+
+/// The candidates that have the closest match.
+pub fn resolve<T>(
+    candidates: impl IntoIterator<Item = T>,
+    matcher: impl Fn(&T) -> Option<NameMatch>,
+) -> Vec<T> {
+    let matches: Vec<_> = candidates
+        .into_iter()
+        .filter_map(|it| Some((matcher(&it)?, it)))
+        .collect();
+    let closest = matches.iter().map(|it| it.0).min();
+    matches
+        .into_iter()
+        .filter(|it| Some(it.0) == closest)
+        .map(|it| it.1)
+        .collect()
+}
+
+/// Matches an agent by its id, the end of that, or its host name.
+#[must_use]
+pub fn match_agent(typed: &str, id: &str, hostname: &str) -> Option<NameMatch> {
+    match_whole(typed, id, &[short_id::agent(id), hostname])
+}
+
+/// Matches a framework by its id or name.
+#[must_use]
+pub fn match_framework(typed: &str, id: &str, name: &str) -> Option<NameMatch> {
+    match_whole(typed, id, &[name])
+}
+
+fn match_whole(typed: &str, id: &str, names: &[&str]) -> Option<NameMatch> {
+    if typed == id {
+        return Some(NameMatch::Id);
+    }
+    (!typed.is_empty() && names.contains(&typed)).then_some(NameMatch::Name)
+}
+
+/// Matches a task by its id, the name of its app or job, or an abbreviation.
+#[must_use]
+pub fn match_task(typed: &str, id: &str) -> Option<NameMatch> {
+    if let Some((app, uuid)) = id.rsplit_once(".instance-") {
+        let typed = flat_app_id(typed);
+        let is_prefix = typed.len() > app.len()
+            && (id.starts_with(&typed) || short_id::task(id).starts_with(&typed));
+        let abbreviates = is_prefix || short_id::abbreviates_uuid(&typed, uuid);
+        return match_whole(&typed, id, &[app]).or(abbreviates.then_some(NameMatch::Abbreviation));
+    }
+    if let Some(job) = job_of_task(id) {
+        let abbreviates = typed.len() > job.len() && is_cut_safely(typed, id);
+        return match_whole(typed, id, &[job]).or(abbreviates.then_some(NameMatch::Abbreviation));
+    }
+    let abbreviates = match chosen_name(id) {
+        "" => short_id::abbreviates_uuid(typed, id),
+        name => typed.len() >= name.len() && is_cut_safely(typed, id),
+    };
+    match_whole(typed, id, &[]).or(abbreviates.then_some(NameMatch::Abbreviation))
+}
+
+/// Whether a task is an instance of an app below this group.
+#[must_use]
+pub fn is_in_group(typed: &str, id: &str) -> bool {
+    let group = flat_app_id(typed);
+    id.contains(".instance-") && (group.is_empty() || id.starts_with(&format!("{group}_")))
+}
+
+/// The name of a task's app or job, or else the part of its id that a person chose.
+#[must_use]
+pub fn task_owner(id: &str) -> String {
+    match id.rsplit_once(".instance-") {
+        Some((app, _)) => app.replace('_', "/"),
+        None => job_of_task(id)
+            .unwrap_or_else(|| chosen_name(id))
+            .to_owned(),
+    }
+}
+
+/// The id of an app as task ids have it.
+fn flat_app_id(id: &str) -> String {
+    id.trim_matches('/').replace('/', "_")
+}
+
+/// The first part of `JOB_RUN_INDEX_LAUNCH`, where a run begins with its time in 14 digits.
+fn job_of_task(id: &str) -> Option<&str> {
+    let [job, run, index, launch] = id.split('_').collect::<Vec<_>>()[..] else {
+        return None;
+    };
+    [run.get(..14)?, index, launch]
+        .into_iter()
+        .all(is_number)
+        .then_some(job)
+}
+
+/// The part of any other id before its generated digits, or before a final number such as `.3`.
+fn chosen_name(id: &str) -> &str {
+    let before_generated = |separators: &[char]| {
+        let mut positions = id.match_indices(separators).map(|it| it.0);
+        positions
+            .find(|at| is_generated(first_word(&id[at + 1..])))
+            .map(|at| &id[..at])
+    };
+    before_generated(&['.'])
+        .or_else(|| is_generated(first_word(id)).then_some(""))
+        .or_else(|| before_generated(&['-', '_', ':']))
+        .or_else(|| {
+            id.rsplit_once('.')
+                .filter(|it| is_number(it.1))
+                .map(|it| it.0)
+        })
+        .unwrap_or(id)
+}
+
+/// Whether `typed` begins `id`, and does not end within a short word: `.1` is not `.10`.
+fn is_cut_safely(typed: &str, id: &str) -> bool {
+    id.strip_prefix(typed).is_some_and(|rest| {
+        let n_before = typed.len() - typed.trim_end_matches(char::is_alphanumeric).len();
+        let n_after = first_word(rest).len();
+        n_before == 0 || n_after == 0 || n_before + n_after >= GENERATED_CHARS_MIN
+    })
+}
+
+fn first_word(text: &str) -> &str {
+    text.split(|it: char| !it.is_alphanumeric())
+        .next()
+        .unwrap_or(text)
+}
+
+fn is_generated(word: &str) -> bool {
+    word.len() >= GENERATED_CHARS_MIN && word.bytes().all(|it| it.is_ascii_hexdigit())
+}
+
+fn is_number(word: &str) -> bool {
+    !word.is_empty() && word.bytes().all(|it| it.is_ascii_digit())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_generated_part_of_a_task_id_may_be_cut() {
+        for (id, selecting, others) in [
+            (
+                "cache-prod.instance-1a2b3c4d-5e6f",
+                "cache-prod /cache-prod cache-prod.1a cache-prod.instance-1 1a2b",
+                "cache cache- 1a2 /",
+            ),
+            (
+                "shop_web.eu.instance-1a2b3c4d-5e6f",
+                "/shop/web.eu shop_web.eu shop/web.eu.1a2b3c4d",
+                "shop shop/web web.eu",
+            ),
+            (
+                "etl.daily_20260101000000abcde_10_1",
+                "etl.daily etl.daily_2026 etl.daily_20260101000000abcde_10",
+                "etl etl.daily_20260101000000abcde_1",
+            ),
+            (
+                "cache.prod.0a1b2c.10",
+                "cache.prod cache.prod.0a",
+                "cache cache.prod.0a1b2c.1",
+            ),
+            (
+                "driver-20260101120000-0001",
+                "driver driver-202601",
+                "drive",
+            ),
+            ("1a2b3c4d-5e6f-7a8b-9c0d-0123456789ab", "1a2b", "1a"),
+            ("web.10", "web", "web.1 we"),
+            ("cache-prod", "cache-prod", "cache"),
+            ("größe-10", "größe-10", "grö größe-1"),
+        ] {
+            assert_eq!(match_task(id, id), Some(NameMatch::Id));
+            for typed in selecting.split(' ') {
+                assert!(match_task(typed, id).is_some(), "{typed} is {id}");
+            }
+            for typed in others.split(' ').chain([""]) {
+                assert_eq!(match_task(typed, id), None, "{typed} is not {id}");
+            }
+        }
+    }
+
+    #[test]
+    fn an_id_goes_before_a_name_and_a_name_before_an_abbreviation() {
+        let tasks = ["web.instance-db012345", "db01.instance-1a2b3c4d"];
+        assert_eq!(resolve(tasks, |id| match_task("db01", id)), [tasks[1]]);
+        let agents = [("c-S1", "c-S2"), ("c-S2", "host")];
+        assert_eq!(
+            resolve(agents, |it| match_agent("c-S2", it.0, it.1)),
+            [agents[1]]
+        );
+    }
+}

@@ -1,0 +1,173 @@
+//! The lookup of the task that a user names, by the rules of [`regency_api::names`].
+
+use anyhow::{bail, ensure};
+use regency_api::names::{self, NameMatch};
+use regency_api::{routes, short_id};
+use regency_operator::{CallError, OperatorClient};
+
+use super::{Task, all_tasks};
+use crate::commands::request::{below, get_frameworks};
+
+/// The ids of the frameworks that have this id or name, also of those that ended.
+pub(super) async fn framework_ids(
+    operator: &OperatorClient,
+    name: &str,
+) -> anyhow::Result<Vec<String>> {
+    let answer = get_frameworks(operator).await?;
+    let all = answer.frameworks.iter().chain(&answer.completed_frameworks);
+    let known = all.filter_map(|it| {
+        Some((
+            &it.framework_info.id.as_ref()?.value,
+            &it.framework_info.name,
+        ))
+    });
+    let named = names::resolve(known, |it| names::match_framework(name, it.0, it.1));
+    // The caller may see tasks without seeing their framework.
+    Ok(named
+        .into_iter()
+        .map(|it| it.0.clone())
+        .chain([name.to_owned()])
+        .collect())
+}
+
+/// The only task that a name selects. Active tasks take precedence over ended ones.
+pub(super) async fn find(
+    operator: &OperatorClient,
+    name: &str,
+    framework: Option<&str>,
+) -> anyhow::Result<Task> {
+    choose(candidates(operator, name, framework).await?, name)
+}
+
+/// All tasks that a name selects.
+pub(super) async fn candidates(
+    operator: &OperatorClient,
+    name: &str,
+    framework: Option<&str>,
+) -> anyhow::Result<Vec<Task>> {
+    let mut all = all_tasks(operator).await?;
+    if let Some(framework) = framework {
+        let ids = framework_ids(operator, framework).await?;
+        all.retain(|task| ids.contains(&task.framework_id.value));
+    }
+    let longer_name = all
+        .iter()
+        .map(|it| names::task_owner(&it.task_id.value))
+        .find(|it| it.starts_with(name));
+    let found = matching(all, name);
+    match (found.first().map(|it| &it.task_id.value), longer_name) {
+        (None, Some(other)) => bail!(
+            "no task '{name}' is known, and no app or job of that name has one; did you mean '{other}'?"
+        ),
+        // The suspended app `db01` is not the instance whose UUID begins so.
+        (Some(id), _) if names::match_task(name, id) == Some(NameMatch::Abbreviation) => ensure!(
+            !is_app_or_job(operator, name).await?,
+            "'{name}' is an app or job that has no task; for the task {id}, give more of its id"
+        ),
+        _ => {}
+    }
+    Ok(found)
+}
+
+fn matching(all: Vec<Task>, name: &str) -> Vec<Task> {
+    names::resolve(all, |it| names::match_task(name, &it.task_id.value))
+}
+
+async fn is_app_or_job(operator: &OperatorClient, name: &str) -> anyhow::Result<bool> {
+    for route in ["/v2/apps", routes::JOBS] {
+        match operator.get(&below(route, name.trim_matches('/'))?).await {
+            Ok(_) => return Ok(true),
+            // There is none that the caller may see, or the masters are of a release without the route.
+            Err(
+                CallError::Refused { .. } | CallError::Denied(_) | CallError::UnexpectedResponse(_),
+            ) => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(false)
+}
+
+/// The one of these [`candidates`] that is meant.
+pub(super) fn choose(mut found: Vec<Task>, id: &str) -> anyhow::Result<Task> {
+    if found.iter().any(|task| !task.has_ended()) {
+        found.retain(|task| !task.has_ended());
+    }
+    // An id may be used again after the end of its task: the last use is meant.
+    let key = |task: &Task| (task.framework_id.value.clone(), task.task_id.value.clone());
+    let heard = |task: &Task| task.last_update_time().unwrap_or_default();
+    found.sort_by(|a, b| {
+        let by_time = heard(b).total_cmp(&heard(a));
+        key(a).cmp(&key(b)).then(by_time)
+    });
+    found.dedup_by_key(|task| key(task));
+    if found.len() > 1 {
+        let has_one_framework = found
+            .iter()
+            .all(|it| it.framework_id.value == found[0].framework_id.value);
+        let names = found.iter().take(5).map(|task| {
+            let name = short_id::task(&task.task_id.value);
+            if has_one_framework {
+                name
+            } else {
+                format!("{name} of framework {}", task.framework_id.value)
+            }
+        });
+        let names = names.collect::<Vec<_>>().join("; ");
+        let advice = if has_one_framework {
+            ""
+        } else {
+            ", or --framework"
+        };
+        bail!(
+            "'{id}' may be any of {} tasks ({names}); give more of the id{advice}; for an app, use 'regency service status' and 'regency service logs'",
+            found.len()
+        );
+    }
+    match found.pop() {
+        Some(task) => Ok(task),
+        None => bail!(
+            "no task '{id}' is known; 'regency ps --all' lists those that are, and an instance's digits alone take four or more"
+        ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn task(id: &str, framework: &str, state: &str) -> Task {
+        let task = json!({"task_id": {"value": id}, "framework_id": {"value": framework},
+            "agent_id": {"value": "a"}, "state": state});
+        serde_json::from_value(task).expect("a task")
+    }
+
+    #[test]
+    fn a_name_selects_one_task_and_an_active_one_first() {
+        let all = || {
+            vec![
+                task("web.1", "f", "TASK_RUNNING"),
+                task("web.10", "f", "TASK_RUNNING"),
+                task("db.7", "f", "TASK_FAILED"),
+                task("db.7", "g", "TASK_RUNNING"),
+                task("job.1", "f", "TASK_FAILED"),
+                task("job.1", "f", "TASK_FINISHED"),
+            ]
+        };
+        let framework = |id| {
+            choose(matching(all(), id), id)
+                .map(|task| task.framework_id.value)
+                .map_err(|e| e.to_string())
+        };
+        assert_eq!(framework("web.1"), Ok("f".into()), "it is one's whole id");
+        assert_eq!(framework("db"), Ok("g".into()), "that one lives");
+        assert!(framework("web").is_err_and(|why| why.contains("web.10")));
+        assert_eq!(
+            framework("job"),
+            Ok("f".into()),
+            "used twice, one after the other"
+        );
+        assert!(framework("x").is_err_and(|why| why.contains("'x'")));
+    }
+}
