@@ -31,7 +31,7 @@ const REDIRECTS_MAX: usize = 2;
 pub struct OperatorClient {
     pub(crate) masters: Vec<String>,
     pub(crate) http: Http,
-    /// For how long calls about members search for a leader and retry.
+    /// For how long requests search for a leader and retry.
     pub(crate) leader_timeout: Duration,
     idempotency_key: String,
 }
@@ -39,7 +39,7 @@ pub struct OperatorClient {
 /// The error of a request that any master can serve.
 #[derive(Debug, thiserror::Error)]
 pub enum CallError {
-    /// No master responded, or there was no leader.
+    /// No master responded.
     #[error(
         "no response from {masters}: {reason}; check --masters, or start a cluster with 'regency local'"
     )]
@@ -47,6 +47,16 @@ pub enum CallError {
         /// The masters that were tried.
         masters: String,
         /// The last error.
+        reason: String,
+    },
+    /// A master responded, but none served the request in time.
+    #[error(
+        "{master} cannot serve the request: {reason}; 'regency status' shows whether there is a leader with a majority"
+    )]
+    Unavailable {
+        /// The last master that responded.
+        master: String,
+        /// Its response.
         reason: String,
     },
     /// The leader refused the request.
@@ -94,7 +104,7 @@ impl OperatorClient {
         }
     }
 
-    /// Sets for how long calls about members search for a leader; 20 seconds by default.
+    /// Sets for how long requests search for a leader; 20 seconds by default.
     #[must_use]
     pub const fn with_leader_timeout(mut self, timeout: Duration) -> Self {
         self.leader_timeout = timeout;
@@ -163,6 +173,8 @@ impl OperatorClient {
         let begun = Instant::now();
         let mut timeout = NO_RESPONSE_TIMEOUT;
         let mut reason = "no masters given".to_owned();
+        // The response of a master says more than the silence of those that are tried after it.
+        let mut last_response = None;
         let mut may_be_done = false;
         loop {
             let mut tls_mismatches = Vec::new();
@@ -173,7 +185,7 @@ impl OperatorClient {
                 let (address, denial) = (delivery.address, Denial::of(&delivery.result));
                 if delivery.was_redirected || (delivery.result.is_ok() && denial.is_none()) {
                     // A master runs, and may have a leader soon.
-                    timeout = RETRY_TIMEOUT;
+                    timeout = self.leader_timeout;
                 }
                 match (
                     denial.map(|denial| {
@@ -188,20 +200,31 @@ impl OperatorClient {
                     }
                     (Some(denied), _) => return Err(denied.into()),
                     (None, Err(error)) => {
+                        if delivery.was_redirected {
+                            last_response = Some((
+                                master.clone(),
+                                format!("its leader does not respond ({error})"),
+                            ));
+                        }
+                        // A timeout says more than a refused connection.
+                        if !may_be_done || !error.was_not_sent() {
+                            reason = error.to_string();
+                        }
                         may_be_done |= !error.was_not_sent();
-                        reason = error.to_string();
                     }
                     (None, Ok(answer)) => match answer.status {
                         StatusCode::OK | StatusCode::CREATED => return Ok((address, answer.body)),
                         StatusCode::TEMPORARY_REDIRECT => {
-                            if redirect_target(&answer).is_none() {
-                                reason = format!("{address} knows no leader");
-                            }
+                            let text = match redirect_target(&answer) {
+                                Some(_) => "the masters name different leaders",
+                                None => "it knows no leader",
+                            };
+                            last_response = Some((address, text.to_owned()));
                         }
                         StatusCode::SERVICE_UNAVAILABLE => {
                             // This is also the response to a write with an unknown outcome.
                             may_be_done = true;
-                            reason = answer.text();
+                            last_response = Some((address, error_message(&answer)));
                         }
                         _ if body.is_none() && is_unknown_route(&answer) => {
                             return Err(CallError::UnexpectedResponse(address));
@@ -222,7 +245,10 @@ impl OperatorClient {
                 return Err(denied.into());
             }
             if begun.elapsed() >= timeout {
-                return Err(self.no_response(reason));
+                return Err(match last_response {
+                    Some((master, reason)) => CallError::Unavailable { master, reason },
+                    None => self.no_response(reason),
+                });
             }
             sleep(RETRY_INTERVAL).await;
         }
@@ -234,6 +260,14 @@ impl OperatorClient {
             reason,
         }
     }
+}
+
+/// The `message` of a response in JSON, or else its text.
+fn error_message(answer: &Answer) -> String {
+    let json: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
+    json["message"]
+        .as_str()
+        .map_or_else(|| answer.text(), str::to_owned)
 }
 
 /// A 404 of `/v2` is JSON, and names the missing object.

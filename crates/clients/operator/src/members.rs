@@ -63,7 +63,9 @@ impl MembersError {
     /// Whether it is a refusal that may pass, because a member does not respond or has not caught up yet.
     #[must_use]
     pub fn is_temporary(&self) -> bool {
-        self.has_code(code::BEHIND) || self.has_code(code::SILENT)
+        self.has_code(code::BEHIND)
+            || self.has_code(code::SILENT)
+            || self.has_code(code::WOULD_LOSE_QUORUM)
     }
 
     pub(crate) fn has_code(&self, code: &str) -> bool {

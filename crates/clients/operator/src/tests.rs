@@ -311,3 +311,49 @@ async fn a_single_attempt_follows_three_redirects_and_only_accepted_ones() {
     assert!(chain[0].requests().is_empty());
     assert_eq!(write_to(&chain[3], TIMEOUT).await, WriteOutcome::Committed);
 }
+
+#[tokio::test]
+async fn the_response_of_a_survivor_is_reported_although_a_dead_master_is_tried_last() {
+    // Bound without listening, so that connections are refused.
+    let socket = tokio::net::TcpSocket::new_v4().unwrap();
+    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let dead = socket.local_addr().unwrap().to_string();
+    for (reply, expected) in [
+        (
+            Reply::Status(503, r#"{"message": "No leader elected"}"#),
+            "request: No leader elected;",
+        ),
+        (
+            Reply::Redirect(format!("//{dead}/roles")),
+            "its leader does not respond",
+        ),
+    ] {
+        let survivor = MockMaster::leader(&[reply]).await;
+        let client = survivor
+            .client()
+            .with_masters(vec![survivor.address.clone(), dead.clone()])
+            .with_leader_timeout(Duration::ZERO);
+        let text = client.get("/roles").await.unwrap_err().to_string();
+        assert!(
+            text.contains(expected) && !text.contains("--masters"),
+            "{text}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_removal_that_lacks_a_majority_is_worth_waiting_for() {
+    let master = MockMaster::leader(&[Reply::Status(
+        409,
+        r#"{"error": "would_lose_quorum", "message": ""}"#,
+    )])
+    .await;
+    assert!(
+        master
+            .client()
+            .change_members(&removal())
+            .await
+            .unwrap_err()
+            .is_temporary()
+    );
+}

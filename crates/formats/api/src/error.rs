@@ -23,6 +23,8 @@ pub mod code {
     pub const BEHIND: &str = "behind";
     /// 409: a master does not respond.
     pub const SILENT: &str = "silent";
+    /// 409: too few of the voters that would remain respond.
+    pub const WOULD_LOSE_QUORUM: &str = "would_lose_quorum";
     /// 409: an id is not that of a member.
     pub const UNKNOWN_MEMBER: &str = "unknown_member";
     /// 503: no leader is known, and nothing was changed.

@@ -39,7 +39,7 @@ pub(crate) fn clean_variables(command: Command) -> Command {
 pub(crate) fn with_short_help(command: Command) -> Command {
     let has_more = command
         .get_arguments()
-        .any(|arg| arg.get_help_heading().is_some());
+        .any(|arg| arg.get_help_heading().is_some() && !arg.is_hide_set());
     let command = command.mut_args(|arg| {
         let is_special = arg.get_help_heading().is_some();
         arg.hide_short_help(is_special)

@@ -95,8 +95,6 @@ enum Command {
     /// Explain why a role or framework gets no offers, or why a task is in its current state.
     Explain(commands::explain::Flags),
     /// List tasks.
-    ///
-    /// With `--json`, all known tasks are printed; `--all` and `--framework` have no effect.
     Ps(commands::tasks::ps::Flags),
     /// Print the stdout and stderr of a task.
     Logs(commands::tasks::logs::Flags),
@@ -163,6 +161,23 @@ enum Command {
     Version(commands::version::Flags),
 }
 
+/// The commands that write a log.
+const LOGGING_COMMANDS: [&str; 4] = ["master", "agent", "local", "chaos"];
+
+/// All commands and flags. Commands without a log accept the flags of logs, but do not list them.
+fn command_line() -> clap::Command {
+    let program = Program::command();
+    let global = program.get_arguments().filter(|it| it.is_global_set());
+    let hidden: Vec<_> = global.map(|it| it.clone().hide(true)).collect();
+    // A command's own flag replaces a global one with the same id (clap's `Command::_propagate_global_args`).
+    program.mut_subcommands(
+        |command| match LOGGING_COMMANDS.contains(&command.get_name()) {
+            true => command,
+            false => command.args(&hidden),
+        },
+    )
+}
+
 fn main() -> ExitCode {
     let mut args = std::env::args_os().skip(1);
     if args
@@ -172,7 +187,7 @@ fn main() -> ExitCode {
         // One small process per task: no flags, no logging, no runtime of many threads.
         return regency_agent::shim::main(args);
     }
-    let command = input::with_short_help(input::clean_variables(Program::command()));
+    let command = input::with_short_help(input::clean_variables(command_line()));
     let mut arguments: Vec<_> = input::arguments(std::env::args_os()).collect();
     let variables = MesosVariables::from_environment(&command, &arguments, std::env::vars_os());
     arguments.extend(
@@ -235,11 +250,8 @@ fn main() -> ExitCode {
         Command::Raft(command) => commands::raft::run(command),
         Command::Recover(flags) => commands::recover::run(&flags),
         Command::Chaos(command) => commands::chaos::run(command, &program.logs),
-        Command::Completions(flags) => Ok(commands::completions::completions(
-            &flags,
-            Program::command(),
-        )),
-        Command::Man(flags) => commands::completions::man(&flags, Program::command()),
+        Command::Completions(flags) => commands::completions::completions(&flags, command_line()),
+        Command::Man(flags) => commands::completions::man(&flags, command_line()),
         Command::Version(flags) => commands::version::run(flags),
     };
     result.unwrap_or_else(|error| errors::report_failure(&error, format))
@@ -256,7 +268,7 @@ fn usage_error_format(command: clap::Command, arguments: &[OsString]) -> LogForm
     });
     let read = command.ignore_errors(true).try_get_matches_from(arguments);
     let format = read.ok().and_then(|read| {
-        let logs = ["master", "agent", "local", "chaos"].contains(&read.subcommand_name()?);
+        let logs = LOGGING_COMMANDS.contains(&read.subcommand_name()?);
         let by_variable = read.try_get_one::<LogFormat>("log_format").ok()??;
         logs.then_some(given.unwrap_or(*by_variable))
     });
@@ -269,7 +281,7 @@ mod tests {
 
     #[test]
     fn the_flags_do_not_contradict_each_other() {
-        Program::command().debug_assert();
+        command_line().debug_assert();
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use clap::{Arg, Command, CommandFactory as _};
+use clap::{Arg, Command};
 
 /// Set to regenerate the page.
 const WRITE: &str = "REGENCY_WRITE_DOCS";
@@ -84,7 +84,7 @@ fn row(arg: &Arg) -> String {
 }
 
 fn page() -> Result<String, std::fmt::Error> {
-    let mut program = crate::Program::command();
+    let mut program = crate::command_line();
     program.build();
     let commands = flatten("regency".to_owned(), &program);
     let mut uses: BTreeMap<String, usize> = BTreeMap::new();
@@ -119,6 +119,9 @@ fn page() -> Result<String, std::fmt::Error> {
         }
         let shared = shared.iter().filter_map(|arg| arg.get_long());
         let shared: Vec<String> = shared.map(|long| format!("`--{long}`")).collect();
+        if shared.is_empty() {
+            continue;
+        }
         write!(
             page,
             "\n[Shared flags](#shared-flags): {}.\n",
@@ -147,7 +150,7 @@ fn the_page_of_commands_is_current() {
 
 #[test]
 fn every_flag_has_help() {
-    let program = crate::Program::command();
+    let program = crate::command_line();
     for (name, command) in flatten("regency".to_owned(), &program) {
         for arg in arguments(command) {
             assert!(arg.get_help().is_some(), "{name}: {}", arg.get_id());

@@ -6,7 +6,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use futures::future::join_all;
 use regency_api::audit::{self, AuditLog, AuditQuery, AuditRecord};
-use regency_operator::OperatorClient;
+use regency_operator::{CallError, OperatorClient};
 use serde::Serialize;
 
 use super::QueryFlags;
@@ -98,6 +98,7 @@ async fn collect(operator: OperatorClient, after: u64) -> anyhow::Result<MergedA
         }
     }
     if failures.len() == masters.len() {
+        failures.sort_by_key(|it| matches!(it, CallError::NoResponse { .. }));
         return Err(failures.swap_remove(0).into());
     }
     for failure in failures {

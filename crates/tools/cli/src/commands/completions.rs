@@ -1,6 +1,7 @@
 //! The `regency completions` and `regency man` commands, which generate shell completions and manual pages for
 //! packages.
 
+use std::io::Write as _;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -23,9 +24,15 @@ pub(crate) struct ManFlags {
 }
 
 /// Prints a script that completes commands and flags.
-pub(crate) fn completions(flags: &CompletionFlags, mut program: Command) -> ExitCode {
-    clap_complete::generate(flags.shell, &mut program, "regency", &mut std::io::stdout());
-    ExitCode::SUCCESS
+pub(crate) fn completions(
+    flags: &CompletionFlags,
+    mut program: Command,
+) -> anyhow::Result<ExitCode> {
+    // The generators of clap_complete panic if a write fails.
+    let mut script = Vec::new();
+    clap_complete::generate(flags.shell, &mut program, "regency", &mut script);
+    std::io::stdout().write_all(&script)?;
+    Ok(ExitCode::SUCCESS)
 }
 
 /// Writes manual pages.

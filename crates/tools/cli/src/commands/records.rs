@@ -51,6 +51,7 @@ impl RecordStream {
         request: &Value,
     ) -> anyhow::Result<Self> {
         let mut failure = anyhow!("no masters given");
+        let mut last_response = None;
         for master in client.masters() {
             match client
                 .http()
@@ -80,11 +81,12 @@ impl RecordStream {
                     if status.is_client_error() {
                         bail!(StreamRefused(why));
                     }
-                    failure = anyhow!(why);
+                    last_response = Some(anyhow!(why));
                 }
             }
         }
-        Err(failure)
+        // The response of one master says more than the silence of the others.
+        Err(last_response.unwrap_or(failure))
     }
 
     /// `None` at the end of the stream.

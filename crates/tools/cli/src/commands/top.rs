@@ -1,5 +1,6 @@
 //! The `regency top` command, which shows the cpu and memory that agents and tasks really use.
 
+use std::cmp::Ordering;
 use std::process::ExitCode;
 
 use http::Method;
@@ -8,9 +9,12 @@ use regency_api::usage::{Consumption, Usage};
 use regency_api::{routes, short_id};
 
 use super::QueryFlags;
-use super::execute::block_on;
-use super::request::show;
+use super::execute::{block_on, print};
+use super::request::send;
 use super::table::table;
+
+/// Number of tasks in the table without `--limit`.
+const DEFAULT_LIMIT: usize = 20;
 
 /// Flags of the command.
 #[derive(Debug, Clone, clap::Args)]
@@ -23,9 +27,9 @@ pub(crate) struct Flags {
     #[arg(long)]
     memory: bool,
 
-    /// Number of tasks in the table.
-    #[arg(short = 'n', long, default_value_t = 20, value_name = "N")]
-    limit: usize,
+    /// Number of tasks to print, the largest first. Default: 20, and all with `--json`.
+    #[arg(short = 'n', long, value_name = "N")]
+    limit: Option<usize>,
 
     #[command(flatten)]
     common: QueryFlags,
@@ -37,9 +41,34 @@ pub(crate) fn run(flags: &Flags) -> anyhow::Result<ExitCode> {
         .as_ref()
         .map(|it| format!("?agent={}", utf8_percent_encode(it, NON_ALPHANUMERIC)));
     let path = format!("{}{}", routes::USAGE, query.unwrap_or_default());
-    block_on(show(&flags.common, Method::GET, &path, None, |usage| {
-        report(usage, flags)
-    }))
+    block_on(async {
+        let client = flags.common.masters.client()?.with_all_members().await?;
+        let mut usage: Usage = send(&client, Method::GET, &path, None).await?;
+        if !flags.common.json {
+            return print(report(&usage, flags));
+        }
+        keep_largest(&mut usage, flags.memory, flags.limit.unwrap_or(usize::MAX));
+        print(serde_json::to_string(&usage)?)
+    })
+}
+
+fn largest_first(a: Consumption, b: Consumption, by_memory: bool) -> Ordering {
+    match by_memory {
+        true => b.mem_used.total_cmp(&a.mem_used),
+        false => b.cpus_used.total_cmp(&a.cpus_used),
+    }
+}
+
+/// Leaves the largest tasks of the whole cluster, sorted within each agent.
+fn keep_largest(usage: &mut Usage, by_memory: bool, limit: usize) {
+    let mut tasks = Vec::new();
+    for (index, agent) in usage.agents.iter_mut().enumerate() {
+        tasks.extend(agent.tasks.drain(..).map(|task| (index, task)));
+    }
+    tasks.sort_by(|a, b| largest_first(a.1.total, b.1.total, by_memory));
+    for (index, task) in tasks.into_iter().take(limit) {
+        usage.agents[index].tasks.push(task);
+    }
 }
 
 fn row(id: String, host: &str, it: Consumption) -> [String; 4] {
@@ -65,17 +94,11 @@ fn report(usage: &Usage, flags: &Flags) -> String {
         .iter()
         .flat_map(|agent| agent.tasks.iter().map(|it| (it, &agent.hostname)))
         .collect();
-    let rank = |it: Consumption| {
-        if flags.memory {
-            it.mem_used
-        } else {
-            it.cpus_used
-        }
-    };
-    tasks.sort_by(|a, b| rank(b.0.total).total_cmp(&rank(a.0.total)));
+    tasks.sort_by(|a, b| largest_first(a.0.total, b.0.total, flags.memory));
+    let limit = flags.limit.unwrap_or(DEFAULT_LIMIT);
     let rows = tasks
         .iter()
-        .take(flags.limit)
+        .take(limit)
         .map(|(it, host)| row(short_id::task(&it.id), host, it.total));
     let machines = usage.agents.iter().filter_map(|agent| {
         let it = agent.machine?;
@@ -99,8 +122,26 @@ fn report(usage: &Usage, flags: &Flags) -> String {
         + &table(["tasks of", "host", "cpus", "memory, MiB"], agents)
         + "\n\n"
         + &table(["task", "host", "cpus", "memory, MiB"], rows);
-    if tasks.len() > flags.limit {
-        text += &format!("\n and {} more; see --limit", tasks.len() - flags.limit);
+    if tasks.len() > limit {
+        text += &format!("\n and {} more; see --limit", tasks.len() - limit);
     }
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_json_has_the_largest_tasks_of_all_agents() {
+        let agent = |cpus, mem| json!({"tasks": [{"total": {"cpusUsed": cpus, "memUsed": mem}}]});
+        for (by_memory, expected) in [(false, [1, 0]), (true, [0, 1])] {
+            let mut usage: Usage =
+                serde_json::from_value(json!({"agents": [agent(2, 1), agent(1, 2)]})).unwrap();
+            keep_largest(&mut usage, by_memory, 1);
+            assert_eq!([0, 1].map(|it| usage.agents[it].tasks.len()), expected);
+        }
+    }
 }

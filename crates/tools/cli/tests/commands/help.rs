@@ -48,3 +48,28 @@ fn help_goes_to_standard_output_and_hides_internal_flags() {
         );
     }
 }
+
+#[test]
+fn commands_without_a_log_accept_its_flags_and_do_not_list_them() {
+    let lists =
+        |args: &[&str]| String::from_utf8_lossy(&regency(args).stdout).contains("--log-format");
+    assert!(lists(&["master", "--help"]));
+    assert!(!lists(&["job", "list", "--help"]));
+    assert!(
+        regency(&["--log-filter=debug", "version", "--log-format=json"])
+            .status
+            .success()
+    );
+}
+
+#[test]
+fn completions_end_quietly_at_a_closed_pipe() {
+    let (reader, writer) = std::io::pipe().expect("a pipe");
+    drop(reader);
+    let output = crate::program::command()
+        .args(["completions", "bash"])
+        .stdout(writer)
+        .output()
+        .expect("the binary runs");
+    assert_eq!(String::from_utf8_lossy(&output.stderr), "");
+}

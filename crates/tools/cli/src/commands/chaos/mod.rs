@@ -91,7 +91,7 @@ pub(crate) struct ReplayFlags {
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct CommonFlags {
     /// TOML file that lists the masters and agents of an existing cluster, with the commands that kill and start them.
-    /// Default: start a cluster on this machine.
+    /// The flags of TLS and authentication are for that cluster. Default: start a cluster on this machine.
     #[arg(long, value_name = "FILE")]
     cluster: Option<PathBuf>,
 

@@ -20,6 +20,8 @@ use super::execute::block_on_status;
 
 /// Maximum wait for a new master that does not respond yet; it may just have been started.
 const START_WAIT: Duration = Duration::from_secs(5);
+/// Default wait for a master that is to get a vote.
+const CATCH_UP_WAIT: Duration = Duration::from_secs(60);
 /// Pause before the progress of a new master is checked again.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -44,9 +46,10 @@ struct VoterChangeFlags {
     )]
     force: Vec<u64>,
 
-    /// Maximum time to wait for a new master to catch up with the log before it is promoted. Ignored by `remove`.
-    #[arg(long, default_value = "1m", value_parser = humantime::parse_duration)]
-    wait: Duration,
+    /// Maximum time to wait for the masters that the change needs to respond and catch up with the log. Default: `1m`,
+    /// and no wait for `remove`.
+    #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
+    wait: Option<Duration>,
 }
 
 impl VoterChangeFlags {
@@ -167,7 +170,9 @@ async fn run_action(action: Action) -> anyhow::Result<ExitCode> {
         } => {
             let operator = common.masters.client()?;
             let promote = MemberChange::Promote(change.member_ids(&ids));
-            let members = change_when_ready(&operator, &promote, change.wait).await?;
+            let members =
+                change_when_ready(&operator, &promote, change.wait.unwrap_or(CATCH_UP_WAIT))
+                    .await?;
             show(
                 &common,
                 &members,
@@ -181,7 +186,8 @@ async fn run_action(action: Action) -> anyhow::Result<ExitCode> {
         } => {
             let operator = common.masters.client()?;
             let remove = MemberChange::Remove(change.member_ids(&ids));
-            let members = operator.change_members(&remove).await?;
+            let members =
+                change_when_ready(&operator, &remove, change.wait.unwrap_or_default()).await?;
             let done = format!(
                 "removed {}; the process exits automatically",
                 master_list(&ids)
@@ -262,7 +268,7 @@ async fn replace(
         new: new.id,
         force: change.force.iter().copied().collect(),
     });
-    change_when_ready(operator, &replace, change.wait)
+    change_when_ready(operator, &replace, change.wait.unwrap_or(CATCH_UP_WAIT))
         .await
         .with_context(|| {
             format!(
@@ -278,10 +284,10 @@ async fn change_when_ready(
     change: &MemberChange,
     wait: Duration,
 ) -> Result<Parsed<Membership>, MembersError> {
-    let deadline = tokio::time::Instant::now() + wait;
+    let begun = tokio::time::Instant::now();
     loop {
         match operator.change_members(change).await {
-            Err(failure) if failure.is_temporary() && tokio::time::Instant::now() < deadline => {}
+            Err(failure) if failure.is_temporary() && begun.elapsed() < wait => {}
             result => return result,
         }
         tokio::time::sleep(POLL_INTERVAL).await;
