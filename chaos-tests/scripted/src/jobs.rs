@@ -104,6 +104,7 @@ impl Jobs {
                 executor: None,
             }),
             role: Some(task.role.clone()),
+            last_status: None,
         };
         let agent = self.cluster.state.agents().next().unwrap();
         let inventory = TakeInventory {

@@ -245,6 +245,7 @@ pub(crate) fn inventory_task(
         report,
         spec,
         role: role.flatten(),
+        last_status: None,
     })
 }
 

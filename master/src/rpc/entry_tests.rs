@@ -131,6 +131,7 @@ fn tasks_unknown_to_a_restored_cluster_are_adopted_in_parts() {
         }),
         report,
         role: None,
+        last_status: None,
     });
     let command = TakeInventory {
         agent: agent.clone(),

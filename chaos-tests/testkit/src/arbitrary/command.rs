@@ -3,19 +3,20 @@
 use regency_resources::Milli;
 use regency_state::model::OperationKind;
 use regency_state::{
-    AcceptOffers, AcknowledgeOperation, AcknowledgeUpdate, AgentDrained, AnswerInverseOffers,
-    ApplyOperation, ApplyReports, Audited, Batch, BatchedCommand, BeginTerm, ChangeCluster,
-    ClearSuspicion, Command, ConversionSpec, DeactivateAgent, DeclineOffers, DocumentWrite,
-    DrainAgent, EndExecutors, ExecutorExit, ExecutorSpec, ExpireFilters, ExpireFramework,
-    ExpireOffers, Feedback, ForgetAgents, FrameworkDisconnected, InvalidOperation, InventoryTask,
-    IssueInverseOffers, IssueOffers, KillTask, LaunchSpec, MarkAgentGone, MarkAgentUnreachable,
-    OfferPlan, Operation, QuotaConfig, RaiseFeatureLevel, ReactivateAgent, RecordLeaderChange,
-    RegisterAgent, RemoveQuota, RemoveSecrets, ReportStateHash, ReportedExecutor, ReportedUpdate,
-    ReregisterAgent, RescindOffers, ResourceOperation, ResyncAgent, ResyncExecutors, ReviveOffers,
-    SetEvacuation, SetQuota, ShutdownExecutor, StartMaintenance, StopMaintenance,
-    SubscribeFramework, SuppressOffers, SuspectAgents, TakeInventory, TaskReport, TaskSpec,
-    TeardownFramework, Transaction, UpdateFramework, UpdateMaintenance, UpdatePool, UpdateQuota,
-    UpdateWeights, WriteDocuments,
+    AcceptOffers, AcknowledgeOperation, AcknowledgeUpdate, AdoptAgent, AgentDrained,
+    AnswerInverseOffers, ApplyOperation, ApplyReports, Audited, Batch, BatchedCommand, BeginTerm,
+    ChangeCluster, ClearSuspicion, Command, ConversionSpec, DeactivateAgent, DeclineOffers,
+    DocumentWrite, DrainAgent, EndExecutors, ExecutorExit, ExecutorSpec, ExpireFilters,
+    ExpireFramework, ExpireOffers, Feedback, ForgetAgents, FrameworkDisconnected, InvalidOperation,
+    InventoryTask, IssueInverseOffers, IssueOffers, KillTask, LastStatus, LaunchSpec,
+    MarkAgentGone, MarkAgentUnreachable, OfferPlan, Operation, PrepareInventory, QuotaConfig,
+    RaiseFeatureLevel, ReactivateAgent, RecordLeaderChange, RecoveredFramework, RegisterAgent,
+    RemoveQuota, RemoveSecrets, ReportStateHash, ReportedExecutor, ReportedUpdate, ReregisterAgent,
+    RescindOffers, ResourceOperation, ResyncAgent, ResyncExecutors, ReviveOffers, SetEvacuation,
+    SetQuota, ShutdownExecutor, StartMaintenance, StopMaintenance, SubscribeFramework,
+    SuppressOffers, SuspectAgents, TakeInventory, TaskReport, TaskSpec, TeardownFramework,
+    Transaction, UpdateFramework, UpdateMaintenance, UpdatePool, UpdateQuota, UpdateWeights,
+    WriteDocuments,
 };
 use regency_types::{AgentEpoch, BootId, ClusterId, NodeId, OfferId, StreamId, Term};
 
@@ -31,7 +32,7 @@ use super::{
 use crate::Rng;
 
 /// The number of kinds of command.
-pub const N_COMMANDS: usize = 57;
+pub const N_COMMANDS: usize = 59;
 
 /// The index of a command's kind, from 0; [`command`] generates one for each index.
 #[must_use]
@@ -94,6 +95,8 @@ pub const fn kind_index(command: &Command) -> usize {
         Command::Batch(_) => 54,
         Command::SetEvacuation(_) => 55,
         Command::AtomicBatch(_) => 56,
+        Command::AdoptAgent(_) => 57,
+        Command::PrepareInventory(_) => 58,
     }
 }
 
@@ -167,6 +170,10 @@ pub fn command(rng: &mut Rng, place: usize) -> Command {
                 report: report(rng),
                 spec: rng.maybe(task_spec),
                 role: rng.maybe(text),
+                last_status: rng.maybe(|rng| LastStatus {
+                    task_seq: rng.any_size(),
+                    status: bytes(rng),
+                }),
             }),
             more: rng.chance(20),
         }),
@@ -230,7 +237,36 @@ pub fn command(rng: &mut Rng, place: usize) -> Command {
         56 => Command::AtomicBatch(regency_state::AtomicBatch {
             commands: vec![command(rng, 51), command(rng, 48)],
         }),
+        57 => Command::AdoptAgent(AdoptAgent(ReregisterAgent {
+            agent: agent_id(rng),
+            epoch: AgentEpoch(rng.wide_number()),
+            boot: BootId(rng.wide_number()),
+            spec: agent_spec(rng),
+        })),
+        58 => Command::PrepareInventory(prepare_inventory(rng)),
         _ => panic!("there are {N_COMMANDS} kinds of command, none at {place}"),
+    }
+}
+
+fn prepare_inventory(rng: &mut Rng) -> PrepareInventory {
+    PrepareInventory {
+        agent: agent_id(rng),
+        epoch: AgentEpoch(rng.wide_number()),
+        command_seq: rng.any_size(),
+        tasks: rng.several(3, report),
+        executors: rng.several(2, |rng| ReportedExecutor {
+            key: executor_key(rng),
+            instance: generation(rng),
+            spec: None,
+            role: None,
+        }),
+        frameworks: rng.several(2, |rng| RecoveredFramework {
+            id: framework_id(rng),
+            spec: framework_spec(rng),
+            timeout: duration(rng),
+        }),
+        checkpointed: rng.maybe(resources),
+        of_ended_tasks: rng.several(2, resources),
     }
 }
 

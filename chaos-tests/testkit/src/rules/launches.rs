@@ -1,12 +1,12 @@
 //! Check of the masters' part of invariant I1: a launch enters an agent's command stream once.
 //!
 //! Queued commands change in only two ways: unconfirmed launches are withdrawn for good, and a kill is replaced by a
-//! later kill of the same launch.
+//! later kill of the same launch. Besides, an inventory withdraws the destruction of volumes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use regency_state::State;
 use regency_state::model::{Agent, AgentCommand, ExecutorKey};
+use regency_state::{Command, State};
 use regency_types::{Generation, TaskKey};
 
 use super::Step;
@@ -27,6 +27,15 @@ impl Launches {
     pub fn follow(&mut self, step: &Step<'_>) -> Result<(), String> {
         for agent in step.after.agents() {
             let before = step.before.agent(&agent.id);
+            if let Some(before) = before.filter(|it| it.inventory_due && it.outbox != agent.outbox)
+                && matches!(step.proposal.command, Command::PrepareInventory(_))
+            {
+                let kept = before.outbox.values().filter(|it| outlasts_inventory(it));
+                if !kept.eq(agent.outbox.values()) {
+                    return Err(format!("{:?} became {:?}", before.outbox, agent.outbox));
+                }
+                continue;
+            }
             let minted = before.map_or(0, |a| a.command_seq);
             for (seq, old) in before.iter().flat_map(|a| a.outbox.iter()) {
                 let kept = agent.outbox.get(seq);
@@ -114,6 +123,16 @@ fn one_executor(state: &State, command: &AgentCommand) -> Result<(), String> {
         return Err(format!("{command:?} is of {executors:?}"));
     }
     Ok(())
+}
+
+fn outlasts_inventory(command: &AgentCommand) -> bool {
+    !matches!(
+        command,
+        AgentCommand::DestroyVolume { .. }
+            | AgentCommand::DropLaunch { .. }
+            | AgentCommand::DropGroup { .. }
+            | AgentCommand::LaunchExecutor { .. }
+    )
 }
 
 /// Whether `new` may replace `old`: the last pending kill of a task may be replaced by another.

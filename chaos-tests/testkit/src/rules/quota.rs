@@ -36,6 +36,7 @@ fn may_exceed(command: &Command) -> bool {
         Command::RegisterAgent(_)
             | Command::ReregisterAgent(_)
             | Command::ResyncAgent(_)
+            | Command::AdoptAgent(_)
             | Command::TakeInventory(_)
             | Command::ResyncExecutors(_)
             | Command::ApplyOperation(_)

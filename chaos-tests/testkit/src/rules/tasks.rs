@@ -2,7 +2,7 @@
 //! a terminal state is final.
 
 use regency_state::model::Task;
-use regency_state::{Command, TaskReport};
+use regency_state::{AdoptAgent, Command, TaskReport};
 use regency_types::TaskState;
 
 use super::Step;
@@ -36,7 +36,7 @@ fn moved(step: &Step<'_>, old: &Task, to: TaskState) -> Result<(), String> {
     }
     let may = match (&step.proposal.command, to) {
         (Command::MarkAgentUnreachable(c), TaskState::Unreachable) => c.agent == old.agent,
-        (Command::ReregisterAgent(c), to) => {
+        (Command::ReregisterAgent(c) | Command::AdoptAgent(AdoptAgent(c)), to) => {
             c.agent == old.agent && old.state_before_unreachable == Some(to)
         }
         (Command::ApplyReports(c), to) => {
@@ -51,6 +51,12 @@ fn moved(step: &Step<'_>, old: &Task, to: TaskState) -> Result<(), String> {
             c.agent == old.agent
                 && (is_reported(c.tasks.iter(), old, to)
                     || missing && noted && to == TaskState::Gone)
+        }
+        (Command::PrepareInventory(c), to) => {
+            let named = |r: &TaskReport| r.task == old.key && r.generation == old.generation;
+            let missing = !c.tasks.iter().any(named);
+            c.agent == old.agent
+                && (is_reported(c.tasks.iter(), old, to) || missing && to == TaskState::Gone)
         }
         (Command::TakeInventory(c), to) => {
             let named = |r: &&TaskReport| r.task == old.key && r.generation == old.generation;

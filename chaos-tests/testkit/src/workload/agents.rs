@@ -5,11 +5,12 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use regency_resources::{Milli, Resources};
-use regency_state::model::{AgentCommand, AgentSpec, ExecutorKey};
+use regency_state::model::{Agent, AgentCommand, AgentSpec, ExecutorKey};
 use regency_state::{
-    ApplyReports, ApplyResult, Command, EndExecutors, ExecutorExit, ExecutorSpec, InventoryTask,
-    Outcome, RegisterAgent, ReportedExecutor, ReportedUpdate, ReregisterAgent, ResyncAgent,
-    ResyncExecutors, State, TakeInventory, TaskReport, TaskSpec,
+    AdoptAgent, ApplyReports, ApplyResult, Command, EndExecutors, ExecutorExit, ExecutorSpec,
+    InventoryTask, LastStatus, Outcome, PrepareInventory, RegisterAgent, ReportedExecutor,
+    ReportedUpdate, ReregisterAgent, ResyncAgent, ResyncExecutors, State, TakeInventory,
+    TaskReport, TaskSpec,
 };
 use regency_types::{AgentEpoch, AgentId, BootId, Generation, TaskKey, TaskState};
 
@@ -154,6 +155,47 @@ impl WorkloadAgent {
         })
     }
 
+    fn return_from_relative(&mut self, known: &Agent) -> Command {
+        self.old_picture = None;
+        Command::AdoptAgent(AdoptAgent(ReregisterAgent {
+            agent: known.id.clone(),
+            epoch: self.epoch,
+            boot: known.boot,
+            spec: self.spec(),
+        }))
+    }
+
+    fn prepare_inventory(&self, known: &Agent) -> Command {
+        let reports = self
+            .launches
+            .keys()
+            .filter_map(|key| self.report_of(key, 0));
+        let living = self.executors.iter().filter(|(_, end)| end.is_none());
+        let executors = living.map(|((key, instance), _)| ReportedExecutor {
+            key: key.clone(),
+            instance: *instance,
+            spec: None,
+            role: None,
+        });
+        Command::PrepareInventory(PrepareInventory {
+            agent: known.id.clone(),
+            epoch: self.epoch,
+            command_seq: known.confirmed_seq,
+            tasks: reports
+                .map(|report| TaskReport {
+                    task_seq: 0,
+                    head: None,
+                    ..report
+                })
+                .collect(),
+            executors: executors.collect(),
+            frameworks: Vec::new(),
+            // The other cluster has released the idle reservations.
+            checkpointed: Some(known.checkpointed.persistent_volumes()),
+            of_ended_tasks: Vec::new(),
+        })
+    }
+
     fn executor_ends(&mut self, key: &(ExecutorKey, Generation)) {
         if let Some(end @ None) = self.executors.get_mut(key) {
             self.report_seq += 1;
@@ -213,9 +255,16 @@ impl Workload {
                     return Some(picture);
                 }
             }
+            // These agents cannot take a command twice.
+            22 if self.agents[at].noted_seq == known.confirmed_seq => {
+                return Some(self.agents[at].return_from_relative(&known));
+            }
             _ => {}
         }
         if known.inventory_due && known.is_registered() {
+            if self.rng.chance(30) {
+                return Some(self.agents[at].prepare_inventory(&known));
+            }
             if self.rng.chance(50) {
                 return Some(self.agents[at].resync_executors(id));
             }
@@ -524,6 +573,11 @@ impl Workload {
                         resources: Resources::from_scalar("cpus", Milli::from_units(1)),
                         info: Bytes::new(),
                         executor: None,
+                    }),
+                    last_status: report.head.is_none().then(|| LastStatus {
+                        task_seq: agent.launches[&(report.task.clone(), report.generation)]
+                            .n_updates,
+                        status: Bytes::from_static(b"last status"),
                     }),
                     report,
                     role: None,

@@ -44,6 +44,15 @@ fn garble(rng: &mut Rng, command: &mut Command, state: &State) {
                 garble_report(rng, report);
             }
         }
+        Command::PrepareInventory(c) => {
+            c.command_seq = number(rng, c.command_seq);
+            c.checkpointed = rng.maybe(arbitrary::resources);
+            c.of_ended_tasks.push(arbitrary::resources(rng));
+            c.tasks.extend(invented_reports(rng, state));
+            for report in &mut c.tasks {
+                garble_report(rng, report);
+            }
+        }
         Command::TakeInventory(c) => {
             c.report_seq = number(rng, c.report_seq);
             for task in &mut c.tasks {

@@ -137,6 +137,11 @@ impl Workload {
             Command::RegisterAgent(c) if self.agents.iter().all(|a| a.epoch != c.epoch) => None,
             // Nor that of one that has its id, after it was marked gone.
             Command::RegisterAgent(c) if state.agent_of_epoch(c.epoch).is_none() => None,
+            // An agent does not report what it ran before an earlier move.
+            Command::AdoptAgent(_) | Command::PrepareInventory(_) => None,
+            Command::TakeInventory(c) if state.agent(&c.agent).is_some_and(|a| a.inventory_due) => {
+                None
+            }
             _ => Some(command),
         }
     }

@@ -3,7 +3,7 @@
 use crate::applied::ApplyResult;
 use crate::command::{AtomicBatch, Audited, Batch, Command, Proposal};
 use crate::commands::{
-    accept, access, agent, ancestry, document, drain, executor, filter, framework,
+    accept, access, adoption, agent, ancestry, document, drain, executor, filter, framework,
     framework_update, inventory, inverse_offer, leader_change, level, maintenance, offer,
     operation, pool, report, role, state_hash, task, term, transaction,
 };
@@ -118,6 +118,8 @@ impl State {
             Command::AcknowledgeUpdate(c) => task::acknowledge(self, c),
             Command::ReportStateHash(c) => state_hash::report(self, c),
             Command::ChangeCluster(c) => ancestry::change_cluster(self, *c),
+            Command::AdoptAgent(c) => adoption::adopt_agent(self, c),
+            Command::PrepareInventory(c) => adoption::prepare_inventory(self, c),
             Command::TakeInventory(c) => inventory::take(self, c),
             Command::RaiseFeatureLevel(c) => level::raise(self, *c),
             Command::ApplyOperation(c) => operation::apply_for_operator(self, c),

@@ -51,6 +51,8 @@ pub const UNCONFIRMED_LIFE_MAX: DurationMs = DurationMs::from_secs(60);
 pub const RESUBSCRIBE_GRACE: DurationMs = DurationMs::from_secs(15);
 /// Highest command number accepted when an agent claims to have checkpointed it: numbers must not run out.
 pub const COMMAND_SEQ_BELIEVED_MAX: u64 = u64::MAX / 2;
+/// Highest launch generation that is taken over from a relative, for the same reason.
+pub const GENERATION_BELIEVED_MAX: u64 = u64::MAX / 2;
 /// State changes remembered per task for display.
 pub const STATUS_HISTORY_MAX: usize = 16;
 /// Longest a decline filter may last (Mesos: 365 days).

@@ -5,6 +5,7 @@
 
 mod accept;
 mod access;
+mod adoption;
 mod agent;
 mod batch;
 mod cluster;
@@ -22,6 +23,7 @@ use regency_types::{ClusterTime, FrameworkId, WallTime};
 
 pub use self::accept::*;
 pub use self::access::*;
+pub use self::adoption::*;
 pub use self::agent::*;
 pub use self::batch::*;
 pub use self::cluster::*;
@@ -92,6 +94,8 @@ pub enum Command {
     AcknowledgeUpdate(AcknowledgeUpdate),
     ReportStateHash(ReportStateHash),
     ChangeCluster(ChangeCluster),
+    AdoptAgent(AdoptAgent),
+    PrepareInventory(PrepareInventory),
     TakeInventory(TakeInventory),
     RaiseFeatureLevel(RaiseFeatureLevel),
     ApplyOperation(ApplyOperation),
@@ -156,6 +160,8 @@ impl Command {
             Self::AcknowledgeUpdate(_) => "acknowledge_update",
             Self::ReportStateHash(_) => "report_state_hash",
             Self::ChangeCluster(_) => "change_cluster",
+            Self::AdoptAgent(_) => "adopt_agent",
+            Self::PrepareInventory(_) => "prepare_inventory",
             Self::TakeInventory(_) => "take_inventory",
             Self::RaiseFeatureLevel(_) => "raise_feature_level",
             Self::ApplyOperation(_) => "apply_operation",

@@ -19,7 +19,7 @@
 //! | 11 | [`Command::SetEvacuation`]; in documents, apps with `autoscale` and agent groups |
 //! | 12 | in documents, secrets, tokens, and apps and jobs that use secrets |
 //! | 13 | [`Command::AtomicBatch`]; a larger store of documents; completed tasks without payload; in documents, receipts, capacities and jobs with a lifetime |
-//! | 14 | whole adoption after a restore; in documents, holds, the volumes of instances, and orders to destroy volumes |
+//! | 14 | [`Command::AdoptAgent`], [`Command::PrepareInventory`], last statuses in [`Command::TakeInventory`]; in documents, holds, the volumes of instances, and orders to destroy volumes |
 
 use crate::command::{Command, LaunchSpec, Operation};
 use crate::model::AgentSpec;
@@ -79,6 +79,7 @@ impl Command {
             | Self::ChangeCluster(_)
             // Proposed when all members support the level it names, and thus know it.
             | Self::RaiseFeatureLevel(_) => FEATURE_LEVEL_FIRST,
+            Self::AdoptAgent(_) | Self::PrepareInventory(_) => FEATURE_LEVEL_ORPHANS,
             Self::SetEvacuation(_) => FEATURE_LEVEL_AUTOSCALING,
             Self::RegisterAgent(c) => agent_spec_level(&c.spec),
             Self::ReregisterAgent(c) => agent_spec_level(&c.spec),

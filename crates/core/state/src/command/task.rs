@@ -86,6 +86,17 @@ pub struct InventoryTask {
     pub spec: Option<TaskSpec>,
     /// The role that the task's resources were allocated to, if its description names one.
     pub role: Option<String>,
+    /// Its newest status, if all its updates are acknowledged. Ignored below feature level 14.
+    pub last_status: Option<LastStatus>,
+}
+
+/// The newest status of a task, which needs no acknowledgement.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LastStatus {
+    /// Number of its update within the task's stream.
+    pub task_seq: u64,
+    /// The encoded `mesos.v1.TaskStatus`, without uuid.
+    pub status: Bytes,
 }
 
 /// A framework wants a task killed.

@@ -22,6 +22,15 @@ use crate::state::State;
 /// Gives an agent its id. The same epoch always gets the same id, so a repetition is harmless; a
 /// new epoch on a known address supersedes the agent that was there.
 pub(crate) fn register(state: &mut State, command: &RegisterAgent) -> ApplyResult {
+    register_as(state, command, None)
+}
+
+/// As [`register`], with `kept`, which must be free, in place of a new id.
+pub(crate) fn register_as(
+    state: &mut State,
+    command: &RegisterAgent,
+    kept: Option<AgentId>,
+) -> ApplyResult {
     if let Some(agent) = state.agent_of_epoch(command.epoch) {
         return ApplyResult::ok(
             Outcome::AgentRegistered {
@@ -46,7 +55,7 @@ pub(crate) fn register(state: &mut State, command: &RegisterAgent) -> ApplyResul
         let message = "The agent lost its checkpoints and registered anew";
         remove(state, &id, end, reason, message, &mut effects);
     }
-    let id = cluster.agent_id(state.counters.agent);
+    let id = kept.unwrap_or_else(|| cluster.agent_id(state.counters.agent));
     state.counters.agent += 1;
     state.insert_agent(Agent {
         // It may be an agent of a former cluster that this state never knew.

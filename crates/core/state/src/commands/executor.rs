@@ -10,9 +10,11 @@ use crate::applied::ApplyResult;
 use crate::bounds;
 use crate::command::{EndExecutors, ReportedExecutor, ResyncExecutors, ShutdownExecutor, TaskSpec};
 use crate::commands::accept::cx::AcceptCx;
+use crate::commands::adoption::reservations::make_room;
 use crate::commands::agent::known_agent;
 use crate::effect::Effect;
-use crate::model::{AgentCommand, AgentPhase, Executor, ExecutorKey, TaskExecutor};
+use crate::level::FEATURE_LEVEL_ORPHANS;
+use crate::model::{Agent, AgentCommand, AgentPhase, Executor, ExecutorKey, TaskExecutor};
 use crate::outcome::{Outcome, Refusal};
 use crate::state::State;
 
@@ -209,20 +211,7 @@ pub(crate) fn resync(state: &mut State, command: &ResyncExecutors) -> ApplyResul
     };
     let mut effects = Vec::new();
     let noted = command.command_seq.min(bounds::COMMAND_SEQ_BELIEVED_MAX);
-    let named: BTreeSet<_> = command
-        .executors
-        .iter()
-        .map(|reported| (&reported.key, reported.instance))
-        .collect();
-    for (key, executor) in &agent.executors {
-        let told = agent.inventory_due || executor.launch_seq <= noted;
-        if told
-            && !named.contains(&(key, executor.instance))
-            && remove(state, &command.agent, key, executor.instance).is_some()
-        {
-            push_exit_effects(&command.agent, key, None, &mut effects);
-        }
-    }
+    remove_unlisted(state, &agent, &command.executors, noted, &mut effects);
     for reported in &command.executors {
         let is_known = state.agents.get(&command.agent).is_some_and(|a| {
             let there = a.executors.get(&reported.key);
@@ -249,6 +238,29 @@ pub(crate) fn resync(state: &mut State, command: &ResyncExecutors) -> ApplyResul
     ApplyResult::done(effects)
 }
 
+/// Removes the executors that an agent does not list although it has their launches, which go up to `noted`.
+pub(crate) fn remove_unlisted(
+    state: &mut State,
+    agent: &Agent,
+    listed: &[ReportedExecutor],
+    noted: u64,
+    effects: &mut Vec<Effect>,
+) {
+    let named: BTreeSet<_> = listed
+        .iter()
+        .map(|reported| (&reported.key, reported.instance))
+        .collect();
+    for (key, executor) in &agent.executors {
+        let told = agent.inventory_due || executor.launch_seq <= noted;
+        if told
+            && !named.contains(&(key, executor.instance))
+            && remove(state, &agent.id, key, executor.instance).is_some()
+        {
+            push_exit_effects(&agent.id, key, None, effects);
+        }
+    }
+}
+
 /// Adds an executor that was launched by the former cluster. Not when its framework is not known,
 /// its id is taken, it cannot be read, or it does not fit.
 fn take_over(state: &mut State, agent: &AgentId, reported: &ReportedExecutor) -> bool {
@@ -263,7 +275,7 @@ fn take_over(state: &mut State, agent: &AgentId, reported: &ReportedExecutor) ->
         .total
         .without_used(&record.allocated)
         .is_ok_and(|rest| rest.contains(&spec.resources));
-    if !fits
+    if (!fits && state.feature_level() < FEATURE_LEVEL_ORPHANS)
         || matches!(record.phase, AgentPhase::Down { .. })
         || spec.executor != reported.key.executor
         || record.executors.contains_key(&reported.key)
@@ -283,6 +295,9 @@ fn take_over(state: &mut State, agent: &AgentId, reported: &ReportedExecutor) ->
         shutdown: false,
         launched: state.now,
     };
+    if !make_room(state, agent, &spec.resources) {
+        return false;
+    }
     state.insert_executor(agent, executor);
     true
 }

@@ -9,15 +9,16 @@ use regency_types::{AgentId, FrameworkId, TaskKey, TaskState, Term};
 use crate::applied::ApplyResult;
 use crate::bounds;
 use crate::command::{
-    ExpireFramework, FrameworkDisconnected, ReviveOffers, SubscribeFramework, SuppressOffers,
-    TeardownFramework,
+    ExpireFramework, FrameworkDisconnected, RecoveredFramework, ReviveOffers, SubscribeFramework,
+    SuppressOffers, TeardownFramework,
 };
 use crate::commands::agent::withdraw_launches;
 use crate::commands::inverse_offer;
 use crate::commands::{executor, framework_update};
 use crate::effect::{CloseReason, Effect};
 use crate::model::{
-    AgentCommand, CompletedFramework, Consumption, Framework, FrameworkPhase, OwnedId,
+    AgentCommand, CompletedFramework, Consumption, Framework, FrameworkPhase, FrameworkSpec,
+    OwnedId,
 };
 use crate::outcome::{Outcome, Refusal};
 use crate::state::State;
@@ -75,16 +76,59 @@ fn add(
     command: &SubscribeFramework,
     suppressed: BTreeSet<String>,
 ) {
+    let phase = FrameworkPhase::Subscribed {
+        stream: command.stream,
+    };
     let framework = Framework {
-        id: id.clone(),
-        spec: command.spec.clone(),
         suppressed,
-        described: 0,
-        phase: FrameworkPhase::Subscribed {
-            stream: command.stream,
-        },
         confirmed: command.framework.is_some(),
         subscribed_term: current_term(state),
+        ..new_record(state, id, &command.spec, phase)
+    };
+    insert(state, framework);
+}
+
+/// Records a framework that only an agent knows as disconnected, unless this state has removed it.
+pub(crate) fn recover(state: &mut State, recovered: &RecoveredFramework) {
+    let RecoveredFramework { id, spec, timeout } = recovered;
+    let is_known = state
+        .frameworks
+        .get(id)
+        .is_some_and(|known| !known.is_undescribed() || spec.info.is_empty());
+    let is_unissued = state
+        .own_number(id)
+        .is_some_and(|n| n >= state.counters.framework);
+    if is_known || is_unissued || state.is_removed(id) {
+        return;
+    }
+    let phase = FrameworkPhase::Disconnected {
+        since: state.now,
+        deadline: state.now + spec.failover_timeout.max(*timeout),
+    };
+    if let Some(undescribed) = state.framework_mut(id) {
+        undescribed.spec = spec.clone();
+        undescribed.suppressed.clear();
+        undescribed.phase = phase;
+    } else {
+        let framework = new_record(state, id, spec, phase);
+        insert(state, framework);
+    }
+}
+
+fn new_record(
+    state: &State,
+    id: &FrameworkId,
+    spec: &FrameworkSpec,
+    phase: FrameworkPhase,
+) -> Framework {
+    Framework {
+        id: id.clone(),
+        spec: spec.clone(),
+        suppressed: BTreeSet::new(),
+        described: 0,
+        phase,
+        confirmed: true,
+        subscribed_term: Term(0),
         registered: state.wall,
         reregistered: None,
         tasks: OrdSet::new(),
@@ -95,11 +139,16 @@ fn add(
         completed_tasks: Vector::new(),
         retained: Vector::new(),
         refused_operations: Vector::new(),
-    };
+    }
+}
+
+fn insert(state: &mut State, framework: Framework) {
     state
         .completed
-        .retain(|completed| completed.framework.id != *id);
-    state.frameworks.insert(id.clone(), Arc::new(framework));
+        .retain(|completed| completed.framework.id != framework.id);
+    state
+        .frameworks
+        .insert(framework.id.clone(), Arc::new(framework));
 }
 
 fn resubscribe(
@@ -108,7 +157,12 @@ fn resubscribe(
     command: &SubscribeFramework,
     suppressed: BTreeSet<String>,
 ) -> ApplyResult {
-    if old.spec.principal != command.spec.principal {
+    let first = if old.is_undescribed() {
+        &command.spec
+    } else {
+        &old.spec
+    };
+    if first.principal != command.spec.principal {
         return Refusal::PrincipalChanged.into();
     }
     let mut effects = Vec::new();
@@ -136,11 +190,10 @@ fn resubscribe(
     }
     let (now, wall, term) = (state.now, state.wall, current_term(state));
     if let Some(framework) = state.framework_mut(&old.id) {
-        let (user, checkpoint) = (old.spec.user.clone(), old.spec.checkpoint);
         framework.spec = command.spec.clone();
         // Mesos silently keeps the old value of these two.
-        framework.spec.user = user;
-        framework.spec.checkpoint = checkpoint;
+        framework.spec.user.clone_from(&first.user);
+        framework.spec.checkpoint = first.checkpoint;
         framework.suppressed = suppressed;
         framework.phase = FrameworkPhase::Subscribed {
             stream: command.stream,
@@ -357,7 +410,6 @@ mod unconfirmed {
     use super::*;
     use crate::command::Command;
     use crate::commands::fixture::TestCluster;
-    use crate::model::FrameworkSpec;
     use regency_types::{DurationMs, StreamId};
 
     fn subscribe(framework: Option<&FrameworkId>, principal: Option<&str>) -> Command {

@@ -8,11 +8,12 @@ use regency_types::{AgentId, TaskState};
 
 use crate::applied::ApplyResult;
 use crate::command::{InventoryTask, TakeInventory, TaskReport, TaskSpec};
+use crate::commands::adoption::reservations::make_room;
 use crate::commands::agent::{known_agent, mark_task_lost};
 use crate::commands::drain;
-use crate::commands::operation::make_room;
 use crate::commands::report::{acknowledge_stale, apply_one};
 use crate::effect::Effect;
+use crate::level::FEATURE_LEVEL_ORPHANS;
 use crate::model::{
     Agent, AgentCommand, AgentPhase, ExecutorKey, Framework, StatusReason, StatusRecord, Task,
     TaskExecutor,
@@ -29,26 +30,9 @@ pub(crate) fn take(state: &mut State, command: &TakeInventory) -> ApplyResult {
     };
     let mut effects = Vec::new();
     if agent.inventory_due {
-        let named: BTreeSet<_> = command
-            .tasks
-            .iter()
-            .map(|task| (&task.report.task, task.report.generation))
-            .collect();
         // First what is gone, so that its resources are free for what came after it.
-        for key in &agent.tasks {
-            let Some(task) = state.tasks.get(key) else {
-                continue;
-            };
-            if !named.contains(&(key, task.generation)) {
-                mark_task_lost(
-                    state,
-                    key,
-                    StatusReason::Reconciliation,
-                    "The agent does not know the task any more",
-                    &mut effects,
-                );
-            }
-        }
+        let listed = command.tasks.iter().map(|task| &task.report);
+        lose_unlisted(state, &agent, listed, &mut effects);
         if let Some(agent) = state.agent_mut(&command.agent) {
             agent.inventory_due = command.more;
             agent.suspect_since = None;
@@ -86,10 +70,50 @@ pub(crate) fn take(state: &mut State, command: &TakeInventory) -> ApplyResult {
     ApplyResult::ok(Outcome::ReportsApplied { report_seq }, effects)
 }
 
+/// Ends the tasks of an agent that its inventory omits.
+pub(crate) fn lose_unlisted<'a>(
+    state: &mut State,
+    agent: &Agent,
+    listed: impl Iterator<Item = &'a TaskReport>,
+    effects: &mut Vec<Effect>,
+) {
+    let named: BTreeSet<_> = listed
+        .map(|report| (&report.task, report.generation))
+        .collect();
+    for key in &agent.tasks {
+        let Some(task) = state.tasks.get(key) else {
+            continue;
+        };
+        if !named.contains(&(key, task.generation)) {
+            mark_task_lost(
+                state,
+                key,
+                StatusReason::Reconciliation,
+                "The agent does not know the task any more",
+                effects,
+            );
+        }
+    }
+}
+
+/// Whether this state has reported the end of that launch, which is final.
+pub(crate) fn is_completed(state: &State, report: &TaskReport) -> bool {
+    let is_it = |task: &Arc<Task>| task.key == report.task && task.generation == report.generation;
+    let framework = state.framework(&report.task.framework);
+    framework.is_some_and(|framework| framework.completed_tasks.iter().any(is_it))
+}
+
 fn take_task(state: &mut State, agent: &AgentId, task: &InventoryTask, effects: &mut Vec<Effect>) {
     let report = &task.report;
     if is_known_on_agent(state, agent, task) || add(state, agent, task) {
         apply_one(state, agent, report, effects);
+        if state.feature_level() >= FEATURE_LEVEL_ORPHANS
+            && let Some(last) = &task.last_status
+            && let Some(known) = state.task_mut(&report.task)
+            && last.task_seq > known.task_seq
+        {
+            known.status = last.status.clone();
+        }
         return;
     }
     if !report.latest_state.is_terminal()
@@ -113,7 +137,9 @@ fn is_known_on_agent(state: &State, agent: &AgentId, task: &InventoryTask) -> bo
 /// Adds a task that the former cluster launched, unless its id is taken, it cannot be decoded, it does not fit, or its
 /// terminal state was already reported, which is final.
 fn add(state: &mut State, agent: &AgentId, task: &InventoryTask) -> bool {
-    let InventoryTask { report, spec, role } = task;
+    let InventoryTask {
+        report, spec, role, ..
+    } = task;
     let (Some(spec), Some(record), Some(framework)) = (
         spec,
         state.agents.get(agent),
@@ -121,8 +147,7 @@ fn add(state: &mut State, agent: &AgentId, task: &InventoryTask) -> bool {
     ) else {
         return false;
     };
-    let ended = |t: &Arc<Task>| t.key == report.task && t.generation == report.generation;
-    if framework.completed_tasks.iter().any(ended)
+    if is_completed(state, report)
         || matches!(record.phase, AgentPhase::Down { .. })
         || spec.task != report.task.task
         || state.tasks.contains_key(&report.task)
@@ -135,7 +160,10 @@ fn add(state: &mut State, agent: &AgentId, task: &InventoryTask) -> bool {
         record.confirmed_seq,
         executor_of(record, report, spec),
     );
-    if !make_room(state, agent, &spec.resources) {
+    // Its report frees the resources in this entry, and others may use them by now.
+    let has_ended =
+        report.latest_state.is_terminal() && state.feature_level() >= FEATURE_LEVEL_ORPHANS;
+    if !has_ended && !make_room(state, agent, &spec.resources) {
         return false;
     }
     let added = Task {
@@ -217,6 +245,7 @@ mod tests {
             spec: Some(spec(agent, &report.task, what)),
             report,
             role: None,
+            last_status: None,
         }
     }
 

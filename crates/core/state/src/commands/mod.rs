@@ -2,6 +2,7 @@
 
 pub(crate) mod accept;
 pub(crate) mod access;
+pub(crate) mod adoption;
 pub(crate) mod agent;
 pub(crate) mod ancestry;
 pub(crate) mod claim;

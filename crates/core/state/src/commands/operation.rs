@@ -13,6 +13,7 @@ use crate::command::{
 };
 use crate::commands::accept::cx::AcceptCx;
 use crate::effect::Effect;
+use crate::level::FEATURE_LEVEL_ORPHANS;
 use crate::model::{
     AgentCommand, Consumption, FinishedOperation, Framework, Offer, OperationOutcome,
     RefusedOperation,
@@ -257,40 +258,6 @@ fn change_agent(
     Ok(())
 }
 
-/// Whether an agent has room for a task of a former cluster that it runs. What operations made for
-/// the task after this state was taken is made again, when the agent has what it was made of.
-pub(crate) fn make_room(state: &mut State, id: &AgentId, needs: &Resources) -> bool {
-    let Some(agent) = state.agents.get(id) else {
-        return false;
-    };
-    let Ok(free) = agent.total.without_used(&agent.allocated) else {
-        return false;
-    };
-    if free.contains(needs) {
-        return true;
-    }
-    let unknown = needs
-        .checkpointed()
-        .filter(|entry| !free.contains(&Resources::from(vec![entry.clone()])));
-    let conversion = Conversion {
-        consumed: unknown.origin(),
-        converted: unknown.clone(),
-    };
-    let fits = conversion
-        .apply_to(&free)
-        .is_ok_and(|free| free.contains(needs));
-    let checkpointed = &agent.checkpointed + &unknown;
-    let total = agent.spec.total.with_checkpointed(&checkpointed);
-    let (true, true, Ok(total)) = (fits, conversion::are_unique(&checkpointed), total) else {
-        return false;
-    };
-    state.update_agent(id, |agent| {
-        agent.checkpointed = checkpointed;
-        agent.total = total;
-    });
-    true
-}
-
 /// Applies an operator's operation to unused resources of an agent. Rescinds as many offers as necessary, as in Mesos.
 pub(crate) fn apply_for_operator(state: &mut State, command: &ApplyOperation) -> ApplyResult {
     let Some(agent) = state.agents.get(&command.agent).cloned() else {
@@ -298,6 +265,14 @@ pub(crate) fn apply_for_operator(state: &mut State, command: &ApplyOperation) ->
     };
     if !agent.is_registered() {
         return Refusal::AgentUnknown(command.agent.clone()).into();
+    }
+    if agent.inventory_due && state.feature_level() >= FEATURE_LEVEL_ORPHANS {
+        // Its report would undo the operation.
+        let message = format!(
+            "agent {} has not reported its volumes since the restore; try again when it has",
+            agent.id
+        );
+        return Refusal::ResourcesInUse(message).into();
     }
     let by = Requester::Operator {
         principal: command.principal.as_deref(),

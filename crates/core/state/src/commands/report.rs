@@ -102,12 +102,19 @@ pub(crate) fn resync(state: &mut State, command: &ResyncAgent) -> ApplyResult {
 /// Launches are not renumbered: the agent may have checkpointed any of them under another number, run it and forgotten
 /// it. They count as checkpointed, so the resync decides: the tasks that it lists run there, the rest are gone.
 pub(crate) fn renumber(state: &mut State, id: &AgentId, noted: u64) {
+    if state
+        .agent(id)
+        .is_some_and(|agent| noted > agent.command_seq)
+    {
+        requeue(state, id, noted);
+    }
+}
+
+/// Queues the pending commands, except launches, again from `noted + 1` on.
+pub(crate) fn requeue(state: &mut State, id: &AgentId, noted: u64) {
     let Some(agent) = state.agent_mut(id) else {
         return;
     };
-    if noted <= agent.command_seq {
-        return;
-    }
     let waiting: Vec<AgentCommand> = agent.outbox.values().cloned().collect();
     agent.outbox.clear();
     agent.command_seq = noted;

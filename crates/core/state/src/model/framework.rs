@@ -107,7 +107,7 @@ pub struct Framework {
     /// Whether the framework has shown that it knows its id, by any call after its first SUBSCRIBED. Otherwise it may
     /// never have received that event, and may have subscribed again under another id.
     pub confirmed: bool,
-    /// The term of its last subscription.
+    /// The term of its last subscription; 0 before the first.
     pub subscribed_term: Term,
     /// The time of the first subscription, for display.
     pub registered: WallTime,
@@ -138,6 +138,18 @@ impl Framework {
     #[must_use]
     pub fn is_subscribed(&self) -> bool {
         matches!(self.phase, FrameworkPhase::Subscribed { .. })
+    }
+
+    /// Whether it is known only from an agent's inventory, and has not subscribed yet.
+    #[must_use]
+    pub fn is_recovered(&self) -> bool {
+        self.subscribed_term == Term(0) && !self.is_subscribed()
+    }
+
+    /// Whether it was recovered without a description, so that its subscription sets principal and user.
+    #[must_use]
+    pub fn is_undescribed(&self) -> bool {
+        self.is_recovered() && self.spec.info.is_empty()
     }
 
     /// The subscription that counts, while there is one.

@@ -1,10 +1,15 @@
-//! Stored protobuf form of the command that records the tasks on an agent of a former cluster.
+//! Stored protobuf form of the commands that record the inventory of an agent of a former cluster.
 
-use regency_state::{InventoryTask, TakeInventory, TaskReport, TaskSpec};
+use regency_resources::Resources;
+use regency_state::model::FrameworkSpec;
+use regency_state::{
+    InventoryTask, LastStatus, PrepareInventory, RecoveredFramework, TakeInventory, TaskReport,
+    TaskSpec,
+};
 use regency_stored_field::{
     Stored, StoredError, id, load_all, load_u128, required, store_all, store_u128,
 };
-use regency_types::AgentEpoch;
+use regency_types::{AgentEpoch, DurationMs};
 
 use crate::proto;
 
@@ -36,6 +41,10 @@ impl Stored<proto::InventoryTask> for InventoryTask {
             report: Some(self.report.store()),
             spec: self.spec.as_ref().map(Stored::store),
             role: self.role.clone(),
+            last_status: self.last_status.as_ref().map(|last| proto::LastStatus {
+                task_seq: last.task_seq,
+                status: last.status.clone(),
+            }),
         }
     }
 
@@ -44,6 +53,56 @@ impl Stored<proto::InventoryTask> for InventoryTask {
             report: TaskReport::load(required(message.report, "InventoryTask.report")?)?,
             spec: message.spec.map(TaskSpec::load).transpose()?,
             role: message.role,
+            last_status: message.last_status.map(|last| LastStatus {
+                task_seq: last.task_seq,
+                status: last.status,
+            }),
+        })
+    }
+}
+
+impl Stored<proto::PrepareInventory> for PrepareInventory {
+    fn store(&self) -> proto::PrepareInventory {
+        proto::PrepareInventory {
+            agent: self.agent.as_str().to_owned(),
+            epoch: store_u128(self.epoch.0),
+            command_seq: self.command_seq,
+            tasks: store_all(&self.tasks),
+            executors: store_all(&self.executors),
+            frameworks: store_all(&self.frameworks),
+            checkpointed: self.checkpointed.as_ref().map(Stored::store),
+            of_ended_tasks: store_all(&self.of_ended_tasks),
+        }
+    }
+
+    fn load(message: proto::PrepareInventory) -> Result<Self, StoredError> {
+        Ok(Self {
+            agent: id(message.agent, "PrepareInventory.agent")?,
+            epoch: AgentEpoch(load_u128(&message.epoch, "PrepareInventory.epoch")?),
+            command_seq: message.command_seq,
+            tasks: load_all(message.tasks)?,
+            executors: load_all(message.executors)?,
+            frameworks: load_all(message.frameworks)?,
+            checkpointed: message.checkpointed.map(Resources::load).transpose()?,
+            of_ended_tasks: load_all(message.of_ended_tasks)?,
+        })
+    }
+}
+
+impl Stored<proto::RecoveredFramework> for RecoveredFramework {
+    fn store(&self) -> proto::RecoveredFramework {
+        proto::RecoveredFramework {
+            id: self.id.as_str().to_owned(),
+            spec: Some(self.spec.store()),
+            timeout_ms: self.timeout.0,
+        }
+    }
+
+    fn load(message: proto::RecoveredFramework) -> Result<Self, StoredError> {
+        Ok(Self {
+            id: id(message.id, "RecoveredFramework.id")?,
+            spec: FrameworkSpec::load(required(message.spec, "RecoveredFramework.spec")?)?,
+            timeout: DurationMs(message.timeout_ms),
         })
     }
 }

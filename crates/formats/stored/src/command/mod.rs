@@ -18,16 +18,17 @@ mod task;
 mod transaction;
 
 use regency_state::{
-    AcceptOffers, AcknowledgeOperation, AcknowledgeUpdate, AgentDrained, AnswerInverseOffers,
-    ApplyOperation, ApplyReports, Audited, Batch, BeginTerm, ChangeCluster, ClearSuspicion,
-    Command, DeactivateAgent, DeclineOffers, DrainAgent, EndExecutors, ExpireFilters,
-    ExpireFramework, ExpireOffers, ForgetAgents, FrameworkDisconnected, IssueInverseOffers,
-    IssueOffers, KillTask, MarkAgentGone, MarkAgentUnreachable, RaiseFeatureLevel, ReactivateAgent,
-    RecordLeaderChange, RegisterAgent, RemoveQuota, RemoveSecrets, ReportStateHash,
-    ReregisterAgent, RescindOffers, ResyncAgent, ResyncExecutors, ReviveOffers, SetEvacuation,
-    SetOwner, SetQuota, ShutdownExecutor, StartMaintenance, StopMaintenance, SubscribeFramework,
-    SuppressOffers, SuspectAgents, TakeInventory, TeardownFramework, Transaction, UpdateFramework,
-    UpdateMaintenance, UpdatePool, UpdateQuota, UpdateWeights, WriteDocuments,
+    AcceptOffers, AcknowledgeOperation, AcknowledgeUpdate, AdoptAgent, AgentDrained,
+    AnswerInverseOffers, ApplyOperation, ApplyReports, Audited, Batch, BeginTerm, ChangeCluster,
+    ClearSuspicion, Command, DeactivateAgent, DeclineOffers, DrainAgent, EndExecutors,
+    ExpireFilters, ExpireFramework, ExpireOffers, ForgetAgents, FrameworkDisconnected,
+    IssueInverseOffers, IssueOffers, KillTask, MarkAgentGone, MarkAgentUnreachable,
+    PrepareInventory, RaiseFeatureLevel, ReactivateAgent, RecordLeaderChange, RegisterAgent,
+    RemoveQuota, RemoveSecrets, ReportStateHash, ReregisterAgent, RescindOffers, ResyncAgent,
+    ResyncExecutors, ReviveOffers, SetEvacuation, SetOwner, SetQuota, ShutdownExecutor,
+    StartMaintenance, StopMaintenance, SubscribeFramework, SuppressOffers, SuspectAgents,
+    TakeInventory, TeardownFramework, Transaction, UpdateFramework, UpdateMaintenance, UpdatePool,
+    UpdateQuota, UpdateWeights, WriteDocuments,
 };
 use regency_stored_field::{Stored, StoredError};
 
@@ -73,6 +74,8 @@ pub(crate) fn store(command: &Command) -> Choice {
         Command::AcknowledgeUpdate(c) => Choice::AcknowledgeUpdate(c.store()),
         Command::ReportStateHash(c) => Choice::ReportStateHash(c.store()),
         Command::ChangeCluster(c) => Choice::ChangeCluster(c.store()),
+        Command::AdoptAgent(AdoptAgent(c)) => Choice::AdoptAgent(c.store()),
+        Command::PrepareInventory(c) => Choice::PrepareInventory(c.store()),
         Command::TakeInventory(c) => Choice::TakeInventory(c.store()),
         Command::RaiseFeatureLevel(c) => Choice::RaiseFeatureLevel(c.store()),
         Command::ApplyOperation(c) => Choice::ApplyOperation(c.store()),
@@ -141,6 +144,8 @@ pub(crate) fn load(command: Choice) -> Result<Command, StoredError> {
         Choice::AcknowledgeUpdate(m) => Command::AcknowledgeUpdate(AcknowledgeUpdate::load(m)?),
         Choice::ReportStateHash(m) => Command::ReportStateHash(ReportStateHash::load(m)?),
         Choice::ChangeCluster(m) => Command::ChangeCluster(ChangeCluster::load(m)?),
+        Choice::AdoptAgent(m) => Command::AdoptAgent(AdoptAgent(ReregisterAgent::load(m)?)),
+        Choice::PrepareInventory(m) => Command::PrepareInventory(PrepareInventory::load(m)?),
         Choice::TakeInventory(m) => Command::TakeInventory(TakeInventory::load(m)?),
         Choice::RaiseFeatureLevel(m) => Command::RaiseFeatureLevel(RaiseFeatureLevel::load(m)?),
         Choice::ApplyOperation(m) => Command::ApplyOperation(ApplyOperation::load(m)?),

@@ -2,6 +2,7 @@
 //! value that its absence in an old entry means.
 
 pub(crate) mod access;
+mod adoption;
 pub(crate) mod pools;
 mod transaction;
 
@@ -290,6 +291,7 @@ pub(crate) fn commands() -> Vec<Command> {
                         executor: None,
                     }),
                     role: role.map(Into::into),
+                    last_status: None,
                 })
                 .collect(),
             more: false,
@@ -439,6 +441,7 @@ pub(crate) fn commands() -> Vec<Command> {
     all.push(Command::AtomicBatch(regency_state::AtomicBatch {
         commands: access::commands().into_iter().collect(),
     }));
+    all.extend(adoption::commands());
     all
 }
 

@@ -3,7 +3,6 @@
 use super::*;
 use crate::command::{Command, DeclineOffers, IssueOffers, OfferPlan};
 use crate::commands::fixture::{TestCluster, begin_term, resources};
-use crate::model::FrameworkSpec;
 use regency_types::{ClusterId, ClusterTime, DurationMs, OfferId, StreamId};
 
 fn subscribe(id: Option<&FrameworkId>, stream: u128, spec: FrameworkSpec) -> Command {

@@ -197,7 +197,7 @@ fn unreserve(resources: &Resources) -> Result<Conversion, String> {
 }
 
 /// Persistence ids are unique per role on an agent.
-fn identity(entry: &Resource) -> Option<(Option<&str>, &str)> {
+pub(crate) fn identity(entry: &Resource) -> Option<(Option<&str>, &str)> {
     let persistence = entry.key.disk.as_ref()?.persistence.as_ref()?;
     Some((entry.key.reserved_role(), &persistence.id))
 }

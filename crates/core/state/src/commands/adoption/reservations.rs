@@ -1,0 +1,131 @@
+//! The reservations and volumes of an adopted agent: what it reports, and what its tasks prove.
+
+use std::collections::BTreeSet;
+
+use regency_resources::{Conversion, Resources};
+use regency_types::AgentId;
+
+use crate::commands::operation::conversion::{self, identity};
+use crate::level::FEATURE_LEVEL_ORPHANS;
+use crate::model::Agent;
+use crate::state::State;
+
+/// Checkpointed resources that an agent can have, with its resulting total.
+struct ReservationPlan {
+    checkpointed: Resources,
+    total: Resources,
+}
+
+impl ReservationPlan {
+    /// `None` if they are not valid, or leave no room for `used`.
+    fn new(agent: &Agent, used: &Resources, checkpointed: Resources) -> Option<Self> {
+        let total = agent.spec.total.with_checkpointed(&checkpointed).ok()?;
+        let is_valid = conversion::are_unique(&checkpointed) && total.without_used(used).is_ok();
+        is_valid.then_some(Self {
+            checkpointed,
+            total,
+        })
+    }
+
+    /// What `used` needs, and as much of `wanted` as fits beside it, volumes first.
+    fn closest(agent: &Agent, used: &Resources, wanted: &Resources) -> Option<Self> {
+        if let Some(whole) = Self::new(agent, used, wanted.clone()) {
+            return Some(whole);
+        }
+        let mut needed = used.checkpointed().entries().to_vec();
+        for entry in &mut needed {
+            // Each user of a shared volume has a copy.
+            entry.copies = 1;
+        }
+        let mut plan = Self::new(agent, used, Resources::from(needed))?;
+        let mut entries = wanted.entries().to_vec();
+        entries.sort_by_key(|entry| !entry.key.is_persistent_volume());
+        for entry in entries {
+            let others = plan.checkpointed.filter(|other| other.key != entry.key);
+            plan = Self::new(agent, used, others + Resources::from(vec![entry])).unwrap_or(plan);
+        }
+        Some(plan)
+    }
+
+    fn keeps_volumes_of(&self, agent: &Agent) -> bool {
+        let kept: BTreeSet<_> = self
+            .checkpointed
+            .entries()
+            .iter()
+            .filter_map(identity)
+            .collect();
+        let mut known = agent.checkpointed.entries().iter().filter_map(identity);
+        known.all(|volume| kept.contains(&volume))
+    }
+
+    fn apply(self, state: &mut State, id: &AgentId) {
+        state.update_agent(id, |agent| {
+            agent.checkpointed = self.checkpointed;
+            agent.total = self.total;
+        });
+    }
+}
+
+/// Replaces the agent's reservations and volumes by the reported ones. Those in use stay.
+pub(super) fn replace(state: &mut State, id: &AgentId, reported: &Resources) {
+    let plan = state.agent(id).and_then(|agent| {
+        ReservationPlan::closest(agent, &agent.allocated, &reported.checkpointed())
+    });
+    if let Some(plan) = plan {
+        plan.apply(state, id);
+    }
+}
+
+/// Whether an agent has room for a task or executor that it runs. Idle reservations that are in the way must have been
+/// released after the backup, and go. No volume goes.
+pub(crate) fn make_room(state: &mut State, id: &AgentId, needs: &Resources) -> bool {
+    if reserve_again(state, id, needs) {
+        return true;
+    }
+    let Some(agent) = state
+        .agent(id)
+        .filter(|_| state.feature_level() >= FEATURE_LEVEL_ORPHANS)
+    else {
+        return false;
+    };
+    let plan = ReservationPlan::closest(agent, &(&agent.allocated + needs), &agent.checkpointed);
+    let Some(plan) = plan.filter(|plan| plan.keeps_volumes_of(agent)) else {
+        return false;
+    };
+    plan.apply(state, id);
+    true
+}
+
+/// Whether `needs` are free once the reservations and volumes among them are made again from unreserved resources.
+fn reserve_again(state: &mut State, id: &AgentId, needs: &Resources) -> bool {
+    let Some(agent) = state.agents.get(id) else {
+        return false;
+    };
+    let Ok(free) = agent.total.without_used(&agent.allocated) else {
+        return false;
+    };
+    if free.contains(needs) {
+        return true;
+    }
+    let unknown = needs
+        .checkpointed()
+        .filter(|entry| !free.contains(&Resources::from(vec![entry.clone()])));
+    let conversion = Conversion {
+        consumed: unknown.origin(),
+        converted: unknown.clone(),
+    };
+    let fits = conversion
+        .apply_to(&free)
+        .is_ok_and(|free| free.contains(needs));
+    let checkpointed = &agent.checkpointed + &unknown;
+    let total = agent.spec.total.with_checkpointed(&checkpointed);
+    let (true, true, Ok(total)) = (fits, conversion::are_unique(&checkpointed), total) else {
+        return false;
+    };
+    ReservationPlan {
+        checkpointed,
+        total,
+    }
+    .apply(state, id);
+    true
+}
