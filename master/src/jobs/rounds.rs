@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures::future::{join, join_all};
 use regency_jobs::engine::{Engine, Inputs, Round};
+use regency_state::State;
 use regency_types::{ClusterTime, NodeId};
 use regency_workload::Call;
 use regency_workload::document::JOBS_PREFIX;
@@ -55,10 +56,14 @@ impl Rounds for JobRounds {
         }
     }
 
-    /// Waits for the first document, so that a cluster without jobs has no framework for them.
+    /// Waits for the first document, so that a cluster without jobs has no framework for them. After a restore,
+    /// agents may bring that framework with its tasks.
     async fn begin_term(&self) {
         let states = self.jobs.consensus.state();
-        while states.get().state.documents(JOBS_PREFIX).next().is_none() {
+        let is_needed = |state: &State| {
+            state.documents(JOBS_PREFIX).next().is_some() || JOBS.current(state).is_some()
+        };
+        while !is_needed(&states.get().state) {
             // A write of the last leader's request may be applied without one here.
             let _ = timeout(Duration::from_secs(1), self.jobs.changed.notified()).await;
         }

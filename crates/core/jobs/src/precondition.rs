@@ -2,7 +2,7 @@
 //! the status shows them, so the reported reason is the real one.
 
 use crate::run::{Outcome, Run};
-use crate::spec::Condition;
+use crate::spec::{ConcurrencyPolicy, Condition};
 use crate::{Catalog, JobId, RunKey};
 
 /// The first condition that a run does not meet.
@@ -12,6 +12,10 @@ pub(crate) enum Blocker {
     Unsatisfiable(String),
     /// The cluster was restored, and the run may have started since the backup.
     Held,
+    /// The cluster was restored, and does not know yet what its agents run.
+    AgentsAwaited,
+    /// It must not overlap with the orphan tasks of this run.
+    Orphan(RunKey),
     /// The run of this job has not ended.
     Dependency(JobId),
     /// This earlier run of the workflow has not ended.
@@ -19,7 +23,11 @@ pub(crate) enum Blocker {
 }
 
 pub(crate) fn blocker(catalog: &Catalog, run: &Run) -> Option<Blocker> {
-    let held = catalog.is_held(run).then_some(Blocker::Held);
+    let held = catalog
+        .is_held(run)
+        .then_some(Blocker::Held)
+        .or(catalog.awaits_agents.then_some(Blocker::AgentsAwaited))
+        .or_else(|| overlapping_orphan(catalog, run).map(Blocker::Orphan));
     if run.started.is_some() {
         return held;
     }
@@ -50,6 +58,26 @@ pub(crate) fn blocker(catalog: &Catalog, run: &Run) -> Option<Blocker> {
     }
     held.or(open)
         .or_else(|| earlier_run(catalog, run).map(Blocker::EarlierRun))
+}
+
+/// Its own orphans block every run: they may be at work on its indexes, under the ids of its next launches.
+pub(crate) fn overlapping_orphan(catalog: &Catalog, run: &Run) -> Option<RunKey> {
+    if catalog.orphans.is_empty() {
+        return None;
+    }
+    if catalog.has_orphans(&run.key) {
+        return Some(run.key.clone());
+    }
+    let jobs = || catalog.workflow_runs(&run.key.id).map(|it| &it.key.job);
+    let is_forbidden = jobs()
+        .filter_map(|job| catalog.definition(job))
+        .flat_map(|it| &it.job.schedules)
+        .any(|it| it.concurrency_policy == ConcurrencyPolicy::Forbid);
+    let is_scheduled_or_retried = run.origin.due.is_some() || run.launches > 0;
+    if !(run.origin.is_exclusive || (is_forbidden && is_scheduled_or_retried)) {
+        return None;
+    }
+    jobs().find_map(|job| catalog.orphan_run(job))
 }
 
 fn earlier_run(catalog: &Catalog, run: &Run) -> Option<RunKey> {

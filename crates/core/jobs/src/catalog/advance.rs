@@ -1,11 +1,13 @@
 //! Incremental update of the [`Catalog`] from the differences between two states.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use regency_state::model::{Document, Task};
 use regency_state::{Difference, State};
 use regency_workload::document::{self, JOBS_PREFIX};
 use regency_workload::framework::JOBS;
+use regency_workload::restore;
 use regency_workload::store::{Owner, StoreSize};
 use serde::de::DeserializeOwned;
 
@@ -18,10 +20,14 @@ use crate::{Definition, JobId, RunKey};
 impl Catalog {
     /// Makes this the catalog of a later state. It costs nothing in a cluster without jobs.
     pub fn advance(&mut self, state: &State) {
-        if !self.is_used() && state.documents(JOBS_PREFIX).next().is_none() {
+        // After a restore there may be tasks without any document.
+        let is_restored = state.ancestors().next().is_some();
+        if !is_restored && !self.is_used() && state.documents(JOBS_PREFIX).next().is_none() {
             return;
         }
         let before = std::mem::replace(&mut self.state, state.clone());
+        self.awaits_agents = restore::awaits_agents(state);
+        let mut changed_runs = BTreeSet::new();
         for Difference { before, after } in state.documents_since(&before) {
             if let Some(document) = after.or(before)
                 && let Some(key) = Key::parse(&document.key)
@@ -32,6 +38,9 @@ impl Catalog {
                 self.document_changed(key.clone(), after.map(|it| &**it));
                 self.store_usage
                     .add(Owner::from_document(after), self.charge(&key, after));
+                if is_restored && let Key::Run(run) = key {
+                    changed_runs.insert(run);
+                }
             }
         }
         state
@@ -41,10 +50,12 @@ impl Catalog {
         let (present, ended): (Vec<_>, Vec<_>) = state
             .tasks_since(&before)
             .partition(|it| it.after.is_some());
-        ended
-            .into_iter()
-            .chain(present)
-            .for_each(|it| self.task_changed(it));
+        for change in ended.into_iter().chain(present) {
+            changed_runs.extend(self.task_changed(change).filter(|_| is_restored));
+        }
+        for key in changed_runs {
+            self.index_orphans(key);
+        }
     }
 
     /// The room that a document takes as it is in this catalog.
@@ -198,16 +209,15 @@ impl Catalog {
         self.runs.insert(key, Arc::new(run));
     }
 
-    fn task_changed(&mut self, Difference { before, after }: Difference<'_, Task>) {
-        let Some(task) = after
+    /// Returns the run of the task, if it is one of a job.
+    fn task_changed(
+        &mut self,
+        Difference { before, after }: Difference<'_, Task>,
+    ) -> Option<RunKey> {
+        let task = after
             .or(before)
-            .filter(|it| JOBS.has_id(it.key.framework.as_str()))
-        else {
-            return;
-        };
-        let Some((key, ..)) = RunKey::from_task_id(task.key.task.as_str()) else {
-            return;
-        };
+            .filter(|it| JOBS.has_id(it.key.framework.as_str()))?;
+        let (key, ..) = RunKey::from_task_id(task.key.task.as_str())?;
         let tasks = self.tasks.entry(key.clone()).or_default();
         match after {
             Some(task) => tasks.insert(task.key.task.clone(), Arc::clone(task)),
@@ -216,5 +226,6 @@ impl Catalog {
         if tasks.is_empty() {
             self.tasks.remove(&key);
         }
+        Some(key)
     }
 }

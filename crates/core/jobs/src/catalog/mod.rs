@@ -1,6 +1,7 @@
 //! The catalog: a parsed, indexed view of the jobs, runs and their tasks in one replicated state.
 
 mod advance;
+mod orphans;
 
 use std::sync::Arc;
 
@@ -40,6 +41,10 @@ pub struct Catalog {
     pub(crate) stderr: OrdMap<RunKey, Arc<Stderr>>,
     /// Also of runs that are unknown or have ended.
     pub(crate) tasks: OrdMap<RunKey, RunTasks>,
+    /// The runs that have orphan tasks. Empty in a cluster that was never restored.
+    pub(crate) orphans: OrdSet<(JobId, RunId)>,
+    /// Whether a restored cluster does not know yet what its agents run.
+    pub(crate) awaits_agents: bool,
     pub(crate) hosts: Hosts,
     /// By principal.
     pub(crate) budgets: OrdMap<String, Budget>,

@@ -44,18 +44,13 @@ impl Observation<'_> {
             .unacked
             .as_ref()
             .map(|it| (it.state, decode(&it.status)));
-        if let Some((TaskState::Running, status)) = &head
-            && self.timeout().is_some()
-        {
-            // After a restore this update may be a repetition, whose time is not that of the start.
-            let run_start = self
-                .run
-                .started
-                .filter(|_| self.inputs.catalog.is_held(self.run));
-            attempt.start.get_or_insert(AttemptStart {
-                at: self.inputs.now,
-                agent_wall: run_start.unwrap_or_else(|| agent_wall(status)),
-            });
+        if attempt.start.is_none() && self.timeout().is_some() {
+            attempt.start = self
+                .start_wall(task, head.as_ref())
+                .map(|agent_wall| AttemptStart {
+                    at: self.inputs.now,
+                    agent_wall,
+                });
         }
         match head.filter(|(state, _)| state.is_terminal()) {
             Some((_, status)) => self.judge_end(attempt, task, Some(&status)),
@@ -65,6 +60,30 @@ impl Observation<'_> {
             }
             None => self.judge_end(attempt, task, None),
         }
+    }
+
+    /// The start of the command on its agent's clock, once it is known.
+    fn start_wall(&self, task: &Task, head: Option<&(TaskState, TaskStatus)>) -> Option<WallTime> {
+        let reported = match head {
+            Some((TaskState::Running, status)) => Some(agent_wall(status)),
+            _ => None,
+        };
+        if !self.inputs.catalog.is_held(self.run) && reported.is_some() {
+            return reported;
+        }
+        // After a restore the update may be a repetition with a later time, or the former cluster has acknowledged it.
+        let is_acknowledged = head.is_none()
+            && task.state == TaskState::Running
+            && self.inputs.catalog.state.ancestors().next().is_some();
+        if reported.is_none() && !is_acknowledged {
+            return None;
+        }
+        let reported = reported.unwrap_or_else(|| agent_wall(&decode(&task.status)));
+        let has_time = reported.0 > 0;
+        first_seen(task)
+            .into_iter()
+            .chain(has_time.then_some(reported))
+            .min()
     }
 
     /// A task that the masters declare lost completes without an acknowledgement.
@@ -184,8 +203,8 @@ impl Observation<'_> {
         task: &Task,
         status: Option<&TaskStatus>,
     ) -> bool {
-        // A start that was recorded after a backup is lost with a restore; the run's first launch was no later.
-        let start = attempt.start.map(|it| it.agent_wall).or(self.run.started);
+        // A start that was recorded after a backup is lost with a restore.
+        let start = attempt.start.map(|it| it.agent_wall).or(first_seen(task));
         match (self.timeout(), start.zip(status)) {
             _ if self.is_surely_in_time(task) => false,
             (Some(timeout), Some((start, status))) => {
@@ -242,6 +261,11 @@ pub(crate) fn started(task: &Task) -> Option<WallTime> {
             )
         })
         .map(|it| it.wall)
+}
+
+/// The time of a task's launch, or of its adoption after a restore.
+fn first_seen(task: &Task) -> Option<WallTime> {
+    task.statuses.first().map(|it| it.wall)
 }
 
 /// An undecodable status is treated as empty.

@@ -138,12 +138,20 @@ pub struct Engine {
 }
 
 impl Engine {
-    /// Decides one round. There is nothing to do while the framework is not subscribed.
+    /// Decides one round. There is nothing to do while the framework is not subscribed, or a restored cluster
+    /// awaits its agents.
     pub fn round(&mut self, inputs: Inputs<'_>) -> Round {
         let (catalog, mut round) = (inputs.catalog, Round::default());
         let Some(framework) = JOBS.current(&catalog.state).filter(|it| it.is_subscribed()) else {
             return round;
         };
+        if catalog.awaits_agents {
+            let offers: Vec<_> = framework.offers.iter().copied().collect();
+            if !offers.is_empty() {
+                round.calls.push(Call::Decline(offers));
+            }
+            return round;
+        }
         self.follow(catalog);
         let mut draft = Draft::new(catalog, &catalog.state);
         self.advance_runs(inputs, &mut draft, &mut round);
@@ -187,6 +195,10 @@ impl Engine {
                 .diff(&catalog.tasks)
                 .map(|it| changed_key(&it).clone()),
         );
+        if !before.orphans.ptr_eq(&catalog.orphans) && before.orphans != catalog.orphans {
+            let unfinished = catalog.runs.values().filter(|run| run.end.is_none());
+            self.runs.due.extend(unfinished.map(|run| run.key.clone()));
+        }
         for change in before.jobs.diff(&catalog.jobs) {
             let id = changed_key(&change);
             self.schedules.due.insert(id.clone());

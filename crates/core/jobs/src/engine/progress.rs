@@ -1,5 +1,7 @@
 //! The next state of one run, from its tasks and the time: ends of attempts, retries, timeouts, stops and its own end.
 
+use std::collections::BTreeSet;
+
 use regency_state::model::Task;
 use regency_types::{ClusterTime, DurationMs};
 use regency_workload::Call;
@@ -171,9 +173,15 @@ impl Progress {
     /// An update that ends an attempt is acknowledged in the entry that records the end. After a restore, agents bring
     /// tasks that the backup did not know; these become attempts, and are judged in the next round.
     fn acknowledge_or_adopt(&mut self, inputs: Inputs<'_>, stored: &Run) {
+        // Agents report in any order, so a later launch may have been adopted first.
+        let mut orphans = BTreeSet::new();
+        if inputs.catalog.has_orphans(&stored.key) {
+            let tasks = inputs.catalog.orphan_tasks(&stored.key).into_iter();
+            orphans.extend(tasks.filter(|it| it.kill.is_none()).map(|it| &it.key.task));
+        }
         for (id, task) in inputs.catalog.tasks.get(&stored.key).into_iter().flatten() {
             let unknown = RunKey::from_task_id(id.as_str())
-                .filter(|(_, _, launch)| *launch > stored.launches);
+                .filter(|(_, _, launch)| *launch > stored.launches || orphans.contains(id));
             let is_adopted = unknown.is_some_and(|(_, index, launch)| {
                 self.run.record_launch(
                     ActiveAttempt {

@@ -116,7 +116,8 @@ fn start_workflow(
     let workflow = Graph::new(catalog, &[]).workflow(job);
     let mut unfinished = workflow.iter().flat_map(|id| catalog.unfinished_runs(id));
     if policy == ConcurrencyPolicy::Forbid
-        && unfinished.any(|it| draft.run(&it.key).is_some_and(|it| it.end.is_none()))
+        && (unfinished.any(|it| draft.run(&it.key).is_some_and(|it| it.end.is_none()))
+            || workflow.iter().any(|id| catalog.orphan_run(id).is_some()))
     {
         return Start::Missed(MissCause::Overlap);
     }

@@ -6,7 +6,7 @@ use regency_types::WallTime;
 use super::{View, run};
 use crate::run::Outcome;
 use crate::spec::Schedule;
-use crate::{Catalog, JobId};
+use crate::{Catalog, JobId, RunId, RunKey};
 
 /// For how long a missed due time stays a problem after a later one ran, and the failure of a submitted run.
 const RECENT_MS: u64 = 3600 * 1000;
@@ -106,7 +106,38 @@ impl View<'_> {
                 })
             }));
         }
+        all.extend(self.orphan_problems());
         all
+    }
+
+    /// Only for readers who may see all tasks, since no definition says whose they are.
+    fn orphan_problems(&self) -> Vec<JobProblem> {
+        if self.catalog.awaits_agents || !self.reader.rights.may_view(None) {
+            return Vec::new();
+        }
+        let runs: Vec<_> = self.catalog.orphans.iter().collect();
+        let problem = |runs: &[&(JobId, RunId)]| {
+            let (job, id) = runs[0];
+            let n_tasks = self
+                .catalog
+                .orphan_tasks(&RunKey {
+                    id: id.clone(),
+                    job: job.clone(),
+                })
+                .len();
+            let others = match runs.len() - 1 {
+                0 => String::new(),
+                n => format!(", as do {n} later run(s)"),
+            };
+            JobProblem {
+                runbook: "job-orphans",
+                job: job.clone(),
+                message: format!(
+                    "run {id} of job {job} has {n_tasks} orphan task(s) that the restored backup lacks{others}; let them end, or run 'regency job stop-orphan {job} {id}'"
+                ),
+            }
+        };
+        runs.chunk_by(|a, b| a.0 == b.0).map(problem).collect()
     }
 
     fn is_recent(&self, time: WallTime) -> bool {

@@ -5,7 +5,7 @@ use regency_workload::explain::nearest_miss;
 
 use super::View;
 use crate::Definition;
-use crate::precondition::{Blocker, blocker};
+use crate::precondition::{Blocker, blocker, overlapping_orphan};
 use crate::run::Run;
 
 impl View<'_> {
@@ -31,7 +31,10 @@ impl View<'_> {
                 key.id, key.job
             )),
             Some(Blocker::Unsatisfiable(why)) => Some(why),
-            Some(Blocker::Held) => None,
+            Some(Blocker::AgentsAwaited) => {
+                Some("waits until the agents have reported to the restored cluster".to_owned())
+            }
+            Some(Blocker::Held | Blocker::Orphan(_)) => None,
             None if run
                 .next_attempt(definition.job.run.slots(), self.reader.now)
                 .is_some() =>
@@ -71,6 +74,12 @@ impl View<'_> {
             return Some(format!(
                 "it was unfinished in the restored backup, and may have run since; continue with 'regency job release {0} {1}', or end it with 'regency job stop {0} {1}'",
                 key.job, key.id
+            ));
+        }
+        if let Some(orphan) = overlapping_orphan(catalog, run) {
+            return Some(format!(
+                "it waits for the orphan tasks of run {1} of {0}; 'regency job stop-orphan {0} {1}' kills them",
+                orphan.job, orphan.id
             ));
         }
         match catalog.definition_of(run) {

@@ -2,8 +2,10 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
+mod orphans;
 mod pools;
 mod requests;
+mod restore;
 mod runs;
 mod schedules;
 mod store;

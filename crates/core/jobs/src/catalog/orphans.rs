@@ -1,0 +1,102 @@
+//! Orphans: living tasks that are no attempt of any run, because the restored backup lacks their launch.
+
+use std::collections::BTreeSet;
+
+use regency_state::model::Task;
+use regency_state::{KillTask, Transaction};
+use regency_types::TaskState;
+use regency_workload::Error;
+
+use super::Catalog;
+use crate::document::Key;
+use crate::{JobId, RunId, RunKey};
+
+/// Most kills in one log entry.
+const KILLS_MAX: usize = 1_000;
+
+impl Catalog {
+    /// The orphans whose ids name this run.
+    pub(crate) fn orphan_tasks(&self, key: &RunKey) -> Vec<&Task> {
+        let Some(tasks) = self.tasks.get(key) else {
+            return Vec::new();
+        };
+        if self
+            .unreadable
+            .contains_key(&Key::Run(key.clone()).to_string())
+        {
+            return Vec::new();
+        }
+        let run = self.runs.get(key);
+        let attempts: BTreeSet<_> = run
+            .iter()
+            .flat_map(|run| &run.active)
+            .map(|it| (it.index, it.launch))
+            .collect();
+        let accepts_overlap = self
+            .definition(&key.job)
+            .is_some_and(|it| it.job.run.retry_lost_after_seconds.is_some());
+        let is_orphan = |task: &&Task| {
+            RunKey::from_task_id(task.key.task.as_str()).is_some_and(|(_, index, launch)| {
+                let is_abandoned = task.kill.is_some()
+                    && task.state == TaskState::Unreachable
+                    && (accepts_overlap || run.is_some_and(|run| launch <= run.launches));
+                !(task.is_terminal() || is_abandoned || attempts.contains(&(index, launch)))
+            })
+        };
+        tasks
+            .values()
+            .map(|task| &**task)
+            .filter(is_orphan)
+            .collect()
+    }
+
+    /// Updates the index after a run or its tasks have changed.
+    pub(super) fn index_orphans(&mut self, key: RunKey) {
+        if self.orphan_tasks(&key).is_empty() {
+            self.orphans.remove(&(key.job, key.id));
+        } else {
+            self.orphans.insert((key.job, key.id));
+        }
+    }
+
+    pub(crate) fn has_orphans(&self, key: &RunKey) -> bool {
+        self.orphans.contains(&(key.job.clone(), key.id.clone()))
+    }
+
+    /// The oldest run of a job that has orphans.
+    pub(crate) fn orphan_run(&self, job: &JobId) -> Option<RunKey> {
+        let (found, id) = self
+            .orphans
+            .range((job.clone(), RunId::default())..)
+            .next()?;
+        (found == job).then(|| RunKey {
+            id: id.clone(),
+            job: job.clone(),
+        })
+    }
+
+    /// The entry that kills the orphans of a run, and the number of those that need a further one.
+    ///
+    /// # Errors
+    /// If the run has no orphans.
+    pub fn stop_orphans(&self, key: &RunKey) -> Result<(Transaction, usize), Error> {
+        if !self.has_orphans(key) {
+            return Err(Error::NotFound(format!(
+                "Run '{}' of job '{}' has no orphan tasks; 'regency status' lists those that do",
+                key.id, key.job
+            )));
+        }
+        let mut tasks = self.orphan_tasks(key);
+        tasks.retain(|task| task.kill.is_none());
+        let kills = tasks.iter().take(KILLS_MAX).map(|task| KillTask {
+            task: task.key.clone(),
+            agent: None,
+            grace: None,
+        });
+        let transaction = Transaction {
+            kills: kills.collect(),
+            ..Transaction::default()
+        };
+        Ok((transaction, tasks.len().saturating_sub(KILLS_MAX)))
+    }
+}
