@@ -52,6 +52,15 @@ pub(super) fn problems(seen: &Observations<'_>) -> Vec<Problem> {
             );
         }
     }
+    for name in &seen.groups.strays {
+        add(
+            "machine-orphans",
+            name,
+            format!(
+                "machine {name} is an orphan: it exists, and belongs to no agent group; it is left alone until its agent attaches to a group, or 'regency agents group destroy-orphan {name}'"
+            ),
+        );
+    }
     if let Some(first) = seen.groups.program_failures.first() {
         let cause = if seen.rights.may_view(None) {
             first

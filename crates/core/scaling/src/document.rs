@@ -31,13 +31,32 @@ pub(crate) struct Group {
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Machine {
-    /// Empty for a stray machine.
+    /// Empty for an orphan that is being destroyed.
     pub(crate) group: GroupName,
     /// The revision of the template that it was requested with; `None` if it was adopted.
     pub(crate) revision: Option<u64>,
     pub(crate) phase: MachinePhase,
     /// The beginning of that phase.
     pub(crate) since: ClusterTime,
+    /// Whether its agent had persistent volumes, or had yet to report them. This outlasts the record of the agent.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) may_have_volumes: bool,
+    /// Whether an operator has named it to be destroyed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_destroy_order: bool,
+}
+
+impl Machine {
+    pub(crate) fn new(group: GroupName, phase: MachinePhase, since: ClusterTime) -> Self {
+        Self {
+            group,
+            revision: None,
+            phase,
+            since,
+            may_have_volumes: false,
+            has_destroy_order: false,
+        }
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

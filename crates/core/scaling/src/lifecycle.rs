@@ -1,14 +1,15 @@
 //! The next step of each machine, from its record, its agent and the program's listings. A call is made only for a
 //! phase that is committed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use regency_state::model::Agent;
 use regency_state::{Command, DocumentWrite, MarkAgentGone, WriteDocuments};
 use regency_types::{ClusterTime, DurationMs};
 
 use crate::ScalerInputs;
 use crate::document::{Machine, MachinePhase, ScalingDocument as _};
-use crate::name::{GroupName, MachineName};
+use crate::name::MachineName;
 use crate::program::{
     CallLog, ListingError, MachineListing, Operation, ProgramCall, ProgramSettings, parse_listing,
 };
@@ -25,8 +26,10 @@ const LISTING_LAG: DurationMs = DurationMs::from_secs(60);
 #[derive(Debug, Default)]
 pub(crate) struct Inventory {
     pub(crate) calls: CallLog,
-    /// The listed machines that are no members, each with the time since which it has had no record.
-    unrecorded: BTreeMap<MachineName, ClusterTime>,
+    /// The listed machines that are no members.
+    unrecorded: BTreeSet<MachineName>,
+    /// Whether the last listing had any recorded machine.
+    lists_member: bool,
     /// For the recorded machines that were not listed, how often in a row.
     absences: BTreeMap<MachineName, u32>,
 }
@@ -48,12 +51,6 @@ impl Inventory {
         }
         for member in &snapshot.members {
             self.unrecorded.remove(&member.name);
-        }
-        // They stay known, so that one whose record is removed is adopted before its group buys another.
-        for name in &snapshot.exempt {
-            if let Some(since) = self.unrecorded.get_mut(name) {
-                *since = inputs.now;
-            }
         }
     }
 
@@ -87,21 +84,21 @@ impl Inventory {
                 return Err(ListingError::MachineMissing(member.name.clone()));
             }
         }
-        let since = |name: &MachineName| self.unrecorded.get(name).copied().unwrap_or(inputs.now);
-        self.unrecorded = names
-            .iter()
-            .map(|name| (name.clone(), since(name)))
-            .collect();
+        self.lists_member = snapshot.members.iter().any(|it| names.contains(&it.name));
+        self.unrecorded = names;
         self.absences = absences;
         Ok(())
     }
 
-    pub(crate) fn strays<'i>(
+    /// The listed machines that have no record, and cannot be adopted.
+    pub(crate) fn orphans<'i>(
         &'i self,
         snapshot: &'i GroupSnapshot<'_>,
     ) -> impl Iterator<Item = &'i MachineName> {
-        self.unrecorded.keys().filter(|name| {
-            !snapshot.unrecorded.contains_key(*name) && !snapshot.exempt.contains(*name)
+        self.unrecorded.iter().filter(|name| {
+            let agent = snapshot.unrecorded.get(*name);
+            agent.is_none_or(|it| snapshot.group_named_by(it).is_none())
+                && !snapshot.exempt.contains(*name)
         })
     }
 
@@ -109,9 +106,28 @@ impl Inventory {
     pub(crate) fn adopts(&self, snapshot: &GroupSnapshot<'_>) -> bool {
         let mut agents = self
             .unrecorded
-            .keys()
+            .iter()
             .filter_map(|name| snapshot.unrecorded.get(name));
         agents.any(|agent| snapshot.group_named_by(agent).is_some())
+    }
+
+    /// Whether the listings are reason enough to mark an agent gone.
+    fn has_vanished(
+        &self,
+        snapshot: &GroupSnapshot<'_>,
+        name: &MachineName,
+        agent: &Agent,
+    ) -> bool {
+        // If all machines and their agents go together, the masters are probably cut off. Those that were lost before
+        // a restore must not block their group, and are never destroyed.
+        let is_doubtful = snapshot.has_outage
+            && !self.lists_member
+            && self.absences.len() > 1
+            && !agent.inventory_due;
+        !agent.is_registered()
+            && self.absences.get(name) >= Some(&ABSENCES_MAX)
+            && !is_doubtful
+            && !has_volumes(agent)
     }
 
     /// The commands that bring records and agents up to date.
@@ -139,13 +155,24 @@ impl Inventory {
             };
             let group = groups.get_mut(&record.group);
             match (&record.phase, agent) {
+                (_, None) if snapshot.must_keep(record) => {
+                    writes.push(Machine::remove(state, name))
+                }
+                // An orphan has got an agent before it was destroyed.
+                (_, Some(_)) if record.group.as_str().is_empty() => {
+                    writes.push(Machine::remove(state, name))
+                }
                 (MachinePhase::Running(id), Some(agent)) if *id == agent.id => {
-                    if !agent.is_registered() && self.absences.get(name) >= Some(&ABSENCES_MAX) {
+                    let current = running(record, agent, inputs.now);
+                    let is_confirmed = snapshot.is_from_backup(record) && !snapshot.awaits_agents;
+                    if is_confirmed || current.may_have_volumes != record.may_have_volumes {
+                        writes.push(current.put(state, name));
+                    } else if !snapshot.awaits_agents && self.has_vanished(snapshot, name, agent) {
                         commands.push(Command::MarkAgentGone(MarkAgentGone { agent: id.clone() }));
                     }
                 }
                 (_, Some(agent)) => {
-                    writes.push(enter(MachinePhase::Running(agent.id.clone())));
+                    writes.push(running(record, agent, inputs.now).put(state, name));
                     if let Some(group) =
                         group.filter(|it| Some(it.template.revision) == record.revision)
                     {
@@ -156,19 +183,27 @@ impl Inventory {
                 (MachinePhase::Running(id), None) if state.is_gone(id) => {
                     writes.push(enter(MachinePhase::Destroying))
                 }
-                // Its agent was forgotten. If the machine exists, it is a stray one.
+                // Its agent was forgotten. If the machine exists, it is an orphan.
                 (MachinePhase::Running(_), None) => writes.push(Machine::remove(state, name)),
                 (MachinePhase::Requested, None)
                     if inputs.now.since(record.since) >= program.boot_timeout =>
                 {
-                    writes.push(enter(MachinePhase::Destroying));
-                    let why = match self.calls.failure(&Operation::Create(name.clone())) {
+                    let failure = self.calls.failure(&Operation::Create(name.clone()));
+                    // Its agent may be as cut off as the others.
+                    let is_awaited = snapshot.has_outage
+                        && failure.is_none()
+                        && group.as_ref().is_some_and(|it| it.max > 0);
+                    if !is_awaited {
+                        writes.push(enter(MachinePhase::Destroying));
+                    }
+                    let why = match failure {
                         Some(error) => format!("{name} could not be created: {error}"),
                         None => format!(
                             "no agent with the attribute regency_machine:{name} registered within --machine-boot-timeout"
                         ),
                     };
-                    if let Some(group) = group {
+                    if let Some(group) = group.filter(|it| !is_awaited || it.boot_failure.is_none())
+                    {
                         group.boot_failure = Some((inputs.now, why));
                     }
                 }
@@ -184,7 +219,7 @@ impl Inventory {
                 (MachinePhase::Requested | MachinePhase::Destroying, None) => {}
             }
         }
-        writes.extend(self.records_of_listed(inputs, program, snapshot));
+        writes.extend(self.adoptions(inputs, snapshot));
         // Groups first, so that what they learn is not in a later entry than the step that taught it.
         let changed = groups
             .iter()
@@ -201,37 +236,33 @@ impl Inventory {
         commands
     }
 
-    /// Adopts the listed machines that have an agent of a group, and gives up those that got no agent in time.
-    fn records_of_listed(
+    /// The records of the listed machines that have an agent of a group.
+    fn adoptions(
         &self,
         inputs: &ScalerInputs<'_>,
-        program: ProgramSettings<'_>,
         snapshot: &GroupSnapshot<'_>,
     ) -> Vec<DocumentWrite> {
-        let may_destroy = !snapshot.has_outage && self.calls.has_succeeded(&Operation::List);
-        let records = self.unrecorded.iter().filter_map(|(name, since)| {
-            let (group, phase) = match snapshot.unrecorded.get(name) {
-                _ if snapshot.exempt.contains(name) => return None,
-                Some(agent) => (
-                    snapshot.group_named_by(agent)?.clone(),
-                    MachinePhase::Running(agent.id.clone()),
-                ),
-                None if may_destroy && inputs.now.since(*since) >= program.boot_timeout => {
-                    (GroupName::from(""), MachinePhase::Destroying)
-                }
-                None => return None,
-            };
-            Some(
-                Machine {
-                    group,
-                    revision: None,
-                    phase,
-                    since: inputs.now,
-                }
-                .put(inputs.state, name),
-            )
+        let records = self.unrecorded.iter().filter_map(|name| {
+            let agent = snapshot.unrecorded.get(name)?;
+            let group = snapshot.group_named_by(agent)?.clone();
+            let record = Machine::new(group, MachinePhase::Requested, inputs.now);
+            Some(running(&record, agent, inputs.now).put(inputs.state, name))
         });
         records.collect()
+    }
+}
+
+fn has_volumes(agent: &Agent) -> bool {
+    !agent.checkpointed.persistent_volumes().is_empty()
+}
+
+/// The record of a machine with this agent.
+fn running(record: &Machine, agent: &Agent, now: ClusterTime) -> Machine {
+    Machine {
+        phase: MachinePhase::Running(agent.id.clone()),
+        since: now,
+        may_have_volumes: agent.inventory_due || has_volumes(agent),
+        ..record.clone()
     }
 }
 
@@ -240,7 +271,9 @@ pub(crate) fn needed_calls(snapshot: &GroupSnapshot<'_>) -> Vec<ProgramCall> {
     let of_machines = snapshot
         .members
         .iter()
-        .filter(|it| it.agent.is_none())
+        .filter(|it| {
+            it.agent.is_none() && !snapshot.awaits_agents && !snapshot.must_keep(&it.record)
+        })
         .filter_map(|Member { name, record, .. }| {
             let mut environment = BTreeMap::from([("MACHINE_GROUP", record.group.to_string())]);
             let operation = match record.phase {

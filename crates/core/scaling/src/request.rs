@@ -1,12 +1,12 @@
 //! Operators' changes of agent groups. Each becomes one write of a document.
 
-use regency_api::scaling::GroupSettings;
+use regency_api::scaling::{GroupList, GroupSettings};
 use regency_resources::{parse, role};
 use regency_state::{DocumentWrite, FEATURE_LEVEL_AUTOSCALING, State};
 use regency_workload::constraint::{GROUP_ATTRIBUTE, Host};
 use regency_workload::{Error, Violations};
 
-use crate::document::{Group, Machine, ScalingDocument as _};
+use crate::document::{Group, Machine, MachinePhase, ScalingDocument as _};
 use crate::name::GroupName;
 use crate::template::{MACHINE_ATTRIBUTE, Template};
 
@@ -208,5 +208,41 @@ pub fn remove(state: &State, name: &str) -> Result<DocumentWrite, Error> {
         n => Err(Error::Conflict(format!(
             "agent group '{name}' has {n} machine(s); they leave with --min 0 --max 0 --spare 0, and 'regency agents group list' says why one stays"
         ))),
+    }
+}
+
+/// Orders that an orphan machine of the scaler's last `status` be destroyed, with all its data.
+///
+/// # Errors
+/// Why it is refused.
+pub fn destroy_orphan(
+    state: &State,
+    status: &GroupList,
+    name: &str,
+) -> Result<DocumentWrite, Error> {
+    let order = Machine {
+        has_destroy_order: true,
+        ..Machine::new("".into(), MachinePhase::Destroying, state.now())
+    };
+    let write = order.put(state, &name.into());
+    if write.expected.is_some() || !status.strays.iter().any(|it| it == name) {
+        return Err(Error::NotFound(format!(
+            "'{name:.80}' is not an orphan machine; 'regency agents group list' shows those that are"
+        )));
+    }
+    if regency_workload::restore::awaits_agents(state) {
+        return Err(Error::Conflict(format!(
+            "{name} is not destroyed while the restored cluster waits for its agents; see 'regency status'"
+        )));
+    }
+    match state
+        .agents()
+        .find(|it| Host::from_agent(it).value(MACHINE_ATTRIBUTE) == Some(name))
+    {
+        Some(agent) => Err(Error::Conflict(format!(
+            "{name} has the agent {0}; first run 'regency agents drain --mark-gone {0}'",
+            agent.id
+        ))),
+        None => Ok(write),
     }
 }

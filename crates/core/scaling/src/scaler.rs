@@ -147,12 +147,12 @@ impl Scaler {
                 .collect(),
             strays: self
                 .inventory
-                .strays(&snapshot)
+                .orphans(&snapshot)
                 .map(ToString::to_string)
                 .collect(),
             unserved: plan.unserved.clone(),
         };
-        if let Some(program) = program {
+        if let Some(program) = program.filter(|_| !snapshot.awaits_agents) {
             round.commands.extend(departures(&sizer, &plan));
             round
                 .commands
@@ -186,10 +186,8 @@ impl Scaler {
             // Refused if the group has changed, or another request for it was committed.
             writes.push(group.put(inputs.state, name));
             let machine = Machine {
-                group: name.clone(),
                 revision: Some(group.template.revision),
-                phase: MachinePhase::Requested,
-                since: inputs.now,
+                ..Machine::new(name.clone(), MachinePhase::Requested, inputs.now)
             };
             for _ in 0..*n {
                 self.n_names += 1;

@@ -281,7 +281,9 @@ impl<'a> GroupSizer<'a, '_> {
                         .failure(&Operation::Destroy(it.name.clone()))
                         .is_some()
             });
-        if self.snapshot.has_outage {
+        if self.snapshot.awaits_agents {
+            Some("nothing leaves until the agents have reported to the restored cluster")
+        } else if self.snapshot.has_outage {
             Some("nothing leaves while a tenth of all agents are not connected")
         } else {
             (self.inputs.program.is_some() && program_fails)

@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use regency_state::model::{Agent, Evacuation};
+use regency_types::ClusterTime;
 use regency_workload::constraint::Hosts;
+use regency_workload::restore;
 
 use crate::ScalerInputs;
 use crate::document::{Group, Machine, MachinePhase, ScalingDocument as _};
@@ -55,12 +57,15 @@ pub(crate) struct GroupSnapshot<'a> {
     pub(crate) members: Vec<Member<'a>>,
     /// The agents that name a machine without a record.
     pub(crate) unrecorded: BTreeMap<MachineName, &'a Agent>,
-    /// The machines whose record or group cannot be read. They are neither members nor strays, so no round acts on them.
+    /// The machines whose record or group cannot be read. They are neither members nor orphans, so no round acts on them.
     pub(crate) exempt: BTreeSet<MachineName>,
     /// For each machine whose record cannot be read, the group that its agent names, if any.
     presumed_groups: Vec<Option<GroupName>>,
     /// Whether a tenth of all agents are silent. The fault may then be that of the masters' network.
     pub(crate) has_outage: bool,
+    /// Whether a restored cluster does not know yet what its agents run.
+    pub(crate) awaits_agents: bool,
+    restored_at: Option<ClusterTime>,
 }
 
 impl<'a> GroupSnapshot<'a> {
@@ -84,17 +89,18 @@ impl<'a> GroupSnapshot<'a> {
             exempt: BTreeSet::new(),
             presumed_groups: Vec::new(),
             has_outage: n_silent > 0 && n_silent * 10 >= agents.len(),
+            awaits_agents: restore::awaits_agents(state),
+            restored_at: restore::restored_at(state),
         };
         if inputs.program.is_none() {
             snapshot
                 .members
                 .extend(agents.into_iter().filter_map(|(agent, host)| {
-                    let record = Machine {
-                        group: host.group()?.into(),
-                        revision: None,
-                        phase: MachinePhase::Running(agent.id.clone()),
-                        since: inputs.now,
-                    };
+                    let record = Machine::new(
+                        host.group()?.into(),
+                        MachinePhase::Running(agent.id.clone()),
+                        inputs.now,
+                    );
                     Some(Member {
                         name: host.name.as_str().into(),
                         record,
@@ -134,6 +140,20 @@ impl<'a> GroupSnapshot<'a> {
             });
         }
         snapshot
+    }
+
+    /// Whether a record is as the restored backup had it.
+    pub(crate) fn is_from_backup(&self, record: &Machine) -> bool {
+        self.restored_at.is_some_and(|at| record.since <= at)
+    }
+
+    /// Whether a machine without an agent becomes an orphan, because it may have data and nobody has named it. Releases
+    /// up to 0.3.0 recorded orphans without a group and without an order.
+    pub(crate) fn must_keep(&self, record: &Machine) -> bool {
+        !record.has_destroy_order
+            && (record.may_have_volumes
+                || record.group.as_str().is_empty()
+                || self.is_from_backup(record))
     }
 
     /// The group in the attributes of an agent, if it exists and can be read.

@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
 mod histories;
+mod orphans;
 mod rules;
 mod unreadable;
 

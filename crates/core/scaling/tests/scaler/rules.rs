@@ -190,11 +190,7 @@ fn another_group_serves_when_the_first_cannot_create_machines() {
 fn a_machine_without_an_agent_is_destroyed_after_the_boot_timeout() {
     let mut cloud = Cloud::new(json!({"min": 1}));
     cloud.boot_seconds = u64::MAX;
-    cloud.carry_out(&ProgramCall {
-        operation: Operation::Create("test-00000000dead".into()),
-        environment: BTreeMap::new(),
-    });
-    assert_eq!([890, 60].map(|seconds| cloud.pass(seconds)), [2, 0]);
+    assert_eq!([890, 60].map(|seconds| cloud.pass(seconds)), [1, 0]);
     cloud.assert_reports("--machine-boot-timeout");
     cloud.boot_seconds = 60;
     assert_eq!(cloud.pass(400), 1);
