@@ -53,8 +53,8 @@ mod uptime;
 pub use adaptive_timing::StretchCause;
 pub use config::{Config, ConfigError, EngineKind, Limits, ListenPorts, LogConfig, PeerSpec};
 pub use consensus::{
-    Backlog, Consensus, MemberStatus, ProposeError, ReadError, SaveError, SavedSnapshot, Status,
-    TransferError,
+    Backlog, Consensus, ForeignPeer, MemberStatus, ProposeError, ReadError, SaveError,
+    SavedSnapshot, Status, TransferError,
 };
 pub use data_dir::identity::IdentityError;
 pub use disk::{DiskSpace, DiskSpaceLevel};

@@ -3,6 +3,7 @@
 mod audit;
 mod backlog;
 mod feature_level;
+mod foreign_peers;
 mod handle;
 mod outage;
 mod propose;
@@ -16,6 +17,7 @@ mod status;
 mod transfer;
 
 pub use self::backlog::Backlog;
+pub use self::foreign_peers::ForeignPeer;
 pub use self::handle::Consensus;
 pub(crate) use self::handle::ConsensusInner;
 pub(crate) use self::propose::PERMIT_BYTES;
