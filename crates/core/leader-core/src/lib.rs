@@ -9,6 +9,7 @@
 //! * [`session`]: one agent's session, from admission to the end of its stream.
 //! * [`agent_conflict`]: two agents with the same id or address.
 //! * [`last_contact`]: the last contact with each agent.
+//! * [`refused_agents`]: recent refusals. [`isolation`]: a leader that no agent reaches.
 //! * [`allocation`]: the allocator's view of the cluster, and offer plans split into entries.
 //! * [`view_tracker`]: the same view, maintained incrementally.
 //! * [`listening`]: periods in which the leader could not receive from its agents.
@@ -33,12 +34,14 @@ pub mod batching;
 pub mod decline_history;
 pub mod expiry;
 pub mod held_offers;
+pub mod isolation;
 pub mod last_contact;
 pub mod listening;
 pub mod liveness;
 pub mod maintenance;
 pub mod overload;
 pub mod pacing;
+pub mod refused_agents;
 pub mod registry;
 pub mod reports;
 pub mod resumption;
