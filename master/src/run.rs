@@ -18,10 +18,10 @@ use crate::api::operator::{AttachedFiles, EventHub};
 use crate::api::{self};
 use crate::context::{MasterComponents, MasterContext};
 use crate::event_log::{starvation, write_outage};
-use crate::flags::{AbortTimeout, MasterFlags};
+use crate::flags::{AbortTimeout, MasterFlags, shared_flags};
 use crate::http_server;
 use crate::jobs::Jobs;
-use crate::leader::{LeaderConfig, OFFER_TIMEOUT, supervise};
+use crate::leader::{AgentReachability, LeaderConfig, OFFER_TIMEOUT, monitor_isolation, supervise};
 use crate::metrics::cluster::StatsCache;
 use crate::open_files::FileBudget;
 use crate::query::MasterIdentity;
@@ -142,7 +142,10 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
     let figures = Arc::new(figures);
     let (current, leader) = watch::channel(None);
     let (stop, stopped) = watch::channel(false);
+    let reachability = Arc::new(AgentReachability::default());
+    regency_runtime::spawn(monitor_isolation(leader.clone(), Arc::clone(&reachability)));
     let service = AttachService {
+        reachability: Arc::clone(&reachability),
         leader: leader.clone(),
         consensus: consensus.clone(),
         access: AgentAuthorizer {
@@ -209,7 +212,12 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
         Arc::clone(&events),
     ));
     let frameworks = cx.framework_duties();
-    regency_runtime::spawn(crate::problems::report_process(cx.clone()));
+    let shared = shared_flags(&flags, &cx.identity.flags, tls.mode());
+    regency_runtime::spawn(crate::problems::report_process(
+        cx.clone(),
+        shared,
+        reachability,
+    ));
     regency_runtime::spawn(Arc::clone(&cx.jobs).follow_log());
     regency_runtime::spawn(starvation::watch(cx.clone()));
     let router = http_server::router(cx, events);

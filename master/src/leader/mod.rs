@@ -16,6 +16,7 @@ mod expiry;
 mod explain_input;
 mod feature_level;
 mod frameworks;
+mod isolation;
 mod liveness;
 mod load;
 mod maintenance;
@@ -42,13 +43,14 @@ use std::time::Duration;
 use regency_allocator::constraints::PatternLimits;
 use regency_leader_core::decline_history::DeclineHistory;
 use regency_leader_core::held_offers::HeldOffers;
+use regency_leader_core::refused_agents::RefusedAgents;
 use regency_leader_core::registry::RegistryLimits;
 use regency_raft_store::{AppliedState, Consensus};
 use regency_runtime::Clock;
 use regency_state::model::Offer;
 #[cfg(test)]
 use regency_types::DurationMs;
-use regency_types::{AgentId, ClusterId, ClusterTime, Term};
+use regency_types::{AgentId, ClusterId, ClusterTime, NodeId, Term};
 use tokio::sync::watch;
 
 pub(crate) use agents::{AttachmentSignal, Attachments, FrameworkMessage};
@@ -57,6 +59,7 @@ pub(crate) use allocation::fits;
 pub(crate) use allocation::view;
 pub(crate) use allocation_requests::AllocationRequests;
 pub(crate) use duty::{Duty, Restartable};
+pub(crate) use isolation::{AgentReachability, monitor as monitor_isolation};
 pub(crate) use load::monitor as monitor_load;
 pub(crate) use notices::{NOTICE_KINDS, Notices};
 pub(crate) use reconciliation::Reconciliation;
@@ -167,6 +170,9 @@ pub(crate) struct Leader {
     pub(crate) attachments: Attachments,
     /// The agent ports of all members.
     pub(crate) member_addresses: watch::Sender<Vec<String>>,
+    refused_agents: Mutex<RefusedAgents>,
+    /// A master that agents reach, while none reaches this one.
+    pub(crate) reached_instead: watch::Sender<Option<NodeId>>,
     pub(crate) load: load::LeaderLoad,
     batcher: batcher::Batcher,
     /// Frameworks that held offers for too long while others waited.
@@ -189,6 +195,13 @@ impl Leader {
     /// Locks the record of frameworks that held offers for too long.
     pub(crate) fn held_offers(&self) -> MutexGuard<'_, HeldOffers> {
         self.held_offers
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Locks the record of recent refusals.
+    pub(crate) fn refused_agents(&self) -> MutexGuard<'_, RefusedAgents> {
+        self.refused_agents
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
     }

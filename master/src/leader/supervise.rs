@@ -97,6 +97,8 @@ async fn lead(
         streams: FrameworkStreams::new(departures),
         attachments: Attachments::default(),
         member_addresses: watch::Sender::new(member_addresses::current(consensus)),
+        refused_agents: Mutex::default(),
+        reached_instead: watch::Sender::new(None),
         load: LeaderLoad::new(config.admission, state.state.n_agents(), began_ms),
         batcher: batcher::Batcher::default(),
         held_offers: Mutex::default(),

@@ -1,4 +1,4 @@
-//! Problems of agents for the problem list: unreachable or disconnected agents, faults, and the leader's open files.
+//! Problems of agents for the problem list: unreachable, disconnected or refused agents, faults, and open files.
 
 use regency_api::problems::{Problem, ProblemArea};
 use regency_state::model::{Agent, AgentPhase};
@@ -32,6 +32,15 @@ pub(super) fn problems(seen: &Observations<'_>) -> Vec<Problem> {
             ProblemArea::Agents,
             "open-files-low",
             "cluster",
+            message,
+        ));
+    }
+    for agent in &seen.refused_agents {
+        let message = format!("agent {} is refused: {}", agent.name, agent.reason);
+        all.push(problem(
+            ProblemArea::Agents,
+            "agent-refused",
+            &agent.name,
             message,
         ));
     }

@@ -9,7 +9,7 @@ use regency_raft_store::ProcessReport;
 use regency_state::State;
 use regency_types::NodeId;
 
-use super::{NOTICE_KINDS, problem, short_duration};
+use super::{NOTICE_KINDS, flags, peers, problem, short_duration};
 
 /// The kind of the notice that holds the digest of a master's ACLs.
 pub(super) const ACLS_DIGEST: &str = "acls-digest";
@@ -23,6 +23,8 @@ const LEADER_CHANGES_WINDOW_MS: u64 = 15 * 60 * 1000;
 pub(super) struct MasterObservations {
     /// The problems that make the health report unhealthy.
     pub(super) of_replication: Vec<Problem>,
+    /// A master that agents reach, while none reaches the leader.
+    pub(super) reached_instead: Option<NodeId>,
     pub(super) voters: usize,
     /// Number of further voters that may fail.
     pub(super) tolerates: usize,
@@ -43,6 +45,12 @@ pub(super) fn problems(masters: &MasterObservations, state: &State) -> Vec<Probl
         add(
             "no-failure-tolerated",
             "writes stop when one more master fails".to_owned(),
+        );
+    }
+    if let Some(node) = masters.reached_instead {
+        add(
+            "leader-isolated",
+            format!("agents reach master {node}, but none reaches the leader; check the firewall"),
         );
     }
     let recent = state
@@ -74,6 +82,7 @@ pub(super) fn problems(masters: &MasterObservations, state: &State) -> Vec<Probl
         );
     }
     for (node, report) in &masters.reports {
+        all.extend(peers::reported(*node, report, peers::FOREIGN_PEERS));
         let notices = report
             .notices
             .iter()
@@ -87,6 +96,7 @@ pub(super) fn problems(masters: &MasterObservations, state: &State) -> Vec<Probl
             )
         }));
     }
+    all.extend(flags::problems(&masters.reports));
     all.extend(clock_problems(&masters.reports));
     all
 }

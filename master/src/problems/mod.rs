@@ -3,14 +3,19 @@
 //! | file | job |
 //! |---|---|
 //! | `masters`, `agents`, `workloads`, `jobs`, `pools`, `scaling`, `stores`, `backups` | pure: from observations to problems |
-//! | `observe` | collects the observations at the leader, and reports those of this process |
+//! | `flags`, `peers` | pure: the notices that masters exchange about these, and their problems |
+//! | `process_report` | reports the observations of this process to the other masters |
+//! | `observe` | collects the observations at the leader |
 
 mod agents;
 mod backups;
+mod flags;
 mod jobs;
 mod masters;
 mod observe;
+mod peers;
 mod pools;
+mod process_report;
 mod scaling;
 mod stores;
 #[cfg(test)]
@@ -23,6 +28,7 @@ use std::time::Duration;
 use regency_api::pools::Pool;
 use regency_api::problems::{Problem, ProblemArea, Severity};
 use regency_api::scaling::GroupList;
+use regency_leader_core::refused_agents::RefusedAgent;
 use regency_services::autoscaler::ScalingHold;
 use regency_services::{Catalog, PathId, Rights};
 use regency_state::State;
@@ -31,7 +37,8 @@ use regency_types::{AgentId, ClusterTime};
 
 use self::jobs::JobObservations;
 use self::masters::MasterObservations;
-pub(crate) use self::observe::{current, replication_problems, report_process};
+pub(crate) use self::observe::{current, replication_problems};
+pub(crate) use self::process_report::report_process;
 use crate::leader::{NOTICE_KINDS, Notices};
 
 /// Maximum number of problems listed of one kind; the others are only counted.
@@ -72,6 +79,7 @@ struct Observations<'a> {
     figures: &'a ClusterStats,
     now: ClusterTime,
     masters: MasterObservations,
+    refused_agents: Vec<RefusedAgent>,
     agent_notices: BTreeMap<AgentId, Notices>,
     /// Attached agents, as a share of those that the leader's limit of open files allows.
     agent_files_used: f64,

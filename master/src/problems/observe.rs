@@ -1,50 +1,23 @@
-//! Collection of the leader's observations for the problem list, and each master's periodic report on its own process.
+//! Collection of the leader's observations for the problem list.
 
 use std::collections::BTreeMap;
 use std::sync::PoisonError;
-use std::time::Duration;
 
 use regency_api::problems::{Problem, ProblemArea};
-use regency_raft_store::ProcessReport;
 use regency_raft_store::members::MemberProblem;
 use regency_services::Rights;
 use regency_state::State;
 use regency_workload::store::{Store, StoreUsage};
 
 use super::jobs::JobObservations;
-use super::masters::{ACLS_DIGEST, MasterObservations, subject};
+use super::masters::{MasterObservations, subject};
 use super::stores::{StoreObservation, USED_RATIO_MAX};
-use super::{Notices, Observations, list, problem};
+use super::{Observations, list, peers, problem};
 use crate::context::MasterContext;
 use crate::jobs::Jobs;
 use crate::leader::Leader;
 use crate::open_files::FileBudget;
 use crate::secrets;
-
-const REPORT_PERIOD: Duration = Duration::from_secs(2);
-
-/// Periodically updates the report on this process that other masters receive: its clock and notices.
-pub(crate) async fn report_process(cx: MasterContext) {
-    let mut period = tokio::time::interval(REPORT_PERIOD);
-    period.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    loop {
-        period.tick().await;
-        let (wall, access) = (cx.clock.wall(), cx.access.status());
-        let of_access = access
-            .notice()
-            .into_iter()
-            .chain(access.acls_digest.map(|it| (ACLS_DIGEST, it)));
-        let all = cx
-            .tls
-            .status()
-            .notices(wall.0)
-            .into_iter()
-            .chain(of_access)
-            .chain(cx.secret_keys.notice(&cx.consensus.state().get().state));
-        let notices: Notices = all.map(|(kind, text)| (kind.to_owned(), text)).collect();
-        cx.consensus.report_process(ProcessReport { wall, notices });
-    }
-}
 
 /// The current problems that a reader with these rights may see.
 pub(crate) fn current(
@@ -65,12 +38,15 @@ pub(crate) fn current(
         .apps()
         .filter_map(|(id, it)| Some((id.clone(), it.hold.clone()?)))
         .collect();
+    let refused_agents = leader.refused_agents().current(cx.clock.monotonic_ms());
+    let reached_instead = *leader.reached_instead.borrow();
     list(&Observations {
         state: &applied.state,
         figures: &figures,
         now: consensus.cluster_time().unwrap_or(applied.state.now()),
         masters: MasterObservations {
             of_replication: replication_problems(cx),
+            reached_instead,
             voters: health.voters,
             tolerates: health.tolerates,
             reports: nodes()
@@ -80,6 +56,7 @@ pub(crate) fn current(
                 .filter_map(|it| Some(consensus.build_version(it)?.version))
                 .collect(),
         },
+        refused_agents,
         agent_notices: leader.attachments.notices(),
         agent_files_used: leader.attachments.n_attached() as f64
             / FileBudget::current().agents as f64,
@@ -247,5 +224,12 @@ pub(crate) fn replication_problems(cx: &MasterContext) -> Vec<Problem> {
             format!("nothing can be written: {why}"),
         );
     }
+    all.extend(members.members.iter().filter_map(|it| {
+        peers::reported(
+            it.node,
+            &consensus.process_report(it.node)?,
+            peers::RELATIVE_PEERS,
+        )
+    }));
     all
 }

@@ -12,13 +12,15 @@ use regency_rpc::proto::regency::agent::v1::agent_message::Message as FromAgent;
 use regency_rpc::proto::regency::agent::v1::master_message::Message as ToAgent;
 use regency_rpc::{AgentMessages, MasterMessages};
 use regency_tls::{Identity, Transport};
+use regency_types::ClusterId;
 use tokio::sync::mpsc;
 
 use super::authorize::AgentAuthorizer;
+use super::pending_attach::PendingAttach;
 use super::pings::{Pinger, ms};
 use super::session::{Admission, SessionDriver};
 use super::{convert, outgoing};
-use crate::leader::{Leader, LeaderWatch};
+use crate::leader::{AgentReachability, Leader, LeaderWatch};
 use crate::metrics;
 
 /// Maximum number of unread messages queued for an agent.
@@ -36,6 +38,7 @@ pub(crate) struct AttachService {
     pub(crate) leader: LeaderWatch,
     pub(crate) consensus: Consensus,
     pub(crate) access: AgentAuthorizer,
+    pub(crate) reachability: Arc<AgentReachability>,
 }
 
 /// The sender side of one attachment's stream.
@@ -43,6 +46,7 @@ pub(super) struct Outbox {
     header: wire::MasterMessage,
     messages: mpsc::Sender<Box<wire::MasterMessage>>,
     gate: ServingGate,
+    pending: PendingAttach,
 }
 
 /// The end of a session: the agent is gone, does not read or was refused, or this master must not lead.
@@ -61,6 +65,9 @@ impl Outbox {
         if self.header.term > 0 {
             self.gate.note_send("a message to an agent");
         }
+        if matches!(message, ToAgent::Attached(_)) {
+            self.pending.end(Ok(()));
+        }
         let message = wire::MasterMessage {
             message: Some(message),
             ..self.header.clone()
@@ -73,6 +80,7 @@ impl Outbox {
 
     pub(super) async fn refuse(&self, refused: AttachRefusal) {
         ::metrics::counter!(metrics::ATTACHMENTS, metrics::RESULT => "refused").increment(1);
+        self.pending.end(Err(&refused));
         // The attachment ends whether or not the agent receives this.
         let refused = ToAgent::Refused(outgoing::refused(refused));
         let _ = self.send(refused).await;
@@ -157,7 +165,7 @@ impl AttachService {
     ) {
         let leader = Box::pin(self.leader()).await;
         let outbox = self.outbox(leader.as_deref(), messages);
-        let admitted = Box::pin(self.admit(leader.as_deref(), name, &mut incoming, &outbox)).await;
+        let admitted = Box::pin(self.admit(leader.as_ref(), name, &mut incoming, &outbox)).await;
         let (Some(leader), Some((admission, withdrawn))) = (&leader, admitted) else {
             return;
         };
@@ -190,13 +198,26 @@ impl AttachService {
             header,
             messages,
             gate: self.consensus.gate(),
+            pending: PendingAttach::default(),
         }
+    }
+
+    /// Whether certificate and cluster would let this agent attach here if this master led. Others move no leader.
+    fn could_admit(&self, name: Option<&str>, attach: &wire::Attach) -> bool {
+        let applied = self.consensus.state().get();
+        let is_ancestor =
+            |cluster: ClusterId| applied.state.ancestors().any(|it| it.cluster == cluster);
+        let belongs = ClusterId::from_bytes(&attach.cluster_id).is_none_or(|cluster| {
+            applied.state.cluster() == Some(cluster)
+                || !attach.own_cluster_only && is_ancestor(cluster)
+        });
+        belongs && (name.is_some() || !self.access.needs_certificate)
     }
 
     /// Reads and checks an agent's request, or sends it a refusal. The future completes when its right is withdrawn.
     async fn admit<'a>(
         &'a self,
-        leader: Option<&'a Leader>,
+        leader: Option<&'a Arc<Leader>>,
         name: Option<&'a str>,
         incoming: &mut AgentMessages,
         outbox: &Outbox,
@@ -209,6 +230,9 @@ impl AttachService {
             outbox.refuse(refused).await;
             return None;
         };
+        if self.could_admit(name, &attach) {
+            self.reachability.count_request();
+        }
         let Some(leader) = leader else {
             let known = self
                 .consensus
@@ -232,6 +256,9 @@ impl AttachService {
         };
         let pings = Pinger::new(leader, attach.follows_ping_schedule);
         let own_cluster_only = attach.own_cluster_only;
+        outbox
+            .pending
+            .begin(leader, &attach.address, &attach.address);
         let attach = match convert::attach(attach) {
             Ok(attach) => attach,
             Err(error) => {
@@ -240,6 +267,9 @@ impl AttachService {
                 return None;
             }
         };
+        outbox
+            .pending
+            .begin(leader, &attach.spec.address, &attach.spec.hostname);
         if own_cluster_only && let Some(cluster) = attach.former_cluster(leader.cluster) {
             let message = format!(
                 "the agent belongs to cluster {cluster}, which had a master at this address; it joins another \

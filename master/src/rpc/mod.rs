@@ -9,6 +9,7 @@ mod executor;
 mod incoming;
 mod notices;
 mod outgoing;
+mod pending_attach;
 mod pings;
 mod resync;
 mod server;

@@ -1,0 +1,124 @@
+//! The transfer of leadership away from a master that no agent reaches; the decisions are made in
+//! [`regency_leader_core::isolation`]. It is no duty of one term, because it must see which term follows.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+
+use regency_leader_core::isolation::{IsolationDetector, IsolationSample};
+use regency_raft_store::MemberError;
+use regency_types::NodeId;
+use tokio::time::sleep;
+
+use super::{Leader, LeaderWatch};
+
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
+/// Pause after a transfer that failed.
+const RETRY_INTERVAL: Duration = Duration::from_secs(10);
+const ATTACH_REQUESTS: &str = "attach-requests";
+const SUCCESSOR_TERM: &str = "isolation-successor-term";
+
+/// The numbers that each master reports to the leader for this decision.
+#[derive(Debug, Default)]
+pub(crate) struct AgentReachability {
+    attach_requests: AtomicU64,
+    /// The term that began with this master's last transfer.
+    successor_term: AtomicU64,
+}
+
+impl AgentReachability {
+    pub(crate) fn count_request(&self) {
+        self.attach_requests.fetch_add(1, Relaxed);
+    }
+
+    /// For this master's process report.
+    pub(crate) fn notices(&self) -> [(&'static str, String); 2] {
+        [
+            (
+                ATTACH_REQUESTS,
+                self.attach_requests.load(Relaxed).to_string(),
+            ),
+            (
+                SUCCESSOR_TERM,
+                self.successor_term.load(Relaxed).to_string(),
+            ),
+        ]
+    }
+}
+
+/// Until this master stops.
+pub(crate) async fn monitor(mut leaders: LeaderWatch, own: Arc<AgentReachability>) {
+    loop {
+        let leader = leaders.borrow_and_update().clone();
+        if let Some(leader) = leader {
+            monitor_term(&leader, &own).await;
+        }
+        if leaders.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+async fn monitor_term(leader: &Leader, own: &AgentReachability) {
+    let mut detector = IsolationDetector::default();
+    let mut pause = SAMPLE_INTERVAL;
+    loop {
+        tokio::select! {
+            biased;
+            () = leader.term_ended() => return,
+            () = sleep(pause) => {}
+        }
+        pause = SAMPLE_INTERVAL;
+        // Agents may be waiting in the queues of an overloaded leader.
+        let found = detector
+            .observe(&sample(leader, own))
+            .filter(|_| leader.overload().is_none());
+        leader
+            .reached_instead
+            .send_replace(found.map(|it| it.reached));
+        if let Some(isolation) = found.filter(|it| it.may_transfer) {
+            transfer(leader, own, isolation.reached).await;
+            pause = RETRY_INTERVAL;
+        }
+    }
+}
+
+fn sample(leader: &Leader, own: &AgentReachability) -> IsolationSample {
+    let consensus = &leader.consensus;
+    let mut sample = IsolationSample {
+        now_ms: leader.clock.monotonic_ms(),
+        has_agents: leader.attachments.n_attached() > 0,
+        own_requests: own.attach_requests.load(Relaxed),
+        ..IsolationSample::default()
+    };
+    for member in consensus.members().members {
+        let report = consensus.process_report(member.node).unwrap_or_default();
+        let number = |kind: &str| report.notices.get(kind)?.parse::<u64>().ok();
+        sample.follows_transfer |= number(SUCCESSOR_TERM) == Some(leader.term.0);
+        let could_lead = member.voter && member.alive == Some(true) && member.fault.is_none();
+        if could_lead
+            && member.node != consensus.node()
+            && let Some(count) = number(ATTACH_REQUESTS)
+        {
+            sample.requests.insert(member.node, count);
+        }
+    }
+    sample
+}
+
+async fn transfer(leader: &Leader, own: &AgentReachability, target: NodeId) {
+    tracing::warn!(
+        to = target.0,
+        "no agent reaches this leader; transferring leadership; check the firewall of --agent-port"
+    );
+    let result = leader.consensus.hand_over(Some(target)).await;
+    // One that timed out may still take effect.
+    if matches!(result, Ok(_) | Err(MemberError::NotHandedOver(_))) {
+        let term = leader.consensus.leadership().borrow().term;
+        own.successor_term
+            .store(term.0.max(leader.term.0 + 1), Relaxed);
+    }
+    if let Err(error) = result {
+        tracing::warn!(to = target.0, %error, "leadership transfer failed");
+    }
+}

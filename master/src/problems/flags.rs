@@ -1,0 +1,86 @@
+//! Problems of flags that all masters must share, and that differ.
+
+use std::collections::BTreeMap;
+
+use regency_api::problems::{Problem, ProblemArea};
+use regency_raft_store::ProcessReport;
+use regency_types::NodeId;
+
+use super::problem;
+use crate::flags::SharedFlags;
+
+const SHARED_FLAGS: &str = "shared-flags";
+
+/// For a master's process report.
+pub(super) fn notice(flags: &SharedFlags) -> (&'static str, String) {
+    let lines = flags
+        .iter()
+        .map(|(name, value)| format!("{name}={}", value.escape_debug()));
+    (SHARED_FLAGS, lines.collect::<Vec<_>>().join("\n"))
+}
+
+/// A flag is compared among the masters that report it: other releases report other flags, or none.
+pub(super) fn problems(reports: &BTreeMap<NodeId, ProcessReport>) -> Vec<Problem> {
+    let mut flags: BTreeMap<&str, BTreeMap<&str, Vec<String>>> = BTreeMap::new();
+    for (node, report) in reports {
+        let lines = report
+            .notices
+            .get(SHARED_FLAGS)
+            .map_or("", String::as_str)
+            .lines();
+        for (name, value) in lines.filter_map(|line| line.split_once('=')) {
+            flags
+                .entry(name)
+                .or_default()
+                .entry(value)
+                .or_default()
+                .push(node.to_string());
+        }
+    }
+    let differing = flags.into_iter().filter(|(_, values)| values.len() > 1);
+    differing
+        .map(|(name, values)| {
+            let sides: Vec<_> = values
+                .iter()
+                .map(|(value, nodes)| format!("{value} (master {})", nodes.join(", ")))
+                .collect();
+            let message = format!(
+                "--{name} differs: {}; give all masters the same",
+                sides.join(", ")
+            );
+            problem(ProblemArea::Masters, "flags-differ", name, message)
+        })
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn report(flags: &[(&str, &str)]) -> ProcessReport {
+        let flags = flags
+            .iter()
+            .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
+        let (kind, text) = notice(&flags.collect());
+        ProcessReport {
+            notices: [(kind.to_owned(), text)].into(),
+            ..ProcessReport::default()
+        }
+    }
+
+    #[test]
+    fn a_difference_names_both_sides_and_another_release_is_none() {
+        let reports = [
+            report(&[("job-role", "a"), ("cluster", "c")]),
+            report(&[("job-role", "a"), ("cluster", "c"), ("newer", "1")]),
+            report(&[("job-role", "b")]),
+            ProcessReport::default(),
+        ];
+        let found = problems(&(1..).map(NodeId).zip(reports).collect());
+        let messages: Vec<_> = found.iter().map(|it| it.message.as_str()).collect();
+        assert_eq!(
+            messages,
+            ["--job-role differs: a (master 1, 2), b (master 3); give all masters the same"]
+        );
+    }
+}

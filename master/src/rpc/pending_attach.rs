@@ -1,0 +1,40 @@
+//! An attach request that awaits its answer, which goes into the leader's record of refused agents.
+
+use std::sync::{Arc, Mutex, PoisonError};
+
+use regency_leader_core::session::message::AttachRefusal;
+
+use crate::leader::Leader;
+
+struct Requester {
+    leader: Arc<Leader>,
+    address: String,
+    name: String,
+}
+
+/// Empty once the request is answered: the later end of a session is no refusal of its agent.
+#[derive(Default)]
+pub(super) struct PendingAttach(Mutex<Option<Box<Requester>>>);
+
+impl PendingAttach {
+    pub(super) fn begin(&self, leader: &Arc<Leader>, address: &str, name: &str) {
+        let requester = Requester {
+            leader: Arc::clone(leader),
+            address: address.to_owned(),
+            name: name.to_owned(),
+        };
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(Box::new(requester));
+    }
+
+    pub(super) fn end(&self, answer: Result<(), &AttachRefusal>) {
+        let Some(agent) = self.0.lock().unwrap_or_else(PoisonError::into_inner).take() else {
+            return;
+        };
+        let now_ms = agent.leader.clock.monotonic_ms();
+        let mut refused = agent.leader.refused_agents();
+        match answer {
+            Ok(()) => refused.remove(&agent.address),
+            Err(refusal) => refused.record(&agent.address, &agent.name, refusal, now_ms),
+        }
+    }
+}
