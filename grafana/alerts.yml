@@ -544,6 +544,50 @@ groups:
             While it leads without a key, tasks that need the secret do not start. `regency status` gives the cause.
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/secret-unreadable.md'
 
+      - alert: RegencyFlagsDiffer
+        expr: >-
+          max by (subject) (regency:problem:present{problem="flags-differ"})
+          unless on() regency:page:firing
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: 'Masters have different flags ({{ $labels.subject }})'
+          description: The cluster behaves differently under each leader. See `regency status`.
+          runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/flags-differ.md'
+
+      - alert: RegencyForeignPeer
+        expr: >-
+          max by (subject) (regency:problem:present{problem="foreign-peer"})
+          unless on() regency:page:firing
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: 'A peer belongs to another cluster ({{ $labels.subject }})'
+          description: If both were restored from one backup, apps and jobs run twice. See `regency status`.
+          runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/foreign-peer.md'
+
+      - alert: RegencyAgentRefused
+        expr: >-
+          max by (subject) (regency:problem:present{problem="agent-refused"})
+          unless on() regency:page:firing
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'The leader refuses an agent ({{ $labels.subject }})'
+          description: No task can be started or killed there. See `regency status`.
+          runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/agent-refused.md'
+
+      - alert: RegencyLeaderIsolated
+        expr: >-
+          max by (subject) (regency:problem:present{problem="leader-isolated"})
+          unless on() regency:page:firing
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: 'No agent reaches the leader ({{ $labels.subject }})'
+          description: Agents reach another master. Check the firewall. See `regency status`.
+          runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/leader-isolated.md'
+
       - alert: RegencyBackupOld
         expr: >-
           max by (subject) (regency:problem:present{problem="backup-old"})

@@ -367,6 +367,10 @@ PROBLEMS = [
         "file-invalid",
         where=INSTANCE,
     ),
+    Problem(TICKET, "Masters have different flags", subjects("flags-differ"), "flags-differ", where=SUBJECT),
+    Problem(TICKET, "A peer belongs to another cluster", subjects("foreign-peer"), "foreign-peer", where=SUBJECT),
+    Problem(TICKET, "The leader refuses an agent", subjects("agent-refused"), "agent-refused", where=SUBJECT),
+    Problem(TICKET, "No agent reaches the leader", subjects("leader-isolated"), "leader-isolated", where=SUBJECT),
     Problem(TICKET, "No recent backup", subjects("backup-old"), "backup-old"),
     Problem(TICKET, "A secret cannot be read", subjects("secret-unreadable"), "secret-unreadable", where=SUBJECT),
     Problem(

@@ -1,0 +1,78 @@
+# Tests of the alerts on masters and agents that do not fit together.
+rule_files:
+  - alerts.yml
+evaluation_interval: 1m
+
+tests:
+  - name: flags-differ
+    interval: 1m
+    input_series:
+      - { series: 'up{job="regency-master", instance="m1"}', values: 1x20 }
+      - { series: 'regency_raft_is_leader{instance="m1"}', values: 1x20 }
+      - series: 'regency_master_problem{instance="m1", problem="flags-differ", subject="cluster"}'
+        values: _x5 1x12 stale
+    alert_rule_test:
+      - { alertname: RegencyFlagsDiffer, eval_time: 14m }
+      - alertname: RegencyFlagsDiffer
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: { severity: warning, subject: cluster }
+            exp_annotations:
+              summary: Masters have different flags (cluster)
+              description: The cluster behaves differently under each leader. See `regency status`.
+              runbook_url: deploy/runbooks/flags-differ.md
+      - { alertname: RegencyFlagsDiffer, eval_time: 22m }
+  - name: foreign-peer
+    interval: 1m
+    input_series:
+      - { series: 'up{job="regency-master", instance="m1"}', values: 1x20 }
+      - { series: 'regency_raft_is_leader{instance="m1"}', values: 1x20 }
+      - series: 'regency_master_problem{instance="m1", problem="foreign-peer", subject="master 1"}'
+        values: _x5 1x12 stale
+    alert_rule_test:
+      - { alertname: RegencyForeignPeer, eval_time: 5m }
+      - alertname: RegencyForeignPeer
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: { severity: warning, subject: master 1 }
+            exp_annotations:
+              summary: A peer belongs to another cluster (master 1)
+              description: If both were restored from one backup, apps and jobs run twice. See `regency status`.
+              runbook_url: deploy/runbooks/foreign-peer.md
+      - { alertname: RegencyForeignPeer, eval_time: 22m }
+  - name: agent-refused
+    interval: 1m
+    input_series:
+      - { series: 'up{job="regency-master", instance="m1"}', values: 1x20 }
+      - { series: 'regency_raft_is_leader{instance="m1"}', values: 1x20 }
+      - series: 'regency_master_problem{instance="m1", problem="agent-refused", subject="a1"}'
+        values: _x5 1x12 stale
+    alert_rule_test:
+      - { alertname: RegencyAgentRefused, eval_time: 9m }
+      - alertname: RegencyAgentRefused
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: { severity: warning, subject: a1 }
+            exp_annotations:
+              summary: The leader refuses an agent (a1)
+              description: No task can be started or killed there. See `regency status`.
+              runbook_url: deploy/runbooks/agent-refused.md
+      - { alertname: RegencyAgentRefused, eval_time: 22m }
+  - name: leader-isolated
+    interval: 1m
+    input_series:
+      - { series: 'up{job="regency-master", instance="m1"}', values: 1x20 }
+      - { series: 'regency_raft_is_leader{instance="m1"}', values: 1x20 }
+      - series: 'regency_master_problem{instance="m1", problem="leader-isolated", subject="cluster"}'
+        values: _x5 1x12 stale
+    alert_rule_test:
+      - { alertname: RegencyLeaderIsolated, eval_time: 5m }
+      - alertname: RegencyLeaderIsolated
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: { severity: warning, subject: cluster }
+            exp_annotations:
+              summary: No agent reaches the leader (cluster)
+              description: Agents reach another master. Check the firewall. See `regency status`.
+              runbook_url: deploy/runbooks/leader-isolated.md
+      - { alertname: RegencyLeaderIsolated, eval_time: 22m }
