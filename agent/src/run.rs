@@ -117,7 +117,15 @@ pub async fn run_until(
     let guard = Guard::new(&security, &context, &durable);
     let core = Core::new(durable, timing(&flags));
     let history = History::new(flags.operator.max_completed_tasks);
-    let mut driver = Driver::new(core, log, host, constants, history, leaves);
+    let mut driver = Driver::new(
+        core,
+        log,
+        directory.paths(),
+        host,
+        constants,
+        history,
+        leaves,
+    );
     driver.recover(facts).await?;
     ::metrics::gauge!(metrics::RECOVERY_SECONDS).set(begun.elapsed().as_secs_f64());
 

@@ -366,7 +366,15 @@ pub async fn run(flags: AgentFlags, machine: SimulatedMachine) -> anyhow::Result
     let is_new_agent = durable.agent_id.is_none();
     let core = Core::new(durable, timing(&flags));
     let history = History::new(flags.operator.max_completed_tasks);
-    let mut driver = Driver::new(core, log, host, constants, history, leaves);
+    let mut driver = Driver::new(
+        core,
+        log,
+        directory.paths(),
+        host,
+        constants,
+        history,
+        leaves,
+    );
     driver.recover(facts).await?;
     let mut around = TaskSet::new();
     around.spawn_endless(

@@ -23,6 +23,8 @@ pub(crate) fn in_parts(message: rpc::AgentMessage) -> Vec<rpc::AgentMessage> {
         inventory,
         executors,
         more: _,
+        frameworks,
+        reservations,
     } = resync;
     let part = |tasks, executors| rpc::Resync {
         report_seq,
@@ -31,6 +33,8 @@ pub(crate) fn in_parts(message: rpc::AgentMessage) -> Vec<rpc::AgentMessage> {
         inventory,
         executors,
         more: true,
+        frameworks: Vec::new(),
+        reservations: None,
     };
     let mut parts: Vec<rpc::Resync> = Vec::new();
     let executors = split_into_batches(executors, PART_MAX, rpc::ReportedExecutor::encoded_len);
@@ -40,6 +44,8 @@ pub(crate) fn in_parts(message: rpc::AgentMessage) -> Vec<rpc::AgentMessage> {
     if parts.is_empty() {
         parts.push(part(Vec::new(), Vec::new()));
     }
+    parts[0].frameworks = frameworks;
+    parts[0].reservations = reservations;
     if let Some(last) = parts.last_mut() {
         last.more = false;
     }

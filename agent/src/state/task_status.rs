@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use prost::Message;
 use regency_agent_core::message::Report;
-use regency_agent_core::{CheckStatus, Exit, Reason, Source, Update};
+use regency_agent_core::{CheckStatus, DurableState, Exit, Reason, Source, Update};
 use regency_types::{AgentId, TaskState};
 use regency_wire::v1;
 
@@ -182,6 +182,27 @@ pub(crate) fn for_operator(
         task_info: Bytes::new(),
     };
     status(update, &report, constants, agent_id)
+}
+
+/// The newest status of a task whose updates are all acknowledged, rebuilt from the checkpoints.
+pub(crate) fn last_acknowledged(
+    task: &regency_agent_core::Task,
+    durable: &DurableState,
+    constants: &AgentConstants,
+) -> Option<v1::TaskStatus> {
+    let update = task.last_acknowledged()?;
+    let mut status = for_operator(&update, task, constants, durable.agent_id.as_ref());
+    status.uuid = None;
+    status.timestamp = task.started.map(|started| started.as_secs_f64());
+    if !task.launch.has_command() {
+        // It runs in the container of its executor.
+        let executor = durable.executors.get(task.launch.executor.as_ref()?)?;
+        status.container_status.get_or_insert_default().container_id = Some(v1::ContainerId {
+            value: container_name(executor.container),
+            parent: None,
+        });
+    }
+    Some(status)
 }
 
 /// The agent's own network, which everything here runs in.

@@ -4,6 +4,7 @@
 //! <work_dir>/meta/agent/lock             one agent at a time
 //! <work_dir>/meta/agent/checkpoint.log   the checkpoint log
 //! <work_dir>/meta/agent/resources        resources detected at its first start
+//! <work_dir>/meta/agent/reservations     its reservations and persistent volumes, as protobuf
 //! <work_dir>/meta/agent/hostname         its address, and the host name found for that
 //! <work_dir>/meta/agent/isolation        the default isolators
 //! <work_dir>/meta/agent/members.json     addresses of the masters, as the leader last sent them
@@ -166,6 +167,11 @@ impl Paths {
     /// The file that the agent holds locked.
     pub(crate) fn lock(&self) -> PathBuf {
         self.root.join("meta/agent/lock")
+    }
+
+    /// The file with the agent's reservations and persistent volumes.
+    pub(crate) fn reservations(&self) -> PathBuf {
+        self.root.join("meta/agent/reservations")
     }
 
     /// Returns the default directory of the fetcher cache.

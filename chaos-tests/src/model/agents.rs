@@ -33,6 +33,8 @@ pub(super) struct SimAgent {
     pub(super) touched: bool,
     /// The highest term it ever was attached to.
     pub(super) highest_term: Term,
+    /// The reservations and volumes that a serving leader last sent to it.
+    pub(super) reservations: Option<regency_resources::Resources>,
     /// The last message of its present attachment.
     said: Option<AgentMessage>,
 }
@@ -49,6 +51,7 @@ impl SimAgent {
             is_former: false,
             touched: false,
             highest_term: Term(0),
+            reservations: None,
             said: None,
         }
     }
@@ -74,6 +77,7 @@ impl SimAgent {
             report_seq: durable.report_seq,
             command_seq: durable.command_seq,
             digest: None,
+            stores_reservations: true,
         };
         // Use the values from when the agent sent its attach message.
         if let Some(AgentMessage::Attach {

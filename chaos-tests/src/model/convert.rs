@@ -86,6 +86,7 @@ pub(super) fn message(message: OutboundMessage) -> MasterMessage {
         OutboundMessage::ReportsCommitted(report_seq) => {
             MasterMessage::ReportsCommitted(report_seq)
         }
+        OutboundMessage::Reservations(all) => MasterMessage::Reservations(all.to_string().into()),
         OutboundMessage::Shutdown(why) => MasterMessage::Shutdown(why),
     }
 }

@@ -375,6 +375,16 @@ impl World {
                 let what = format!("agent {at} and the masters see different tasks");
                 return Err(Violation::new("I13", what));
             }
+            if let Some(record) = self.log.state.agent_of_epoch(agent.epoch)
+                && !agent.is_former
+                && agent.reservations.as_ref() != Some(&record.checkpointed)
+            {
+                let what = format!(
+                    "agent {at} was not sent its reservations {}",
+                    record.checkpointed
+                );
+                return Err(Violation::new("I14", what));
+            }
         }
         let machines: Vec<_> = self.agents.iter().map(|agent| &agent.machine).collect();
         self.invariants

@@ -26,6 +26,7 @@ impl World {
             term,
             has_domain: false,
             entry_bytes_max: ENTRY_BYTES_MAX,
+            adopts_agents_of: None,
         }
     }
 
@@ -248,6 +249,12 @@ impl World {
                 if let Some(agent) = &connection.registered {
                     self.invariants
                         .commands_sent(&self.log.state, agent, last)?;
+                }
+            }
+            OutboundMessage::Reservations(all) if !deposed => {
+                let agent = &mut self.agents[connection.agent];
+                if agent.epoch == connection.epoch {
+                    agent.reservations = Some(all.clone());
                 }
             }
             OutboundMessage::ResyncRequest { .. } => self.count_fault(Fault::PictureAsked),

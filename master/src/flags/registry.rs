@@ -1,13 +1,13 @@
-//! Flags for the retention of gone and unreachable agents in the registry.
+//! Flags for the retention of gone and unreachable agents in the registry, and for adoption after a restore.
 
 use std::time::Duration;
 
 use regency_leader_core::registry::RegistryLimits;
-use regency_types::DurationMs;
+use regency_types::{ClusterId, DurationMs};
 
 use super::duration::{duration, positive};
 
-/// Garbage collection of gone and unreachable agents; the flags have Mesos' names.
+/// Garbage collection of gone and unreachable agents, under Mesos' names, and adoption.
 #[derive(Debug, Clone, clap::Args)]
 #[command(next_help_heading = "Registry")]
 pub struct RegistryFlags {
@@ -20,10 +20,20 @@ pub struct RegistryFlags {
     #[arg(long, default_value = "2weeks", value_parser = duration, value_name = "TIME")]
     pub registry_max_agent_age: Duration,
 
-    /// Maximum number of gone agents, and of unreachable agents, in the registry. The oldest are removed first, even if
-    /// they hold persistent volumes.
+    /// Maximum number of gone agents, and of unreachable agents, in the registry. The oldest are removed first. Those with
+    /// persistent volumes stay, and do not count.
     #[arg(long, default_value_t = 102_400, value_name = "N")]
     pub registry_max_agent_count: u32,
+
+    /// Takes over the agents of these clusters when they attach, with their tasks and volumes. For relatives: after a
+    /// second restore, or on the way back to the original cluster.
+    #[arg(long, value_delimiter = ',', value_name = "CLUSTER_ID")]
+    pub adopt_agents_of: Vec<ClusterId>,
+
+    /// Time that a framework newer than the backup gets to subscribe after a restore, unless its failover timeout is
+    /// longer. Then its tasks are killed.
+    #[arg(long, default_value = "1hrs", value_parser = duration, value_name = "TIME")]
+    pub recovered_framework_timeout: Duration,
 }
 
 impl RegistryFlags {

@@ -272,6 +272,7 @@ mod tests {
             report_seq: 0,
             command_seq: 0,
             digest: None,
+            stores_reservations: false,
         }
     }
 

@@ -94,6 +94,8 @@ pub(crate) struct LeaderConfig {
     /// Interval of the registry's garbage collection.
     pub(crate) registry_gc_interval: Duration,
     pub(crate) registry_limits: RegistryLimits,
+    pub(crate) adopt_agents_of: Vec<ClusterId>,
+    pub(crate) recovered_framework_timeout: Duration,
     pub(crate) offer_grace: Duration,
     pub(crate) framework_grace: Duration,
     pub(crate) stream_buffer_bytes_max: usize,
@@ -118,6 +120,8 @@ impl LeaderConfig {
             admission: flags.admission,
             registry_gc_interval: flags.registry.registry_gc_interval,
             registry_limits: flags.registry.limits(),
+            adopt_agents_of: flags.registry.adopt_agents_of.clone(),
+            recovered_framework_timeout: flags.registry.recovered_framework_timeout,
             offer_grace: flags.offer_grace,
             framework_grace: flags.framework_grace,
             stream_buffer_bytes_max: flags.max_stream_buffer_bytes,
@@ -144,6 +148,8 @@ impl LeaderConfig {
                 max_reporting_agents: 1,
             },
             registry_gc_interval: Duration::from_secs(900),
+            adopt_agents_of: Vec::new(),
+            recovered_framework_timeout: Duration::from_secs(3600),
             registry_limits: RegistryLimits {
                 max_age: DurationMs::from_secs(3600),
                 max_count: 100,

@@ -118,12 +118,9 @@ mod tests {
         // The one with a volume stays, whatever its age; those that are there do, too.
         let old = [d.clone(), a.clone(), c.clone()];
         assert_eq!(forgotten_at(&cluster, 99, 9), old);
-        // Of each kind so many: of those that are unreachable the first two are too many.
-        assert_eq!(forgotten_at(&cluster, 4, 1), [a.clone(), b.clone()]);
-        assert_eq!(
-            forgotten_at(&cluster, 4, 0),
-            [d.clone(), a.clone(), b.clone(), c.clone()]
-        );
+        // Of each kind so many: the one with a volume does not count.
+        assert_eq!(forgotten_at(&cluster, 4, 1), std::slice::from_ref(a));
+        assert_eq!(forgotten_at(&cluster, 4, 0), old);
     }
 
     #[test]

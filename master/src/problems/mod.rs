@@ -16,6 +16,7 @@ mod observe;
 mod peers;
 mod pools;
 mod process_report;
+mod recovered_frameworks;
 mod scaling;
 mod stores;
 #[cfg(test)]
@@ -113,6 +114,7 @@ fn list(seen: &Observations<'_>) -> Vec<Problem> {
     all.extend(stores::problems(seen));
     all.extend(scaling::problems(seen));
     all.extend(workloads::framework_problems(seen));
+    all.extend(recovered_frameworks::problems(seen));
     all.sort_by(|a, b| (a.severity, a.area, &a.runbook).cmp(&(b.severity, b.area, &b.runbook)));
     let kinds = all.chunk_by(|a, b| (a.area, &a.runbook) == (b.area, &b.runbook));
     let bounded = kinds.flat_map(|kind| {

@@ -66,7 +66,7 @@ impl AgentAuthorizer {
             {
                 return Err(format!(
                     "agent {id} belongs to the certificate name '{owner}', not '{name}'; use a certificate with that name, \
-                     or mark that agent gone and start with an empty --work-dir"
+                     or mark that agent gone and start with an empty --work-dir, which loses its persistent volumes"
                 ));
             }
         }

@@ -4,7 +4,7 @@ use prost::Message;
 use regency_leader_core::session::AttachRequest;
 use regency_rpc::proto::regency::agent::v1 as wire;
 use regency_state::model::AgentSpec;
-use regency_state::{InventoryTask, ReportedUpdate, State, TaskReport, TaskSpec};
+use regency_state::{ReportedUpdate, TaskReport};
 use regency_types::digest::Digest;
 use regency_types::{
     AgentEpoch, AgentId, BootId, ClusterId, FrameworkId, Generation, TaskId, TaskKey, TaskState,
@@ -131,6 +131,7 @@ pub(crate) fn attach(message: wire::Attach) -> Result<AttachRequest, MessageErro
         highest_term: Term(message.highest_term),
         spec,
         has_domain: info.domain.is_some(),
+        stores_reservations: message.stores_reservations,
         report_seq: message.report_seq,
         command_seq: message.command_seq,
         digest: <[u8; 16]>::try_from(message.digest.as_ref())
@@ -192,7 +193,7 @@ pub(crate) fn report(
 }
 
 /// The status without what its sender put in at will.
-fn without_data(status: v1::TaskStatus, bytes: usize, bytes_max: usize) -> bytes::Bytes {
+pub(super) fn without_data(status: v1::TaskStatus, bytes: usize, bytes_max: usize) -> bytes::Bytes {
     ::metrics::counter!(metrics::UPDATES_CUT).increment(1);
     tracing::warn!(
         task_id = status.task_id.value,
@@ -216,54 +217,4 @@ fn without_data(status: v1::TaskStatus, bytes: usize, bytes_max: usize) -> bytes
         ..v1::TaskStatus::default()
     };
     cut.encode_to_vec().into()
-}
-
-/// Reads a task of an inventory. What was launched is read only where `state` does not know it: all
-/// of it would not fit into an entry.
-///
-/// # Errors
-/// When a field of the report is not what it must be.
-pub(crate) fn inventory_task(
-    message: wire::Report,
-    agent: &AgentId,
-    state: &State,
-    status_bytes_max: usize,
-) -> Result<InventoryTask, MessageError> {
-    let info = match regency_workload::framework::is_reserved(&message.framework_id) {
-        true => crate::secrets::delivery::redact(&message.task_info),
-        false => message.task_info.clone(),
-    };
-    let report = report(message, status_bytes_max)?;
-    let is_known = state
-        .task(&report.task)
-        .is_some_and(|task| task.generation == report.generation);
-    let spec = (!is_known)
-        .then(|| launched_task(&info, &report, agent))
-        .flatten();
-    let (spec, role) = spec.unzip();
-    Ok(InventoryTask {
-        report,
-        spec,
-        role: role.flatten(),
-        last_status: None,
-    })
-}
-
-/// The launched task, and the role that its resources are allocated to.
-fn launched_task(
-    info: &[u8],
-    report: &TaskReport,
-    agent: &AgentId,
-) -> Option<(TaskSpec, Option<String>)> {
-    let task: v1::TaskInfo = decode(info).ok()?;
-    let allocated = resources::from_wire(&task.resources).ok()?;
-    let spec = TaskSpec {
-        task: report.task.task.clone(),
-        agent: agent.clone(),
-        name: task.name,
-        resources: allocated.resources,
-        info: info.to_vec().into(),
-        executor: task.executor.as_ref().and_then(super::executor::spec),
-    };
-    Some((spec, allocated.role))
 }

@@ -6,7 +6,8 @@ use regency_state::State;
 use regency_types::AgentId;
 
 use super::convert::{self, MessageError};
-use super::executor;
+use super::{executor, inventory};
+use crate::leader::LeaderConfig;
 
 /// Reads task reports.
 ///
@@ -41,27 +42,35 @@ pub(super) fn exits(message: wire::ExecutorExits) -> Result<InboundMessage, Mess
 /// # Errors
 /// When a field is not what it must be.
 pub(super) fn resync(
-    message: wire::Resync,
+    mut message: wire::Resync,
     agent: &AgentId,
     state: &State,
+    config: &LeaderConfig,
     status_bytes_max: usize,
 ) -> Result<InboundMessage, MessageError> {
-    let inventory = message.inventory;
-    let executors = message.executors.into_iter();
-    let executors = executors.map(|one| executor::reported(one, inventory));
-    let executors = executors.collect::<Result<_, _>>()?;
-    let tasks = message.tasks.into_iter();
-    let tasks = if inventory {
-        let tasks = tasks.map(|task| convert::inventory_task(task, agent, state, status_bytes_max));
-        ResyncedTasks::Inventory(tasks.collect::<Result<_, _>>()?)
-    } else {
-        let tasks = tasks.map(|task| convert::report(task, status_bytes_max));
-        ResyncedTasks::Reports(tasks.collect::<Result<_, _>>()?)
-    };
+    let executors: Vec<_> = std::mem::take(&mut message.executors)
+        .into_iter()
+        .map(|one| executor::reported(one, message.inventory))
+        .collect::<Result<_, _>>()?;
     Ok(InboundMessage::Resync {
         report_seq: message.report_seq,
         command_seq: message.command_seq,
+        tasks: if message.inventory {
+            ResyncedTasks::Inventory(inventory::read(
+                message,
+                &executors,
+                agent,
+                state,
+                config,
+                status_bytes_max,
+            )?)
+        } else {
+            let tasks = message
+                .tasks
+                .into_iter()
+                .map(|task| convert::report(task, status_bytes_max));
+            ResyncedTasks::Reports(tasks.collect::<Result<_, _>>()?)
+        },
         executors,
-        tasks,
     })
 }

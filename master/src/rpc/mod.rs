@@ -7,6 +7,7 @@ mod convert;
 mod entry_tests;
 mod executor;
 mod incoming;
+mod inventory;
 mod notices;
 mod outgoing;
 mod pending_attach;

@@ -37,6 +37,15 @@ pub(super) fn adoption(adoption: Adoption) -> wire::Adoption {
     }
 }
 
+/// Each as an encoded `mesos.v1.Resource`.
+pub(super) fn encoded_resources(all: &regency_resources::Resources) -> Vec<Bytes> {
+    let entries = resources::to_wire(all, ResourceFormat::PostReservationRefinement, None);
+    entries
+        .iter()
+        .map(|entry| entry.encode_to_vec().into())
+        .collect()
+}
+
 pub(super) fn drain(drain: Drain) -> wire::Drain {
     wire::Drain {
         max_grace_ms: drain.max_grace.map(|DurationMs(ms)| ms),

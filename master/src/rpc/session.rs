@@ -109,6 +109,10 @@ impl<'a> SessionDriver<'a> {
             cluster: leader.cluster,
             term: leader.term,
             has_domain: leader.config.domain.is_some(),
+            adopts_agents_of: admission
+                .attach
+                .cluster
+                .filter(|its| leader.config.adopt_agents_of.contains(its)),
             entry_bytes_max: reports::entry_bytes_max(leader.consensus.proposal_bytes_max()),
         };
         let (signals, mut signalled) = mpsc::channel(SIGNALS_MAX);
@@ -422,14 +426,30 @@ impl<'a> SessionDriver<'a> {
                 ToAgent::ResyncRequest(wire::ResyncRequest {
                     inventory,
                     parts: true,
+                    known_volumes: if inventory {
+                        self.known_volumes()
+                    } else {
+                        Vec::new()
+                    },
                 })
             }
             OutboundMessage::DrainNotice(drain) => ToAgent::DrainNotice(wire::DrainNotice {
                 drain: drain.map(outgoing::drain),
             }),
+            OutboundMessage::Reservations(all) => ToAgent::Reservations(wire::Reservations {
+                resources: outgoing::encoded_resources(&all),
+            }),
             OutboundMessage::Shutdown(reason) => ToAgent::Shutdown(wire::Shutdown { reason }),
         };
         self.outbox.send(message).await
+    }
+
+    fn known_volumes(&self) -> Vec<bytes::Bytes> {
+        let applied = self.leader.state();
+        let record = self.session.agent().and_then(|id| applied.state.agent(id));
+        record.map_or_else(Vec::new, |agent| {
+            outgoing::encoded_resources(&agent.checkpointed.persistent_volumes())
+        })
     }
 
     /// Converts a message from the agent and passes it to the session.
@@ -452,7 +472,13 @@ impl<'a> SessionDriver<'a> {
                 incoming::exits(exits).map_err(|error| error.to_string())
             }
             FromAgent::Resync(resync) => {
-                let said = incoming::resync(resync, agent, &applied.state, status_bytes_max);
+                let said = incoming::resync(
+                    resync,
+                    agent,
+                    &applied.state,
+                    &self.leader.config,
+                    status_bytes_max,
+                );
                 said.map_err(|error| error.to_string())
             }
             FromAgent::ExecutorMessage(message) => {

@@ -132,6 +132,21 @@ pub(super) fn read(
     })
 }
 
+/// Validates and converts the description of a framework that an agent reports.
+pub(crate) fn recovered_spec(
+    info: &FrameworkInfo,
+    limits: PatternLimits,
+) -> Result<FrameworkSpec, String> {
+    let registration = FrameworkRegistration {
+        info,
+        suppressed: &[],
+        constraints: None,
+    };
+    read(registration, limits)
+        .map(|parsed| parsed.spec)
+        .map_err(|error| error.to_string())
+}
+
 /// Mesos takes a negative timeout for none, and refuses one that does not fit its durations.
 fn failover_timeout(info: &FrameworkInfo) -> Result<DurationMs, FrameworkInfoError> {
     let seconds = info.failover_timeout.unwrap_or(0.0);

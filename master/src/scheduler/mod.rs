@@ -27,6 +27,7 @@ use regency_wire::v1::scheduler::Call;
 use regency_wire::v1::scheduler::call::Type;
 
 pub(crate) use self::calls::grace;
+pub(crate) use self::framework_info::recovered_spec;
 pub(crate) use self::subscribe::{SubscribeError, subscribe};
 use crate::leader::Leader;
 

@@ -62,7 +62,9 @@ pub(super) fn command(
 /// is not stored either, since a leader of 0.2 would send it to agents.
 pub(super) fn keep_user(state: &State, parsed: &mut ParsedRegistration) {
     let known = parsed.framework.as_ref().and_then(|id| state.framework(id));
-    let Some(known) = known.filter(|known| known.spec.user != parsed.spec.user) else {
+    let Some(known) =
+        known.filter(|known| !known.is_undescribed() && known.spec.user != parsed.spec.user)
+    else {
         return;
     };
     let user = known.spec.user.clone();

@@ -178,8 +178,15 @@ async fn run_rounds<E: Rounds>(engine: &E, cx: RoundContext) -> Result<Infallibl
     let mut memory = E::Memory::default();
     let mut n_idle = 0_u32;
     loop {
-        while engine.round(&cx, &mut memory).await? {
+        if let Some((framework, _)) = engine.framework()
+            && framework.id(&cx.leader.state().state) != cx.session().framework
+        {
+            // Agents brought the tasks of a later id than the backup had.
+            return Err(SessionError::Closed.into());
+        }
+        if engine.round(&cx, &mut memory).await? {
             n_idle = 0;
+            continue;
         }
         n_idle = n_idle.saturating_add(1);
         let request = async {

@@ -11,6 +11,7 @@ mod error;
 mod parse;
 mod persistent;
 mod plan;
+mod record;
 mod rules;
 mod secret;
 
@@ -22,6 +23,7 @@ pub(crate) use parse::{
 };
 pub(crate) use persistent::{VolumeError, destroy, leftovers, persistent_volumes, remove};
 pub(crate) use plan::{MountMethod, VolumePlan};
+pub(crate) use record::ReservationRecord;
 pub(crate) use rules::VolumeRules;
 pub(crate) use secret::remove_secrets;
 

@@ -64,7 +64,7 @@ fn io_error(what: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Volume
 
 /// The location of a volume's data.
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum DataLocation {
+pub(super) enum DataLocation {
     /// In a directory of its own below the root.
     Below { root: PathBuf, data: PathBuf },
     /// It is all of a file system.
@@ -105,6 +105,30 @@ impl DataLocation {
             .join(role.replace('/', " "))
             .join(&persistence.id);
         Ok(Self::Below { root, data })
+    }
+
+    /// The same for an encoded `mesos.v1.Resource`.
+    pub(super) fn for_encoded(work_dir: &Path, volume: &[u8]) -> Result<Self, VolumeError> {
+        let wire = v1::Resource::decode(volume)
+            .map_err(|error| VolumeError::NoVolume(format!("a volume cannot be read: {error}")))?;
+        let resources = regency_wire::resources::from_wire(&[wire])
+            .map_err(|error| VolumeError::NoVolume(error.to_string()))?
+            .resources;
+        let entry = resources
+            .single()
+            .ok_or_else(|| VolumeError::NoVolume(format!("{resources} is not one volume")))?;
+        Self::for_resource(work_dir, &entry.key)
+    }
+
+    /// Whether a task may have left data here. That holds, too, if it cannot be read.
+    pub(super) fn may_have_data(&self) -> bool {
+        let is_own = |entry: std::fs::DirEntry| {
+            entry.file_name() == DESTROYED || entry.file_name() == LOST_AND_FOUND
+        };
+        match std::fs::read_dir(self.data()) {
+            Ok(mut entries) => !entries.all(|entry| entry.is_ok_and(is_own)),
+            Err(error) => error.kind() != io::ErrorKind::NotFound,
+        }
     }
 
     fn data(&self) -> &Path {
@@ -197,16 +221,8 @@ pub(crate) fn destroy(
     volume: &[u8],
     mark: u128,
 ) -> Result<Option<PathBuf>, VolumeError> {
-    let wire = v1::Resource::decode(volume)
-        .map_err(|error| VolumeError::NoVolume(format!("a volume cannot be read: {error}")))?;
-    let resources = regency_wire::resources::from_wire(&[wire])
-        .map_err(|error| VolumeError::NoVolume(error.to_string()))?
-        .resources;
-    let entry = resources
-        .single()
-        .ok_or_else(|| VolumeError::NoVolume(format!("{resources} is not one volume")))?;
     let name = uuid::Uuid::from_u128(mark).hyphenated().to_string();
-    match DataLocation::for_resource(work_dir, &entry.key)? {
+    match DataLocation::for_encoded(work_dir, volume)? {
         DataLocation::Below { root, data } => {
             if !data.exists() {
                 return Ok(None);
@@ -259,7 +275,7 @@ pub(crate) fn leftovers(work_dir: &Path) -> PathBuf {
 mod tests {
     use regency_wire::resources::{ResourceFormat, to_wire};
 
-    use super::super::VolumePlan;
+    use super::super::{ReservationRecord, VolumePlan};
     use super::*;
 
     fn volume(id: &str, source: Option<(&str, &Path)>) -> v1::Resource {
@@ -363,6 +379,29 @@ mod tests {
             assert!(!link.join("file").exists());
             remove(&aside.expect("there was data"));
         }
+    }
+
+    #[test]
+    fn an_inventory_has_the_recorded_volumes_and_the_known_ones_with_data() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let directory = crate::store::work_dir::WorkDirectory::open(folder.path()).expect("free");
+        for id in ["recorded", "missed"] {
+            let data = directory.root().join("volumes/roles/eng web").join(id);
+            std::fs::create_dir_all(data.join("rows")).expect("made");
+        }
+        let encoded = |id| ::bytes::Bytes::from(bytes(&volume(id, None)));
+        let known = ["recorded", "missed", "destroyed"].map(encoded);
+        let record = ReservationRecord::new(directory.paths());
+        assert_eq!(record.inventory(&known).expect("no file"), None);
+        let sent = regency_rpc::proto::regency::agent::v1::Reservations {
+            resources: ["recorded", "unused"].map(encoded).into(),
+        };
+        record.store(&sent.encode_to_vec()).expect("written");
+        let reported = record.inventory(&known).expect("readable").expect("stored");
+        assert_eq!(
+            reported.resources,
+            ["recorded", "unused", "missed"].map(encoded)
+        );
     }
 
     #[test]

@@ -3,11 +3,12 @@
 use bytes::Bytes;
 use prost::Message;
 use regency_agent_core::message::Report;
-use regency_agent_core::{AgentMessage, InstanceId};
+use regency_agent_core::{AgentMessage, DurableState, InstanceId};
 use regency_rpc::proto::regency::agent::v1 as rpc;
 use regency_types::AgentId;
 use regency_wire::abilities;
 
+use super::ids::launch_id;
 use crate::state::constants::AgentConstants;
 use crate::state::task_status::{self, wait_status};
 
@@ -45,6 +46,7 @@ pub(crate) fn to_master(
             digest: bytes_of(digest.0.to_be_bytes()),
             abilities: abilities::to_names(&constants.abilities),
             follows_ping_schedule: true,
+            stores_reservations: true,
             // Set by `attach`, which knows the address.
             own_cluster_only: false,
             faults: faults(),
@@ -97,6 +99,8 @@ pub(crate) fn to_master(
             tasks: reports_of(tasks, constants, agent_id),
             inventory,
             more: false,
+            frameworks: Vec::new(),
+            reservations: None,
             executors: executors
                 .into_iter()
                 .map(|(id, executor_info)| rpc::ReportedExecutor {
@@ -108,6 +112,32 @@ pub(crate) fn to_master(
     };
     rpc::AgentMessage {
         message: Some(message),
+    }
+}
+
+/// Adds the frameworks and the tasks' last statuses to an inventory.
+pub(crate) fn complete_inventory(
+    inventory: &mut rpc::Resync,
+    durable: &DurableState,
+    constants: &AgentConstants,
+) {
+    let frameworks = durable
+        .frameworks
+        .iter()
+        .map(|(id, info)| rpc::ReportedFramework {
+            framework_id: id.to_string(),
+            framework_info: info.clone(),
+        });
+    inventory.frameworks = frameworks.collect();
+    for report in &mut inventory.tasks {
+        let id = launch_id(&report.framework_id, &report.task_id, report.generation)
+            .expect("it was made of valid ids");
+        if let Some(task) = durable.tasks.get(&id)
+            && let Some(status) = task_status::last_acknowledged(task, durable, constants)
+        {
+            report.last_status = status.encode_to_vec().into();
+            report.last_task_seq = task.n_updates;
+        }
     }
 }
 
@@ -150,6 +180,8 @@ fn report_of(
         task_id: report.id.key.task.to_string(),
         generation: report.id.generation.0,
         task_info: report.task_info,
+        last_status: Bytes::new(),
+        last_task_seq: 0,
     }
 }
 
@@ -162,7 +194,6 @@ mod tests {
     use regency_wire::v1;
 
     use super::*;
-    use crate::session::convert::ids::launch_id;
 
     fn constants() -> AgentConstants {
         AgentConstants {

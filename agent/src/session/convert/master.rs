@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use prost::Message as _;
 use regency_agent_core::{Adoption, Drain, Fence, MasterMessage, Refusal};
 use regency_rpc::proto::regency::agent::v1 as rpc;
 use regency_types::{
@@ -63,6 +64,7 @@ pub(crate) fn from_master(
         Wire::ResyncRequest(request) => MasterMessage::ResyncRequest {
             inventory: request.inventory,
         },
+        Wire::Reservations(all) => MasterMessage::Reservations(all.encode_to_vec().into()),
         Wire::Shutdown(shutdown) => MasterMessage::Shutdown(shutdown.reason),
         Wire::DrainNotice(notice) => MasterMessage::DrainNotice(notice.drain.map(|drain| Drain {
             max_grace: drain.max_grace_ms.map(DurationMs),

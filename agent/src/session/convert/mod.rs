@@ -12,5 +12,5 @@ mod ids;
 mod launch;
 mod master;
 
-pub(crate) use agent::to_master;
+pub(crate) use agent::{complete_inventory, to_master};
 pub(crate) use master::from_master;

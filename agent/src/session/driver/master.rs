@@ -29,7 +29,11 @@ impl<H: Host> Driver<H> {
                     Some(Said::Attached(attached)) => {
                         self.master_hostname = std::mem::take(&mut attached.master_hostname);
                     }
-                    Some(Said::ResyncRequest(request)) => self.takes_parts = request.parts,
+                    Some(Said::ResyncRequest(request)) => {
+                        self.takes_parts = request.parts;
+                        self.reservations.known_volumes =
+                            std::mem::take(&mut request.known_volumes);
+                    }
                     _ => {}
                 }
                 match convert::from_master(message, &self.constants.abilities) {
@@ -68,6 +72,7 @@ impl<H: Host> Driver<H> {
         }
         let agent_id = self.core.durable().agent_id.as_ref();
         let mut message = convert::to_master(message, &self.constants, agent_id);
+        self.complete_inventory(&mut message);
         if self.outage.is_some()
             && let Some(rpc::agent_message::Message::Attach(attach)) = &mut message.message
         {

@@ -6,6 +6,7 @@
 //! * `batch`: the inputs of a step. `master`: messages from and to the master. `calls`: calls of executors.
 //! * `grants`: resources that executors get with their tasks.
 //! * `disk`: checkpoint writes, and their failures. `slow_write`: keep-alives during a write.
+//! * `inventory`: the record of reservations, and what a restored cluster is sent.
 //! * `actions`: all other actions.
 
 mod actions;
@@ -13,6 +14,7 @@ mod batch;
 mod calls;
 mod disk;
 mod grants;
+mod inventory;
 mod master;
 mod slow_write;
 
@@ -40,8 +42,10 @@ use crate::state::constants::AgentConstants;
 use crate::state::history::History;
 use crate::state::view::{View, ViewRequest};
 use crate::store::checkpoint::Log;
+use crate::store::work_dir::Paths;
 use batch::Batch;
 use disk::DiskOutage;
+use inventory::Reservations;
 
 /// The channels on which the driver receives its inputs.
 pub(crate) struct Inbox<Held> {
@@ -82,6 +86,7 @@ pub(crate) struct Driver<H> {
     refused: BTreeMap<LaunchId, String>,
     /// Whether the master takes a Resync in parts.
     takes_parts: bool,
+    reservations: Reservations,
 }
 
 struct Random;
@@ -100,6 +105,7 @@ impl<H: Host> Driver<H> {
     pub(crate) fn new(
         core: Core,
         log: Log,
+        paths: Paths,
         host: H,
         constants: AgentConstants,
         history: History,
@@ -126,6 +132,7 @@ impl<H: Host> Driver<H> {
             master_hostname: String::new(),
             refused: BTreeMap::new(),
             takes_parts: false,
+            reservations: Reservations::new(paths),
         }
     }
 
@@ -263,6 +270,7 @@ impl<H: Host> Driver<H> {
     }
 
     async fn carry_out(&mut self, mut step: Step) -> anyhow::Result<()> {
+        self.store_reservations(step.take_reservations()).await;
         let records = step.take_records();
         if !records.is_empty() {
             counters::records(&records, self.core.durable());

@@ -95,6 +95,7 @@ pub(crate) fn complete(
     }
     container.executor_pid = container.executor_pid.or(stamp.executor_pid);
     Ok(ExecutorUpdate {
+        healthy: status.healthy,
         task,
         uuid,
         state,

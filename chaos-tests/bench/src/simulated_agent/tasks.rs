@@ -159,6 +159,7 @@ impl Tasks {
             status: task.status.encode_to_vec().into(),
             latest_state: task.status.state,
             task_info: Bytes::new(),
+            ..rpc::Report::default()
         });
     }
 }

@@ -150,6 +150,7 @@ impl AgentHarness {
             return;
         };
         let update = ExecutorUpdate {
+            healthy: None,
             task: task.key.task.clone(),
             uuid,
             state,

@@ -19,7 +19,7 @@ use crate::limitation::Limitation;
 use crate::message::Drain;
 use crate::process::ProcessRef;
 use crate::reason::Reason;
-use crate::update::Update;
+use crate::update::{Source, Update};
 
 /// The stage of a task's launch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -95,6 +95,26 @@ impl Task {
             n_updates: 0,
             report_seq: 0,
         }
+    }
+
+    /// Its newest update, if all are acknowledged. Uuid, reason and message are not kept; the time is that of its start.
+    #[must_use]
+    pub fn last_acknowledged(&self) -> Option<Update> {
+        (self.updates.is_empty() && self.n_updates > 0).then(|| Update {
+            uuid: UpdateUuid(0),
+            task_seq: self.n_updates,
+            state: self.latest_state,
+            source: Source::Executor,
+            reason: None,
+            message: None,
+            healthy: self
+                .healthy
+                .filter(|_| self.latest_state == TaskState::Running),
+            check_status: self.check_status,
+            limitation: Bytes::new(),
+            timestamp: self.started.unwrap_or_default(),
+            status: Bytes::new(),
+        })
     }
 
     /// Whether its command runs or may run.

@@ -75,6 +75,8 @@ impl Executor {
 /// A status update that an executor made.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ExecutorUpdate {
+    /// The health that it reports.
+    pub healthy: Option<bool>,
     /// The task.
     pub task: TaskId,
     /// Identity of the update; an executor that repeats one repeats it.

@@ -75,6 +75,8 @@ pub enum MasterMessage {
     /// An operator has this agent drained, or not any more. Only to be shown: what is to be killed
     /// comes as commands.
     DrainNotice(Option<Drain>),
+    /// The agent's reservations and volumes, encoded; it stores them for an inventory.
+    Reservations(Bytes),
     /// A framework speaks to one of its executors.
     ExecutorMessage {
         /// The framework.

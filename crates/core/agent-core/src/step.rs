@@ -35,7 +35,7 @@ pub enum StopReason {
     /// The agent id of this work directory belongs to another agent. Tasks run on.
     #[error(
         "another agent has the id of this work directory ({0}); was the machine or the directory \
-         copied? Give this agent an empty --work-dir"
+         copied? Give this agent an empty --work-dir; it loses its persistent volumes"
     )]
     WrongEpoch(String),
 }
@@ -82,12 +82,22 @@ pub enum Action {
 /// actions.
 #[derive(Debug, Default)]
 pub struct Step {
+    reservations: Option<Bytes>,
     destroyed_volumes: Vec<Bytes>,
     records: Vec<Record>,
     actions: Vec<Action>,
 }
 
 impl Step {
+    pub(crate) fn store_reservations(&mut self, encoded: Bytes) {
+        self.reservations = Some(encoded);
+    }
+
+    /// Takes the reservations and volumes to store, if the leader sent them in this step.
+    pub fn take_reservations(&mut self) -> Option<Bytes> {
+        self.reservations.take()
+    }
+
     pub(crate) fn act(&mut self, action: Action) {
         self.actions.push(action);
     }

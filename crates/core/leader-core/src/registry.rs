@@ -23,13 +23,11 @@ pub struct RegistryLimits {
 struct RetainedAgent<'a> {
     since: ClusterTime,
     agent: &'a AgentId,
-    /// Whether it is exempt from the age limit.
-    keeps: bool,
 }
 
 /// The commands that forget the agents beyond the limits.
 ///
-/// Age is no reason to give up an agent with persistent volumes: with its id their data would be lost,
+/// An agent with persistent volumes is exempt from both: with its id their data would be lost,
 /// and a framework may still wait for it.
 #[must_use]
 pub fn forget_commands(
@@ -37,11 +35,9 @@ pub fn forget_commands(
     now: ClusterTime,
     limits: RegistryLimits,
 ) -> Vec<ForgetAgents> {
-    let gone = state.gone_agents().map(|(agent, since)| RetainedAgent {
-        since,
-        agent,
-        keeps: false,
-    });
+    let gone = state
+        .gone_agents()
+        .map(|(agent, since)| RetainedAgent { since, agent });
     let mut forgotten = beyond_limits(gone, now, limits);
     let unreachable = state.agents().filter_map(|agent| unreachable(agent));
     forgotten.extend(beyond_limits(unreachable, now, limits));
@@ -57,10 +53,10 @@ fn unreachable(agent: &Agent) -> Option<RetainedAgent<'_>> {
     let AgentPhase::Unreachable { since, .. } = agent.phase else {
         return None;
     };
-    Some(RetainedAgent {
+    let has_no_volume = agent.checkpointed.persistent_volumes().is_empty();
+    has_no_volume.then_some(RetainedAgent {
         since,
         agent: &agent.id,
-        keeps: !agent.checkpointed.persistent_volumes().is_empty(),
     })
 }
 
@@ -73,7 +69,7 @@ fn beyond_limits<'a>(
     let mut all: Vec<RetainedAgent<'_>> = all.collect();
     all.sort_by_key(|one| (one.since, one.agent));
     let n_too_many = all.len().saturating_sub(limits.max_count);
-    let too_old = |one: &RetainedAgent<'_>| !one.keeps && now.since(one.since) >= limits.max_age;
+    let too_old = |one: &RetainedAgent<'_>| now.since(one.since) >= limits.max_age;
     let beyond = all.iter().enumerate();
     let beyond = beyond.filter(|(at, one)| *at < n_too_many || too_old(one));
     beyond.map(|(_, one)| one.agent.clone()).collect()

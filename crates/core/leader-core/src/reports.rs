@@ -76,10 +76,16 @@ pub fn split_inventory(command: TakeInventory, bytes_max: usize, level: u32) -> 
         return vec![command];
     }
     let bytes = |task: &InventoryTask| {
-        status_bytes(&task.report) + task.spec.as_ref().map_or(0, |spec| spec.info.len())
+        status_bytes(&task.report)
+            + task
+                .last_status
+                .as_ref()
+                .map_or(0, |last| last.status.len())
+            + task.spec.as_ref().map_or(0, |spec| spec.info.len())
     };
     let parts = parts(&command.tasks, bytes_max, bytes, |task| {
         task.spec = None;
+        task.last_status = None;
         task.report.head = None;
         task.report.task_seq = 0;
     });

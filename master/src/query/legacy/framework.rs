@@ -56,7 +56,7 @@ impl<'a> FrameworkShort<'a> {
             webui_url: info.webui_url.clone().unwrap_or_default(),
             active: connected,
             connected,
-            recovered: false,
+            recovered: framework.is_recovered(),
             info,
         }
     }

@@ -60,7 +60,7 @@ pub(super) fn summary(framework: &Framework, connected: bool) -> get_frameworks:
         framework_info: info(framework),
         active: connected,
         connected,
-        recovered: false,
+        recovered: framework.is_recovered(),
         registered_time: Some(time(framework.registered)),
         // Mesos shows the first subscription here as well.
         reregistered_time: Some(time(framework.reregistered.unwrap_or(framework.registered))),

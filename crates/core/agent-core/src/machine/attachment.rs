@@ -96,6 +96,7 @@ pub(super) fn on_master_message(
             (attached.ping_interval, attached.ping_timeout) = (interval, timeout);
         }
         MasterMessage::ResyncRequest { inventory } => reports::resync(core, stream, inventory, cx),
+        MasterMessage::Reservations(encoded) => cx.step.store_reservations(encoded),
         MasterMessage::Shutdown(why) => removal::on_removed(core, why, cx),
         MasterMessage::DrainNotice(drain) => {
             // Each attachment begins with a drain notice, which usually changes nothing.
@@ -162,8 +163,8 @@ fn attach(
     }
 }
 
-/// Moves the agent to the cluster that continues its former cluster's state. The move is durable before the agent acts
-/// for the new cluster. It is irreversible: masters of the former cluster do not descend from the new one.
+/// Moves the agent to a descendant or relative of its cluster. The move is durable before the agent acts for the new
+/// cluster.
 fn adopt(core: &mut Core, fence: Fence, agent_id: AgentId, command_seq: u64, cx: &mut Cx<'_>) {
     core.record(
         Record::Adopted {

@@ -161,7 +161,7 @@ pub(super) fn update(
             source: Source::Executor,
             reason,
             message: None,
-            healthy: None,
+            healthy: update.healthy,
             check_status: None,
             limitation: Bytes::new(),
             timestamp: cx.wall,

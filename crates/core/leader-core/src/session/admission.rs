@@ -2,8 +2,8 @@
 
 use regency_state::model::{Agent, AgentSpec};
 use regency_state::{
-    Command, FEATURE_LEVEL_ABILITIES, Outcome, Refusal, RegisterAgent, ReregisterAgent, State,
-    Verdict,
+    AdoptAgent, Command, FEATURE_LEVEL_ABILITIES, FEATURE_LEVEL_ORPHANS, Outcome, Refusal,
+    RegisterAgent, ReregisterAgent, State, Verdict,
 };
 use regency_types::digest::Digest;
 use regency_types::{AgentEpoch, AgentId, BootId, ClusterId, Term};
@@ -35,6 +35,8 @@ pub struct AttachRequest {
     pub command_seq: u64,
     /// Over its tasks and executors.
     pub digest: Option<Digest>,
+    /// Whether it can be sent its reservations and volumes.
+    pub stores_reservations: bool,
 }
 
 impl AttachRequest {
@@ -65,6 +67,8 @@ pub struct LeaderContext {
     pub has_domain: bool,
     /// Maximum bytes of an agent's reports per entry; see [`crate::reports::entry_bytes_max`].
     pub entry_bytes_max: usize,
+    /// A cluster besides the ancestors whose agents it takes over, by the operator's order.
+    pub adopts_agents_of: Option<ClusterId>,
 }
 
 /// The decision on an agent's request to attach.
@@ -188,14 +192,8 @@ pub fn admit(state: &State, host: LeaderContext, attach: &AttachRequest) -> Admi
     }
     let former = attach.former_cluster(host.cluster);
     if let Some(cluster) = former
-        && !state.ancestors().any(|a| a.cluster == cluster)
+        && let Some(message) = obstacle_to_move(state, host, attach, cluster)
     {
-        let message = format!(
-            "the agent's checkpoints belong to cluster {cluster}, this is cluster {}, which was not \
-             restored from it; give the agent the masters of its own cluster, or stop it and its \
-             tasks and give it an empty --work-dir",
-            host.cluster
-        );
         return refuse(Reason::WrongCluster, message);
     }
     // Terms of different clusters are not comparable. A stalled master that is no longer the leader must not adopt an
@@ -212,7 +210,7 @@ pub fn admit(state: &State, host: LeaderContext, attach: &AttachRequest) -> Admi
     };
     if let Some(id) = attach.agent.as_ref().filter(|id| state.is_gone(id)) {
         return refuse_for_good(format!(
-            "agent {id} was marked gone by an operator; give it an empty --work-dir to come back"
+            "agent {id} was marked gone by an operator; give it an empty --work-dir to come back, without its persistent volumes"
         ));
     }
     let machine = state.machine_of(&attach.spec);
@@ -232,13 +230,24 @@ pub fn admit(state: &State, host: LeaderContext, attach: &AttachRequest) -> Admi
             spec: attach.storable_spec(state),
         }))
     };
+    let description = |agent: &AgentId| ReregisterAgent {
+        agent: agent.clone(),
+        epoch: attach.epoch,
+        boot: attach.boot,
+        spec: attach.storable_spec(state),
+    };
+    let is_adopted = former.is_some() && state.feature_level() >= FEATURE_LEVEL_ORPHANS;
+    let adopt = |agent: &AgentId| {
+        AdmissionDecision::Propose(Command::AdoptAgent(AdoptAgent(description(agent))))
+    };
     let Some(agent) = find_known_agent(state, attach, former.is_some()) else {
         return match &attach.agent {
             // The agent registered after the snapshot from which this cluster was restored.
+            Some(id) if is_adopted => admission(adopt(id)),
             Some(_) if former.is_some() => admission(register()),
             None => admission(register()),
             Some(id) => refuse_for_good(format!(
-                "agent {id} was removed; give it an empty --work-dir to come back"
+                "agent {id} was removed; give it an empty --work-dir to come back, without its persistent volumes"
             )),
         };
     };
@@ -246,19 +255,47 @@ pub fn admit(state: &State, host: LeaderContext, attach: &AttachRequest) -> Admi
         let message = format!("agent {} has other checkpoints than these", agent.id);
         return admission(AdmissionDecision::Refuse(Reason::WrongEpoch, message));
     }
+    if is_adopted && !agent.inventory_due {
+        // It has been here, and returns from a relative.
+        return admission(adopt(&agent.id));
+    }
     let spec = attach.storable_spec(state);
     if agent.is_registered() && agent.boot == attach.boot && agent.spec == spec {
         // Nothing about it is new, so that its attachment needs no log entry.
         return admission(AdmissionDecision::Known(agent.id.clone()));
     }
     admission(AdmissionDecision::Propose(Command::ReregisterAgent(
-        ReregisterAgent {
-            agent: agent.id.clone(),
-            epoch: attach.epoch,
-            boot: attach.boot,
-            spec,
-        },
+        description(&agent.id),
     )))
+}
+
+/// Why an agent of the cluster `former` may not move here, and what to do about it.
+fn obstacle_to_move(
+    state: &State,
+    host: LeaderContext,
+    attach: &AttachRequest,
+    former: ClusterId,
+) -> Option<String> {
+    if state.ancestors().any(|ancestor| ancestor.cluster == former) {
+        return None;
+    }
+    if host.adopts_agents_of == Some(former) {
+        let level = state.feature_level();
+        return (level < FEATURE_LEVEL_ORPHANS).then(|| format!(
+            "--adopt-agents-of {former} needs feature level {FEATURE_LEVEL_ORPHANS}, this cluster has {level}; \
+             upgrade all masters and let the level rise"
+        ));
+    }
+    let relation = match state.agent_of_epoch(attach.epoch) {
+        Some(_) => "a relative of it by a restore",
+        None => "which was not restored from it",
+    };
+    Some(format!(
+        "the agent's checkpoints belong to cluster {former}, this is cluster {}, {relation}; give the agent the \
+         masters of its own cluster, or move it here with its tasks and volumes: start these masters with \
+         --adopt-agents-of {former}",
+        host.cluster
+    ))
 }
 
 /// Returns the command that updates an attached agent's record, if it is outdated: new faults, or data that the state

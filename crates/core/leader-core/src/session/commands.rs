@@ -33,11 +33,18 @@ impl AttachedSession {
         }
     }
 
-    /// Sends the commands above what was sent.
+    /// Sends the commands above what was sent, after the reservations and volumes that they may use.
     pub(super) fn send_commands(&mut self, state: &State, step: &mut Step) {
         let (Some(sent), Some(record)) = (&mut self.sent, state.agent(&self.agent)) else {
             return;
         };
+        if record.inventory_due {
+            return;
+        }
+        if self.stores_reservations && self.reservations.as_ref() != Some(&record.checkpointed) {
+            self.reservations = Some(record.checkpointed.clone());
+            step.send(OutboundMessage::Reservations(record.checkpointed.clone()));
+        }
         let (commands, unknown) = outstanding(state, record, *sent);
         if let Some(command_seq) = unknown {
             step.note(Notice::CommandUnknown { command_seq });

@@ -6,11 +6,12 @@
 use std::collections::VecDeque;
 
 use regency_state::{
-    ApplyReports, Command, EndExecutors, Outcome, ResyncAgent, ResyncExecutors, State,
-    TakeInventory, Verdict,
+    ApplyReports, Command, EndExecutors, FEATURE_LEVEL_ORPHANS, Outcome, Refusal, ResyncAgent,
+    ResyncExecutors, State, TakeInventory, Verdict,
 };
 use regency_types::AgentEpoch;
 
+use super::inventory::preparation;
 use super::message::{AttachRefusal, InboundMessage, OutboundMessage, Reason, ResyncedTasks};
 use super::{
     Action, AttachedSession, LeaderContext, Notice, Phase, ProposalFailure, ProposalFailureCause,
@@ -83,7 +84,14 @@ impl AttachedSession {
                 tasks,
             } => {
                 let (bytes_max, level) = (host.entry_bytes_max, state.feature_level());
-                let mut commands = Vec::new();
+                let mut commands = match (&tasks, record) {
+                    (ResyncedTasks::Inventory(inventory), Some(record))
+                        if level >= FEATURE_LEVEL_ORPHANS =>
+                    {
+                        preparation(record, command_seq, inventory, &executors, bytes_max)
+                    }
+                    _ => Vec::new(),
+                };
                 // Without any on either side there is nothing to say of them.
                 if !executors.is_empty() || record.is_some_and(|r| !r.executors.is_empty()) {
                     let command = ResyncExecutors {
@@ -108,12 +116,12 @@ impl AttachedSession {
                         let entries = reports::split_resync(command, bytes_max);
                         commands.extend(entries.into_iter().map(Command::ResyncAgent));
                     }
-                    ResyncedTasks::Inventory(tasks) => {
+                    ResyncedTasks::Inventory(inventory) => {
                         let command = TakeInventory {
                             agent,
                             epoch,
                             report_seq,
-                            tasks,
+                            tasks: inventory.tasks,
                             more: false,
                         };
                         let entries = reports::split_inventory(command, bytes_max, level);
@@ -158,6 +166,9 @@ impl AttachedSession {
                 step.send(OutboundMessage::ReportsCommitted(report_seq));
             }
             Ok(Ok(_)) => {}
+            Ok(Err(refusal @ Refusal::TotalBelowUsed(_))) => {
+                return step.refuse(Reason::BadInfo, refusal);
+            }
             Ok(Err(refusal)) => return step.refuse(Reason::Retry, refusal),
             Err(no_verdict) => return on_proposal_failure(no_verdict, entries.proposed, step),
         }

@@ -3,7 +3,9 @@
 use bytes::Bytes;
 use regency_resources::Resources;
 use regency_state::model::ExecutorKey;
-use regency_state::{ExecutorExit, InventoryTask, ReportedExecutor, TaskReport};
+use regency_state::{
+    ExecutorExit, InventoryTask, RecoveredFramework, ReportedExecutor, TaskReport,
+};
 use regency_types::{
     AgentId, ClusterId, DurationMs, FrameworkId, Generation, TaskKey, UpdateUuid, WallTime,
 };
@@ -49,7 +51,18 @@ pub enum ResyncedTasks {
     /// The tasks' reports.
     Reports(Vec<TaskReport>),
     /// The tasks' reports, with their launch descriptions.
-    Inventory(Vec<InventoryTask>),
+    Inventory(Inventory),
+}
+
+/// What an agent of another cluster has, besides executors.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Inventory {
+    /// All its tasks.
+    pub tasks: Vec<InventoryTask>,
+    /// The frameworks of its tasks and executors that the state lacks.
+    pub frameworks: Vec<RecoveredFramework>,
+    /// Its reservations and volumes, if it stores them.
+    pub checkpointed: Option<Resources>,
 }
 
 /// A message from the leader to an agent. The driver adds what is constant while a master runs.
@@ -73,6 +86,8 @@ pub enum OutboundMessage {
     },
     /// The operator's drain settings for the agent, if any.
     DrainNotice(Option<Drain>),
+    /// All its reservations and volumes, to be stored for an inventory.
+    Reservations(Resources),
     /// Work, in ascending order.
     Commands(Vec<NumberedInstruction>),
     /// Reports at or below are committed.

@@ -9,6 +9,7 @@
 //! * `admission`: admission or refusal of the agent.
 //! * `opening`: the first messages to an admitted agent.
 //! * `entries`: the agent's messages, committed entry by entry.
+//! * `inventory`: the entries that prepare the adoption of what it runs.
 //! * `faults`: the offers of an agent that cannot run new tasks.
 //! * `commands`: the commands sent when the agent's part of the state changes.
 
@@ -16,6 +17,7 @@ mod admission;
 mod commands;
 mod entries;
 mod faults;
+mod inventory;
 pub mod message;
 mod opening;
 #[cfg(test)]
@@ -23,6 +25,7 @@ mod tests;
 
 use std::collections::VecDeque;
 
+use regency_resources::Resources;
 use regency_state::{Command, Outcome, State, Verdict};
 use regency_types::AgentId;
 
@@ -175,6 +178,10 @@ struct AttachedSession {
     sent: Option<u64>,
     /// The drain notice last sent to the agent, if any.
     drain: Option<Option<Drain>>,
+    /// Whether the agent can be sent its reservations.
+    stores_reservations: bool,
+    /// Those last sent, if any.
+    reservations: Option<Resources>,
     /// The uncommitted entries of the agent's message.
     entries: Option<PendingEntries>,
 }
@@ -296,6 +303,13 @@ impl AttachedSession {
             Input::Contact if opening::must_attach_again(state, &self.agent) => {
                 let message = "the agent was given up while it was silent";
                 return step.refuse(Reason::Retry, message);
+            }
+            // An earlier session's adoption was committed late.
+            Input::Contact
+                if self.sent.is_some()
+                    && state.agent(&self.agent).is_some_and(|it| it.inventory_due) =>
+            {
+                return step.refuse(Reason::Retry, "the agent's inventory is due");
             }
             Input::Message(said) => self.on_message(said, host, attach.epoch, state, step),
             Input::Invalid(message) => return step.refuse(Reason::BadInfo, message),

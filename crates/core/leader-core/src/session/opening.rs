@@ -52,6 +52,8 @@ pub(super) fn open(
         agent,
         sent: opening.sent,
         drain: None,
+        stores_reservations: attach.stores_reservations,
+        reservations: None,
         entries: None,
     };
     attached.sync(state, step);

@@ -18,11 +18,14 @@ use super::*;
 use crate::agent_conflict::Claim;
 use crate::allocation::WithholdReason;
 
+mod adoption;
+
 const HOST: LeaderContext = LeaderContext {
     cluster: ClusterId(7),
     term: Term(3),
     has_domain: false,
     entry_bytes_max: 1 << 20,
+    adopts_agents_of: None,
 };
 
 /// The request of an agent that never attached before.
@@ -45,6 +48,7 @@ fn newcomer() -> AttachRequest {
         report_seq: 0,
         command_seq: 0,
         digest: None,
+        stores_reservations: false,
     }
 }
 
@@ -421,7 +425,7 @@ fn an_agent_whose_command_cursor_is_ahead_gets_no_commands_before_its_resync() {
     let (mut session, actions) = attach(&mut state, returns(5));
     let asked = Action::Send(OutboundMessage::ResyncRequest { inventory: false });
     assert!(actions.contains(&asked), "{actions:?}");
-    assert_eq!(sent(&actions), []);
+    assert_eq!(sent(&actions), [0_u64; 0]);
     assert_eq!(session.handle(Input::Sync, &state), []);
     let pong = Input::Message(InboundMessage::Pong { command_seq: 0 });
     assert_eq!(session.handle(pong, &state), [], "which is no news");

@@ -58,6 +58,7 @@ pub(super) fn launch_in(id: &LaunchId, executor: &InstanceId) -> Command {
 
 fn executor_update(task: &str, uuid: u128, state: TaskState) -> ExecutorUpdate {
     ExecutorUpdate {
+        healthy: None,
         task: TaskId::new(task).expect("an id"),
         uuid: UpdateUuid(uuid),
         state,

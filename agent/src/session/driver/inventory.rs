@@ -1,0 +1,73 @@
+//! The driver's part of an inventory: it stores the reservations that leaders send, and adds what the state machine's
+//! list of tasks lacks.
+
+use bytes::Bytes;
+use regency_rpc::proto::regency::agent::v1 as rpc;
+
+use super::Driver;
+use super::slow_write::keep_alive_during;
+use crate::containerizer::volumes::ReservationRecord;
+use crate::session::convert;
+use crate::session::host::Host;
+use crate::store::work_dir::Paths;
+
+/// The record of reservations, with what waits for it.
+pub(super) struct Reservations {
+    record: ReservationRecord,
+    /// The newest message, if it could not be written.
+    unwritten: Option<Bytes>,
+    /// The volumes that the last request for an inventory named.
+    pub(super) known_volumes: Vec<Bytes>,
+}
+
+impl Reservations {
+    pub(super) fn new(paths: Paths) -> Self {
+        Self {
+            record: ReservationRecord::new(paths),
+            unwritten: None,
+            known_volumes: Vec::new(),
+        }
+    }
+}
+
+impl<H: Host> Driver<H> {
+    /// Stores the reservations of a step. A failed write is repeated in each later step, and holds up no task.
+    pub(super) async fn store_reservations(&mut self, received: Option<Bytes>) {
+        let is_retry = received.is_none();
+        let unwritten = self.reservations.unwritten.take();
+        let Some(encoded) = received.or(unwritten) else {
+            return;
+        };
+        let record = self.reservations.record.clone();
+        let content = encoded.clone();
+        let write = regency_runtime::spawn_blocking(move || record.store(&content));
+        let error = match keep_alive_during(write, self.attached_stream()).await {
+            Ok(Ok(())) => return,
+            Ok(Err(error)) => error.to_string(),
+            Err(interrupted) => interrupted.to_string(),
+        };
+        if !is_retry {
+            tracing::error!(error, "cannot write meta/agent/reservations; retrying");
+        }
+        self.reservations.unwritten = Some(encoded);
+    }
+
+    /// Adds last statuses, frameworks and reservations to a message that is an inventory.
+    pub(super) fn complete_inventory(&self, message: &mut rpc::AgentMessage) {
+        let inventory = match &mut message.message {
+            Some(rpc::agent_message::Message::Resync(resync)) if resync.inventory => resync,
+            _ => return,
+        };
+        convert::complete_inventory(inventory, self.core.durable(), &self.constants);
+        match self
+            .reservations
+            .record
+            .inventory(&self.reservations.known_volumes)
+        {
+            Ok(reservations) => inventory.reservations = reservations,
+            Err(error) => {
+                tracing::error!(%error, "cannot read meta/agent/reservations; reporting only the volumes of tasks")
+            }
+        }
+    }
+}

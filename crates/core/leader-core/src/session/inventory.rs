@@ -1,0 +1,60 @@
+//! The entries that precede the executors and tasks of an inventory.
+
+use regency_state::model::Agent;
+use regency_state::{Command, PrepareInventory, RecoveredFramework, ReportedExecutor, TaskReport};
+use regency_types::{BatchLimit, split_into_batches};
+
+use super::message::Inventory;
+
+/// One entry, or several if the descriptions of the frameworks take more than `bytes_max`.
+pub(super) fn preparation(
+    agent: &Agent,
+    command_seq: u64,
+    inventory: &Inventory,
+    executors: &[ReportedExecutor],
+    bytes_max: usize,
+) -> Vec<Command> {
+    let tasks = inventory.tasks.iter().map(|task| TaskReport {
+        task_seq: 0,
+        head: None,
+        ..task.report.clone()
+    });
+    let executors = executors.iter().map(|executor| ReportedExecutor {
+        spec: None,
+        ..executor.clone()
+    });
+    let of_ended_tasks = inventory
+        .tasks
+        .iter()
+        .filter(|task| inventory.checkpointed.is_none() && task.report.latest_state.is_terminal())
+        .filter_map(|task| task.spec.as_ref())
+        .map(|spec| spec.resources.checkpointed())
+        .filter(|resources| !resources.is_empty());
+    let entry = PrepareInventory {
+        agent: agent.id.clone(),
+        epoch: agent.epoch,
+        command_seq,
+        tasks: tasks.collect(),
+        executors: executors.collect(),
+        frameworks: Vec::new(),
+        checkpointed: inventory.checkpointed.clone(),
+        of_ended_tasks: of_ended_tasks.collect(),
+    };
+    if inventory.frameworks.is_empty() {
+        return vec![Command::PrepareInventory(entry)];
+    }
+    let limit = BatchLimit {
+        items: usize::MAX,
+        bytes: bytes_max,
+    };
+    let size = |framework: &RecoveredFramework| framework.spec.info.len();
+    split_into_batches(inventory.frameworks.clone(), limit, size)
+        .into_iter()
+        .map(|frameworks| {
+            Command::PrepareInventory(PrepareInventory {
+                frameworks,
+                ..entry.clone()
+            })
+        })
+        .collect()
+}

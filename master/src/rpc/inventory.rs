@@ -1,0 +1,193 @@
+//! Decoding of the inventory that an agent of another cluster sends: tasks, frameworks, reservations and volumes.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use regency_leader_core::session::message::Inventory;
+use regency_resources::Resources;
+use regency_rpc::proto::regency::agent::v1 as wire;
+use regency_state::model::{Capabilities, FrameworkSpec};
+use regency_state::{
+    InventoryTask, LastStatus, RecoveredFramework, ReportedExecutor, State, TaskReport, TaskSpec,
+};
+use regency_types::{AgentId, DurationMs, FrameworkId};
+use regency_wire::{resources, v1};
+use regency_workload::framework::{JOBS, SERVICES};
+
+use super::convert::{MessageError, decode, invalid_field, report, without_data};
+use super::pings::ms;
+use crate::leader::LeaderConfig;
+use crate::scheduler::recovered_spec;
+
+/// Reads an inventory whose `executors` are read already.
+///
+/// # Errors
+/// When a field is not what it must be.
+pub(super) fn read(
+    message: wire::Resync,
+    executors: &[ReportedExecutor],
+    agent: &AgentId,
+    state: &State,
+    config: &LeaderConfig,
+    status_bytes_max: usize,
+) -> Result<Inventory, MessageError> {
+    let tasks: Vec<InventoryTask> = message
+        .tasks
+        .into_iter()
+        .map(|task| inventory_task(task, agent, state, status_bytes_max))
+        .collect::<Result<_, _>>()?;
+    let frameworks = roles_by_framework(&tasks, executors)
+        .into_iter()
+        .filter(|(id, _)| {
+            state
+                .framework(id)
+                .is_none_or(|known| known.is_undescribed())
+        })
+        .map(|(id, roles)| RecoveredFramework {
+            spec: framework_spec(&id, roles, &message.frameworks, config),
+            timeout: DurationMs(ms(config.recovered_framework_timeout)),
+            id,
+        })
+        .collect();
+    Ok(Inventory {
+        tasks,
+        frameworks,
+        checkpointed: message
+            .reservations
+            .as_ref()
+            .map(reservations)
+            .transpose()?,
+    })
+}
+
+fn roles_by_framework(
+    tasks: &[InventoryTask],
+    executors: &[ReportedExecutor],
+) -> BTreeMap<FrameworkId, BTreeSet<String>> {
+    let tasks = tasks
+        .iter()
+        .map(|task| (&task.report.task.framework, &task.role));
+    let executors = executors
+        .iter()
+        .map(|executor| (&executor.key.framework, &executor.role));
+    let mut roles = BTreeMap::<_, BTreeSet<_>>::new();
+    for (framework, role) in tasks.chain(executors) {
+        roles
+            .entry(framework.clone())
+            .or_default()
+            .insert(role.as_deref().unwrap_or("*").to_owned());
+    }
+    roles
+}
+
+/// Agents of release 0.3.0 describe no frameworks, and none describes one of which it has only a withdrawn launch.
+fn framework_spec(
+    id: &FrameworkId,
+    roles: BTreeSet<String>,
+    reported: &[wire::ReportedFramework],
+    config: &LeaderConfig,
+) -> FrameworkSpec {
+    let builtin = [SERVICES, JOBS]
+        .into_iter()
+        .find(|it| it.has_id(id.as_str()));
+    let reported = reported.iter().find(|it| it.framework_id == id.as_str());
+    let info = match (builtin, reported) {
+        (Some(builtin), _) => Ok(builtin.info(id, &roles)),
+        (None, Some(reported)) => decode::<v1::FrameworkInfo>(&reported.framework_info),
+        (None, None) => Err("the agent sent none".to_owned()),
+    };
+    let spec = info.and_then(|info| recovered_spec(&info, config.pattern_limits));
+    spec.unwrap_or_else(|error| {
+        tracing::warn!(framework_id = %id, error, "recovering framework without its FrameworkInfo");
+        FrameworkSpec {
+            info: Bytes::new(),
+            name: id.to_string(),
+            user: String::new(),
+            principal: None,
+            roles,
+            failover_timeout: DurationMs(0),
+            checkpoint: false,
+            capabilities: Capabilities::default(),
+            offer_constraints: Bytes::new(),
+        }
+    })
+}
+
+fn reservations(message: &wire::Reservations) -> Result<Resources, MessageError> {
+    let entries: Result<Vec<v1::Resource>, _> =
+        message.resources.iter().map(|it| decode(it)).collect();
+    let entries = entries.map_err(|error| invalid_field("reservations", error))?;
+    let read =
+        resources::from_wire(&entries).map_err(|error| invalid_field("reservations", error))?;
+    Ok(read.resources)
+}
+
+fn last_status(
+    message: &wire::Report,
+    bytes_max: usize,
+) -> Result<Option<LastStatus>, MessageError> {
+    let encoded = &message.last_status;
+    if encoded.is_empty() {
+        return Ok(None);
+    }
+    let status: v1::TaskStatus =
+        decode(encoded).map_err(|error| invalid_field("last_status", error))?;
+    Ok(Some(LastStatus {
+        task_seq: message.last_task_seq,
+        status: match encoded.len() > bytes_max {
+            true => without_data(status, encoded.len(), bytes_max),
+            false => encoded.clone(),
+        },
+    }))
+}
+
+/// Reads a task of an inventory. What was launched is read only where `state` does not know it: all
+/// of it would not fit into an entry.
+///
+/// # Errors
+/// When a field of the report is not what it must be.
+fn inventory_task(
+    message: wire::Report,
+    agent: &AgentId,
+    state: &State,
+    status_bytes_max: usize,
+) -> Result<InventoryTask, MessageError> {
+    let info = match regency_workload::framework::is_reserved(&message.framework_id) {
+        true => crate::secrets::delivery::redact(&message.task_info),
+        false => message.task_info.clone(),
+    };
+    let last_status = last_status(&message, status_bytes_max)?;
+    let report = report(message, status_bytes_max)?;
+    let is_known = state
+        .task(&report.task)
+        .is_some_and(|task| task.generation == report.generation);
+    let spec = (!is_known)
+        .then(|| launched_task(&info, &report, agent))
+        .flatten();
+    let (spec, role) = spec.unzip();
+    Ok(InventoryTask {
+        report,
+        spec,
+        role: role.flatten(),
+        last_status,
+    })
+}
+
+/// The launched task, and the role that its resources are allocated to.
+fn launched_task(
+    info: &[u8],
+    report: &TaskReport,
+    agent: &AgentId,
+) -> Option<(TaskSpec, Option<String>)> {
+    let task: v1::TaskInfo = decode(info).ok()?;
+    let allocated = resources::from_wire(&task.resources).ok()?;
+    let spec = TaskSpec {
+        task: report.task.task.clone(),
+        agent: agent.clone(),
+        name: task.name,
+        resources: allocated.resources,
+        info: info.to_vec().into(),
+        executor: task.executor.as_ref().and_then(super::executor::spec),
+    };
+    Some((spec, allocated.role))
+}
