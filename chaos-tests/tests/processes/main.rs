@@ -26,6 +26,7 @@ mod malformed;
 mod members;
 mod mesos_metrics;
 mod metrics;
+mod mismatches;
 mod native_driver;
 mod overload;
 mod program_file;
