@@ -26,6 +26,9 @@ pub(crate) async fn run(leader: Arc<Leader>) {
             continue;
         };
         let applied = leader.state();
+        if regency_workload::restore::is_idle(&applied.state) {
+            continue;
+        }
         let held = leader.held_offers().overdue(&applied.state, now);
         let mut commands = due(&applied.state, &held, now);
         if ticks.is_multiple_of(FILTER_PERIODS) && filters_due(&applied.state, now) {

@@ -96,6 +96,10 @@ pub(crate) async fn await_resubscriptions(leader: Arc<Leader>) {
     period.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         period.tick().await;
+        // Frameworks may not find a restored cluster any sooner than its agents.
+        if regency_workload::restore::is_idle(&leader.state().state) {
+            continue;
+        }
         let streams = leader
             .streams
             .all()

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use regency_leader_core::liveness::judge;
+use regency_workload::restore;
 
 use super::Leader;
 
@@ -15,17 +16,23 @@ const PERIOD: Duration = Duration::from_secs(1);
 pub(crate) async fn run(leader: Arc<Leader>) {
     let mut period = tokio::time::interval(PERIOD);
     period.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut expected_since_ms = leader.began_ms;
     loop {
         period.tick().await;
         let now_ms = leader.clock.monotonic_ms();
         let Some(now) = leader.consensus.cluster_time() else {
             continue;
         };
+        // After a restore, silence counts from the first attachment.
+        if restore::is_idle(&leader.state().state) {
+            expected_since_ms = now_ms;
+        }
+        let expected_for = Duration::from_millis(now_ms.saturating_sub(expected_since_ms));
         let commands = judge(
             &leader.state().state,
             now,
             leader.config.agent_timeout,
-            |agent| leader.presence(agent, now_ms),
+            |agent| leader.presence(agent, now_ms).within(expected_for),
         );
         // Together, so that none is proposed long after it was judged. Without a verdict the next period tries again.
         let proposals = commands.into_iter();

@@ -24,6 +24,7 @@ mod member_addresses;
 mod notices;
 mod reconciliation;
 mod registry_gc;
+mod restore;
 mod secrets;
 mod state_hashes;
 mod stream;

@@ -12,8 +12,8 @@ use super::load::LeaderLoad;
 use super::{AllocationRequests, Attachments, Duty, FrameworkStreams, Leader, LeaderConfig};
 use super::{
     allocation, batcher, effects, expiry, feature_level, frameworks, liveness, maintenance,
-    member_addresses, registry_gc, secrets, state_hashes, takeover, update_retries, weights,
-    write_probe,
+    member_addresses, registry_gc, restore, secrets, state_hashes, takeover, update_retries,
+    weights, write_probe,
 };
 use crate::metrics;
 
@@ -31,6 +31,7 @@ fn core_duties() -> Vec<Duty> {
         Duty::essential("maintenance", maintenance::run),
         Duty::essential("member-addresses", member_addresses::run),
         Duty::essential("registry", registry_gc::run),
+        Duty::essential("restore", restore::run),
         Duty::essential("audit", state_hashes::run),
         Duty::essential("feature-level", feature_level::run),
         Duty::essential("initial-weights", weights::run),
@@ -76,6 +77,11 @@ async fn lead(
     leadership: &mut watch::Receiver<Leadership>,
     began: &Leadership,
 ) {
+    if let Err(error) = restore::prepare(consensus).await {
+        tracing::warn!(%error, "cannot prepare restored cluster; retrying");
+        tokio::time::sleep(restore::PERIOD).await;
+        return;
+    }
     let effects = consensus.effects();
     let state = consensus.state().get();
     let Some(cluster) = state.state.cluster() else {

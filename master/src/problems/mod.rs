@@ -2,7 +2,7 @@
 //!
 //! | file | job |
 //! |---|---|
-//! | `masters`, `agents`, `workloads`, `jobs`, `pools`, `scaling`, `stores`, `backups` | pure: from observations to problems |
+//! | `masters`, `agents`, `workloads`, `jobs`, `pools`, `restore`, `scaling`, `stores`, `backups` | pure: from observations to problems |
 //! | `flags`, `peers` | pure: the notices that masters exchange about these, and their problems |
 //! | `process_report` | reports the observations of this process to the other masters |
 //! | `observe` | collects the observations at the leader |
@@ -17,6 +17,7 @@ mod peers;
 mod pools;
 mod process_report;
 mod recovered_frameworks;
+mod restore;
 mod scaling;
 mod stores;
 #[cfg(test)]
@@ -112,6 +113,7 @@ fn list(seen: &Observations<'_>) -> Vec<Problem> {
     all.extend(pools::problems(&seen.pools, seen.state));
     all.extend(backups::problems(seen.state, seen.backup_age_max));
     all.extend(stores::problems(seen));
+    all.extend(restore::problems(seen.state));
     all.extend(scaling::problems(seen));
     all.extend(workloads::framework_problems(seen));
     all.extend(recovered_frameworks::problems(seen));

@@ -87,6 +87,7 @@ fn each_alert_has_its_kind_of_problem_with_the_same_severity() {
         include_str!("peers.rs"),
         include_str!("jobs.rs"),
         include_str!("pools.rs"),
+        include_str!("restore.rs"),
         include_str!("scaling.rs"),
         include_str!("backups.rs"),
         include_str!("stores.rs"),

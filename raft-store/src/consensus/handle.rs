@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use regency_runtime::Clock;
+use regency_state::model::RestoreKind;
 use regency_types::{ClusterId, ClusterTime, Incarnation, NodeId};
 use tokio::sync::{Semaphore, watch};
 
@@ -167,6 +168,12 @@ impl Consensus {
     #[must_use]
     pub fn cluster_id(&self) -> Option<ClusterId> {
         self.inner.identity.cluster()
+    }
+
+    /// How this master's data directory was made, if it was restored or recovered.
+    #[must_use]
+    pub fn restore_kind(&self) -> RestoreKind {
+        self.inner.identity.restore_kind
     }
 
     /// As serving leader: the time a proposal would be stamped with now.

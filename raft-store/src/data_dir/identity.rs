@@ -13,6 +13,7 @@ use std::sync::Mutex;
 
 use regency_log_engine::{EngineKind, durable, failpoint};
 use regency_runtime::IdGenerator;
+use regency_state::model::RestoreKind;
 use regency_types::{ClusterId, Incarnation, NodeId};
 use tokio::sync::watch;
 
@@ -162,6 +163,7 @@ pub(crate) struct Identity {
     dir: PathBuf,
     member: Member,
     cluster: watch::Sender<Option<ClusterId>>,
+    pub(crate) restore_kind: RestoreKind,
     /// The file's content. Locked while the file is written.
     content: Mutex<IdentityFile>,
     _lock: File,
@@ -214,6 +216,7 @@ impl Identity {
             dir: dir.to_path_buf(),
             member: content.member,
             cluster: watch::Sender::new(content.cluster),
+            restore_kind: super::restore_kind::read(dir, content.cluster)?,
             content: Mutex::new(content),
             _lock: lock,
         })

@@ -3,3 +3,4 @@
 pub(crate) mod identity;
 pub(crate) mod log_dir;
 pub(crate) mod permissions;
+pub(crate) mod restore_kind;

@@ -50,7 +50,7 @@ impl TermTask {
                 // Or nothing of a longer log is applied here yet.
                 None => last.is_none_or(|last| last < FIRST_ENTRIES_MAX),
             };
-            let level = match is_new {
+            let mut level = match is_new {
                 true => initial_feature_level(&raft, &conditions).await,
                 false => None,
             };
@@ -103,6 +103,10 @@ impl TermTask {
                         if !changes && former_cluster(&states, &identity).is_some() =>
                     {
                         former = former_cluster(&states, &identity);
+                        // A recovered log without a snapshot shows only now that the cluster is new.
+                        if level.is_none() {
+                            level = initial_feature_level(&raft, &conditions).await;
+                        }
                     }
                     Ok(Err(refusal)) => {
                         return Err(format!(

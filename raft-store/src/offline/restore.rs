@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use regency_log_engine as engine;
 use regency_log_engine::{EngineError, EngineKind, Position, Vote};
 use regency_runtime::IdGenerator;
+use regency_state::model::RestoreKind;
 use regency_types::{ClusterId, Incarnation};
 
 use crate::config::PeerSpec;
@@ -28,6 +29,8 @@ pub struct RestoreRequest {
     pub data_dir: PathBuf,
     /// The one member that the new cluster has at first: whose directory it is.
     pub member: PeerSpec,
+    /// Whether the new cluster holds the intent of the snapshot until it is confirmed.
+    pub holds: bool,
     /// The log engine.
     pub engine: EngineKind,
     /// Version of this program, recorded in the written files.
@@ -178,6 +181,12 @@ pub fn restore_snapshot(
             saved: facts.state_digest,
         });
     }
+    let kind = if request.holds {
+        RestoreKind::Restore
+    } else {
+        RestoreKind::RestoreWithoutHold
+    };
+    crate::data_dir::restore_kind::write(dir, cluster, kind)?;
     identity.unfinished = None;
     identity::write(dir, &identity)?;
     Ok(RestoreOutcome {

@@ -8,13 +8,14 @@ use prost::Message as _;
 use regency_log_engine as engine;
 use regency_log_engine::{EngineKind, Position, Record, RecordKind, Vote};
 use regency_runtime::IdGenerator;
+use regency_state::model::RestoreKind;
 use regency_types::{ClusterId, Incarnation, NodeId};
 
 use super::error::{RecoverError, io_error};
 use super::replace::Replacement;
 use crate::convert;
 use crate::data_dir::identity::{self, IdentityFile};
-use crate::data_dir::log_dir;
+use crate::data_dir::{log_dir, restore_kind};
 use crate::offline::{DataDir, copy_all};
 use crate::snapshot::{LoadedSnapshot, SnapshotMember, SnapshotStore};
 use crate::types::Membership;
@@ -160,6 +161,7 @@ impl Recovery {
             parents,
             ..identity.clone()
         };
+        restore_kind::write(&self.dir, cluster, RestoreKind::Recover)?;
         let kept = replacement.commit(identity, &next)?;
         Ok(RecoveryOutcome { cluster, kept })
     }

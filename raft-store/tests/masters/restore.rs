@@ -28,6 +28,7 @@ fn request(snapshot: &Path, cluster: &Cluster, engine: EngineKind) -> RestoreReq
         data_dir: cluster.dir(0),
         member: cluster.peer(0).clone(),
         engine,
+        holds: true,
         version: "test".into(),
     }
 }

@@ -37,6 +37,11 @@ pub(crate) struct Flags {
     #[arg(long, default_value_t = EngineKind::Sled, value_name = "ENGINE")]
     log_engine: EngineKind,
 
+    /// Act on the backup without waiting for `regency snapshot release`: apps return to its versions and counts, and its
+    /// drains go on. Never use it for a copy beside a running cluster.
+    #[arg(long)]
+    no_hold: bool,
+
     /// Print one JSON object instead of text.
     #[arg(long)]
     json: bool,
@@ -49,6 +54,7 @@ pub(super) fn run(flags: &Flags, file: &Path) -> anyhow::Result<String> {
         snapshot: file.to_owned(),
         data_dir: flags.data_dir.clone(),
         member: flags.member.spec(),
+        holds: !flags.no_hold,
         engine: flags.log_engine,
         version: env!("CARGO_PKG_VERSION").to_owned(),
     };

@@ -1,0 +1,84 @@
+//! The leader's duties after a restore: the preparation before it serves, and the steps that follow. The decisions are
+//! made in [`regency_workload::restore`].
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use regency_raft_store::{Consensus, ProposeError};
+use regency_services::Catalog;
+use regency_services::restore::{release_writes, review_writes};
+use regency_state::model::RestoreKind;
+use regency_state::{Command, State};
+use regency_workload::restore;
+
+use super::Leader;
+
+/// The interval between steps, and between attempts at the preparation.
+pub(super) const PERIOD: Duration = Duration::from_millis(250);
+
+/// Commits the holds of a cluster that was just restored. If they are refused, the leader serves all the same, and its
+/// engines wait for a release.
+///
+/// # Errors
+/// If an entry got no verdict. The leader must not serve, and may try again.
+pub(super) async fn prepare(consensus: &Consensus) -> Result<(), ProposeError> {
+    let applied = consensus.state().get();
+    if !restore::needs_preparation(&applied.state) {
+        return Ok(());
+    }
+    let kind = consensus.restore_kind();
+    let bytes_max = consensus.proposal_bytes_max();
+    let planned = regency_runtime::spawn_blocking(move || entries(&applied.state, kind, bytes_max));
+    let commands = match planned.await {
+        Ok(commands) => commands,
+        Err(error) => return abandon(consensus, error.to_string()).await,
+    };
+    for command in commands {
+        match consensus.propose(command).await {
+            Ok(Ok(_)) => {}
+            Ok(Err(refusal)) => return abandon(consensus, refusal.to_string()).await,
+            Err(error @ ProposeError::TooLarge { .. }) => {
+                return abandon(consensus, error.to_string()).await;
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    tracing::info!(?kind, "restored cluster prepared; waiting for agents");
+    Ok(())
+}
+
+fn entries(state: &State, kind: RestoreKind, bytes_max: usize) -> Vec<Command> {
+    let app_writes = match kind {
+        RestoreKind::Restore => review_writes(&Catalog::from_state(state)),
+        RestoreKind::RestoreWithoutHold => release_writes(&Catalog::from_state(state), &[])
+            .expect("it names no app that could be unknown"),
+        RestoreKind::Recover => Vec::new(),
+    };
+    restore::preparation(state, kind, app_writes, bytes_max)
+}
+
+async fn abandon(consensus: &Consensus, error: String) -> Result<(), ProposeError> {
+    tracing::error!(%error, "cannot store holds of restored cluster; waiting for 'regency snapshot release'");
+    let command =
+        restore::abandon_preparation(&consensus.state().get().state, consensus.restore_kind());
+    if let Err(refusal) = consensus.propose(command).await? {
+        tracing::error!(%refusal, "cannot store record of restore; the cluster acts once its agents have reported");
+    }
+    Ok(())
+}
+
+/// Until the term ends.
+pub(crate) async fn run(leader: Arc<Leader>) {
+    if leader.state().state.ancestors().next().is_none() {
+        return std::future::pending().await;
+    }
+    loop {
+        tokio::time::sleep(PERIOD).await;
+        let now = leader.consensus.cluster_time();
+        if let Some(command) = now.and_then(|now| restore::next_step(&leader.state().state, now)) {
+            // Refused or without a verdict: the next period decides again.
+            let verdict = leader.consensus.propose(command).await;
+            tracing::debug!(?verdict, "proposed step after restore");
+        }
+    }
+}
