@@ -35,6 +35,7 @@ pub mod operator;
 mod problems;
 pub(crate) mod read_pool;
 mod responses;
+mod restore;
 pub(crate) mod routes;
 mod scaling;
 mod scheduler;

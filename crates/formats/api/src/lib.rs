@@ -25,6 +25,7 @@ pub mod names;
 pub mod plan;
 pub mod pools;
 pub mod problems;
+pub mod restore;
 pub mod routes;
 pub mod scaling;
 pub mod secrets;

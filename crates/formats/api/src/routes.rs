@@ -79,6 +79,12 @@ pub const AGENT_CERTIFICATES: &str = "/regency/agent-certificates";
 pub const SNAPSHOT: &str = "/regency/snapshot";
 /// `PUT` a [`BackupReport`](crate::snapshot::BackupReport).
 pub const LAST_BACKUP: &str = "/regency/last-backup";
+/// `POST`: a [`ReleaseRequest`](crate::restore::ReleaseRequest).
+pub const RESTORE_RELEASE: &str = "/regency/restore/release";
+/// `DELETE` with the name of a machine appended.
+pub const ORPHAN_MACHINES: &str = "/regency/orphans/machines";
+/// `DELETE` with the ids of a job and of a run appended.
+pub const ORPHAN_RUNS: &str = "/regency/orphans/runs";
 /// `GET`: a list of [`Target`](crate::targets::Target)s, from any master.
 pub const TARGETS: &str = "/regency/targets";
 

@@ -77,7 +77,7 @@ pub struct GroupList {
     pub has_program: bool,
     /// The last failure of each call of the program that has not succeeded since.
     pub program_failures: Vec<String>,
-    /// Machines that the program lists, and that have neither a record nor an agent.
+    /// Orphans: machines that the program lists, and that have neither a record nor an agent of a group.
     pub strays: Vec<String>,
     /// Waiting work that gets no machine, with the reason.
     pub unserved: Vec<String>,

@@ -7,6 +7,7 @@ use regency_api::members::{
     AddMember, Health, MemberIds, Membership, ReplaceMember, TransferLeader,
 };
 use regency_api::problems::ProblemReport;
+use regency_api::restore::{ReleaseRequest, RestoreChanges};
 use regency_api::scaling::{DrainList, DrainRequest, GroupList, GroupSettings};
 use regency_api::secrets::{SecretList, SecretValue};
 use regency_api::snapshot::BackupReport;
@@ -25,8 +26,8 @@ use super::table::RouteTable;
 use crate::access::route::RouteAccess::{AgentJoin, Confidential, Operator, Secrets, Workload};
 use crate::api::admin::{self, members};
 use crate::api::{
-    agent_certificates, agent_files, exec, explain, problems, scaling, secrets, status, stores,
-    tokens, usage,
+    agent_certificates, agent_files, exec, explain, problems, restore, scaling, secrets, status,
+    stores, tokens, usage,
 };
 
 const BYTES: &str = "application/octet-stream";
@@ -37,6 +38,7 @@ pub(super) fn add_routes(api: &mut RouteTable) {
     agents(api);
     credentials(api);
     stores(api);
+    restores(api);
 }
 
 fn masters(api: &mut RouteTable) {
@@ -314,4 +316,31 @@ fn stores(api: &mut RouteTable) {
     )
     .handler(stores::remove_document)
     .returns_nothing(204);
+}
+
+fn restores(api: &mut RouteTable) {
+    api.section("restores", Operator, "Holds and orphans after a restore.");
+    api.add(
+        "POST /regency/restore/release release_restore",
+        "End the holds of apps, drains and maintenance",
+    )
+    .handler(restore::release)
+    .query::<bool>("dryRun", "Change nothing.")
+    .example(json!({}))
+    .takes::<ReleaseRequest>()
+    .returns::<RestoreChanges>(200);
+    api.add(
+        "DELETE /regency/orphans/runs/{job}/{run} stop_orphan_run",
+        "Kill the tasks of a run that the backup lacks",
+    )
+    .handler(restore::stop_orphan_run)
+    .effect(Action)
+    .returns::<RestoreChanges>(200);
+    api.add(
+        "DELETE /regency/orphans/machines/{name} destroy_orphan_machine",
+        "Destroy a machine that belongs to no agent group",
+    )
+    .handler(restore::destroy_orphan_machine)
+    .effect(Action)
+    .returns::<RestoreChanges>(200);
 }

@@ -178,6 +178,10 @@ impl WorkloadMaster {
             )
             .await;
         self.put("tokens/damaged", "{").await;
+        let hold =
+            json!({"format": 1, "value": {"hostname": "held", "start_ns": 0, "is_down": false}});
+        self.put("restore/maintenance/held@", &hold.to_string())
+            .await;
         let first = self
             .ok(
                 "PUT /v2/apps/site/web",

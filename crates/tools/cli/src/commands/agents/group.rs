@@ -1,11 +1,13 @@
 //! The `regency agents group` commands, which manage agent groups through `/regency/agent-groups`.
 
 use http::Method;
-use regency_api::routes::AGENT_GROUPS;
+use regency_api::routes::{AGENT_GROUPS, ORPHAN_MACHINES};
 use regency_api::scaling::{GroupList, GroupSettings};
 use serde_json::json;
 
+use crate::commands::confirmation::ConfirmationFlags;
 use crate::commands::request::{below, show};
+use crate::commands::snapshot::release::send_until_complete;
 use crate::commands::table::table;
 use crate::commands::{QueryFlags, seconds};
 
@@ -38,6 +40,15 @@ pub(super) enum GroupCommand {
     },
     /// List groups with their machines, why each stays, and the work that gets none.
     List(QueryFlags),
+    /// Destroy a machine that belongs to no group, with all its data.
+    DestroyOrphan {
+        /// Name of the machine.
+        machine: String,
+        #[command(flatten)]
+        confirmation: ConfirmationFlags,
+        #[command(flatten)]
+        common: QueryFlags,
+    },
     /// Remove a group that has no machines.
     Remove {
         /// Name of the group.
@@ -77,6 +88,15 @@ pub(super) async fn run(command: GroupCommand) -> anyhow::Result<()> {
             .await
         }
         GroupCommand::List(common) => show(&common, Method::GET, AGENT_GROUPS, None, report).await,
+        GroupCommand::DestroyOrphan {
+            machine,
+            confirmation,
+            common,
+        } => {
+            let path = below(ORPHAN_MACHINES, &machine)?;
+            confirmation.confirm(&format!("Destroy machine {machine} with all its data?"))?;
+            send_until_complete(&common, Method::DELETE, &path, None).await
+        }
         GroupCommand::Remove { name, common } => {
             show(
                 &common,
@@ -143,11 +163,9 @@ fn report(list: &GroupList) -> String {
             .iter()
             .map(|why| format!("the machine program fails: {why}")),
     );
-    notes.extend(
-        list.strays
-            .iter()
-            .map(|name| format!("{name} has no agent, and is destroyed after the boot timeout")),
-    );
+    notes.extend(list.strays.iter().map(|name| {
+        format!("{name} is an orphan; 'regency agents group destroy-orphan' removes it")
+    }));
     notes.extend(list.unserved.iter().cloned());
     notes.extend(
         (!list.has_program)

@@ -9,11 +9,14 @@ mod report;
 use std::process::ExitCode;
 
 use regency_api::jobs::{LATEST, Submission, Workflow};
+use regency_api::routes::ORPHAN_RUNS;
 use serde_json::json;
 
 use self::api::JobClient;
 pub(super) use self::report::time;
 use super::execute::{block_on_status, print};
+use super::request::below;
+use super::snapshot::release::send_until_complete;
 use super::{ClusterFlags, QueryFlags};
 
 /// Subcommands of `regency job`.
@@ -112,6 +115,15 @@ pub(crate) enum JobCommand {
     },
     /// Let a run and its workflow go on that are held after a restore, although they may have run since the backup.
     Release {
+        /// Id of the job.
+        job: String,
+        /// Id of the run.
+        run: String,
+        #[command(flatten)]
+        common: QueryFlags,
+    },
+    /// Kill the tasks of a run that the restored backup lacks; `regency status` lists such runs.
+    StopOrphan {
         /// Id of the job.
         job: String,
         /// Id of the run.
@@ -297,6 +309,10 @@ async fn answer(command: JobCommand) -> anyhow::Result<()> {
                 .act(&job, &api.run(&job, &run).await?.id, "stop")
                 .await?;
             show(&common, &workflow, || report::workflow(&workflow))
+        }
+        JobCommand::StopOrphan { job, run, common } => {
+            let path = below(&below(ORPHAN_RUNS, &job)?, &run)?;
+            send_until_complete(&common, http::Method::DELETE, &path, None).await
         }
         JobCommand::Release { job, run, common } => {
             let workflow = connect(&common).await?.act(&job, &run, "release").await?;

@@ -2,6 +2,7 @@
 
 mod fetch;
 mod input;
+pub(super) mod release;
 mod restore;
 mod retention;
 mod save;
@@ -22,6 +23,8 @@ pub(crate) enum SnapshotCommand {
     Inspect(InspectFlags),
     /// Create the data directory of a new cluster's first master from a snapshot file.
     Restore(restore::Flags),
+    /// Let a restored cluster act on what it holds. Runs of jobs are released with `regency job release`.
+    Release(release::Flags),
     /// Verify a snapshot file: its checksums, its state, and the invariants of that state.
     Verify(VerifyFlags),
 }
@@ -61,6 +64,7 @@ pub(crate) fn run(command: SnapshotCommand) -> anyhow::Result<ExitCode> {
             let restored = input::with_file(&flags.file, |file| restore::run(&flags, file))?;
             writeln!(out, "{restored}")?;
         }
+        SnapshotCommand::Release(flags) => return super::execute::block_on(release::run(flags)),
         SnapshotCommand::Verify(flags) => {
             let facts = input::with_file(&flags.file, verify_snapshot)?;
             writeln!(

@@ -1,0 +1,172 @@
+//! The routes that end the holds of a restore and remove orphans; [`regency_api::restore`] has their bodies.
+
+use axum::Json;
+use regency_api::restore::{ReleaseRequest, RestoreChanges};
+use regency_auth::{Action, operation};
+use regency_jobs::RunKey;
+use regency_services::PathId;
+use regency_services::restore::{held_apps, release_writes};
+use regency_state::{AtomicBatch, Command, FEATURE_LEVEL_ORPHANS};
+use regency_workload::restore::{self, DrainRelease, Release};
+use regency_workload::store::Store;
+use regency_workload::{Error, Rights as _};
+
+use super::workload::{RequestContext, WorkloadError, WritePlan};
+use crate::access::audit;
+use crate::write_queue::{Change, PlanBase};
+
+type Reply = Result<Json<RestoreChanges>, WorkloadError>;
+
+pub(super) async fn release(request: RequestContext) -> Reply {
+    request.rights.authorize(None).map_err(Error::Forbidden)?;
+    let body: ReleaseRequest = request.typed_body()?;
+    let apps: Vec<PathId> = body
+        .apps
+        .iter()
+        .map(|app| PathId::new(app).map_err(|_| Error::unknown("App", app)))
+        .collect::<Result<_, _>>()?;
+    let drains = match body.discard_drains {
+        true => Some(DrainRelease::Discard),
+        false => apps.is_empty().then_some(DrainRelease::Resume),
+    };
+    let bytes_max = request.cx.consensus.proposal_bytes_max();
+    let write = request.write(Store::Services, move |_, base| {
+        plan_release(base, &apps, drains, bytes_max)
+    });
+    Ok(Json(write.await?.result))
+}
+
+fn plan_release(
+    base: &mut PlanBase,
+    apps: &[PathId],
+    drains: Option<DrainRelease>,
+    bytes_max: usize,
+) -> Result<WritePlan<RestoreChanges>, Error> {
+    Error::require_level(
+        "a release",
+        FEATURE_LEVEL_ORPHANS,
+        base.state.feature_level(),
+    )?;
+    let mut release = drains.map_or_else(Release::default, |mode| {
+        restore::release(&base.state, mode, base.now)
+    });
+    if !apps.is_empty() || drains == Some(DrainRelease::Resume) {
+        let catalog = base.services();
+        let mut batches =
+            restore::write_batches(release_writes(&catalog, apps)?, bytes_max).into_iter();
+        let writes = batches.next().unwrap_or_default();
+        let held = held_apps(&catalog)
+            .into_iter()
+            .filter(|id| apps.is_empty() || apps.contains(id));
+        release.changes.extend(
+            held.take(writes.len()).map(|id| {
+                format!("app {id} is released, and follows its definition in the backup")
+            }),
+        );
+        if !writes.is_empty() {
+            release.changes.push(format!(
+                "{} app(s) can no longer be held by this restore",
+                writes.len()
+            ));
+        }
+        release.writes.extend(writes);
+        release.n_remaining += batches.flatten().count();
+    }
+    let scope = drains.map(|mode| match mode {
+        DrainRelease::Resume => "everything".to_owned(),
+        DrainRelease::Discard => "drains (discarded)".to_owned(),
+    });
+    let object = audit::list(
+        scope
+            .into_iter()
+            .chain(apps.iter().map(ToString::to_string)),
+    );
+    let mut change = Change::from(release.writes);
+    if !release.commands.is_empty() {
+        change.command = Some(Command::AtomicBatch(AtomicBatch {
+            commands: release.commands,
+        }));
+    }
+    Ok(partial_plan(
+        "release_restore",
+        &object,
+        change,
+        release.changes,
+        release.n_remaining,
+    ))
+}
+
+/// A client sends the same key again for what remains, so only the last part has a receipt.
+fn partial_plan(
+    action: &'static str,
+    object: &str,
+    change: Change,
+    changes: Vec<String>,
+    remaining: usize,
+) -> WritePlan<RestoreChanges> {
+    WritePlan {
+        has_receipt: remaining == 0,
+        ..WritePlan::new(
+            action,
+            object,
+            change,
+            RestoreChanges { changes, remaining },
+        )
+    }
+}
+
+pub(super) async fn stop_orphan_run(request: RequestContext) -> Reply {
+    request
+        .rights
+        .0
+        .authorize(Action::AdministerCluster, Some(operation::KILL_TASKS))?;
+    let key = RunKey {
+        job: request.job()?,
+        id: request.run(),
+    };
+    let write = request.write(Store::Jobs, move |_, base| {
+        let (transaction, remaining) = base.jobs().stop_orphans(&key)?;
+        let object = format!("{} {}", key.job, key.id);
+        let (change, text) = match transaction.kills.len() {
+            0 => (
+                Change::default(),
+                format!("the orphan tasks of {object} are already being killed"),
+            ),
+            n => (
+                Command::Transaction(transaction).into(),
+                format!("killing {n} orphan task(s) of {object}"),
+            ),
+        };
+        Ok(partial_plan(
+            "stop_orphan_run",
+            &object,
+            change,
+            vec![text],
+            remaining,
+        ))
+    });
+    Ok(Json(write.await?.result))
+}
+
+pub(super) async fn destroy_orphan_machine(request: RequestContext) -> Reply {
+    request
+        .rights
+        .0
+        .authorize(Action::AdministerCluster, Some(operation::AGENT_GROUPS))?;
+    let write = request.write(Store::Scaling, |request, base| {
+        let name = request.path("name");
+        let report = request.cx.scaling.group_report();
+        let order = regency_scaling::request::destroy_orphan(&base.state, &report.status, name)?;
+        let changes = vec![format!("destroying machine {name}")];
+        Ok(partial_plan(
+            "destroy_orphan_machine",
+            name,
+            vec![order].into(),
+            changes,
+            0,
+        ))
+    });
+    let result = write.await?.result;
+    request.cx.scaling.groups_changed.notify_one();
+    Ok(Json(result))
+}
