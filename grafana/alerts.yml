@@ -839,3 +839,39 @@ groups:
           description: >-
             Agent groups do not shrink, and may not grow. `regency agents group list` shows its error.
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/machine-program-fails.md'
+
+      - alert: RegencyRestoreWaits
+        expr: >-
+          max by (subject) (regency:problem:present{problem="restore-waits"})
+          unless on() regency:page:firing
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.subject }} waits since a restore'
+          description: >-
+            No agent has attached, or a drain or maintenance of the backup is held.
+          runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/restore-waits.md'
+
+      - alert: RegencyJobOrphans
+        expr: >-
+          max by (subject) (regency:problem:present{problem="job-orphans"})
+          unless on() regency:page:firing
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'job {{ $labels.subject }} has tasks that the restored backup lacks'
+          description: >-
+            They are left alone, and runs that must not overlap with them do not start.
+          runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/job-orphans.md'
+
+      - alert: RegencyMachineOrphans
+        expr: >-
+          max by (subject) (regency:problem:present{problem="machine-orphans"})
+          unless on() regency:page:firing
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'machine {{ $labels.subject }} belongs to no agent group'
+          description: >-
+            It may have data, and is never destroyed automatically.
+          runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/machine-orphans.md'

@@ -17,6 +17,12 @@ tests:
         values: _x5 1x19 stale
       - series: 'regency_master_problem{instance="m1", problem="machine-program-fails", subject="cluster"}'
         values: _x5 1x19 stale
+      - series: 'regency_master_problem{instance="m1", problem="machine-orphans", subject="a"}'
+        values: _x5 1x19 stale
+      - series: 'regency_master_problem{instance="m1", problem="job-orphans", subject="a"}'
+        values: _x5 1x19 stale
+      - series: 'regency_master_problem{instance="m1", problem="restore-waits", subject="a"}'
+        values: _x5 1x19 stale
     promql_expr_test:
       - { expr: ALERTS, eval_time: 27m }
     alert_rule_test:
@@ -60,3 +66,30 @@ tests:
               description: >-
                 Agent groups do not shrink, and may not grow. `regency agents group list` shows its error.
               runbook_url: deploy/runbooks/machine-program-fails.md
+      - { alertname: RegencyMachineOrphans, eval_time: 9m }
+      - alertname: RegencyMachineOrphans
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: { severity: warning, subject: a }
+            exp_annotations:
+              summary: machine a belongs to no agent group
+              description: It may have data, and is never destroyed automatically.
+              runbook_url: deploy/runbooks/machine-orphans.md
+      - { alertname: RegencyJobOrphans, eval_time: 9m }
+      - alertname: RegencyJobOrphans
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: { severity: warning, subject: a }
+            exp_annotations:
+              summary: job a has tasks that the restored backup lacks
+              description: They are left alone, and runs that must not overlap with them do not start.
+              runbook_url: deploy/runbooks/job-orphans.md
+      - { alertname: RegencyRestoreWaits, eval_time: 9m }
+      - alertname: RegencyRestoreWaits
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: { severity: warning, subject: a }
+            exp_annotations:
+              summary: a waits since a restore
+              description: No agent has attached, or a drain or maintenance of the backup is held.
+              runbook_url: deploy/runbooks/restore-waits.md

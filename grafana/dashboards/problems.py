@@ -403,6 +403,8 @@ PROBLEMS = [
     ),
     *SERVICE_PROBLEMS,
     *JOB_PROBLEMS,
+    Problem(TICKET, "Restored cluster waits", subjects("restore-waits"), "restore-waits", where=SUBJECT),
+    Problem(TICKET, "Job has orphan tasks", subjects("job-orphans"), "job-orphans", where=SUBJECT),
     Problem(
         TICKET,
         "Pool waits for its guarantee",
@@ -418,6 +420,7 @@ PROBLEMS = [
             ("Load of an app is unknown", "load-unknown"),
             ("Machines do not come", "machines-missing"),
             ("Machine program fails", "machine-program-fails"),
+            ("Machine is an orphan", "machine-orphans"),
         ]
     ),
 ]
