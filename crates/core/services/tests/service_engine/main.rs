@@ -6,11 +6,14 @@ mod autoscale;
 mod bad_versions;
 mod deployments;
 mod evacuation;
+mod partitions;
 mod placement;
 mod random;
 mod requests;
+mod restores;
 mod store;
 mod takeovers;
+mod volumes;
 
 use prost::Message as _;
 use regency_scripted::cluster::{Fixture, app, id};

@@ -1,0 +1,62 @@
+//! Tests of instances that return with their agent.
+
+use super::*;
+
+fn reconnect(cluster: &mut Fixture, id: &AgentId) {
+    let agent = cluster.state.agent(id).unwrap();
+    cluster.commit(Command::ReregisterAgent(ReregisterAgent {
+        agent: id.clone(),
+        epoch: agent.epoch,
+        boot: agent.boot,
+        spec: agent.spec.clone(),
+    }));
+    cluster.attached.insert(id.clone());
+    cluster.run();
+}
+
+#[test]
+fn instances_that_return_serve_until_they_are_replaced() {
+    for (change, n_tasks) in [(json!({}), 2), (json!({"cmd": "newer"}), 4)] {
+        let mut cluster = Fixture::new(&["a"]);
+        cluster.put("web", app(json!({"instances": 2})));
+        cluster.settle();
+        let agent = cluster.tasks("web")[0].agent.clone();
+        cluster.lose(&agent);
+        cluster.put("web", change);
+        cluster.pass(60_000);
+        reconnect(&mut cluster, &agent);
+        cluster.pass(60_000);
+        assert!(cluster.state.tasks().all(|it| it.kill.is_none()));
+        assert_eq!(cluster.tasks("web").len(), n_tasks);
+        cluster.settle();
+        assert_eq!(cluster.state.tasks().count(), 2);
+    }
+}
+
+#[test]
+fn a_serving_replacement_stays_and_only_a_single_instance_is_killed_while_unreachable() {
+    for is_single in [false, true] {
+        let mut cluster = Fixture::new(&["a", "b"]);
+        cluster.put(
+            "web",
+            app(json!({
+                "labels": {"MARATHON_SINGLE_INSTANCE_APP": is_single.to_string()},
+                "upgradeStrategy": {"minimumHealthCapacity": 0, "maximumOverCapacity": 0},
+                "unreachableStrategy": {"inactiveAfterSeconds": 1, "expungeAfterSeconds": 2},
+            })),
+        );
+        cluster.settle();
+        let first = cluster.tasks("web").remove(0);
+        cluster.lose(&first.agent);
+        cluster.pass(3_000);
+        assert_eq!(cluster.tasks("web").len(), 2);
+        cluster.settle();
+        assert_eq!(
+            cluster.state.task(&first.key).unwrap().kill.is_some(),
+            is_single
+        );
+        let replacement = cluster.tasks("web").pop().unwrap();
+        reconnect(&mut cluster, &first.agent);
+        assert_eq!(cluster.tasks("web"), [replacement]);
+    }
+}

@@ -1,0 +1,188 @@
+//! Tests of apps in a restored cluster: agreement, holds and orphaned instances.
+
+use regency_services::restore::{held_apps, release_writes, review_writes};
+use regency_state::model::{RestoreKind, Task};
+use regency_workload::restore;
+
+use super::volumes::{database, problem_kinds, volumes};
+use super::*;
+
+fn inventory_task(task: &Task) -> InventoryTask {
+    InventoryTask {
+        report: TaskReport {
+            report_seq: 0,
+            task: task.key.clone(),
+            generation: task.generation,
+            task_seq: task.task_seq,
+            head: None,
+            latest_state: task.state,
+        },
+        spec: Some(TaskSpec {
+            task: task.key.task.clone(),
+            agent: task.agent.clone(),
+            name: task.name.clone(),
+            resources: task.resources.clone(),
+            executor: None,
+            info: task.info.clone(),
+        }),
+        role: Some(task.role.clone()),
+        last_status: Some(LastStatus {
+            task_seq: task.task_seq,
+            status: task.status.clone(),
+        }),
+    }
+}
+
+/// A cluster in which `web` was `backed_up`, then `current`, and whose backup was restored without harm to a task.
+fn restored(backed_up: Option<Value>, current: &Value) -> Fixture {
+    let mut cluster = Fixture::new(&["a", "b"]);
+    if let Some(app) = backed_up {
+        cluster.put("web", app);
+    }
+    cluster.settle();
+    let backup = cluster.state.clone();
+    cluster.put("web", current.clone());
+    cluster.settle();
+    let running = task_ids(&cluster);
+    let former = std::mem::replace(&mut cluster.state, backup);
+    cluster.catalog = Catalog::default();
+    cluster.engine = Engine::new(1);
+    cluster.commit(Command::ChangeCluster(ChangeCluster {
+        from: ClusterId(1),
+        to: ClusterId(2),
+        index: 1,
+    }));
+    cluster.begin_term();
+    for command in restore::preparation(
+        &cluster.state,
+        RestoreKind::Restore,
+        review_writes(&cluster.catalog),
+        4 << 20,
+    ) {
+        cluster.commit(command);
+    }
+    for agent in former.agents() {
+        let tasks = former.tasks().filter(|it| it.agent == agent.id);
+        cluster.commit(Command::TakeInventory(TakeInventory {
+            agent: agent.id.clone(),
+            epoch: agent.epoch,
+            report_seq: agent.report_seq,
+            tasks: tasks.map(|it| inventory_task(it)).collect(),
+            more: false,
+        }));
+        cluster.run();
+    }
+    while let Some(command) = restore::next_step(&cluster.state, cluster.now) {
+        cluster.commit(command);
+        cluster.pass(5_000);
+    }
+    assert!(!restore::awaits_agents(&cluster.state));
+    assert_eq!(task_ids(&cluster), running);
+    cluster
+}
+
+fn task_ids(cluster: &Fixture) -> Vec<TaskId> {
+    cluster
+        .tasks("web")
+        .iter()
+        .map(|it| it.key.task.clone())
+        .collect()
+}
+
+fn contradictions() -> [Value; 3] {
+    [
+        json!({"cmd": "newer"}),
+        json!({"instances": 3}),
+        json!({"instances": 0}),
+    ]
+}
+
+#[test]
+fn an_app_that_agrees_with_the_backup_goes_on() {
+    let mut cluster = restored(Some(app(json!({}))), &json!({}));
+    cluster.report(&cluster.tasks("web")[0], TaskState::Failed, None);
+    cluster.put("web", json!({"instances": 2, "mem": 20}));
+    cluster.settle();
+    assert_eq!(cluster.tasks("web").len(), 2);
+    assert!(problem_kinds(&cluster).is_empty());
+}
+
+#[test]
+fn a_hold_survives_a_scale_and_a_restart_and_the_current_file_ends_it_without_a_kill() {
+    for kind in [app, database] {
+        for current in contradictions().map(kind) {
+            let mut cluster = restored(Some(kind(json!({}))), &current);
+            let running = task_ids(&cluster);
+            cluster.put("web", json!({"instances": 2}));
+            cluster
+                .submit(&Request::RestartApp(id("web")), false)
+                .unwrap();
+            cluster.settle();
+            assert_eq!(problem_kinds(&cluster)[0], "service-held", "{current}");
+            cluster
+                .submit(
+                    &Request::UpdateApp(id("web"), current, UpdateMode::Replace),
+                    false,
+                )
+                .unwrap();
+            cluster.settle();
+            assert_eq!(task_ids(&cluster), running);
+            assert!(problem_kinds(&cluster).is_empty() && !cluster.is_deploying());
+        }
+    }
+}
+
+#[test]
+fn a_release_or_a_removal_ends_a_hold() {
+    for current in contradictions() {
+        for n_left in [0, 1] {
+            let mut cluster = restored(Some(app(json!({}))), &current);
+            if n_left == 0 {
+                cluster
+                    .submit(&Request::DeleteApp(id("web")), false)
+                    .unwrap();
+            } else {
+                let writes = release_writes(&cluster.catalog, &[id("web")]).unwrap();
+                cluster.commit(Command::WriteDocuments(WriteDocuments { writes }));
+            }
+            cluster.settle();
+            assert_eq!(cluster.tasks("web").len(), n_left);
+            assert_eq!(cluster.state.documents("services/review").count(), 0);
+        }
+    }
+}
+
+#[test]
+fn only_an_app_that_is_held_for_its_count_replaces_instances() {
+    for (current, n_tasks) in [(json!({"instances": 3}), 3), (json!({"cmd": "newer"}), 0)] {
+        let mut cluster = restored(Some(database(json!({}))), &current);
+        let before = volumes(&mut cluster);
+        cluster.report(&cluster.tasks("web")[0], TaskState::Failed, None);
+        cluster.run();
+        cluster.pass(5_000);
+        assert_eq!(volumes(&mut cluster), before);
+        assert_eq!(cluster.tasks("web").len(), n_tasks);
+        assert_eq!(held_apps(&cluster.catalog), [id("web")]);
+    }
+}
+
+#[test]
+fn an_app_that_the_backup_lacks_is_taken_over_by_its_file_or_stopped_by_name() {
+    let file = database(json!({}));
+    let mut cluster = restored(None, &file);
+    let running = task_ids(&cluster);
+    assert_eq!(problem_kinds(&cluster), ["service-orphans"]);
+    let stranger = Request::CreateApp(database(json!({"id": "web", "user": "billing"})));
+    assert_eq!(cluster.submit(&stranger, false).unwrap_err().status(), 409);
+    cluster.put("web", file.clone());
+    assert_eq!(volumes(&mut cluster).len(), 1);
+    assert_eq!(task_ids(&cluster), running);
+    assert!(problem_kinds(&cluster).is_empty());
+
+    let mut cluster = restored(None, &file);
+    cluster
+        .submit(&Request::DeleteApp(id("web")), false)
+        .unwrap();
+    assert_eq!(volumes(&mut cluster).len(), 1);
+    assert_eq!(task_ids(&cluster), []);
+}

@@ -1,0 +1,173 @@
+//! Tests of the ownership of persistent volumes: orders, orphans, takeovers and losses.
+
+use regency_api::volumes::{VolumeChanges, VolumeState};
+use regency_services::{problems, view};
+use regency_workload::document;
+
+use super::*;
+
+pub(super) fn database(fields: Value) -> Value {
+    let mut app = app(fields);
+    app["role"] = json!("db");
+    app["container"] = json!({"type": "MESOS", "volumes": [{"containerPath": "data", "persistent": {"size": 10}}]});
+    app
+}
+
+/// Name and state of each volume, once the engine is at rest.
+pub(super) fn volumes(cluster: &mut Fixture) -> Vec<(String, VolumeState)> {
+    cluster.settle();
+    let list = view::volume::list(&cluster.catalog, &cluster.state, &Unrestricted, &|_| true);
+    list.volumes
+        .into_iter()
+        .map(|it| (it.name, it.state))
+        .collect()
+}
+
+pub(super) fn problem_kinds(cluster: &Fixture) -> Vec<String> {
+    let problems = problems::list(&cluster.catalog, &Unrestricted, cluster.now);
+    problems.into_iter().map(|it| it.runbook).collect()
+}
+
+/// Submits a request, and returns what its plan says of volumes.
+fn submit(cluster: &mut Fixture, request: &Request) -> VolumeChanges {
+    let before = cluster.catalog.clone();
+    let deployment = cluster.submit(request, false).unwrap();
+    let catalogs = [&before, &cluster.catalog];
+    view::plan::changes(
+        catalogs,
+        &deployment,
+        &Unrestricted,
+        AcceptedRoles::Any,
+        None,
+        &|_| Ok(()),
+    )
+    .remove(0)
+    .volumes
+}
+
+fn group(apps: &[Value]) -> Request {
+    Request::UpdateGroup(id("shop"), json!({"apps": apps}))
+}
+
+#[test]
+fn an_app_that_goes_as_a_side_effect_leaves_its_volume_to_its_successor() {
+    for is_rollback in [false, true] {
+        let mut cluster = Fixture::new(&["a"]);
+        let file = group(&[database(json!({"id": "db"}))]);
+        let mut removal = Request::RollBack(cluster.submit(&file, false).unwrap().id);
+        cluster.run();
+        if !is_rollback {
+            cluster.settle();
+            removal = group(&[]);
+        }
+        let plan = submit(&mut cluster, &removal);
+        assert_eq!((plan.orphaned.len(), plan.destroyed.len()), (1, 0));
+        let (name, state) = volumes(&mut cluster).remove(0);
+        assert_eq!(state, VolumeState::Orphan);
+        assert_eq!(problem_kinds(&cluster), ["service-orphans"]);
+        assert_eq!(submit(&mut cluster, &file).adopted, plan.orphaned);
+        assert_eq!(volumes(&mut cluster), [(name, VolumeState::Owned)]);
+        assert!(problem_kinds(&cluster).is_empty());
+        assert_eq!(
+            submit(&mut cluster, &Request::DeleteGroup(id("shop"))).destroyed,
+            plan.orphaned
+        );
+        assert_eq!(volumes(&mut cluster), []);
+        assert_eq!(cluster.state.documents("services/volumes").count(), 0);
+    }
+}
+
+#[test]
+fn an_app_of_another_user_neither_gets_nor_destroys_an_orphan() {
+    let mut cluster = Fixture::new(&["a"]);
+    cluster.put("shop/db", database(json!({"user": "orders"})));
+    let (name, _) = volumes(&mut cluster).remove(0);
+    let destroy = Request::DestroyVolume(name.clone());
+    assert_eq!(
+        cluster.submit(&destroy, false).unwrap_err().status(),
+        409,
+        "it is in use"
+    );
+    submit(&mut cluster, &group(&[]));
+    cluster.settle();
+    cluster.put("shop/db", database(json!({"user": "billing"})));
+    assert_eq!(volumes(&mut cluster).len(), 2);
+    submit(&mut cluster, &Request::DeleteApp(id("shop/db")));
+    assert_eq!(volumes(&mut cluster), [(name, VolumeState::Orphan)]);
+    assert_eq!(submit(&mut cluster, &destroy).destroyed.len(), 1);
+    assert_eq!(volumes(&mut cluster), []);
+}
+
+#[test]
+fn a_deletion_of_any_release_outlasts_an_absent_agent_and_spares_the_next_app() {
+    for is_of_earlier_release in [false, true] {
+        let mut cluster = Fixture::new(&["a", "b"]);
+        cluster.put("db", database(json!({})));
+        let (name, _) = volumes(&mut cluster).remove(0);
+        cluster
+            .withheld
+            .insert(cluster.tasks("db")[0].agent.clone());
+        let version = cluster
+            .submit(&Request::DeleteApp(id("db")), false)
+            .unwrap()
+            .version;
+        if is_of_earlier_release {
+            let key = format!("services/app/db@{version}");
+            let writes = vec![document::put(&cluster.state, key, &Value::Null, None)];
+            cluster.commit(Command::WriteDocuments(WriteDocuments { writes }));
+        }
+        for mem in 10..20 {
+            assert!(volumes(&mut cluster).contains(&(name.clone(), VolumeState::Destroying)));
+            cluster.put("db", database(json!({"mem": mem})));
+        }
+        let mut expected = volumes(&mut cluster);
+        expected.retain(|it| it.0 != name);
+        cluster.withheld.clear();
+        assert_eq!(
+            (volumes(&mut cluster), 1),
+            (expected.clone(), expected.len())
+        );
+    }
+}
+
+#[test]
+fn a_suspended_app_resumes_its_volume_when_its_tasks_are_forgotten() {
+    for selection in ["YOUNGEST_FIRST", "OLDEST_FIRST"] {
+        let mut cluster = Fixture::new(&["a", "b", "c"]);
+        let mut hosts = Vec::new();
+        for instances in [3, 1, 0, 1] {
+            cluster.put(
+                "db",
+                database(json!({"instances": instances, "killSelection": selection})),
+            );
+            cluster.settle();
+            hosts.push(cluster.tasks("db").first().map(|it| it.agent.clone()));
+            if instances == 0 {
+                let framework = framework::SERVICES.id(&cluster.state);
+                cluster.commit(Command::TeardownFramework(TeardownFramework { framework }));
+                cluster.commit(regency_scripted::builtin::subscribe(
+                    framework::SERVICES,
+                    &cluster.state,
+                    StreamId(2),
+                ));
+                cluster.catalog = Catalog::from_state(&cluster.state);
+            }
+        }
+        assert_eq!(hosts[1], hosts[3]);
+    }
+}
+
+#[test]
+fn a_lost_volume_is_a_problem_until_it_is_named() {
+    let mut cluster = Fixture::new(&["a", "b"]);
+    cluster.put("db", database(json!({})));
+    let (name, _) = volumes(&mut cluster).remove(0);
+    let agent = cluster.tasks("db")[0].agent.clone();
+    cluster.attached.remove(&agent);
+    cluster.commit(Command::MarkAgentGone(MarkAgentGone { agent }));
+    assert_eq!(volumes(&mut cluster)[1], (name.clone(), VolumeState::Lost));
+    assert_eq!(problem_kinds(&cluster), ["volume-lost"]);
+    submit(&mut cluster, &Request::DestroyVolume(name));
+    assert_eq!(volumes(&mut cluster).len(), 1);
+    assert!(problem_kinds(&cluster).is_empty());
+}
