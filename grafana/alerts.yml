@@ -698,6 +698,42 @@ groups:
             Changes of apps are refused at 94 %. Delete apps that are not needed.
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/documents-fill-up.md'
 
+      - alert: RegencyServiceHeld
+        expr: >-
+          max by (subject) (regency:problem:present{problem="service-held"})
+          unless on() regency:page:firing
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'app {{ $labels.subject }} is held'
+          description: >-
+            The agents contradict the restored backup, so the app is left as it is.
+          runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/service-held.md'
+
+      - alert: RegencyServiceOrphans
+        expr: >-
+          max by (subject) (regency:problem:present{problem="service-orphans"})
+          unless on() regency:page:firing
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'instances or volumes of {{ $labels.subject }} have no app'
+          description: >-
+            They are left alone, and instances that end are not replaced.
+          runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/service-orphans.md'
+
+      - alert: RegencyVolumeLost
+        expr: >-
+          max by (subject) (regency:problem:present{problem="volume-lost"})
+          unless on() regency:page:firing
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'app {{ $labels.subject }} may run without its data'
+          description: >-
+            A volume has disappeared, or the record of the one that was used last.
+          runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/volume-lost.md'
+
       - alert: RegencyServiceSetAside
         expr: >-
           max by (subject) (regency:problem:present{problem="service-set-aside"})

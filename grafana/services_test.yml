@@ -14,6 +14,9 @@ tests:
       - { series: 'regency_master_problem{instance="m1", problem="service-down", subject="others"}', values: _x5 1x14 stale }
       - { series: 'regency_master_problem{instance="m1", problem="service-failing", subject="/shop/cart"}', values: _x5 1x14 stale }
       - { series: 'regency_master_problem{instance="m1", problem="deployment-stalled", subject="5ed4c0c5"}', values: _x11 1x8 stale }
+      - { series: 'regency_master_problem{instance="m1", problem="service-held", subject="/db"}', values: _x5 1x14 stale }
+      - { series: 'regency_master_problem{instance="m1", problem="service-orphans", subject="/db"}', values: _x5 1x14 stale }
+      - { series: 'regency_master_problem{instance="m1", problem="volume-lost", subject="/db"}', values: _x5 1x14 stale }
       - { series: 'regency_master_problem{instance="m1", problem="service-set-aside", subject="/old"}', values: _x5 1x14 stale }
       - { series: 'regency_cluster_documents_used_ratio', values: 0.85x4 0.9x14 0.8x20 }
     promql_expr_test:
@@ -66,6 +69,33 @@ tests:
               description: >-
                 Changes of apps are refused at 94 %. Delete apps that are not needed.
               runbook_url: deploy/runbooks/documents-fill-up.md
+      - { alertname: RegencyServiceHeld, eval_time: 9m }
+      - alertname: RegencyServiceHeld
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: { severity: warning, subject: /db }
+            exp_annotations:
+              summary: app /db is held
+              description: The agents contradict the restored backup, so the app is left as it is.
+              runbook_url: deploy/runbooks/service-held.md
+      - { alertname: RegencyServiceOrphans, eval_time: 9m }
+      - alertname: RegencyServiceOrphans
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: { severity: warning, subject: /db }
+            exp_annotations:
+              summary: instances or volumes of /db have no app
+              description: They are left alone, and instances that end are not replaced.
+              runbook_url: deploy/runbooks/service-orphans.md
+      - { alertname: RegencyVolumeLost, eval_time: 9m }
+      - alertname: RegencyVolumeLost
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: { severity: warning, subject: /db }
+            exp_annotations:
+              summary: app /db may run without its data
+              description: A volume has disappeared, or the record of the one that was used last.
+              runbook_url: deploy/runbooks/volume-lost.md
       - { alertname: RegencyServiceSetAside, eval_time: 9m }
       - alertname: RegencyServiceSetAside
         eval_time: 11m

@@ -93,6 +93,9 @@ SERVICE_PROBLEMS = [
             ("App has no instance that serves", "service-down"),
             ("Instances of an app fail repeatedly", "service-failing"),
             ("Deployment has been running for an hour", "deployment-stalled"),
+            ("An app is held", "service-held"),
+            ("An app has left orphans", "service-orphans"),
+            ("An app has lost a volume", "volume-lost"),
             ("The leader cannot manage an app", "service-set-aside"),
         )
     ),
