@@ -165,6 +165,37 @@ async fn the_package_runs_masters_and_agents_from_its_units() {
     assert_symbols_are_apart(&program, dir.path());
 }
 
+/// The unit saves a backup with the example's ACLs, and the masters record it.
+fn assert_backup_unit_saves(root: &Path, host: &str, certificates: Option<&Path>) {
+    assert!(
+        root.join("usr/lib/systemd/system/regency-backup.timer")
+            .exists()
+    );
+    if let Some(dir) = certificates {
+        tls(dir, &["cert", "--client", "backup"]);
+        for kind in ["pem", "key"] {
+            std::fs::copy(
+                dir.join(format!("client-backup.{kind}")),
+                root.join(format!("etc/regency/backup.{kind}")),
+            )
+            .expect("copied");
+        }
+    }
+    let backups = tempfile::tempdir().expect("a directory");
+    let master = format!("{host}:5050");
+    let settings = [
+        ("REGENCY_BACKUP_MASTERS", master.as_str()),
+        (
+            "REGENCY_BACKUP_DIR",
+            backups.path().to_str().expect("UTF-8"),
+        ),
+    ];
+    let status = start(root, "backup", &settings).0.wait().expect("it ends");
+    let log = std::fs::read_to_string(root.join("backup.log")).expect("a log");
+    assert!(status.success() && log.is_empty(), "{status}: {log}");
+    assert_eq!(backups.path().read_dir().expect("listed").count(), 1);
+}
+
 /// The program has no symbols, and names the file in `out` that has them.
 fn assert_symbols_are_apart(program: &Path, out: &Path) {
     let readelf = |flag: &str, file: &Path| run_ok(Command::new("readelf").arg(flag).arg(file));
@@ -247,6 +278,7 @@ async fn run_cluster(package: &Path, hosts: &[String], dir: &Path, certificates:
         certificates.is_none(),
         "a client without a certificate: {answer:?}"
     );
+    assert_backup_unit_saves(&roots[0], &hosts[1], certificates);
     let pages = roots[0].join("usr/share/man/man1");
     assert!(
         pages.join("regency-run.1.gz").exists(),
