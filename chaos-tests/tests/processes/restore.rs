@@ -275,3 +275,61 @@ async fn the_last_of_three_masters_goes_on_alone_with_its_agents_and_grows_again
     ledger.assert_ran_once(["a"]);
     drop(new);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_copy_gives_up_no_agent_unless_it_is_released_or_restored_without_hold() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let cluster = Cluster::start(&["--masters", "1", "--agents", "1"]).await;
+    leads_with_agent(&cluster, 0).await;
+    let all = MasterSlots::beside(&cluster);
+    let backup = utf8(&dir.path().join("backup"));
+    run_ok(&["snapshot", "save", "--masters", &all.http(1), &backup]).await;
+    let impatient = ["--agent-ping-timeout=1s", "--max-agent-ping-timeouts=2"];
+    let mut copies = Vec::new();
+    for (id, flag) in [(2, None), (3, Some("--no-hold"))] {
+        let data = utf8(&dir.path().join(format!("master-{id}")));
+        let member = all.spec(id);
+        let mut args = vec![
+            "snapshot",
+            "restore",
+            &backup,
+            "--data-dir",
+            &data,
+            "--member",
+            &member,
+        ];
+        args.extend(flag);
+        run_ok(&args).await;
+        copies.push(all.start(id, &[], dir.path(), &impatient));
+    }
+    let problems = async |id| {
+        let answer = Http::default()
+            .get(&all.http(id), "/regency/problems", PATIENCE)
+            .await;
+        Some(text(&answer.ok()?.body)).filter(|it| it.contains("\"problems\""))
+    };
+    let acts = async |id| {
+        problems(id)
+            .await
+            .filter(|it| !it.contains("restore-waits"))
+    };
+    until("the first copy leads", || problems(2)).await;
+    let listed = until("the copy without hold acts", || acts(3)).await;
+    assert!(listed.contains("agent-unreachable"), "{listed}");
+
+    run_ok(&[
+        "snapshot",
+        "release",
+        "--dry-run",
+        "--masters",
+        &all.http(2),
+    ])
+    .await;
+    let listed = until("the first copy responds", || problems(2)).await;
+    assert!(
+        listed.contains("no agent has attached") && !listed.contains("agent-unreachable"),
+        "{listed}"
+    );
+    run_ok(&["snapshot", "release", "--masters", &all.http(2)]).await;
+    until("the released copy acts", || acts(2)).await;
+}
