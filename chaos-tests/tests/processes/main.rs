@@ -1,6 +1,7 @@
 //! End-to-end tests with real masters and agents, most of which kill or freeze processes. A plain `cargo test` runs
 //! them.
 
+mod adoption;
 mod agent_capabilities;
 mod agents;
 mod api;

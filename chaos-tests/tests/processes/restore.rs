@@ -31,17 +31,17 @@ async fn regency(args: &[&str]) -> (Option<i32>, String, String) {
 }
 
 /// Runs a command that must succeed, and returns its output.
-async fn run_ok(args: &[&str]) -> String {
+pub(super) async fn run_ok(args: &[&str]) -> String {
     let (status, out, error) = regency(args).await;
     assert_eq!(status, Some(0), "{args:?}: {out}{error}");
     out
 }
 
-async fn json(args: &[&str]) -> Value {
+pub(super) async fn json(args: &[&str]) -> Value {
     serde_json::from_str(&run_ok(args).await).expect("JSON")
 }
 
-fn utf8(path: &Path) -> String {
+pub(super) fn utf8(path: &Path) -> String {
     path.to_str().expect("a path in UTF-8").to_owned()
 }
 

@@ -12,14 +12,14 @@ use regency_client::v1::{Filters, Offer, OperationId, OperationState, Resource, 
 use regency_client::{Framework, TaskBuilder};
 use serde_json::{Value, json};
 
-const PRINCIPAL: &str = "chaos-principal";
+pub(super) const PRINCIPAL: &str = "chaos-principal";
 
-fn reserved(name: &str, amount: f64) -> Value {
+pub(super) fn reserved(name: &str, amount: f64) -> Value {
     json!({"name": name, "type": "SCALAR", "scalar": {"value": amount},
         "role": "chaos", "reservation": {"principal": PRINCIPAL}})
 }
 
-fn volume() -> Value {
+pub(super) fn volume() -> Value {
     let mut volume = reserved("disk", 32.0);
     volume["disk"] = json!({
         "persistence": {"id": "v", "principal": PRINCIPAL},
@@ -31,7 +31,7 @@ fn resource(value: &Value) -> Resource {
     serde_json::from_value(value.clone()).expect("a resource")
 }
 
-fn operation(kind: operation::Type, what: &[Value]) -> Operation {
+pub(super) fn operation(kind: operation::Type, what: &[Value]) -> Operation {
     let resources: Vec<Resource> = what.iter().map(resource).collect();
     let mut operation = Operation {
         r#type: Some(kind as i32),
