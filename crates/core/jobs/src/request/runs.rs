@@ -11,7 +11,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::{Planner, Subject};
 use crate::run::{IndexSet, Origin, Outcome, Run};
-use crate::spec::{PRIORITY_MAX, check_gang_bytes};
+use crate::spec::{ConcurrencyPolicy, PRIORITY_MAX, check_gang_bytes};
 use crate::workflow::{Graph, Trigger, in_dependency_order};
 use crate::{Definition, JobId, RunId, RunKey};
 
@@ -226,6 +226,7 @@ impl<'a> Planner<'a> {
                 key.id
             )));
         }
+        self.refuse_overlap(&key.id)?;
         let followers = followers(&runs, failed);
         if let Some(run) = followers
             .iter()
@@ -245,6 +246,27 @@ impl<'a> Planner<'a> {
         }
         self.admit()?;
         Ok(Subject::Run(key))
+    }
+
+    /// A retry keeps the policy of its workflow's schedules. Later due times see the retried run as unfinished.
+    fn refuse_overlap(&self, id: &RunId) -> Result<(), Error> {
+        let catalog = self.catalog;
+        let jobs = || catalog.workflow_runs(id).map(|it| &it.key.job);
+        let allows_overlap = jobs()
+            .filter_map(|job| catalog.definition(job))
+            .flat_map(|it| &it.job.schedules)
+            .all(|it| it.concurrency_policy == ConcurrencyPolicy::Allow);
+        if allows_overlap {
+            return Ok(());
+        }
+        let mut unfinished = jobs().flat_map(|job| catalog.unfinished_runs(job));
+        match unfinished.find(|it| it.key.id != *id) {
+            Some(other) => Err(Error::Conflict(format!(
+                "Run {} of '{}' is unfinished, and the concurrencyPolicy allows no second one; retry when it has ended, or stop it",
+                other.key.id, other.key.job
+            ))),
+            None => Ok(()),
+        }
     }
 
     fn repeated(&self, ended: &Run) -> Result<Run, Error> {
