@@ -698,6 +698,30 @@ groups:
             Changes of apps are refused at 94 %. Delete apps that are not needed.
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/documents-fill-up.md'
 
+      - alert: RegencyServiceDegraded
+        expr: >-
+          max by (subject) (regency:problem:present{problem="service-degraded"})
+          unless on() regency:page:firing
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: 'app {{ $labels.subject }} lacks serving instances'
+          description: >-
+            The others carry its load.
+          runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/service-degraded.md'
+
+      - alert: RegencyDrainUnfinished
+        expr: >-
+          max by (subject) (regency:problem:present{problem="drain-unfinished"})
+          unless on() regency:page:firing
+        for: 60m
+        labels: { severity: warning }
+        annotations:
+          summary: 'the gentle drain of agent {{ $labels.subject }} does not end'
+          description: >-
+            It has been waiting for tasks for an hour.
+          runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/drain-unfinished.md'
+
       - alert: RegencyServiceHeld
         expr: >-
           max by (subject) (regency:problem:present{problem="service-held"})
@@ -775,6 +799,18 @@ groups:
           description: >-
             `regency job status ID` names the due time, and says why it started no run.
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/job-missed.md'
+
+      - alert: RegencyJobWaiting
+        expr: >-
+          max by (subject) (regency:problem:present{problem="job-waiting"})
+          unless on() regency:page:firing
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: 'a run of job {{ $labels.subject }} finds no room'
+          description: >-
+            It has been waiting for resources for over an hour.
+          runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/job-waiting.md'
 
       - alert: RegencyJobBlocked
         expr: >-

@@ -148,3 +148,48 @@ tests:
         exp_samples:
           - { labels: '{alertname="RegencyServiceDown", subject="/web"}', value: 1 }
       - { expr: *firing, eval_time: 14m }
+
+  - name: an app lacks instances
+    interval: 1m
+    input_series:
+      - { series: 'regency_master_problem{instance="m1", problem="service-degraded", subject="a"}', values: 1x70 }
+    alert_rule_test:
+      - { alertname: RegencyServiceDegraded, eval_time: 29m }
+      - alertname: RegencyServiceDegraded
+        eval_time: 32m
+        exp_alerts:
+          - exp_labels: { severity: warning, subject: a }
+            exp_annotations:
+              summary: app a lacks serving instances
+              description: The others carry its load.
+              runbook_url: deploy/runbooks/service-degraded.md
+
+  - name: a run finds no room
+    interval: 1m
+    input_series:
+      - { series: 'regency_master_problem{instance="m1", problem="job-waiting", subject="a"}', values: 1x70 }
+    alert_rule_test:
+      - { alertname: RegencyJobWaiting, eval_time: 29m }
+      - alertname: RegencyJobWaiting
+        eval_time: 32m
+        exp_alerts:
+          - exp_labels: { severity: warning, subject: a }
+            exp_annotations:
+              summary: a run of job a finds no room
+              description: It has been waiting for resources for over an hour.
+              runbook_url: deploy/runbooks/job-waiting.md
+
+  - name: a gentle drain waits for tasks
+    interval: 1m
+    input_series:
+      - { series: 'regency_master_problem{instance="m1", problem="drain-unfinished", subject="a"}', values: 1x70 }
+    alert_rule_test:
+      - { alertname: RegencyDrainUnfinished, eval_time: 59m }
+      - alertname: RegencyDrainUnfinished
+        eval_time: 62m
+        exp_alerts:
+          - exp_labels: { severity: warning, subject: a }
+            exp_annotations:
+              summary: the gentle drain of agent a does not end
+              description: It has been waiting for tasks for an hour.
+              runbook_url: deploy/runbooks/drain-unfinished.md

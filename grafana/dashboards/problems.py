@@ -93,6 +93,8 @@ SERVICE_PROBLEMS = [
             ("App has no instance that serves", "service-down"),
             ("Instances of an app fail repeatedly", "service-failing"),
             ("Deployment has been running for an hour", "deployment-stalled"),
+            ("An app lacks instances", "service-degraded"),
+            ("A gentle drain waits for tasks", "drain-unfinished"),
             ("An app is held", "service-held"),
             ("An app has left orphans", "service-orphans"),
             ("An app has lost a volume", "volume-lost"),
@@ -114,6 +116,7 @@ JOB_PROBLEMS = [
         for words, kind in (
             ("The last run of a job failed", "job-failed"),
             ("Job missed a due time", "job-missed"),
+            ("A run finds no room", "job-waiting"),
             ("Run of a job is blocked", "job-blocked"),
             ("The leader cannot manage a job", "job-set-aside"),
         )

@@ -93,6 +93,7 @@ fn each_alert_has_its_kind_of_problem_with_the_same_severity() {
         include_str!("stores.rs"),
         include_str!("../../../crates/core/jobs/src/view/health.rs"),
         include_str!("../../../crates/core/services/src/problems.rs"),
+        include_str!("../../../crates/core/scaling/src/problems.rs"),
         include_str!("observe.rs"),
         include_str!("../leader/notices.rs"),
     ]

@@ -14,6 +14,11 @@ const STREAM_BUFFER_USED_MAX: f64 = 0.5;
 
 pub(super) fn service_problems(seen: &Observations<'_>) -> Vec<Problem> {
     let mut all = regency_services::problems::list(seen.catalog, seen.rights, seen.now);
+    all.extend(regency_services::problems::unfinished_drains(
+        seen.catalog,
+        seen.state,
+        seen.rights,
+    ));
     if seen.rights.may_view(None) {
         all.extend(seen.set_aside.iter().map(|app| {
             let message = format!("the leader failed on app {app}, and skips it");

@@ -10,10 +10,12 @@
 //! | `lifecycle` | the next step of each machine |
 //! | `sizing` | the machines that are added, taken back and given up |
 //! | [`Scaler`] | one round of all that |
+//! | [`problems`] | the problems in the status of a round |
 
 mod document;
 mod lifecycle;
 mod name;
+pub mod problems;
 pub mod program;
 pub mod request;
 mod scaler;

@@ -1,13 +1,16 @@
-//! The problems of apps: failures, stalled deployments, holds, orphans and lost volumes.
+//! The problems of apps: failures, stalled deployments and drains, holds, orphans and lost volumes.
 
 use std::time::Duration;
 
 use regency_api::problems::{Problem, ProblemArea, Severity};
 use regency_api::short_id;
+use regency_state::State;
+use regency_state::model::{Agent, Evacuation};
 use regency_types::{ClusterTime, DurationMs, TaskState};
 
+use crate::autoscaler::ScalingHold;
 use crate::volume::{Ownership, WipedInstances};
-use crate::{Catalog, Definition, Deployment, Rights, Service, Status};
+use crate::{Catalog, Definition, Deployment, PathId, Rights, Service, Status, evacuation};
 
 /// Maximum time that a new deployment may leave its app without a serving instance.
 const START_TIME: DurationMs = DurationMs::from_secs(60);
@@ -55,10 +58,77 @@ pub fn list(catalog: &Catalog, rights: &dyn Rights, now: ClusterTime) -> Vec<Pro
                 down_message(service, definition),
             ));
         }
+        all.extend(
+            degraded_message(catalog, service, now).map(|it| problem("service-degraded", id, it)),
+        );
     }
     let deployments = catalog.deployments(rights).into_iter();
     all.extend(deployments.filter_map(|it| stalled_deployment(catalog, it, now)));
     all
+}
+
+/// The problem of an app whose count does not follow its load, unless that passes by itself.
+#[must_use]
+pub fn for_scaling_hold(id: &PathId, hold: &ScalingHold) -> Option<Problem> {
+    let runbook = match hold {
+        ScalingHold::Unmeasured(_) => "load-unknown",
+        ScalingHold::AtMaximum(_) => "scaling-at-maximum",
+        ScalingHold::WarmUp | ScalingHold::Deployment | ScalingHold::Delay(_) => return None,
+    };
+    Some(problem(runbook, id.as_str(), format!("app {id}: {hold}")))
+}
+
+/// The gentle drains that still wait for tasks. The state does not record since when, so their alert has the delay.
+#[must_use]
+pub fn unfinished_drains(catalog: &Catalog, state: &State, rights: &dyn Rights) -> Vec<Problem> {
+    let is_waiting = |agent: &Agent| {
+        matches!(
+            agent.evacuation,
+            Some(Evacuation::Drain | Evacuation::Decommission)
+        ) && agent.is_registered()
+            && !agent.tasks.is_empty()
+    };
+    let problems = state.agents().filter(|it| is_waiting(it)).map(|agent| {
+        let host = &agent.spec.hostname;
+        let work = evacuation::remaining_work(catalog, state, agent, rights).join(", and for ");
+        let message = format!("the gentle drain of agent {host} waits for {work}");
+        Problem {
+            area: ProblemArea::Agents,
+            ..problem("drain-unfinished", host, message)
+        }
+    });
+    problems.collect()
+}
+
+/// An app that serves with too few instances, while no deployment, hold or crash loop accounts for that.
+fn degraded_message(catalog: &Catalog, service: &Service, now: ClusterTime) -> Option<String> {
+    let id = &service.id;
+    let wanted = service.definition()?.app.instances as usize;
+    let counts = service.counts();
+    if counts.serving == 0
+        || counts.up_to_date >= wanted
+        || matches!(
+            service.status(catalog.state.wall()),
+            Status::Held | Status::Failing | Status::Deploying
+        )
+    {
+        return None;
+    }
+    let n_starting = service
+        .instances()
+        .filter(|it| {
+            it.is_present() && !it.is_serving() && now.since(it.task.launched) < START_TIME
+        })
+        .count();
+    (counts.up_to_date + n_starting < wanted).then(|| {
+        let why = service
+            .obstacle()
+            .unwrap_or_else(|| format!("see 'regency service status {id}'"));
+        format!(
+            "app {id} serves with {} of {wanted} instances of its newest version; {why}",
+            counts.up_to_date
+        )
+    })
 }
 
 fn problem(runbook: &str, subject: &str, message: String) -> Problem {

@@ -4,6 +4,7 @@ use regency_api::jobs::RunState;
 use regency_types::WallTime;
 
 use super::{View, run};
+use crate::precondition::blocker;
 use crate::run::Outcome;
 use crate::spec::Schedule;
 use crate::{Catalog, JobId, RunId, RunKey};
@@ -12,6 +13,8 @@ use crate::{Catalog, JobId, RunId, RunKey};
 const RECENT_MS: u64 = 3600 * 1000;
 /// A due time that is still not handled after this long is a problem.
 const OVERDUE_MS: u64 = 60 * 1000;
+/// A run that has had no task for this long is a problem.
+const WAIT_MAX_MS: u64 = 3600 * 1000;
 
 /// A job that needs attention.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -97,6 +100,7 @@ impl View<'_> {
                     schedules.filter_map(|it| self.missed_time(job, it)).next(),
                 ),
                 ("job-blocked", self.blocked_run(job)),
+                ("job-waiting", self.waiting_run(job)),
             ];
             all.extend(found.into_iter().filter_map(|(runbook, message)| {
                 Some(JobProblem {
@@ -188,6 +192,27 @@ impl View<'_> {
             "job {job} did not run at {}: {}",
             timetable.describe(missed.due).local,
             missed.cause.message()
+        ))
+    }
+
+    /// The oldest run that lacks nothing but room. The reason is left to its status, since that visits all agents.
+    fn waiting_run(&self, job: &JobId) -> Option<String> {
+        let now = self.reader.now;
+        let run = self.catalog.unfinished_runs(job).find(|run| {
+            run.active.is_empty()
+                && now.since(run.submitted).0 >= WAIT_MAX_MS
+                && run
+                    .recent
+                    .iter()
+                    .all(|it| self.reader.wall.0.saturating_sub(it.finished.0) >= WAIT_MAX_MS)
+                && run.next_attempt(1, now).is_some()
+                && self.catalog.shows(run, self.reader.rights)
+                && blocker(self.catalog, run).is_none()
+                && self.why_blocked(run).is_none()
+        })?;
+        Some(format!(
+            "run {} of job {job} has been waiting for resources for over an hour; 'regency job status {job}' has the reason",
+            run.key.id
         ))
     }
 

@@ -96,3 +96,27 @@ fn runs_that_pile_up_stop_before_the_store_is_nearly_full() {
     assert_eq!(jobs.catalog.store_usage().total().documents, 22);
     jobs.submit("tick");
 }
+
+#[test]
+fn a_retry_keeps_the_concurrency_policy() {
+    for policy in ["ALLOW", "FORBID", "QUEUE", "REPLACE"] {
+        let mut jobs = scheduled(json!({"concurrencyPolicy": policy}));
+        jobs.pass(60);
+        jobs.exit(1);
+        jobs.pass(60);
+        let retry = Request::Retry(job_id("tick"), jobs.runs("tick")[0].id.as_str().into());
+        assert_eq!(jobs.request(&retry).is_ok(), policy == "ALLOW");
+        jobs.exit(0);
+        assert_eq!(jobs.request(&retry).is_ok(), policy != "ALLOW");
+    }
+}
+
+#[test]
+fn a_run_that_finds_no_room_for_an_hour_is_a_problem() {
+    let mut jobs = Jobs::new(&[job("large", json!({"cpus": 100}))]);
+    jobs.submit("large");
+    jobs.pass(3599);
+    assert!(jobs.view().problems().is_empty());
+    jobs.pass(1);
+    assert_eq!(jobs.view().problems()[0].runbook, "job-waiting");
+}

@@ -135,3 +135,15 @@ fn late_commands_of_a_scale_in_do_not_undo_an_operators_deactivation() {
     );
     assert_eq!(cluster.state.agent(&agent), before.as_ref());
 }
+
+#[test]
+fn a_gentle_drain_is_listed_until_its_agent_is_empty() {
+    let (mut cluster, agent) = crowded(json!({}));
+    let problems = |it: &Fixture| {
+        regency_services::problems::unfinished_drains(&it.catalog, &it.state, &Unrestricted)
+    };
+    evacuate(&mut cluster, &agent, Some(Evacuation::Drain));
+    assert!(problems(&cluster)[0].message.contains("1 of /web"));
+    cluster.settle();
+    assert!(problems(&cluster).is_empty());
+}

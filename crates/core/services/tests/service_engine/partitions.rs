@@ -60,3 +60,18 @@ fn a_serving_replacement_stays_and_only_a_single_instance_is_killed_while_unreac
         assert_eq!(cluster.tasks("web"), [replacement]);
     }
 }
+
+#[test]
+fn an_app_that_cannot_replace_a_lost_instance_is_a_problem() {
+    let mut cluster = Fixture::new(&["a", "b"]);
+    cluster.put("web", app(json!({"instances": 2, "cpus": 3})));
+    cluster.settle();
+    let agent = cluster.tasks("web")[0].agent.clone();
+    let problems =
+        |it: &Fixture| regency_services::problems::list(&it.catalog, &Unrestricted, it.now);
+    cluster.lose(&agent);
+    cluster.run();
+    assert_eq!(problems(&cluster)[0].runbook, "service-degraded");
+    reconnect(&mut cluster, &agent);
+    assert!(problems(&cluster).is_empty());
+}

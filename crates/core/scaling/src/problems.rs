@@ -1,0 +1,67 @@
+//! The problems of agent groups: maxima that are reached, machines that do not come, orphans and a failing program.
+
+use regency_api::problems::{Problem, ProblemArea, Severity};
+use regency_api::scaling::GroupList;
+use regency_workload::Rights;
+
+/// The problems in the status of a round. Only administrators see what the machine program has printed.
+#[must_use]
+pub fn list(status: &GroupList, rights: &dyn Rights) -> Vec<Problem> {
+    let mut all = Vec::new();
+    let mut add = |runbook: &str, subject: &str, message: String| {
+        all.push(Problem {
+            area: ProblemArea::Agents,
+            message,
+            runbook: runbook.to_owned(),
+            severity: Severity::Warning,
+            subject: subject.to_owned(),
+        });
+    };
+    for group in &status.groups {
+        let name = &group.name;
+        if group.at_maximum {
+            add(
+                "scaling-at-maximum",
+                name,
+                format!(
+                    "agent group {name}: waiting work needs more than its maximum of {}",
+                    group.max
+                ),
+            );
+        }
+        if let Some(why) = &group.failure {
+            let why = if rights.may_view(None) {
+                why
+            } else {
+                "its machines do not come"
+            };
+            add(
+                "machines-missing",
+                name,
+                format!("agent group {name}: {why}"),
+            );
+        }
+    }
+    for name in &status.strays {
+        add(
+            "machine-orphans",
+            name,
+            format!(
+                "machine {name} is an orphan: it exists, and belongs to no agent group; it is left alone until its agent attaches to a group, or 'regency agents group destroy-orphan {name}'"
+            ),
+        );
+    }
+    if let Some(first) = status.program_failures.first() {
+        let cause = if rights.may_view(None) {
+            first
+        } else {
+            "an administrator can see why"
+        };
+        add(
+            "machine-program-fails",
+            "cluster",
+            format!("the machine program fails: {cause}"),
+        );
+    }
+    all
+}
