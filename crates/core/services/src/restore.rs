@@ -221,7 +221,7 @@ impl Review {
     /// The instances that this cluster did not launch.
     fn former_instances<'a>(&'a self, service: &'a Service) -> impl Iterator<Item = &'a Instance> {
         let instances = service.instances.values().map(|it| &**it);
-        instances.filter(|it| it.task.generation.0 <= self.generation)
+        instances.filter(|it| it.task.is_adopted() || it.task.generation.0 <= self.generation)
     }
 
     fn n_reported(&self, state: &State, service: &Service) -> u32 {

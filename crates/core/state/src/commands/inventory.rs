@@ -155,14 +155,12 @@ fn add(state: &mut State, agent: &AgentId, task: &InventoryTask) -> bool {
     {
         return false;
     }
-    let (role, launch_seq, executor) = (
-        role.clone().unwrap_or_else(|| role_of(framework)),
-        record.confirmed_seq,
-        executor_of(record, report, spec),
-    );
+    let role = role.clone().unwrap_or_else(|| role_of(framework));
+    let executor = executor_of(record, report, spec);
+    let is_whole = state.feature_level() >= FEATURE_LEVEL_ORPHANS;
+    let launch_seq = if is_whole { 0 } else { record.confirmed_seq };
     // Its report frees the resources in this entry, and others may use them by now.
-    let has_ended =
-        report.latest_state.is_terminal() && state.feature_level() >= FEATURE_LEVEL_ORPHANS;
+    let has_ended = is_whole && report.latest_state.is_terminal();
     if !has_ended && !make_room(state, agent, &spec.resources) {
         return false;
     }

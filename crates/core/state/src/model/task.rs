@@ -56,7 +56,7 @@ pub struct Task {
     pub resources: Resources,
     /// The executor that runs it; `None` for a task with a command.
     pub executor: Option<TaskExecutor>,
-    /// Number of its launch in the agent's command stream.
+    /// Number of its launch in the agent's command stream; 0 if it was adopted.
     pub launch_seq: u64,
     /// The newest state the masters know, in its partition-aware form.
     pub state: TaskState,
@@ -86,6 +86,12 @@ impl Task {
     #[must_use]
     pub fn is_terminal(&self) -> bool {
         self.state.is_terminal()
+    }
+
+    /// Whether it came with an inventory. Its generation does not show that: a relative counts from the same number.
+    #[must_use]
+    pub fn is_adopted(&self) -> bool {
+        self.launch_seq == 0
     }
 
     /// Whether it counts for its role's share and quota. One on an unreachable agent does not: a framework may

@@ -188,7 +188,10 @@ fn a_restore_loses_no_task_executor_or_volume() {
                     "seed {seed}: {}",
                     task.key
                 );
-                n_new_tasks += usize::from(backup.task(&task.key).is_none());
+                if backup.task(&task.key).is_none() {
+                    assert!(restored.task(&task.key).is_some_and(|it| it.is_adopted()));
+                    n_new_tasks += 1;
+                }
             }
         }
     }
