@@ -1,6 +1,7 @@
 //! The `snapshot-restore` fault: loses all masters, and restores a new cluster from a backup.
 
 use std::collections::BTreeSet;
+use std::ffi::OsStr;
 use std::path::Path;
 use std::process::Stdio;
 use std::sync::Arc;
@@ -8,6 +9,8 @@ use std::time::Duration;
 
 use anyhow::Context;
 use regency_api::members::{MemberChange, MemberIds};
+use regency_api::problems::ProblemReport;
+use regency_api::routes::PROBLEMS;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
@@ -20,8 +23,8 @@ use crate::stateful_ledger::StatefulLedger;
 use crate::workload::operator;
 use crate::workload::stateful::StatefulClient;
 
-/// Timeout for the program to save a snapshot.
-const SAVED_WITHIN: Duration = Duration::from_secs(60);
+/// Timeout for a `regency snapshot` command.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout for the new cluster to have all masters voting and all agents connected.
 const WHOLE_WITHIN: Duration = Duration::from_secs(90);
 /// Timeout for a response.
@@ -48,7 +51,10 @@ impl<D: Driver> FaultInjector<'_, D> {
         let file = self.scratch.join(format!("{}.backup", step.at_ms));
         let kept = self.backup(&file).await?;
         self.write_after_backup().await?;
-        self.change_apps_after_backup(step).await?;
+        if let Some(mut apps) = self.stateful_client(&format!("backup-{}", step.at_ms))? {
+            let changed = tokio::time::timeout(WHOLE_WITHIN, apps.outdate_backup(step.pick)).await;
+            changed.context("the deployments after the backup timed out")??;
+        }
         let n_masters = self.members_of_kind(Kind::Master).len();
         let old = self.record.addresses();
 
@@ -71,12 +77,14 @@ impl<D: Driver> FaultInjector<'_, D> {
                 .await?;
         }
         voters.extend(others);
-        let now = self.wait_for_restored_content(&kept).await?;
+        self.wait_until_restored(&kept).await?;
+        sleep(Duration::from_millis(step.lasts_ms)).await;
+        self.end_holds(step).await?;
+        let now = self.read_content().await?;
         anyhow::ensure!(
             now == kept,
             "the restored cluster has {now:?}, but the backup was made of {kept:?}"
         );
-        sleep(Duration::from_millis(step.lasts_ms)).await;
         std::fs::remove_file(&file).with_context(|| format!("cannot access {}", file.display()))?;
         Ok(FaultEffect {
             targets: old,
@@ -96,7 +104,8 @@ impl<D: Driver> FaultInjector<'_, D> {
             if file.exists() {
                 std::fs::remove_file(file)?;
             }
-            self.save(file).await?;
+            self.snapshot_command("save", &[OsStr::new("--consistent"), file.as_os_str()])
+                .await?;
             let after = self.read_content().await?;
             if after == before {
                 return Ok(after);
@@ -106,19 +115,20 @@ impl<D: Driver> FaultInjector<'_, D> {
         anyhow::bail!("settings changed during the backup")
     }
 
-    async fn save(&self, file: &Path) -> anyhow::Result<()> {
+    async fn snapshot_command(&self, verb: &str, args: &[&OsStr]) -> anyhow::Result<()> {
         let masters = self.record.addresses().join(",");
-        let mut save = tokio::process::Command::new(&self.program);
-        save.args(["snapshot", "save", "--consistent", "--masters", &masters])
-            .arg(file)
+        let mut command = tokio::process::Command::new(&self.program);
+        command
+            .args(["snapshot", verb, "--masters", &masters])
+            .args(args)
             .stdin(Stdio::null())
             .kill_on_drop(true);
-        let output = tokio::time::timeout(SAVED_WITHIN, save.output()).await;
-        let output = output.context("'snapshot save' timed out")??;
+        let output = tokio::time::timeout(COMMAND_TIMEOUT, command.output()).await;
+        let output = output.with_context(|| format!("'snapshot {verb}' timed out"))??;
         let error = String::from_utf8_lossy(&output.stderr);
         anyhow::ensure!(
             output.status.success(),
-            "'snapshot save' failed: {}",
+            "'snapshot {verb}' failed: {}",
             error.trim()
         );
         Ok(())
@@ -144,20 +154,36 @@ impl<D: Driver> FaultInjector<'_, D> {
         anyhow::bail!("no write succeeded after the backup")
     }
 
-    /// Makes the agents contradict the backup, if the scenario has apps that outlive it.
-    async fn change_apps_after_backup(&self, step: &Step) -> anyhow::Result<()> {
+    /// A client at the current masters, if the scenario has apps that outlive a restore.
+    fn stateful_client(&self, name: &str) -> anyhow::Result<Option<StatefulClient>> {
         let Some(dir) = self.driver.ledger_dir() else {
-            return Ok(());
+            return Ok(None);
         };
         let ledger = StatefulLedger::in_dir(&dir);
-        if ledger.events()?.is_empty() {
-            return Ok(());
+        let has_apps = !ledger.events()?.is_empty();
+        Ok(has_apps.then(|| StatefulClient::new(&self.record, name, ledger)))
+    }
+
+    /// Follows the runbook: applies the current definitions, and then releases the maintenance schedule.
+    async fn end_holds(&self, step: &Step) -> anyhow::Result<()> {
+        if let Some(mut apps) = self.stateful_client(&format!("restore-{}", step.at_ms))? {
+            let applied = tokio::time::timeout(WHOLE_WITHIN, apps.apply_again()).await;
+            applied.context("applying the apps after the restore timed out")??;
         }
-        let name = format!("backup-{}", step.at_ms);
-        let mut client = StatefulClient::new(&self.record, &name, ledger.clone());
-        let changed = tokio::time::timeout(WHOLE_WITHIN, client.outdate_backup(step.pick)).await;
-        changed.context("the deployments after the backup timed out")??;
-        ledger.note_restore()
+        if !self.restore_waits().await?.is_empty() {
+            self.snapshot_command("release", &[]).await?;
+        }
+        Ok(())
+    }
+
+    /// The subjects of the problems `restore-waits`: the cluster while it awaits agents, and held machines.
+    async fn restore_waits(&self) -> anyhow::Result<Vec<String>> {
+        let report: ProblemReport = serde_json::from_value(self.consistent_get(PROBLEMS).await?)?;
+        let waits = report
+            .problems
+            .into_iter()
+            .filter(|it| it.runbook == "restore-waits");
+        Ok(waits.map(|it| it.subject).collect())
     }
 
     /// Reads the content of the cluster from any master.
@@ -193,11 +219,8 @@ impl<D: Driver> FaultInjector<'_, D> {
         anyhow::bail!("no master responds to {path}")
     }
 
-    /// Waits until all masters follow one leader with all agents. Returns the content of the cluster.
-    async fn wait_for_restored_content(
-        &self,
-        kept: &ClusterContent,
-    ) -> anyhow::Result<ClusterContent> {
+    /// Waits until all masters follow one leader with all agents, and the cluster acts again.
+    async fn wait_until_restored(&self, kept: &ClusterContent) -> anyhow::Result<()> {
         let n_masters = self.record.masters().len();
         let n_agents = kept.agents.len() as u64;
         let deadline = Instant::now() + WHOLE_WITHIN;
@@ -209,8 +232,8 @@ impl<D: Driver> FaultInjector<'_, D> {
                     && statuses.len() == n_masters
                     && statuses.iter().all(|status| status.term == leader.term)
             });
-            if follow {
-                return self.read_content().await;
+            if follow && !self.restore_waits().await?.iter().any(|it| it == "cluster") {
+                return Ok(());
             }
             anyhow::ensure!(
                 Instant::now() < deadline,

@@ -32,7 +32,7 @@ pub(crate) struct StatefulClient {
     ledger: StatefulLedger,
 }
 
-/// Applies all definitions, which ends the holds of a restore, and changes them until the run winds down.
+/// Creates the apps in the first epoch, and changes them until the run winds down.
 pub(super) async fn run(
     record: Arc<Recorder>,
     run: String,
@@ -42,8 +42,8 @@ pub(super) async fn run(
     let dir = ledger_dir.context("'workload.stateful' needs a local cluster; remove --cluster")?;
     let mut client = StatefulClient::new(&record, &run, StatefulLedger::in_dir(&dir));
     client.set_pools().await?;
-    let mut orders: Vec<AppOrder> = client.apps()?.into_iter().map(|app| app.order).collect();
-    if orders.is_empty() {
+    let mut orders = Vec::new();
+    if client.apps()?.is_empty() {
         orders.extend(AppKind::ALL.map(|kind| first_order(kind, 0)));
     }
     loop {
@@ -70,7 +70,7 @@ impl StatefulClient {
     }
 
     /// Creates a database, and changes the first app and those that the bits of `pick` choose until each has a new
-    /// revision.
+    /// revision. The restore must follow.
     pub(crate) async fn outdate_backup(&mut self, pick: u64) -> anyhow::Result<()> {
         let saved = self.apps()?;
         let is_chosen = |index: usize| index == 0 || pick & (1 << index) != 0;
@@ -87,11 +87,19 @@ impl StatefulClient {
                 }
             }
             if orders.is_empty() {
-                return Ok(());
+                return self.ledger.note_restore();
             }
             self.deploy(&orders).await?;
             orders.clear();
         }
+    }
+
+    /// Applies the current definitions, which ends holds and takes orphans over.
+    pub(crate) async fn apply_again(&mut self) -> anyhow::Result<()> {
+        for app in self.apps()? {
+            self.apply(&app.order).await?;
+        }
+        Ok(())
     }
 
     fn apps(&self) -> anyhow::Result<Vec<AppState>> {
@@ -115,12 +123,17 @@ impl StatefulClient {
     /// Applies whole definitions, and waits until all apps are at rest.
     async fn deploy(&mut self, orders: &[AppOrder]) -> anyhow::Result<()> {
         for order in orders {
-            let definition = self.ledger.note_order(order)?;
-            let path = format!("/v2/apps/{}?partialUpdate=false", order.app);
-            self.request(Method::PUT, &path, definition.to_string())
-                .await?;
+            self.apply(order).await?;
         }
         self.wait_for_rest().await
+    }
+
+    async fn apply(&mut self, order: &AppOrder) -> anyhow::Result<()> {
+        let definition = self.ledger.note_order(order)?;
+        let path = format!("/v2/apps/{}?partialUpdate=false", order.app);
+        self.request(Method::PUT, &path, definition.to_string())
+            .await
+            .map(drop)
     }
 
     async fn wait_for_rest(&mut self) -> anyhow::Result<()> {
