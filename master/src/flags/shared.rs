@@ -27,6 +27,7 @@ const BY_VALUE: &[&str] = &[
     "domain",
     "max_agent_ping_timeouts",
     "registry_max_agent_count",
+    "adopt_agents_of",
     "max_request_bytes",
     "service_role",
     "accepted_resource_roles_default_behavior",
@@ -121,7 +122,7 @@ pub(crate) fn shared_flags(
             "offer_constraints_re2_max_mem" => {
                 flags.offers.offer_constraints_re2_max_mem.to_string()
             }
-            "fair_sharing_excluded_resource_names" => sorted(text?, ","),
+            "fair_sharing_excluded_resource_names" | "adopt_agents_of" => sorted(text?, ","),
             "min_allocatable_resources" => {
                 let sets: Vec<_> = text?.split('|').map(|set| sorted(set, ";")).collect();
                 sorted(&sets.join("|"), "|")
