@@ -41,6 +41,22 @@ async fn a_master_with_other_flags_is_listed_and_hands_over_if_no_agent_reaches_
 }
 
 #[tokio::test]
+async fn an_agent_at_the_http_port_names_its_mistake() {
+    let mut cluster = Cluster::start(&["--masters", "1", "--agents", "1"]).await;
+    let http = cluster.info(Member::Master(1)).http.clone();
+    cluster.kill(Member::Agent(1)).await;
+    cluster.restart_with(Member::Agent(1), |argv| {
+        let flag = argv.iter().position(|arg| arg == "--master");
+        argv[flag.expect("--master") + 1] = http;
+    });
+    eventually(async || {
+        let log = std::fs::read_to_string(&cluster.info(Member::Agent(1)).log).expect("a log");
+        assert!(log.contains("this is the HTTP port"), "{log}");
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn an_empty_master_lists_the_agent_that_it_refuses_and_two_restores_are_unhealthy() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut cluster = Cluster::start(&["--masters", "1", "--agents", "1"]).await;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use axum::Router;
+use axum::body::Body;
 use axum::extract::{DefaultBodyLimit, Request, State};
 use axum::middleware::{from_fn, from_fn_with_state, map_request, map_request_with_state};
 use regency_raft_store::ServingGate;
@@ -43,6 +44,15 @@ pub(crate) fn router(cx: MasterContext, events: Arc<EventHub>) -> Router {
         .layer(from_fn_with_state(access, realm::authenticate))
         .layer(map_request(classify))
         .layer(map_request(normalize_path))
+        .layer(map_request(drop_agent_stream))
+}
+
+/// The request of an agent at the wrong port never ends. Without its body it gets the 404 by which it knows this port.
+async fn drop_agent_stream(request: Request) -> Request {
+    match request.uri().path().starts_with("/regency.agent.") {
+        true => request.map(|_| Body::empty()),
+        false => request,
+    }
 }
 
 /// A leader in doubt holds calls until it serves again or steps down. Status, health and metrics are answered.
