@@ -203,6 +203,27 @@ def use_and_events(shell: Shell) -> None:
         follower.wait()
 
 
+def data_goes_after_a_question(shell: Shell) -> None:
+    """on a terminal, commands that destroy a volume ask first"""
+    volumes = "{type: MESOS, volumes: [{containerPath: data, persistent: {size: 1}}]}"
+    labels = "{REGENCY_MIN_UPTIME_SECONDS: 1}"
+    app = f"id: db\ncmd: sleep 1000\ncpus: 0.1\nrole: db\nlabels: {labels}\ncontainer: {volumes}"
+    shell.ok("regency service apply -", app)
+    shell.ok("regency service scale db 0")
+    [volume] = shell.json("regency volume list")["volumes"]
+    name = volume["name"]
+    for command in [
+        "service remove db",
+        f"service wipe db {name}._app.1",
+        f"volume destroy {name}",
+        f"agents gone {volume['agent_id']}",
+    ]:
+        shell.fails(f"script -qec 'regency {command}' /dev/null", "not confirmed", "\n")
+    assert shell.json("regency volume list")["volumes"] == [volume]
+    assert "DESTROYS the volume db." in shell.ok("script -qec 'regency service remove db' /dev/null", "y\n")
+    until("the volume is destroyed", lambda: not shell.json("regency volume list")["volumes"])
+
+
 SCENARIOS = [
     exec_in_pipes,
     exec_in_a_terminal,
@@ -214,4 +235,5 @@ SCENARIOS = [
     rollback_after_failover,
     agent_in_another_network,
     use_and_events,
+    data_goes_after_a_question,
 ]

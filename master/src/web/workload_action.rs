@@ -299,6 +299,8 @@ impl DeploymentPreview {
             @if self.plan.is_empty() { p.note { "This changes nothing." } }
             @for it in &self.plan {
                 div.note { "This starts " (it.starts) " and stops " (it.stops) " instance(s)." (change_list(&it.fields)) }
+                @for name in &it.volumes.adopted { p.note { "It takes over the volume " (name) ", with its data." } }
+                @for name in &it.volumes.orphaned { p.note { "The volume " (name) " stays an orphan." } }
                 @if let Some(why) = &it.obstacle { p.note.bad { "It would wait: " (paragraph(why)) } }
             }
         }

@@ -11,6 +11,7 @@ use regency_api::secrets::{SecretList, SecretValue};
 use serde_json::json;
 
 use super::QueryFlags;
+use super::confirmation::ConfirmationFlags;
 use super::execute::{block_on, print};
 use super::job::time;
 use super::request::{below, show};
@@ -41,6 +42,8 @@ pub(crate) enum SecretCommand {
         /// Remove it even if apps or jobs use it. They start no more tasks.
         #[arg(long)]
         force: bool,
+        #[command(flatten)]
+        confirmation: ConfirmationFlags,
         #[command(flatten)]
         common: QueryFlags,
     },
@@ -90,8 +93,10 @@ pub(crate) fn run(command: SecretCommand) -> anyhow::Result<ExitCode> {
             SecretCommand::Remove {
                 name,
                 force,
+                confirmation,
                 common,
             } => {
+                confirmation.confirm(&format!("Remove the secret {name}, with its value?"))?;
                 show(
                     &common,
                     Method::DELETE,

@@ -10,8 +10,10 @@ use std::time::Duration;
 
 use clap::Subcommand;
 use regency_api::names;
+use regency_api::routes::VOLUMES;
 use regency_api::scaling::DrainStatus;
 use regency_api::targets::Target;
+use regency_api::volumes::VolumeList;
 use regency_operator::{CallError, OperatorClient, Parsed};
 use regency_telemetry::printable;
 use regency_wire::v1::DrainState;
@@ -20,6 +22,7 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::QueryFlags;
+use super::confirmation::ConfirmationFlags;
 use super::execute::{block_on, print};
 use super::request::get_agents;
 use super::tasks;
@@ -72,6 +75,8 @@ enum Action {
         #[arg(long)]
         wait: bool,
         #[command(flatten)]
+        confirmation: ConfirmationFlags,
+        #[command(flatten)]
         one: AgentArgs,
     },
     /// Stop offering the resources of an agent; its tasks keep running.
@@ -90,6 +95,8 @@ enum Action {
     /// Mark an agent as permanently gone. If it returns, it is refused and kills its tasks.
     Gone {
         #[command(flatten)]
+        confirmation: ConfirmationFlags,
+        #[command(flatten)]
         one: AgentArgs,
     },
 }
@@ -99,7 +106,18 @@ pub(crate) fn run(flags: Flags) -> anyhow::Result<ExitCode> {
     block_on(run_action(flags.action))
 }
 
-async fn run_action(action: Action) -> anyhow::Result<()> {
+async fn run_action(mut action: Action) -> anyhow::Result<()> {
+    if let Action::Gone { one, confirmation }
+    | Action::Drain {
+        mark_gone: true,
+        one,
+        confirmation,
+        ..
+    } = &mut action
+        && confirmation.asks()
+    {
+        one.confirm_loss_of_volumes(*confirmation).await?;
+    }
     match action {
         Action::List { common } => {
             let operator = common.masters.client()?;
@@ -128,6 +146,7 @@ async fn run_action(action: Action) -> anyhow::Result<()> {
             mark_gone,
             wait,
             mut one,
+            ..
         } => {
             let operator = one.resolve().await?;
             let mut call = one.call("DRAIN_AGENT");
@@ -147,7 +166,7 @@ async fn run_action(action: Action) -> anyhow::Result<()> {
         }
         Action::Deactivate { one } => one.change("DEACTIVATE_AGENT", "is deactivated").await,
         Action::Reactivate { one } => one.change("REACTIVATE_AGENT", "is active").await,
-        Action::Gone { one } => one.change("MARK_AGENT_GONE", "is marked gone").await,
+        Action::Gone { one, .. } => one.change("MARK_AGENT_GONE", "is marked gone").await,
     }
 }
 
@@ -211,6 +230,31 @@ impl AgentArgs {
             ),
         }
         Ok(operator)
+    }
+
+    /// Asks if the agent has volumes that the caller can list.
+    async fn confirm_loss_of_volumes(
+        &mut self,
+        confirmation: ConfirmationFlags,
+    ) -> anyhow::Result<()> {
+        let list = match self.resolve().await?.get(VOLUMES).await {
+            // Masters before 0.4.0 lack the route.
+            Err(CallError::UnexpectedResponse(_) | CallError::Denied(_)) => VolumeList::default(),
+            answer => serde_json::from_value(answer?)?,
+        };
+        let mut own = list
+            .volumes
+            .iter()
+            .filter(|it| it.agent_id.as_ref() == Some(&self.agent));
+        let Some(first) = own.next() else {
+            return Ok(());
+        };
+        confirmation.confirm(&format!(
+            "The cluster loses {} volume(s) on {}, such as {}. Continue?",
+            1 + own.count(),
+            first.hostname,
+            regency_api::short_id::task(&first.name)
+        ))
     }
 
     /// A call about this agent.

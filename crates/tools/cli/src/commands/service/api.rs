@@ -246,7 +246,7 @@ impl MarathonClient {
     pub(super) async fn lists_volumes(&self) -> anyhow::Result<bool> {
         match self.0.get(routes::VOLUMES).await {
             Ok(_) => Ok(true),
-            Err(CallError::Refused { .. }) => Ok(false),
+            Err(CallError::UnexpectedResponse(_)) => Ok(false),
             Err(failure) => Err(readable_error(failure, &Value::Null)),
         }
     }
