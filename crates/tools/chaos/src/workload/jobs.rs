@@ -60,6 +60,10 @@ impl JobClient {
     ) -> anyhow::Result<()> {
         let ledger = ledger_dir.context("jobs are judged by a file that their tasks write, so they need a local cluster; remove --cluster")?;
         let ledger = ledger.join("jobs.ledger");
+        if let Some(pool) = self.pool {
+            let settings = json!({"limit": {"cpus": 1}, "priority": 40});
+            self.client.set_pool(pool, &settings).await?;
+        }
         self.request(Method::PUT, "", definitions(&ledger, self.pool).to_string())
             .await?;
         let from = now_secs()? + 1;

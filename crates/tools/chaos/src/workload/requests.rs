@@ -5,8 +5,10 @@ use std::time::Duration;
 
 use http::{Method, StatusCode};
 use regency_client::{Answer, Http};
+use serde_json::Value;
 use tokio::time::sleep;
 
+use crate::finding::expect;
 use crate::recorder::Recorder;
 
 /// Masters hold a request for 5 s during an election.
@@ -31,6 +33,15 @@ impl RetryingClient {
             name: name.to_owned(),
             turn: first_turn,
         }
+    }
+
+    /// Creates or changes a pool; forced, since no guarantee fits while all agents are unreachable.
+    pub(super) async fn set_pool(&mut self, pool: &str, settings: &Value) -> anyhow::Result<()> {
+        let path = format!("/regency/pools/{pool}?force=true");
+        let answer = self.request(Method::PUT, &path, settings.to_string()).await;
+        expect(answer.status.is_success(), || {
+            format!("PUT {path}: {} {}", answer.status, answer.text())
+        })
     }
 
     /// Repeats a request with one idempotency key until the response is neither a server error nor 429.

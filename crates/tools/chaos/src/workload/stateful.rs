@@ -41,7 +41,8 @@ pub(super) async fn run(
 ) -> anyhow::Result<()> {
     let dir = ledger_dir.context("'workload.stateful' needs a local cluster; remove --cluster")?;
     let mut client = StatefulClient::new(&record, &run, StatefulLedger::in_dir(&dir));
-    client.set_pools().await?;
+    let pool = json!({"guarantee": {"cpus": 1}, "lend": true});
+    client.client.set_pool(APP_POOL, &pool).await?;
     let mut orders = Vec::new();
     if client.apps()?.is_empty() {
         orders.extend(AppKind::ALL.map(|kind| first_order(kind, 0)));
@@ -104,20 +105,6 @@ impl StatefulClient {
 
     fn apps(&self) -> anyhow::Result<Vec<AppState>> {
         Ok(self.ledger.state()?.apps.into_values().collect())
-    }
-
-    async fn set_pools(&mut self) -> anyhow::Result<()> {
-        let pools = [
-            (APP_POOL, json!({"guarantee": {"cpus": 1}, "lend": true})),
-            (JOB_POOL, json!({"limit": {"cpus": 1}, "priority": 40})),
-        ];
-        for (pool, settings) in pools {
-            // Forced, since no guarantee fits while all agents are unreachable.
-            let path = format!("/regency/pools/{pool}?force=true");
-            self.request(Method::PUT, &path, settings.to_string())
-                .await?;
-        }
-        Ok(())
     }
 
     /// Applies whole definitions, and waits until all apps are at rest.
