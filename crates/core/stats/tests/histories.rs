@@ -10,7 +10,9 @@ use regency_stats::{AgentState, ClusterStats};
 use regency_testkit::{Rng, Workload};
 use regency_types::TaskState;
 
-const N_HISTORIES: u64 = 20;
+const N_HISTORIES: u64 = 24;
+/// So many must launch a task and end an offer; some do not, by chance.
+const N_BUSY_MIN: u64 = 20;
 const N_ENTRIES: usize = 300;
 
 /// Counts everything, record by record.
@@ -113,6 +115,7 @@ fn check_roles(figures: &ClusterStats, state: &State) {
 
 #[test]
 fn incremental_stats_equal_a_full_recount() {
+    let mut n_busy = 0;
     for seed in 0..N_HISTORIES {
         let (mut workload, mut rng) = (Workload::new(seed), Rng::new(seed));
         let mut state = State::default();
@@ -149,6 +152,7 @@ fn incremental_stats_equal_a_full_recount() {
                 check(&skipping, &state);
             }
         }
-        assert!(begun > 0 && offers_ended > 0, "seed {seed} did nothing");
+        n_busy += u64::from(begun > 0 && offers_ended > 0);
     }
+    assert!(n_busy >= N_BUSY_MIN, "only {n_busy} did anything");
 }
