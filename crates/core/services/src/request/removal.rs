@@ -53,7 +53,7 @@ impl Draft<'_> {
     }
 
     pub(super) fn destroy_volume(&mut self, name: &str) -> Result<(), Error> {
-        let mut named = view::volume::of_apps(self.catalog, self.cx.rights);
+        let mut named = view::volume::app_volumes(self.catalog, self.cx.rights);
         named.retain(|it| it.volume.has_name(name));
         let found = match &named[..] {
             [] => return Err(Error::unknown("Volume", name)),

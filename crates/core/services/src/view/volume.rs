@@ -26,18 +26,18 @@ pub fn list(
     rights: &dyn Rights,
     may_view_role: &dyn Fn(&str) -> bool,
 ) -> VolumeList {
-    let mut volumes: Vec<_> = of_apps(catalog, rights)
+    let mut volumes: Vec<_> = app_volumes(catalog, rights)
         .into_iter()
         .map(|it| it.volume)
         .collect();
     if rights.may_view(None) {
-        let others = state.agents().flat_map(|agent| of_frameworks(agent));
+        let others = state.agents().flat_map(|agent| framework_volumes(agent));
         volumes.extend(others.filter(|it| may_view_role(&it.role)));
     }
     VolumeList { volumes }
 }
 
-pub(crate) fn of_apps<'a>(catalog: &'a Catalog, rights: &dyn Rights) -> Vec<AppVolume<'a>> {
+pub(crate) fn app_volumes<'a>(catalog: &'a Catalog, rights: &dyn Rights) -> Vec<AppVolume<'a>> {
     let wiped = catalog.wiped_instances();
     let mut all = Vec::new();
     for service in catalog.services.values() {
@@ -91,7 +91,7 @@ pub(crate) fn of_apps<'a>(catalog: &'a Catalog, rights: &dyn Rights) -> Vec<AppV
     all
 }
 
-fn of_frameworks(agent: &Agent) -> Vec<Volume> {
+fn framework_volumes(agent: &Agent) -> Vec<Volume> {
     let of_apps = VolumeSet::all_on(agent).fold(Resources::new(), |sum, set| sum + &set.resources);
     let others = agent.checkpointed.less(&of_apps);
     let volumes = others.iter().filter_map(|(key, value)| {

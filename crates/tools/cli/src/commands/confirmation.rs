@@ -15,13 +15,13 @@ pub(crate) struct ConfirmationFlags {
 
 impl ConfirmationFlags {
     /// Whether a person is to be asked.
-    pub(super) fn asks(self) -> bool {
+    pub(super) fn is_interactive(self) -> bool {
         !self.yes && io::stdin().is_terminal() && io::stderr().is_terminal()
     }
 
     /// Fails unless the person agrees, or is not asked.
     pub(super) fn confirm(self, question: &str) -> anyhow::Result<()> {
-        if self.asks() {
+        if self.is_interactive() {
             write!(io::stderr(), "{} [y/N] ", printable(question))?;
             let mut answer = String::new();
             io::stdin().read_line(&mut answer)?;

@@ -60,7 +60,7 @@ async fn destroy(
     );
     let is_lost = volume.state == VolumeState::Lost;
     let path = below(VOLUMES, name)?;
-    if confirmation.asks() && !is_lost {
+    if confirmation.is_interactive() && !is_lost {
         send::<IgnoredAny>(
             &client,
             Method::DELETE,

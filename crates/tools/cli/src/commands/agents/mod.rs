@@ -114,7 +114,7 @@ async fn run_action(mut action: Action) -> anyhow::Result<()> {
         confirmation,
         ..
     } = &mut action
-        && confirmation.asks()
+        && confirmation.is_interactive()
     {
         one.confirm_loss_of_volumes(*confirmation).await?;
     }

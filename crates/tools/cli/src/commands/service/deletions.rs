@@ -47,7 +47,8 @@ pub(super) async fn confirm(
     let destroys = |plan: &ChangePlan| !plan.volumes.destroyed.is_empty();
     if deletions.iter().any(destroys) || (n_others > 0 && named_app.is_some()) {
         confirmation.confirm("Continue?")?;
-    } else if !deletions.is_empty() && confirmation.asks() && !api.lists_volumes().await? {
+    } else if !deletions.is_empty() && confirmation.is_interactive() && !api.lists_volumes().await?
+    {
         confirmation
             .confirm("These masters destroy the volumes of every app that is deleted. Continue?")?;
     }
