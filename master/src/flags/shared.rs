@@ -69,6 +69,7 @@ const BY_DURATION: &[&str] = &[
     "agent_ping_timeout",
     "offer_grace",
     "framework_grace",
+    "recovered_framework_timeout",
     "registry_gc_interval",
     "registry_max_agent_age",
     "autoscale_interval",
