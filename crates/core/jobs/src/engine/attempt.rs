@@ -174,6 +174,14 @@ impl Observation<'_> {
                 Outcome::Lost,
                 "exited with status 0, but its agent was lost before it reported whether that was within the timeout",
             ),
+            TaskState::Finished
+                if status.is_some_and(|it| self.may_have_overrun(attempt, task, it)) =>
+            {
+                ended(
+                    Outcome::Lost,
+                    "exited with status 0, but the restored backup lacks its start, so it may have passed its timeout",
+                )
+            }
             TaskState::Finished => EndedAttempt {
                 status: Some(0),
                 ..ended(Outcome::Succeeded, "")
@@ -214,11 +222,20 @@ impl Observation<'_> {
         }
     }
 
+    /// Whether a task had ended when it was adopted, and its run is older than the timeout.
+    fn may_have_overrun(&self, attempt: &ActiveAttempt, task: &Task, end: &TaskStatus) -> bool {
+        let age_ms = agent_wall(end).0.saturating_sub(self.run.created.0);
+        task.is_adopted()
+            && attempt.start.is_none()
+            && self.timeout().is_some_and(|it| age_ms > it.0)
+    }
+
     /// Whether there is no timeout, or this leader's own clock shows that it has not passed.
     fn is_surely_in_time(&self, task: &Task) -> bool {
         let term = self.inputs.catalog.state.term();
         self.timeout().is_none_or(|timeout| {
-            term.is_some_and(|it| it.began < task.launched)
+            !task.is_adopted()
+                && term.is_some_and(|it| it.began < task.launched)
                 && self.inputs.now.since(task.launched) <= timeout
         })
     }

@@ -233,6 +233,8 @@ impl<'a> Cluster<'a> {
             }
         }
         let group_size = match spec.gang {
+            // The limits and priorities of a backup may be outdated.
+            _ if catalog.is_held(run) => return,
             _ if !spec.preemptible || ripe.is_empty() => return,
             Some(_) if !is_all_ripe => return,
             Some(_) => ripe.len(),

@@ -104,3 +104,17 @@ fn the_timeout_of_a_late_index_counts_from_its_own_start() {
     jobs.exit(0);
     assert_eq!(jobs.states("array"), [RunState::Succeeded]);
 }
+
+#[test]
+fn an_attempt_whose_start_the_backup_lacks_is_no_success_after_its_timeout() {
+    for (seconds, is_success) in [(8, true), (12, false)] {
+        let mut jobs = Jobs::new(&[job("work", json!({"timeoutSeconds": 10}))]);
+        jobs.submit("work");
+        let backup = jobs.cluster.state.clone();
+        jobs.settle();
+        jobs.cluster.now += DurationMs::from_secs(seconds);
+        jobs.restore(backup);
+        jobs.exit(0);
+        assert_eq!(jobs.states("work") == [RunState::Succeeded], is_success);
+    }
+}

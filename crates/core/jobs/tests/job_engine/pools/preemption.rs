@@ -394,3 +394,14 @@ fn the_reasons_differ_for_a_run_that_will_preempt_one_that_waits_and_one_that_ne
     it.assert_waits("equal", "it can preempt nothing, and waits for jobs to end");
     it.assert_waits("wide", "so it needs a larger agent");
 }
+
+#[test]
+fn a_run_that_a_restore_holds_is_not_preempted() {
+    let mut it = Pools::new(1, json!({"p": {"minRunTimeSeconds": 10}}));
+    it.start("spot", spot("p", 4));
+    it.pass(10);
+    it.jobs.restore(it.jobs.cluster.state.clone());
+    it.submit("urgent", Some(20), json!({"pools": ["p"], "priority": 90}));
+    it.pass(1 + GRACE);
+    assert_eq!(it.running(), json!({"spot": 4}));
+}
