@@ -1,14 +1,12 @@
 //! Automatic rollbacks of the upgrades of apps that ask for them.
 
-use std::sync::Arc;
-
 use regency_api::short_id;
 use regency_types::{ClusterTime, DurationMs, WallTime};
 use regency_workload::restore;
 use serde_json::json;
 
 use crate::request::{Context, Plan, Request, UpdateMode};
-use crate::{Catalog, Definition, Deployment, Error, Service, Status};
+use crate::{Catalog, Change, Definition, Deployment, Error, Service, Status};
 
 /// Of the cause in a reason, which must fit into the room for the end of a deployment.
 const CAUSE_CHARS_MAX: usize = 120;
@@ -87,16 +85,14 @@ fn rollback<'a>(
         Some((service, service.version(change.before?)?, cause))
     })?;
     // The version of a backup may be older than the app's data.
-    let is_in_doubt = |it: &Arc<Service>| {
-        it.has_open_review()
-            || it
-                .definition()
-                .is_some_and(|it| it.confirmed == Some(deployment.version))
+    let is_in_doubt = |change: &Change| {
+        change.confirms_app(catalog)
+            || catalog
+                .services
+                .get(&change.app)
+                .is_some_and(|it| it.has_open_review())
     };
-    let mut services = deployment
-        .own_changes()
-        .filter_map(|it| catalog.services.get(&it.app));
-    if services.any(is_in_doubt) || restore::awaits_agents(&catalog.state) {
+    if deployment.own_changes().any(is_in_doubt) || restore::awaits_agents(&catalog.state) {
         return None;
     }
     // Undoing the creation of an app deletes it. If it has data, only a person may decide that.

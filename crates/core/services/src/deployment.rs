@@ -194,6 +194,13 @@ impl Deployment {
 }
 
 impl Change {
+    /// Whether the version before it is that of a restored backup, or the app ran as an orphan.
+    pub(crate) fn confirms_app(&self, catalog: &Catalog) -> bool {
+        catalog
+            .definition(&self.app)
+            .is_some_and(|it| self.before < it.confirmed)
+    }
+
     /// Whether the app is as it should be. Instances on unreachable agents hold nothing up.
     #[must_use]
     pub fn is_done(&self, catalog: &Catalog) -> bool {

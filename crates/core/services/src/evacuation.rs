@@ -118,6 +118,13 @@ pub fn remaining_work(
     };
     for (id, n) in apps_on(catalog, agent) {
         all.push(match catalog.app(id, rights).map(|(_, it)| &it.app) {
+            Err(_)
+                if catalog.services[id]
+                    .orphans()
+                    .any(|it| rights.may_view(Some(&it.run_as()))) =>
+            {
+                format!("{n} of {id}, which is an orphan; apply its file, or remove it")
+            }
             Err(_) => format!("{n} of an app to end"),
             Ok(app) if app.is_resident() => {
                 format!("{n} of {id}, which cannot leave its persistent volumes; {remedy}")

@@ -4,7 +4,7 @@ use crate::app::App;
 use crate::instance::instance_of;
 use crate::revision::Revision;
 use crate::volume::{Ownership, VolumeSet, WipedInstances};
-use crate::{Instance, Service};
+use crate::{Instance, Service, Version};
 
 impl Service {
     /// Whether a deletion of the app came after the version of an instance.
@@ -51,6 +51,15 @@ impl Service {
                 && !self.has_deleted(it)
                 && !is_taken_over(it)
         })
+    }
+
+    /// The configuration of an adopted instance's own file, if that was applied before its agent reported.
+    pub(crate) fn reapplied_config(&self, instance: &Instance) -> Option<Version> {
+        let mut reapplied = self.versions().filter(|it| {
+            it.config == it.confirmed.unwrap_or(it.created) && it.config > instance.version()
+        });
+        let equal = reapplied.find(|it| instance.marks.digest == Some(it.config_digest()))?;
+        (!self.has_deleted(instance)).then_some(equal.config)
     }
 
     fn mounted_volumes(&self, instance: &Instance) -> Option<&VolumeSet> {

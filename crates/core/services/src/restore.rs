@@ -310,7 +310,7 @@ impl Service {
         }
         let task = short_id::task(self.conflicting_orphan()?.id().as_str());
         Some(format!(
-            "held: {task} is of an earlier app with this id, and has another user, role or volume; see 'regency volume list', or run 'regency kill {task}'"
+            "held: {task} is of an earlier app with this id, and has another user, role or volume; to keep it and its data, 'regency service wipe' a newer instance, else run 'regency kill {task}'"
         ))
     }
 

@@ -39,7 +39,7 @@ pub struct Definition {
     /// Set if an automatic rollback wrote it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rollback_reason: Option<String>,
-    /// The last version that was given whole while a restore held the app, which ends the hold.
+    /// The last version that was given whole while the app was held or ran as an orphan.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) confirmed: Option<Version>,
     /// The principal that wrote it.

@@ -288,10 +288,21 @@ impl Catalog {
         }
     }
 
+    fn new_instance(&self, task: &Arc<Task>) -> Option<Instance> {
+        let mut instance = Instance::new(task, self.host(&task.agent))?;
+        if task.is_adopted()
+            && let Some(service) = self.services.get(instance.app())
+            && let Some(config) = service.reapplied_config(&instance)
+        {
+            Arc::make_mut(&mut instance.marks).config = config;
+        }
+        Some(instance)
+    }
+
     fn instance_of(&self, task: &Arc<Task>) -> Option<Arc<Instance>> {
         let instance = match self.instances.get(&task.key.task) {
             Some(known) => known.updated(task),
-            None => Instance::new(task, self.host(&task.agent))?,
+            None => self.new_instance(task)?,
         };
         let is_displaced = self
             .state

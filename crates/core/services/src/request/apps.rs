@@ -133,7 +133,7 @@ impl Draft<'_> {
             .catalog
             .services
             .get(id)
-            .is_some_and(|it| it.has_open_review())
+            .is_some_and(|it| it.has_open_review() || it.orphans().next().is_some())
             && (base.is_none() || is_whole())
         {
             self.confirmed.insert(id.clone());
@@ -142,12 +142,30 @@ impl Draft<'_> {
     }
 
     pub(super) fn restart_app(&mut self, id: &PathId) -> Result<(), Error> {
-        let (_, definition) = self.catalog.app(id, self.cx.rights)?;
+        let (service, definition) = self.catalog.app(id, self.cx.rights)?;
+        if let Some(reason) = service.hold_reason() {
+            return Err(Error::Conflict(format!(
+                "{id} is not restarted while it is {reason}"
+            )));
+        }
         self.define(definition.app.clone(), Some(self.record.version))
     }
 
     pub(super) fn kill(&mut self, tasks: &TaskSelection, after: KillMode) -> Result<(), Error> {
         for (app, task) in self.select(tasks, after == KillMode::Wipe)? {
+            let service = &self.catalog.services[&app];
+            let mut sets = service
+                .volumes
+                .values()
+                .filter(|it| it.instance == instance_of(&task));
+            if after == KillMode::Wipe
+                && service.knows_volume(instance_of(&task))
+                && !sets.any(|it| service.owns(it))
+            {
+                return Err(Error::Conflict(format!(
+                    "the volume of {task} does not belong to app {app}; see 'regency volume list'"
+                )));
+            }
             self.record.kills.entry(app).or_default().insert(task);
         }
         self.record.listed = after == KillMode::Scale;
@@ -195,7 +213,7 @@ impl Draft<'_> {
                 let running = service.instances().filter(|it| is_there(it.hostname()));
                 let idle = service
                     .idle_volumes()
-                    .filter(|it| wipe && is_there(&it.hostname));
+                    .filter(|it| wipe && service.owns(it) && is_there(&it.hostname));
                 let idle = idle.filter_map(|it| TaskId::new(it.task_id()).ok());
                 let tasks = running.map(|it| it.id().clone()).chain(idle);
                 tasks.map(|task| (id.clone(), task)).collect()

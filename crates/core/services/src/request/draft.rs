@@ -32,7 +32,7 @@ pub(super) struct Draft<'a> {
     pub(super) is_rollback: bool,
     /// Whether it names the apps that it deletes, so that their volumes go too.
     pub(super) destroys_volumes: bool,
-    /// Apps under review that it defines whole.
+    /// Apps that it defines whole, and that are under review or run as orphans.
     pub(super) confirmed: BTreeSet<PathId>,
     /// Set if the request is an automatic rollback.
     pub(super) rollback_reason: Option<&'a str>,
@@ -86,6 +86,9 @@ impl<'a> Draft<'a> {
         let Some(service) = self.catalog.services.get(id) else {
             return Ok(());
         };
+        if let Some(orphan) = service.conflicting_orphan() {
+            self.authorize(Some(&orphan.run_as()))?;
+        }
         match service.definition() {
             Some(it) => self.authorize(Some(&it.app.run_as().for_stopping())),
             None if service.is_unreadable() => self.authorize(None),
@@ -157,9 +160,7 @@ impl<'a> Draft<'a> {
         service.map_or(Ok(()), |it| check_takeover(it, &app, catalog.feature_level))?;
         let is_confirmed = self.confirmed.contains(&app.id);
         let config = config
-            .or_else(|| {
-                reported_config(service.filter(|_| is_confirmed || before.is_none())?, &app)
-            })
+            .or_else(|| reported_config(service.filter(|_| is_confirmed)?, &app))
             .or(unchanged)
             .or_else(still_serving)
             .unwrap_or(version);
@@ -230,6 +231,12 @@ impl<'a> Draft<'a> {
             Some(before) => before.instances.max(app.instances),
             None => app.instances,
         });
+        if self.confirmed.contains(&app.id) {
+            let reported = self.catalog.services[&app.id]
+                .instances()
+                .filter(|it| it.is_active());
+            app.instances = app.instances.max(policy.bounded(reported.count() as u32));
+        }
         Ok(())
     }
 
@@ -356,6 +363,13 @@ impl<'a> Draft<'a> {
             ),
         )?;
         for change in deployment.own_changes() {
+            if change.confirms_app(self.catalog) {
+                return Err(Error::Conflict(format!(
+                    "undoing this deployment would return {} to the restored backup, which may be older than its data; \
+                     remove an app, or change it with force, such as by 'regency service rollback APP --to VERSION --force'",
+                    change.app
+                )));
+            }
             let Some(version) = change.before else {
                 self.delete(&change.app)?;
                 continue;

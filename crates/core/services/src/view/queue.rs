@@ -167,10 +167,16 @@ impl<'a> AgentSurvey<'a> {
         if let Some((Mismatch::Volumes, _)) = misses.first()
             && let Some(host) = volumes.and_then(|set| self.catalog.hosts.get(&set.agent))
         {
-            return format!(
-                "its persistent volumes are on {}, which is not available",
-                host.name
-            );
+            let is_available = self
+                .candidates
+                .iter()
+                .any(|it| volumes.is_some_and(|set| set.agent == it.agent.id));
+            let obstacle = if is_available {
+                "and are in use"
+            } else {
+                "which is not available"
+            };
+            return format!("its persistent volumes are on {}, {obstacle}", host.name);
         }
         let mut amounts = needs.task.amounts();
         if demand.n_new_volumes > 0 {
