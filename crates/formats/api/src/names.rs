@@ -17,6 +17,8 @@ pub enum NameMatch {
     Name,
     /// The beginning of a task's id or short id, or of its instance's UUID.
     Abbreviation,
+    /// Any other beginning of a task's id.
+    Prefix,
 }
 
 /// The candidates that have the closest match.
@@ -74,6 +76,17 @@ pub fn match_task(typed: &str, id: &str) -> Option<NameMatch> {
         name => typed.len() >= name.len() && is_cut_safely(typed, id),
     };
     match_whole(typed, id, &[]).or(abbreviates.then_some(NameMatch::Abbreviation))
+}
+
+/// As [`match_task`], for commands that only read. They also take the other prefixes that earlier releases took, except
+/// the first words of the name of an app or job.
+#[must_use]
+pub fn match_task_or_prefix(typed: &str, id: &str) -> Option<NameMatch> {
+    match_task(typed, id).or_else(|| {
+        let rest = id.strip_prefix(typed)?;
+        let has_owner = id.contains(".instance-") || job_of_task(id).is_some();
+        (!has_owner || rest.starts_with(char::is_alphanumeric)).then_some(NameMatch::Prefix)
+    })
 }
 
 /// Whether a task is an instance of an app below this group.
@@ -197,6 +210,22 @@ mod tests {
                 assert_eq!(match_task(typed, id), None, "{typed} is not {id}");
             }
         }
+    }
+
+    #[test]
+    fn a_reader_may_cut_a_name_but_not_to_that_of_another_app() {
+        assert_eq!(
+            match_task_or_prefix("spark", "spark-task"),
+            Some(NameMatch::Prefix)
+        );
+        assert_eq!(
+            match_task_or_prefix("cache-p", "cache-prod.instance-1a"),
+            Some(NameMatch::Prefix)
+        );
+        assert_eq!(
+            match_task_or_prefix("cache", "cache-prod.instance-1a"),
+            None
+        );
     }
 
     #[test]

@@ -9,13 +9,6 @@ pub fn task(id: &str) -> String {
     parts.map_or_else(|| id.to_owned(), |(app, digits)| format!("{app}.{digits}"))
 }
 
-/// Whether `typed` begins the short id of a task, or the UUID of its instance.
-#[must_use]
-pub fn abbreviates_task(typed: &str, id: &str) -> bool {
-    let uuid = id.rsplit_once(".instance-").map(|it| it.1);
-    task(id).starts_with(typed) || uuid.is_some_and(|it| abbreviates_uuid(typed, it))
-}
-
 /// It takes four characters, so that a mistyped name such as `db` selects nothing.
 #[must_use]
 pub fn abbreviates_uuid(typed: &str, uuid: &str) -> bool {

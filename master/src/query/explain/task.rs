@@ -32,7 +32,7 @@ pub(super) fn explain(
     framework: Option<&str>,
 ) -> Result<Explanation, NotFound> {
     let all = index_tasks(outlook, framework)?;
-    let mut found = names::resolve(&all, |((_, task), _)| names::match_task(id, task));
+    let mut found = names::resolve(&all, |((_, task), _)| names::match_task_or_prefix(id, task));
     let ids: BTreeSet<&str> = found.iter().map(|((_, task), _)| *task).collect();
     if ids.len() > 1 {
         let names = ids

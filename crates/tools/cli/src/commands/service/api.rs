@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use anyhow::{Context as _, anyhow, bail};
 use http::Method;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use regency_api::names::{self, NameMatch};
 use regency_api::plan::{AppVersion, ChangePlan};
 use regency_api::{routes, short_id};
 use regency_operator::{CallError, OperatorClient};
@@ -158,14 +159,14 @@ impl App {
 
     /// The task whose id, or the beginning of whose UUID, this is.
     pub(super) fn task(&self, name: &str) -> anyhow::Result<&AppTask<'static>> {
-        let mut found = self.tasks.iter().filter(|it| {
-            let digits = name.rsplit('.').next().unwrap_or(name);
-            let is_prefix = !digits.is_empty() && it.short_id().starts_with(digits);
-            it.id == name
-                || (is_prefix && (digits == name || short_id::abbreviates_task(name, &it.id)))
+        // Within one app, the digits alone may be fewer than four.
+        let qualified = format!("{}.{name}", self.id);
+        let found = names::resolve(&self.tasks, |it| {
+            let whole = names::match_task(name, &it.id).filter(|it| *it != NameMatch::Name);
+            whole.or_else(|| names::match_task(&qualified, &it.id))
         });
-        match (found.next(), found.next()) {
-            (Some(task), None) => Ok(task),
+        match found[..] {
+            [task] if !qualified.ends_with('.') => Ok(task),
             _ => Err(anyhow!(
                 "'{name}' is not one instance of {0}; see 'regency service status {0}'",
                 self.id

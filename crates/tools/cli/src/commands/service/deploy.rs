@@ -28,6 +28,7 @@ pub(crate) struct DeployFlags {
     detach: bool,
 
     /// Maximum time to wait for the deployment. After it the command fails, but the deployment continues.
+    /// With --detach nothing is awaited.
     #[arg(long, value_parser = humantime::parse_duration, default_value = "10m", value_name = "TIME")]
     timeout: Duration,
 

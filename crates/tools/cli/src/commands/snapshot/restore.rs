@@ -92,7 +92,7 @@ fn text(flags: &Flags, backup: &Backup, restored: &RestoreOutcome) -> String {
     let _ = write!(
         text,
         "restored into {dir} as the new cluster {}\n\
-         Start the master: regency master --id {} --data-dir {dir} --log-engine {} --peers …\n\
+         Start the master: regency master --id {} --data-dir {dir} --log-engine {} --peers … (as in --member)\n\
          then add empty masters: regency members add ID=HOST:…\n\
          Never start a master of the old cluster again.",
         restored.cluster, flags.member.id, flags.log_engine,

@@ -81,7 +81,13 @@ pub(crate) fn run(flags: Flags) -> anyhow::Result<ExitCode> {
 }
 
 async fn find_target(client: &OperatorClient, flags: &Flags) -> anyhow::Result<Task> {
-    let found = candidates(client, &flags.target, flags.framework.as_deref()).await?;
+    let found = candidates(
+        client,
+        &flags.target,
+        flags.framework.as_deref(),
+        match_task,
+    )
+    .await?;
     let is_instance = |it: &Task| {
         SERVICES.has_id(&it.framework_id.value)
             && match_task(&flags.target, &it.task_id.value) == Some(NameMatch::Name)

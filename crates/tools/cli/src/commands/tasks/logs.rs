@@ -7,6 +7,7 @@ use std::time::Duration;
 use regency_operator::OperatorClient;
 use tokio::sync::watch;
 
+use super::lookup::{candidates, choose};
 use super::sandbox::{CopyError, Sandbox, SandboxReader};
 use super::{Task, find};
 use crate::commands::ClusterFlags;
@@ -48,7 +49,14 @@ pub(crate) fn run(flags: Flags) -> anyhow::Result<ExitCode> {
 
 pub(crate) async fn show(flags: Flags) -> anyhow::Result<()> {
     let operator = flags.masters.client()?.with_all_members().await?;
-    let task = find(&operator, &flags.task, flags.framework.as_deref()).await?;
+    let found = candidates(
+        &operator,
+        &flags.task,
+        flags.framework.as_deref(),
+        regency_api::names::match_task_or_prefix,
+    )
+    .await?;
+    let task = choose(found, &flags.task)?;
     let (ended, watched) = watch::channel(!flags.follow);
     let copied = copy_output(&operator, task.sandbox(), flags.tail, watched);
     tokio::select! {

@@ -8,6 +8,8 @@ use regency_operator::{CallError, OperatorClient};
 use super::{Task, all_tasks};
 use crate::commands::request::{below, get_frameworks};
 
+type TaskMatcher = fn(&str, &str) -> Option<NameMatch>;
+
 /// The ids of the frameworks that have this id or name, also of those that ended.
 pub(super) async fn framework_ids(
     operator: &OperatorClient,
@@ -36,7 +38,10 @@ pub(super) async fn find(
     name: &str,
     framework: Option<&str>,
 ) -> anyhow::Result<Task> {
-    choose(candidates(operator, name, framework).await?, name)
+    choose(
+        candidates(operator, name, framework, names::match_task).await?,
+        name,
+    )
 }
 
 /// All tasks that a name selects.
@@ -44,6 +49,7 @@ pub(super) async fn candidates(
     operator: &OperatorClient,
     name: &str,
     framework: Option<&str>,
+    matcher: TaskMatcher,
 ) -> anyhow::Result<Vec<Task>> {
     let mut all = all_tasks(operator).await?;
     if let Some(framework) = framework {
@@ -54,13 +60,13 @@ pub(super) async fn candidates(
         .iter()
         .map(|it| names::task_owner(&it.task_id.value))
         .find(|it| it.starts_with(name));
-    let found = matching(all, name);
+    let found = matching(all, name, matcher);
     match (found.first().map(|it| &it.task_id.value), longer_name) {
         (None, Some(other)) => bail!(
             "no task '{name}' is known, and no app or job of that name has one; did you mean '{other}'?"
         ),
         // The suspended app `db01` is not the instance whose UUID begins so.
-        (Some(id), _) if names::match_task(name, id) == Some(NameMatch::Abbreviation) => ensure!(
+        (Some(id), _) if matcher(name, id) >= Some(NameMatch::Abbreviation) => ensure!(
             !is_app_or_job(operator, name).await?,
             "'{name}' is an app or job that has no task; for the task {id}, give more of its id"
         ),
@@ -69,8 +75,8 @@ pub(super) async fn candidates(
     Ok(found)
 }
 
-fn matching(all: Vec<Task>, name: &str) -> Vec<Task> {
-    names::resolve(all, |it| names::match_task(name, &it.task_id.value))
+fn matching(all: Vec<Task>, name: &str, matcher: TaskMatcher) -> Vec<Task> {
+    names::resolve(all, |it| matcher(name, &it.task_id.value))
 }
 
 async fn is_app_or_job(operator: &OperatorClient, name: &str) -> anyhow::Result<bool> {
@@ -156,7 +162,7 @@ mod tests {
             ]
         };
         let framework = |id| {
-            choose(matching(all(), id), id)
+            choose(matching(all(), id, names::match_task), id)
                 .map(|task| task.framework_id.value)
                 .map_err(|e| e.to_string())
         };

@@ -50,10 +50,9 @@ async fn show(flags: Flags) -> anyhow::Result<()> {
     let wanted = |task: &Task| {
         let id = &task.task_id.value;
         (flags.all || !task.has_ended())
-            && flags
-                .name
-                .as_ref()
-                .is_none_or(|it| names::match_task(it, id).is_some() || names::is_in_group(it, id))
+            && flags.name.as_ref().is_none_or(|it| {
+                names::match_task_or_prefix(it, id).is_some() || names::is_in_group(it, id)
+            })
             && frameworks
                 .as_ref()
                 .is_none_or(|ids| ids.contains(&task.framework_id.value))
