@@ -26,7 +26,9 @@ pub fn list(catalog: &Catalog, rights: &dyn Rights, now: ClusterTime) -> Vec<Pro
     for service in catalog.services.values() {
         let id = service.id.as_str();
         all.extend(
-            orphan_message(service, &wiped, rights).map(|it| problem("service-orphans", id, it)),
+            orphan_message(service, &wiped, rights)
+                .or_else(|| undestroyed_message(catalog, service, &wiped, rights))
+                .map(|it| problem("service-orphans", id, it)),
         );
         if !rights.may_view(service.run_as().as_ref()) {
             continue;
@@ -106,13 +108,16 @@ fn degraded_message(catalog: &Catalog, service: &Service, now: ClusterTime) -> O
     let wanted = service.definition()?.app.instances as usize;
     let counts = service.counts();
     if counts.serving == 0
-        || counts.up_to_date >= wanted
+        || (counts.up_to_date >= wanted && counts.unhealthy == 0)
         || matches!(
             service.status(catalog.state.wall()),
             Status::Held | Status::Failing | Status::Deploying
         )
     {
         return None;
+    }
+    if counts.up_to_date >= wanted {
+        return (counts.displaced > 0).then(|| format!("app {id} cannot leave an evacuated agent while an instance fails its health check; see 'regency service status {id}'"));
     }
     let n_starting = service
         .instances()
@@ -188,6 +193,29 @@ fn orphan_message(
         "app {id} has left {} orphaned volume(s), such as {}; {remedy}, or use 'regency volume destroy'",
         orphans.len(),
         first.describe()
+    ))
+}
+
+/// A volume is destroyed through an offer, which an agent that is out of use does not make.
+fn undestroyed_message(
+    catalog: &Catalog,
+    service: &Service,
+    wiped: &WipedInstances<'_>,
+    rights: &dyn Rights,
+) -> Option<String> {
+    let set = service.idle_volumes().find(|set| {
+        catalog
+            .state
+            .agent(&set.agent)
+            .is_some_and(|it| !it.is_active())
+            && service.ownership(set, wiped) == Ownership::Obsolete
+            && rights.may_view(service.volume_run_as(set).as_ref())
+    })?;
+    Some(format!(
+        "the volume {} of app {} is not destroyed yet, because its agent is out of use; bring that back or reactivate it, or run 'regency agents gone {}'",
+        set.describe(),
+        service.id,
+        set.hostname
     ))
 }
 

@@ -23,6 +23,9 @@ pub(crate) enum Revision {
 pub(crate) struct Deletion {
     /// The instances whose volumes go with it.
     pub(crate) destroys: BTreeSet<String>,
+    /// Whether the app goes only as a side effect. A later app of its id must then learn of the volumes that were lost.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) keeps_data: bool,
 }
 
 impl Revision {

@@ -235,9 +235,19 @@ pub(super) fn reconcile_app<'a>(
         let demand = match service.contradiction() {
             Some(Contradiction::MoreInstances(count)) if !orders.awaits_agents => {
                 let mut reported = Definition::clone(newest);
+                let count = if newest.app.is_single_instance() {
+                    1
+                } else {
+                    count
+                };
                 reported.app.instances = count;
                 let n_ended = (count as usize).saturating_sub(active.len());
-                demand(&Arc::new(reported), n_ended, refusal(inputs, newest))
+                let room = rollout::free_slots(&reported.app, service, &active);
+                demand(
+                    &Arc::new(reported),
+                    n_ended.min(room),
+                    refusal(inputs, newest),
+                )
             }
             _ => demand(newest, n_lacking, Some(LaunchHold::Refused(reason))),
         };

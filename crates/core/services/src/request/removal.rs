@@ -49,6 +49,7 @@ impl Draft<'_> {
             .flat_map(|it| it.volumes.values().filter(|set| it.owns(set)));
         Deletion {
             destroys: owned.map(|it| it.instance.clone()).collect(),
+            keeps_data: !self.destroys_volumes,
         }
     }
 

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Ownership, VolumeSet, WipedInstances};
 use crate::instance::instance_of;
+use crate::revision::Revision;
 use crate::{Definition, Service, Version};
 
 /// Most volumes in one ledger, so that it fits into a log entry.
@@ -101,7 +102,9 @@ impl Service {
                 .adopted
                 .extend(origins.filter(|it| *it != definition.created));
             self.enter_volumes(&mut ledger, &kept, definition.app.instances as usize);
-        } else if self.deleted().is_some() {
+        } else if let Some((_, Revision::Deleted(deletion))) = self.history.get_max()
+            && deletion.as_ref().is_none_or(|it| !it.keeps_data)
+        {
             ledger.lost.clear();
         }
         if ledger.is_empty() {
@@ -112,12 +115,25 @@ impl Service {
 
     /// Adds the volumes that the ledger lacks, and moves those in use to its front.
     fn enter_volumes(&self, ledger: &mut VolumeLedger, kept: &[&VolumeSet], wanted: usize) {
-        // A crashed instance counts too: its end is acknowledged only after this is stored.
+        // A crashed instance counts too: its end is acknowledged only after this is stored. One that was
+        // unreachable may have ended long ago.
         let users = self.instances.values().filter(|it| {
             it.task.kill.is_none()
                 && !matches!(it.task.state, TaskState::Killing | TaskState::Killed)
+                && !(it.task.is_terminal() && it.reached(TaskState::Unreachable).is_some())
         });
-        let used: BTreeSet<_> = users.map(|it| instance_of(it.id())).collect();
+        let users: Vec<_> = users.collect();
+        let used: BTreeSet<_> = users.iter().map(|it| instance_of(it.id())).collect();
+        // After a restore, an unreachable instance may be one that a running one has replaced.
+        let reachable = users
+            .iter()
+            .filter(|it| it.task.state != TaskState::Unreachable);
+        let reachable: BTreeSet<_> = reachable.map(|it| instance_of(it.id())).collect();
+        let running: BTreeSet<_> = users
+            .iter()
+            .filter(|it| it.is_present())
+            .map(|it| instance_of(it.id()))
+            .collect();
         let is_idle = |set: &VolumeSet| !used.contains(set.instance.as_str());
         let listed: BTreeSet<_> = ledger.volumes.iter().map(|it| &it.instance).collect();
         let mut added: Vec<_> = kept
@@ -140,12 +156,21 @@ impl Service {
                 .iter()
                 .any(|it| it.instance == lost.instance && !is_idle(it))
         });
+        // An adopted instance that had already ended does not show whether its volume was the last in use.
+        let ended = users
+            .iter()
+            .filter(|it| it.task.is_terminal() && it.reached(TaskState::Running).is_none());
+        let ended: BTreeSet<_> = ended.map(|it| instance_of(it.id())).collect();
+        let mut spare = ledger.volumes.iter().skip(wanted.max(reachable.len()));
+        ledger.is_order_guessed |= spare.any(|it| ended.contains(it.instance.as_str()));
         // The order among the first n does not matter, so a restart writes nothing.
-        let mut spare = ledger.volumes.iter().skip(wanted.max(used.len()));
-        if spare.any(|it| used.contains(it.instance.as_str())) {
-            ledger
-                .volumes
-                .sort_by_key(|it| !used.contains(it.instance.as_str()));
+        for first in [&reachable, &running] {
+            let mut spare = ledger.volumes.iter().skip(wanted.max(first.len()));
+            if spare.any(|it| first.contains(it.instance.as_str())) {
+                ledger
+                    .volumes
+                    .sort_by_key(|it| !first.contains(it.instance.as_str()));
+            }
         }
     }
 }

@@ -147,3 +147,15 @@ fn a_gentle_drain_is_listed_until_its_agent_is_empty() {
     cluster.settle();
     assert!(problems(&cluster).is_empty());
 }
+
+#[test]
+fn a_move_that_waits_for_an_unhealthy_instance_is_a_problem() {
+    let (mut cluster, agent) = crowded(json!({}));
+    evacuate(&mut cluster, &agent, Some(Evacuation::Maintenance));
+    cluster.run();
+    cluster.report(&cluster.tasks("web")[1], TaskState::Running, Some(false));
+    assert_eq!(
+        super::volumes::problem_kinds(&cluster),
+        ["service-degraded"]
+    );
+}

@@ -2,7 +2,7 @@
 
 use super::*;
 
-fn reconnect(cluster: &mut Fixture, id: &AgentId) {
+pub(super) fn reregister(cluster: &mut Fixture, id: &AgentId) {
     let agent = cluster.state.agent(id).unwrap();
     cluster.commit(Command::ReregisterAgent(ReregisterAgent {
         agent: id.clone(),
@@ -11,6 +11,10 @@ fn reconnect(cluster: &mut Fixture, id: &AgentId) {
         spec: agent.spec.clone(),
     }));
     cluster.attached.insert(id.clone());
+}
+
+fn reconnect(cluster: &mut Fixture, id: &AgentId) {
+    reregister(cluster, id);
     cluster.run();
 }
 

@@ -186,3 +186,22 @@ fn an_app_that_the_backup_lacks_is_taken_over_by_its_file_or_stopped_by_name() {
     assert_eq!(volumes(&mut cluster).len(), 1);
     assert_eq!(task_ids(&cluster), []);
 }
+
+#[test]
+fn a_held_single_instance_is_replaced_only_after_its_end() {
+    let single = json!({
+        "instances": 0, "labels": {"MARATHON_SINGLE_INSTANCE_APP": "true"},
+        "upgradeStrategy": {"minimumHealthCapacity": 0, "maximumOverCapacity": 0},
+    });
+    let mut cluster = restored(Some(app(single)), &json!({"instances": 1}));
+    let task = cluster.tasks("web")[0].key.clone();
+    cluster.commit(Command::KillTask(KillTask {
+        task,
+        agent: None,
+        grace: None,
+    }));
+    cluster.run();
+    assert!(cluster.tasks("web").is_empty());
+    cluster.settle();
+    assert_eq!(cluster.tasks("web").len(), 1);
+}

@@ -171,3 +171,56 @@ fn a_lost_volume_is_a_problem_until_it_is_named() {
     assert_eq!(volumes(&mut cluster).len(), 1);
     assert!(problem_kinds(&cluster).is_empty());
 }
+
+#[test]
+fn a_volume_that_cannot_be_destroyed_is_a_problem() {
+    let mut cluster = Fixture::new(&["a"]);
+    cluster.put("db", database(json!({})));
+    cluster.settle();
+    let agent = cluster.tasks("db")[0].agent.clone();
+    cluster.commit(Command::DeactivateAgent(DeactivateAgent {
+        agent: agent.clone(),
+    }));
+    submit(&mut cluster, &Request::DeleteApp(id("db")));
+    assert_eq!(volumes(&mut cluster).len(), 1);
+    assert_eq!(problem_kinds(&cluster), ["service-orphans"]);
+    cluster.commit(Command::ReactivateAgent(ReactivateAgent { agent }));
+    assert!(volumes(&mut cluster).is_empty());
+    assert!(problem_kinds(&cluster).is_empty());
+}
+
+#[test]
+fn a_loss_outlasts_a_group_file_that_omits_the_app() {
+    let mut cluster = Fixture::new(&["a"]);
+    cluster.put("shop/db", database(json!({})));
+    cluster.settle();
+    let agent = cluster.attached.pop_first().unwrap();
+    cluster.commit(Command::MarkAgentGone(MarkAgentGone { agent }));
+    submit(
+        &mut cluster,
+        &Request::UpdateGroup(id("shop"), json!({"apps": []})),
+    );
+    cluster.settle();
+    cluster.put("shop/db", database(json!({})));
+    assert_eq!(problem_kinds(&cluster), ["volume-lost"]);
+}
+
+#[test]
+fn the_volume_of_a_running_instance_is_resumed_before_that_of_an_unreachable_one() {
+    for lost in 0..2 {
+        let mut cluster = Fixture::new(&["a", "b"]);
+        cluster.put("db", database(json!({"instances": 2})));
+        cluster.settle();
+        let tasks = cluster.tasks("db");
+        cluster.lose(&tasks[lost].agent);
+        cluster.put("db", json!({"instances": 1}));
+        cluster.run();
+        cluster.report(&tasks[1 - lost], TaskState::Failed, None);
+        cluster.run();
+        super::partitions::reregister(&mut cluster, &tasks[lost].agent);
+        cluster.report(&tasks[lost], TaskState::Failed, None);
+        cluster.run();
+        cluster.pass(60_000);
+        assert_eq!(cluster.tasks("db")[0].agent, tasks[1 - lost].agent);
+    }
+}
