@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use crate::builtin;
 use crate::service_engine::{commands_for, context};
-use crate::service_rules::Rules;
+
 use prost::Message as _;
 use regency_resources::parse;
 use regency_services::engine::{Engine, Inputs};
@@ -36,8 +36,6 @@ pub struct Fixture {
     pub withheld: BTreeSet<AgentId>,
     /// Cluster time, which the wall clock shows too.
     pub now: ClusterTime,
-    /// The invariants that each round is checked against.
-    pub rules: Rules,
 }
 
 /// The id of an app or group.
@@ -89,19 +87,10 @@ impl Fixture {
 
     /// A new leader begins.
     pub fn begin_term(&mut self) {
-        let master = MasterInfo {
-            node: NodeId(1),
-            incarnation: Incarnation(1),
-            process: 1,
-            hostname: String::new(),
-            http: String::new(),
-            agent: String::new(),
-            version: String::new(),
-        };
         self.commit(Command::BeginTerm(BeginTerm {
             cluster: self.state.cluster().unwrap_or(ClusterId(1)),
             term: Term(self.state.term().map_or(1, |it| it.term.0 + 1)),
-            master,
+            master: master_info(),
         }));
     }
 
@@ -205,7 +194,7 @@ impl Fixture {
             now: self.now,
             wall: WallTime(self.now.0),
         });
-        self.rules.round(&self.state, is_attached, &round).unwrap();
+
         commands_for(&self.state, round)
     }
 
@@ -333,4 +322,16 @@ pub fn agent_info(attributes: &str) -> Vec<u8> {
         ..AgentInfo::default()
     }
     .encode_to_vec()
+}
+
+pub(crate) fn master_info() -> MasterInfo {
+    MasterInfo {
+        node: NodeId(1),
+        incarnation: Incarnation(1),
+        process: 1,
+        hostname: String::new(),
+        http: String::new(),
+        agent: String::new(),
+        version: String::new(),
+    }
 }

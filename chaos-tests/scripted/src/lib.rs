@@ -2,7 +2,8 @@
 //! that the test controls. Nothing here is compiled into the product.
 //!
 //! - [`cluster`], [`jobs`] and [`pools`] are fixtures, each built on the one before.
-//! - [`builtin`], [`service_engine`], [`job_engine`] and [`service_rules`] are shared with the model test.
+//! - [`simulation`] runs random histories of all features together.
+//! - [`builtin`], [`service_engine`], [`job_engine`], [`service_rules`] and [`shrink`] are shared with the model test.
 
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
@@ -13,6 +14,8 @@ pub mod jobs;
 pub mod pools;
 pub mod service_engine;
 pub mod service_rules;
+pub mod shrink;
+pub mod simulation;
 mod violation;
 
 pub use violation::{CheckResult, Violation};

@@ -3,12 +3,11 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
-mod histories;
+mod day;
 mod orphans;
 mod rules;
 mod unreadable;
 
-use regency_api::jobs::RunState;
 use regency_api::scaling::GroupList;
 use regency_resources::parse;
 use regency_scaling::program::{Operation, ProgramCall, ProgramSettings};
@@ -101,17 +100,16 @@ impl Cloud {
 
     /// Returns the number of machines afterwards.
     fn pass(&mut self, seconds: u64) -> usize {
-        (0..seconds / ROUND_SECONDS).for_each(|_| self.step(|| true));
+        (0..seconds / ROUND_SECONDS).for_each(|_| self.step());
         self.machines.len()
     }
 
-    /// One round, of whose commands and calls only those happen that `survives` chooses.
-    fn step(&mut self, mut survives: impl FnMut() -> bool) {
+    fn step(&mut self) {
         self.boot();
         self.pools.step(ROUND_SECONDS);
         let round = self.decide();
         self.status = round.status;
-        for command in round.commands.into_iter().filter(|_| survives()) {
+        for command in round.commands {
             let Fixture { state, now, .. } = &mut self.pools.jobs.cluster;
             let verdict = state
                 .apply(&regency_state::Proposal {
@@ -132,7 +130,7 @@ impl Cloud {
             state, attached, ..
         } = &mut self.pools.jobs.cluster;
         attached.retain(|it| state.agent(it).is_some());
-        for call in round.calls.into_iter().filter(|_| survives()) {
+        for call in round.calls {
             let result = (self.fault)(&call).unwrap_or_else(|| Ok(self.carry_out(&call)));
             self.scaler.record(&call.operation, result);
         }

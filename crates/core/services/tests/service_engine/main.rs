@@ -26,4 +26,3 @@ use regency_types::*;
 use regency_wire::v1::TaskStatus;
 use regency_workload::framework;
 use serde_json::{Value, json};
-use std::collections::BTreeSet;

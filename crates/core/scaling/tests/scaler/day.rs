@@ -1,70 +1,9 @@
-//! Long histories of an agent group: random ones in which leaders die within their rounds, and a day with a daily curve.
+//! A day of an agent group, with a daily curve of work.
 
 use regency_testkit::Rng;
 use regency_testkit::prerequisites::setting;
 
 use super::*;
-
-#[test]
-fn whenever_leaders_die_no_machine_leaks_no_attempt_is_killed_and_the_service_stays_up() {
-    for seed in 0..setting::<u64>("REGENCY_GROUP_SEEDS", 6) {
-        let (mut rng, mut cloud) = (
-            Rng::new(seed),
-            Cloud::new(json!({"max": 6, "idleSeconds": 20})),
-        );
-        cloud
-            .pools
-            .jobs
-            .cluster
-            .put("web", app(json!({"instances": 2})));
-        cloud.pass(100);
-        for n in 0..300 {
-            if rng.chance(5) {
-                let gang = rng.chance(30).then(|| 2 + rng.below(2));
-                cloud.pools.submit(
-                    &format!("j{n}"),
-                    Some(10 + rng.below(150)),
-                    json!({"cpus": 1 + rng.below(4), "gang": gang}),
-                );
-            }
-            if rng.chance(2) {
-                cloud
-                    .pools
-                    .jobs
-                    .cluster
-                    .put("web", json!({"cmd": n.to_string()}));
-            }
-            let dies = rng.chance(10);
-            cloud.step(|| !dies || rng.chance(50));
-            if dies {
-                cloud.elect();
-            }
-            assert!(
-                cloud.machines.len() <= 6 && cloud.n_serving() >= 2,
-                "seed {seed}: {:#?}",
-                cloud.status
-            );
-        }
-        assert_eq!(cloud.pass(1200), 1, "seed {seed}: {:#?}", cloud.status);
-        assert!(
-            cloud
-                .pools
-                .killed()
-                .as_object()
-                .unwrap()
-                .keys()
-                .all(|it| it == "web"),
-            "seed {seed}"
-        );
-        for job in cloud.pools.durations.keys() {
-            assert_eq!(
-                cloud.pools.run(job).state,
-                RunState::Succeeded,
-                "seed {seed}: {job}"
-            );
-        }
-    }
-}
 
 /// Runs of 2 cpus and 5 to 15 minutes arrive, at noon 30 times as often as at midnight. Returns the machine hours, the
 /// most machines, and the sorted waits in seconds.

@@ -1,0 +1,51 @@
+//! `workloads`: the command line of the simulation of workloads. See `docs/testing.md`.
+
+#![allow(
+    clippy::print_stdout,
+    reason = "it is a program for people at a terminal"
+)]
+
+use std::process::ExitCode;
+use std::time::Instant;
+
+use clap::Parser;
+use regency_scripted::simulation::{Campaign, trace};
+
+/// Runs random histories of apps, jobs, pools, agent groups, faults and restores.
+#[derive(Parser)]
+struct Flags {
+    /// First seed.
+    #[arg(long, default_value_t = 0)]
+    from: u64,
+    /// Number of histories, one per seed.
+    #[arg(long, default_value_t = 1_000)]
+    count: u64,
+    /// Number of histories that are shrunk and printed for each broken rule.
+    #[arg(long, default_value_t = 1)]
+    examples: usize,
+    /// Print the whole history of the first seed.
+    #[arg(long)]
+    trace: bool,
+}
+
+fn main() -> ExitCode {
+    let flags = Flags::parse();
+    if flags.trace {
+        println!("{}", trace(flags.from));
+        return ExitCode::SUCCESS;
+    }
+    let began = Instant::now();
+    let campaign = Campaign::run(flags.from..flags.from.saturating_add(flags.count));
+    let seconds = began.elapsed().as_secs_f64();
+    print!("{}", campaign.coverage());
+    let failures = campaign.failures(flags.examples);
+    if !failures.is_empty() {
+        println!("\n{}\nfailed after {seconds:.1} s", failures.join("\n\n"));
+        return ExitCode::FAILURE;
+    }
+    println!(
+        "{} histories in {seconds:.1} s; no rule was broken",
+        flags.count
+    );
+    ExitCode::SUCCESS
+}

@@ -1,0 +1,154 @@
+//! A campaign of many histories, and the report on those that fail.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use super::coverage::Coverage;
+use super::step::Step;
+use super::{generator, history};
+use crate::shrink::minimize;
+
+/// The failing seeds that are listed for one rule.
+const SEEDS_LISTED_MAX: usize = 10;
+
+/// The results of the histories of some seeds.
+#[derive(Debug, Default)]
+pub struct Campaign {
+    n_histories: u64,
+    coverage: Coverage,
+    failing_seeds: BTreeMap<&'static str, Vec<u64>>,
+}
+
+impl Campaign {
+    /// Runs one history for each seed.
+    #[must_use]
+    pub fn run(seeds: Range<u64>) -> Self {
+        let mut campaign = Self::default();
+        for seed in seeds {
+            let outcome = history::run(seed, &generator::steps(seed), false);
+            campaign.n_histories += 1;
+            campaign.coverage.add(&outcome.coverage);
+            for violation in outcome.violations {
+                campaign
+                    .failing_seeds
+                    .entry(violation.invariant)
+                    .or_default()
+                    .push(seed);
+            }
+        }
+        campaign
+    }
+
+    /// The situations that the histories have reached.
+    #[must_use]
+    pub fn coverage(&self) -> &Coverage {
+        &self.coverage
+    }
+
+    /// The broken rules, each with up to `n_examples` shrunk histories, and the situations that were too rare.
+    #[must_use]
+    pub fn failures(&self, n_examples: usize) -> Vec<String> {
+        let mut all = Vec::new();
+        for (rule, seeds) in &self.failing_seeds {
+            let first = &seeds[..seeds.len().min(SEEDS_LISTED_MAX)];
+            all.push(format!(
+                "{} histories break '{rule}', first the seeds {first:?}",
+                seeds.len()
+            ));
+            all.extend(
+                seeds
+                    .iter()
+                    .take(n_examples)
+                    .map(|seed| explain(*seed, rule)),
+            );
+        }
+        all.extend(self.coverage.shortfalls(self.n_histories));
+        all
+    }
+}
+
+/// The whole history of a seed, in words.
+#[must_use]
+pub fn trace(seed: u64) -> String {
+    trace_lines(seed, &generator::steps(seed)).join("\n")
+}
+
+fn trace_lines(seed: u64, steps: &[Step]) -> Vec<String> {
+    history::run(seed, steps, true).trace.unwrap_or_default()
+}
+
+fn explain(seed: u64, rule: &str) -> String {
+    let steps = generator::steps(seed);
+    let needed = minimize(&steps, |steps| {
+        history::run(seed, steps, false)
+            .violations
+            .iter()
+            .any(|it| it.invariant == rule)
+    });
+    let mut lines = trace_lines(seed, &needed);
+    let marker = format!("!!! {rule}");
+    if let Some(last) = lines.iter().position(|it| it.contains(&marker)) {
+        lines.truncate(last + 1);
+    }
+    format!(
+        "again: cargo run -p regency-scripted -- --from {seed} --count 1\n{} of its {} steps are enough:\n{}",
+        needed.len(),
+        steps.len(),
+        lines.join("\n")
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use regency_testkit::prerequisites::setting;
+
+    use super::*;
+    use crate::simulation::definitions::{AppName, AppSpec, Program};
+    use crate::simulation::step::{AppStep, ClusterStep, MachineStep};
+
+    const N_HISTORIES: u64 = 600;
+
+    #[test]
+    fn all_rules_hold_in_histories_that_reach_every_situation() {
+        let from = setting::<u64>("REGENCY_SEED", 0);
+        let failures = Campaign::run(from..from + N_HISTORIES).failures(1);
+        assert!(failures.is_empty(), "{}", failures.join("\n\n"));
+    }
+
+    #[test]
+    fn a_late_agent_with_an_ended_instance_does_not_bring_older_data_in_silence() {
+        let db = AppSpec {
+            name: AppName::Db,
+            release: 1,
+            program: Program::Serves,
+            instances: 1,
+            minimum_percent: 0,
+            over_percent: 0,
+            has_check: true,
+            is_unique_per_host: false,
+            depends_on_db: false,
+            rolls_back: false,
+            replaces_unreachable: false,
+        };
+        let steps = [
+            Step::Cluster(ClusterStep::AddAgent),
+            Step::App("ann", AppStep::Apply(vec![db])),
+            Step::Cluster(ClusterStep::Backup),
+            Step::Crash(0),
+            Step::Machine(0, MachineStep::MarkGone),
+            Step::Cluster(ClusterStep::AddAgent),
+            Step::Cluster(ClusterStep::Restore(0)),
+            Step::Machine(1, MachineStep::Reboot),
+        ];
+        let steps: Vec<_> = steps
+            .into_iter()
+            .flat_map(|it| [it, Step::Wait(60)])
+            .collect();
+        assert_eq!(history::run(0, &steps, false).violations, []);
+    }
+
+    #[test]
+    fn the_same_seed_gives_the_same_history() {
+        (0..5).for_each(|seed| assert_eq!(trace(seed), trace(seed)));
+    }
+}

@@ -1,0 +1,91 @@
+//! The checker of W2: no kill that the masters choose takes an app below what its strategy allows.
+//!
+//! A kill cannot be taken back, so that of an engine is judged when it is decided, by what really runs then. Any other
+//! is judged when it reaches the process.
+
+use std::collections::BTreeSet;
+
+use super::{Checker, Event, Order, SignalCause, require};
+use crate::CheckResult;
+use crate::simulation::machine::{Machine, Process};
+use crate::simulation::world::World;
+
+/// The least time that an instance without checks must have run to replace another.
+const WARM_UP_MS: u64 = 5_000;
+
+#[derive(Default)]
+pub(super) struct AvailabilityChecker {
+    /// The processes that an order has named.
+    named: BTreeSet<u64>,
+    judged: BTreeSet<u64>,
+}
+
+impl Checker for AvailabilityChecker {
+    fn observe(&mut self, world: &World, event: Event<'_>) -> CheckResult {
+        match event {
+            Event::Ordered(Order::Kill(process)) => self.named.extend([process.pid]),
+            Event::Decided(calls) if !world.masters.is_isolated => {
+                let victims = world.victims(calls);
+                self.judged.extend(victims.iter().map(|(_, it)| it.pid));
+                self.check(world, &victims)?;
+            }
+            Event::Signalling(machine, process, cause) => {
+                let is_ordered = cause == SignalCause::Drain || machine.is_marked_gone;
+                if !is_ordered && !self.judged.contains(&process.pid) {
+                    self.check(world, &[(machine, process)])?;
+                }
+            }
+            Event::DestroyingMachine(machine)
+                if !machine.is_marked_gone && !machine.has_destroy_order =>
+            {
+                self.check(
+                    world,
+                    &machine.alive().map(|it| (machine, it)).collect::<Vec<_>>(),
+                )?;
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+impl AvailabilityChecker {
+    fn check(&self, world: &World, victims: &[(&Machine, &Process)]) -> CheckResult {
+        for (machine, victim) in victims {
+            let Some(wanted) = victim.app().and_then(|it| world.wanted(it.name)) else {
+                continue;
+            };
+            if !victim.is_serving()
+                || victim.has_unsent_status()
+                || self.named.contains(&victim.pid)
+            {
+                continue;
+            }
+            let remains = |it: &Process| {
+                let is_warm = it.healthy.is_some() || it.started.0 + WARM_UP_MS <= world.wall.0;
+                (it.is_serving() || it.has_unsent_status())
+                    && is_warm
+                    && !world.has_committed_kill(it)
+                    && victims.iter().all(|(_, other)| other.pid != it.pid)
+            };
+            let n_left = world
+                .instances(wanted.name)
+                .filter(|(_, it)| remains(it))
+                .count();
+            let minimum = wanted.serving_min();
+            if n_left == minimum && minimum > 0 {
+                world.count("W2: a kill leaves exactly the minimum");
+            }
+            let rule = match world.is_attached(machine) {
+                true => "W2 kill",
+                false => "W2 kill behind a partition",
+            };
+            require(n_left >= minimum, rule, || {
+                format!(
+                    "the kill of {victim} leaves {n_left} serving, and {wanted} needs {minimum}"
+                )
+            })?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,145 @@
+//! The checker of W1: data goes only by an order that names it, and no instance starts on other data in silence.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use regency_types::WallTime;
+
+use super::{Checker, Event, Order, launches, require};
+use crate::CheckResult;
+use crate::simulation::definitions::AppName;
+use crate::simulation::machine::{Process, volume_ids};
+use crate::simulation::world::World;
+
+/// The volumes with data that the masters can know of, each with the last time at which the app was complete with it.
+type LastUse = BTreeMap<String, WallTime>;
+
+#[derive(Default)]
+pub(super) struct DataChecker {
+    /// The volumes that an order has named.
+    named: BTreeSet<String>,
+    last_use: LastUse,
+    backups: Vec<LastUse>,
+    /// The last time at which each volume had a process that was not being killed.
+    last_write: BTreeMap<String, WallTime>,
+    /// The count of the app when the launch of each task was decided.
+    wanted_at_launch: BTreeMap<String, usize>,
+}
+
+impl Checker for DataChecker {
+    fn observe(&mut self, world: &World, event: Event<'_>) -> CheckResult {
+        match event {
+            Event::Ordered(Order::Remove(AppName::Db)) => {
+                let visible = world
+                    .masters
+                    .state
+                    .agents()
+                    .flat_map(|it| volume_ids(&it.checkpointed));
+                self.named
+                    .extend(visible.chain(self.last_use.keys()).cloned());
+            }
+            Event::Ordered(Order::DestroyVolume(id)) => self.named.extend([id.clone()]),
+            Event::VolumeDestroyed(id) => {
+                world.count("W1: a volume is destroyed");
+                self.last_use.remove(id);
+                require(self.named.contains(id), "W1 volume destroyed", || {
+                    format!("no order named {id}")
+                })?;
+            }
+            Event::DestroyingMachine(machine) if !machine.has_destroy_order => {
+                for id in machine.volumes.iter() {
+                    require(self.named.contains(id), "W1 machine destroyed", || {
+                        format!("{} had the volume {id}", machine.name)
+                    })?;
+                }
+            }
+            Event::Decided(calls) => {
+                for task in launches(calls) {
+                    let count = world.wanted(AppName::Db).map_or(0, |it| it.instances);
+                    self.wanted_at_launch
+                        .insert(task.task_id.value.clone(), count);
+                }
+            }
+            Event::Starting(process) => self.check_start(world, process)?,
+            Event::BackedUp => self.backups.push(self.last_use.clone()),
+            Event::Restored(n) => self.last_use = self.backups[n].clone(),
+            Event::Tick => self.record_use(world),
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+impl DataChecker {
+    fn record_use(&mut self, world: &World) {
+        for id in world
+            .machines
+            .iter()
+            .filter(|it| world.is_attached(it))
+            .flat_map(|it| it.volumes.iter())
+        {
+            self.last_use.entry(id.clone()).or_default();
+        }
+        let users: Vec<_> = world.instances(AppName::Db).collect();
+        let writers = users.iter().filter(|(_, it)| it.signalled.is_none());
+        self.last_write
+            .extend(writers.filter_map(|(_, it)| Some((it.volume.clone()?, world.wall))));
+        let is_complete = users.iter().all(|(machine, it)| {
+            world.is_attached(machine) && it.is_serving() && it.updates.is_empty()
+        }) && world
+            .wanted(AppName::Db)
+            .is_some_and(|it| it.instances == users.len());
+        if is_complete {
+            self.last_use.extend(
+                users
+                    .iter()
+                    .filter_map(|(_, it)| Some((it.volume.clone()?, world.wall))),
+            );
+        }
+    }
+
+    fn check_start(&mut self, world: &World, process: &Process) -> CheckResult {
+        let Some(id) = &process.volume else {
+            return Ok(());
+        };
+        let exists = |id: &String| world.machines.iter().any(|it| it.volumes.contains(id));
+        let own = exists(id).then(|| {
+            self.last_use
+                .get(id)
+                .max(self.last_write.get(id))
+                .copied()
+                .unwrap_or_default()
+        });
+        if own.is_some() {
+            world.count("W1: an instance returns to its data");
+        }
+        let newer: Vec<_> = self
+            .last_use
+            .iter()
+            .filter(|(id, time)| Some(**time) > own && !self.named.contains(*id))
+            .map(|(id, _)| id.clone())
+            .collect();
+        // An app that grows needs further volumes.
+        if newer.len() < self.wanted_at_launch[process.spec.task.as_str()].max(1)
+            && !newer.contains(id)
+        {
+            return Ok(());
+        }
+        world.count("W1: an instance starts without its data");
+        let rule = match own {
+            Some(_) => "W1 older volume",
+            None if newer.iter().all(exists) => "W1 empty volume",
+            None => "W1 lost volume",
+        };
+        // From now on this is the app's data.
+        self.last_use.retain(|id, _| exists(id));
+        let newest = self.last_use.values().max().copied().unwrap_or_default();
+        self.last_use.insert(id.clone(), newest);
+        let problems = world.masters.problems(world.wall);
+        let is_listed = problems
+            .iter()
+            .any(|it| it.runbook.contains("volume") && it.message.contains(AppName::Db.path()));
+        require(is_listed, rule, || {
+            format!("{process} starts on {id}, its data is on {newer:?}, and no problem is listed")
+        })
+    }
+}

@@ -1,0 +1,72 @@
+//! The checker of W3: never two processes of a single-instance app, or of a job that forbids it.
+
+use std::collections::BTreeSet;
+
+use super::{Checker, Event, require};
+use crate::CheckResult;
+use crate::simulation::definitions::{AppName, JobKind};
+use crate::simulation::machine::{Process, Workload};
+use crate::simulation::world::World;
+
+#[derive(Default)]
+pub(super) struct ExclusivityChecker {
+    /// The processes beside which another may start.
+    exempt: BTreeSet<u64>,
+}
+
+impl Checker for ExclusivityChecker {
+    fn observe(&mut self, world: &World, event: Event<'_>) -> CheckResult {
+        match event {
+            Event::Decided(_) if !world.masters.is_isolated => self.record_exemptions(world),
+            Event::Starting(process) => {
+                let Some(broken) = rule(process) else {
+                    return Ok(());
+                };
+                world.count("W3: an exclusive process starts");
+                for (machine, other) in world.processes().filter(|(_, it)| rule(it) == Some(broken))
+                {
+                    let is_exempt = machine.is_marked_gone || self.exempt.contains(&other.pid);
+                    require(is_exempt, broken, || {
+                        format!("{process} starts while {other} runs on {}", machine.name)
+                    })?;
+                    world.count("W3: two run with an exemption");
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+impl ExclusivityChecker {
+    fn record_exemptions(&mut self, world: &World) {
+        for (machine, process) in world.processes().filter(|(_, it)| rule(it).is_some()) {
+            if world.agent(machine).is_some_and(|it| it.is_registered()) {
+                continue;
+            }
+            let is_accepted = match process.workload {
+                Workload::App(app) => {
+                    app.replaces_unreachable
+                        || world
+                            .wanted(app.name)
+                            .is_some_and(|it| it.replaces_unreachable)
+                }
+                Workload::Job(job) => job.replaces_unreachable,
+                Workload::Outside => false,
+            };
+            let is_unknowable = !world.has_reported(machine) && world.task(process).is_none();
+            if is_accepted || is_unknowable {
+                self.exempt.insert(process.pid);
+            }
+        }
+    }
+}
+
+/// The rule that a second process of this kind breaks.
+fn rule(process: &Process) -> Option<&'static str> {
+    match process.workload {
+        Workload::App(app) if app.name == AppName::Billing => Some("W3 two instances"),
+        Workload::Job(job) if job.kind == JobKind::Scheduled => Some("W3 two runs"),
+        _ => None,
+    }
+}

@@ -1,0 +1,99 @@
+//! The situations that histories must reach, so that rules do not hold for lack of trying.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+/// Fewer histories than this are not judged.
+const HISTORIES_MIN: u64 = 400;
+
+/// Each situation, with the least number of histories in a thousand that must have it: about a third of the usual.
+const FLOORS: &[(&str, u64)] = &[
+    ("1,000 other instances end, and the masters restart", 22),
+    ("W1: a volume is destroyed", 18),
+    ("W1: an instance returns to its data", 81),
+    ("W1: an instance starts without its data", 6),
+    ("W2: a kill leaves exactly the minimum", 84),
+    ("W3: an exclusive process starts", 158),
+    ("W3: two run with an exemption", 1),
+    ("W7: something stays other than wanted", 196),
+    ("a backup is restored", 84),
+    ("a copy of the last backup is started for inspection", 20),
+    ("a deployment is undone", 35),
+    ("a group is applied", 147),
+    ("a held app is released", 1),
+    ("a held offer expires", 41),
+    ("a job is applied", 196),
+    ("a job is removed", 9),
+    ("a job is stopped", 25),
+    ("a machine is created", 113),
+    ("a machine is destroyed", 33),
+    ("a machine loses its disk", 26),
+    ("a machine reboots", 26),
+    ("a pool is set", 160),
+    ("a process crashes", 79),
+    ("a process is newer than the restored backup", 36),
+    ("a proposal is committed late", 58),
+    ("a proposal is lost", 42),
+    ("a proposal is refused", 1),
+    ("a run is preempted", 10),
+    ("a run is released", 3),
+    ("a run is retried", 3),
+    ("a run is submitted", 161),
+    ("a volume is destroyed by name", 1),
+    ("all agents are cut off", 49),
+    ("an agent is drained", 19),
+    ("an agent is drained gently", 37),
+    ("an agent is marked gone", 22),
+    ("an agent is reactivated", 8),
+    ("an app has more instances than in the restored backup", 5),
+    ("an app is removed", 57),
+    ("an app is restarted", 49),
+    ("an app is scaled", 153),
+    ("an app returns to a version", 24),
+    ("an instance is killed by name", 39),
+    ("an instance is wiped", 10),
+    ("an unreachable agent returns", 28),
+    ("an upgrade is rolled back automatically", 12),
+    ("apps are applied", 302),
+    ("maintenance is scheduled", 40),
+    ("maintenance starts", 20),
+    ("masters start with empty disks", 18),
+    ("the autoscaler changes a count", 92),
+    ("the health of a process changes", 39),
+    ("the leader dies", 72),
+    ("the leader dies; the next has just restarted", 71),
+];
+
+/// The number of histories in which each situation occurred.
+#[derive(Debug, Clone, Default)]
+pub struct Coverage(BTreeMap<&'static str, u64>);
+
+impl Coverage {
+    /// Records a situation of a single history.
+    pub(super) fn record(&mut self, situation: &'static str) {
+        self.0.insert(situation, 1);
+    }
+
+    pub(super) fn add(&mut self, other: &Self) {
+        for (situation, n) in &other.0 {
+            *self.0.entry(situation).or_default() += n;
+        }
+    }
+
+    /// The situations that were too rare, in words.
+    pub(super) fn shortfalls(&self, n_histories: u64) -> impl Iterator<Item = String> {
+        FLOORS.iter().filter_map(move |(situation, per_mille)| {
+            let n = self.0.get(situation).copied().unwrap_or(0);
+            let floor = n_histories * per_mille / 1000;
+            (n_histories >= HISTORIES_MIN && n < floor).then(|| format!("'{situation}' occurred in {n} histories, expected at least {floor}; widen the generator"))
+        })
+    }
+}
+
+impl fmt::Display for Coverage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0
+            .iter()
+            .try_for_each(|(situation, n)| writeln!(f, "{n:>8}  {situation}"))
+    }
+}

@@ -1,0 +1,223 @@
+//! The apps and jobs that simulated users define. Checkers read these, not the product's reading of their JSON.
+
+use std::fmt;
+
+use serde_json::{Value, json};
+
+/// The group of all apps.
+pub(super) const APP_GROUP: &str = "/shop";
+/// The query of apps with `autoscale`. One instance carries a load of 1.
+pub(super) const LOAD_QUERY: &str = "load";
+pub(super) const AUTOSCALE_MAX: usize = 3;
+pub(super) const MIN_RUN_SECONDS: u64 = 10;
+pub(super) const POOLS: [&str; 2] = ["research", "reports"];
+
+/// An app. Its name decides the properties that no version changes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum AppName {
+    Web,
+    /// It has `autoscale`.
+    Api,
+    /// It has a persistent volume.
+    Db,
+    /// It has a single instance.
+    Billing,
+}
+
+impl AppName {
+    pub(super) const ALL: [Self; 4] = [Self::Web, Self::Api, Self::Db, Self::Billing];
+
+    pub(super) const fn path(self) -> &'static str {
+        match self {
+            Self::Web => "/shop/web",
+            Self::Api => "/shop/api",
+            Self::Db => "/shop/db",
+            Self::Billing => "/shop/billing",
+        }
+    }
+}
+
+impl fmt::Display for AppName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.path())
+    }
+}
+
+/// The behaviour of an app's program.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Program {
+    Serves,
+    Crashes,
+    FailsChecks,
+}
+
+/// One version of an app.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct AppSpec {
+    pub(super) name: AppName,
+    /// Its command, which is unique in a history.
+    pub(super) release: u64,
+    pub(super) program: Program,
+    pub(super) instances: usize,
+    pub(super) minimum_percent: usize,
+    pub(super) over_percent: usize,
+    pub(super) has_check: bool,
+    pub(super) is_unique_per_host: bool,
+    pub(super) depends_on_db: bool,
+    pub(super) rolls_back: bool,
+    /// Whether its owner has set times in `unreachableStrategy`.
+    pub(super) replaces_unreachable: bool,
+}
+
+impl AppSpec {
+    /// The serving instances that a kill must leave, by "Deployments" in `docs/services.md`.
+    pub(super) fn serving_min(&self) -> usize {
+        let minimum = (self.instances * self.minimum_percent).div_ceil(100);
+        match self.name {
+            AppName::Db | AppName::Billing => minimum.min(self.instances.saturating_sub(1)),
+            AppName::Web | AppName::Api => minimum,
+        }
+    }
+
+    /// The instances that may exist together, by the same section.
+    pub(super) fn existing_max(&self) -> usize {
+        (self.instances + self.instances * self.over_percent / 100).max(self.serving_min() + 1)
+    }
+
+    pub(super) fn json(&self) -> Value {
+        let mut app = json!({
+            "id": self.name.path(), "cmd": self.release.to_string(), "instances": self.instances, "role": "shop",
+            "cpus": 1, "mem": 32, "portDefinitions": [], "backoffSeconds": 4, "backoffFactor": 2, "maxLaunchDelaySeconds": 60,
+            "upgradeStrategy": {
+                "minimumHealthCapacity": self.minimum_percent as f64 / 100.0,
+                "maximumOverCapacity": self.over_percent as f64 / 100.0,
+            },
+        });
+        match self.name {
+            AppName::Web => {}
+            AppName::Api => {
+                app["autoscale"] = json!({"max": AUTOSCALE_MAX, "query": LOAD_QUERY, "target": 1, "scaleDownDelaySeconds": 20});
+            }
+            AppName::Db => {
+                // It fits into the half cpu that all others leave of an agent.
+                app["cpus"] = json!(0.1);
+                app["container"] = json!({"type": "MESOS", "volumes": [{"containerPath": "data", "persistent": {"size": 10}}]});
+            }
+            AppName::Billing => app["labels"]["MARATHON_SINGLE_INSTANCE_APP"] = json!("true"),
+        }
+        if self.has_check {
+            app["healthChecks"] = json!([{"protocol": "COMMAND", "command": {"value": "true"}}]);
+        }
+        if self.is_unique_per_host {
+            app["constraints"] = json!([["hostname", "UNIQUE"]]);
+        }
+        if self.depends_on_db {
+            app["dependencies"] = json!([AppName::Db.path()]);
+        }
+        if self.rolls_back {
+            app["labels"]["REGENCY_ROLLBACK_AFTER_SECONDS"] = json!("120");
+        }
+        if self.replaces_unreachable {
+            app["unreachableStrategy"] =
+                json!({"inactiveAfterSeconds": 20, "expungeAfterSeconds": 60});
+        }
+        app
+    }
+}
+
+impl fmt::Display for AppSpec {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "{} release {} (instances {}, minimum {} %, over {} %",
+            self.name, self.release, self.instances, self.minimum_percent, self.over_percent
+        )?;
+        let properties = [
+            (self.name == AppName::Api, "autoscale"),
+            (self.name == AppName::Db, "volume"),
+            (self.name == AppName::Billing, "single instance"),
+            (self.has_check, "health check"),
+            (self.program == Program::Crashes, "crashes"),
+            (self.program == Program::FailsChecks, "never healthy"),
+            (self.is_unique_per_host, "one per host"),
+            (self.depends_on_db, "after db"),
+            (self.rolls_back, "automatic rollback"),
+            (self.replaces_unreachable, "unreachableStrategy"),
+        ];
+        for (_, property) in properties.iter().filter(|it| it.0) {
+            write!(f, ", {property}")?;
+        }
+        f.write_str(")")
+    }
+}
+
+/// The shape of a job, which is also its name.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum JobKind {
+    Array,
+    Gang,
+    /// With the job [`WORKFLOW_CHILD`].
+    Workflow,
+    /// Due every two minutes, with the policy FORBID.
+    Scheduled,
+}
+
+pub(super) const WORKFLOW_CHILD: &str = "report";
+
+impl JobKind {
+    pub(super) const ALL: [Self; 4] = [Self::Array, Self::Gang, Self::Workflow, Self::Scheduled];
+
+    pub(super) const fn id(self) -> &'static str {
+        match self {
+            Self::Array => "render",
+            Self::Gang => "train",
+            Self::Workflow => "extract",
+            Self::Scheduled => "sync",
+        }
+    }
+}
+
+/// One version of a job.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct JobSpec {
+    pub(super) kind: JobKind,
+    /// Its command, which is unique in a history.
+    pub(super) release: u64,
+    pub(super) cpus: u64,
+    pub(super) n_tasks: u64,
+    pub(super) seconds: u64,
+    pub(super) retries: u64,
+    pub(super) priority: u64,
+    pub(super) pool: Option<&'static str>,
+    pub(super) is_preemptible: bool,
+    /// Whether its owner has set `retryLostAfterSeconds`.
+    pub(super) replaces_unreachable: bool,
+}
+
+impl JobSpec {
+    pub(super) fn json(&self) -> Value {
+        let mut job = json!({"id": self.kind.id(), "run": {
+            "args": [self.release.to_string()], "cpus": self.cpus, "mem": 32, "priority": self.priority,
+            "retries": {"count": self.retries}, "preemptible": self.is_preemptible,
+        }});
+        if let Some(pool) = self.pool {
+            job["run"]["pools"] = json!([pool]);
+        }
+        if self.replaces_unreachable {
+            job["run"]["retryLostAfterSeconds"] = json!(20);
+        }
+        match self.kind {
+            JobKind::Array => job["run"]["count"] = json!(self.n_tasks),
+            JobKind::Gang => job["run"]["gang"] = json!(self.n_tasks),
+            JobKind::Scheduled => {
+                job["schedules"] =
+                    json!([{"id": "often", "cron": "*/2 * * * *", "concurrencyPolicy": "FORBID"}]);
+            }
+            JobKind::Workflow => {
+                let child = json!({"id": WORKFLOW_CHILD, "run": job["run"], "dependencies": [{"id": self.kind.id()}]});
+                return json!([job, child]);
+            }
+        }
+        job
+    }
+}

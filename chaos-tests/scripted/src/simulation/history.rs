@@ -1,0 +1,198 @@
+//! One history: its steps, a rest with the faults that they leave, and the recovery after an operator's repairs.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use regency_state::model::Evacuation;
+use regency_state::{Command, MarkAgentGone};
+use regency_types::TaskState;
+use regency_workload::restore::DrainRelease;
+
+use super::checkers::{Event, recovery, silence};
+use super::definitions::{AppName, AppSpec, JobKind, POOLS, Program};
+use super::machine::{Process, Workload};
+use super::step::{AppStep, ClusterStep, JobStep, MachineStep, Step};
+use super::world::{Outcome, World};
+use crate::Violation;
+
+/// Longer than any delay after which the product lists a problem.
+const REST_SECONDS: u64 = 3_700;
+const REPAIRS_MAX: usize = 60;
+/// Added to the release of an app that is repaired.
+const REPAIRED_RELEASE: u64 = 1000;
+
+pub(super) fn run(seed: u64, steps: &[Step], is_traced: bool) -> Outcome {
+    let mut world = World::new(seed, is_traced);
+    let result = catch_unwind(AssertUnwindSafe(|| {
+        for step in steps {
+            world.perform(step);
+        }
+        world.rest();
+        world.recover();
+    }));
+    if let Err(panic) = result {
+        let message = panic.downcast_ref::<String>().map(String::as_str);
+        world.report(Violation::new(
+            "panic",
+            message.unwrap_or("see standard error"),
+        ));
+    }
+    world.outcome.into_inner()
+}
+
+impl World {
+    /// `None` if the step has no object, or is refused.
+    fn perform(&mut self, step: &Step) -> Option<()> {
+        let wall = self.wall;
+        match step {
+            Step::Wait(seconds) => self.wait(*seconds),
+            Step::App(user, step) => self.change_app(user, step)?,
+            Step::Job(user, step) => self.change_job(user, *step)?,
+            Step::Machine(n, step) => self.change_machine(*n, *step)?,
+            Step::Cluster(step) => self.change_cluster(*step)?,
+            Step::Crash(n) => {
+                let process = self.process_mut(*n)?;
+                process.update(TaskState::Failed, None, wall);
+                let line = format!("{process} crashes");
+                self.count("a process crashes");
+                self.emit(Event::ProcessCrashed);
+                self.log(format_args!("{line}"));
+            }
+            Step::ToggleHealth(n) => {
+                let process = self.process_mut(*n)?;
+                process.app().filter(|it| it.program == Program::Serves)?;
+                let passes = !process.healthy?;
+                process.healthy = Some(passes);
+                process.update(TaskState::Running, None, wall);
+                let line = format!(
+                    "{process} becomes {}",
+                    if passes { "healthy" } else { "unhealthy" }
+                );
+                self.count("the health of a process changes");
+                self.log(format_args!("{line}"));
+            }
+            Step::Load(load) => {
+                self.load = *load;
+                self.log(format_args!(
+                    "the load is {}",
+                    load.map_or("unknown".to_owned(), |it| it.to_string())
+                ));
+            }
+        }
+        Some(())
+    }
+
+    fn process_mut(&mut self, n: usize) -> Option<&mut Process> {
+        let n = n.checked_rem(self.processes().count())?;
+        self.machines
+            .iter_mut()
+            .flat_map(|it| &mut it.processes)
+            .filter(|it| it.is_alive())
+            .nth(n)
+    }
+
+    fn rest(&mut self) {
+        self.log(format_args!("---- no further steps"));
+        self.log_is_slow_until = self.wall;
+        self.wait(60);
+        self.emit(Event::RestBegins);
+        if !silence::deviations(self).is_empty() {
+            self.wait(REST_SECONDS);
+        }
+        // Long ticks leave the masters few rounds, so they get more before they are judged.
+        for _ in 0..10 {
+            if silence::unlisted(self).is_empty() {
+                break;
+            }
+            self.wait(30);
+        }
+        self.emit(Event::RestEnds);
+    }
+
+    fn recover(&mut self) {
+        self.log(format_args!("---- the operator repairs everything"));
+        // Its requests are the same in all histories, and prove nothing about the generator.
+        let coverage = self.outcome.borrow().coverage.clone();
+        self.provider_fails_until = self.wall;
+        self.change_cluster(ClusterStep::Heal);
+        self.wait(12);
+        if self.outside.is_some() {
+            self.change_cluster(ClusterStep::Outside {
+                n_tasks: 0,
+                holds_offers: false,
+            });
+        }
+        if self.masters.state.role_configs().next().is_some() {
+            for name in POOLS {
+                self.change_cluster(ClusterStep::SetPool {
+                    name,
+                    guarantee: 0,
+                    limit: None,
+                    lends: false,
+                });
+            }
+        }
+        if self.has_machine_program {
+            self.change_cluster(ClusterStep::SetGroup { min: 0, max: 20 });
+        }
+        if self.masters.jobs.is_used() {
+            self.change_job("ann", JobStep::Remove(JobKind::Scheduled));
+        }
+        for n in 0..REPAIRS_MAX {
+            if n > 0 && recovery::check(self).is_ok() {
+                break;
+            }
+            if !self.has_machine_program && (1..12).contains(&n) {
+                self.change_cluster(ClusterStep::AddAgent);
+            }
+            self.repair();
+            self.wait(28);
+        }
+        self.emit(Event::Repaired);
+        self.outcome.borrow_mut().coverage = coverage;
+    }
+
+    /// Removes the causes that the masters cannot remove.
+    fn repair(&mut self) {
+        self.release(DrainRelease::Discard);
+        self.release(DrainRelease::Resume);
+        self.remove_orphans();
+        for at in 0..self.machines.len() {
+            let agent = self.agent(&self.machines[at]);
+            if agent.is_some_and(|it| it.evacuation != Some(Evacuation::ScaleIn)) {
+                self.change_machine(at, MachineStep::Reactivate);
+            }
+        }
+        let lost = self.masters.state.agents().filter(|it| !it.is_registered());
+        let commands = lost.map(|it| {
+            Command::MarkAgentGone(MarkAgentGone {
+                agent: it.id.clone(),
+            })
+        });
+        self.commit_all(commands.collect());
+        for name in AppName::ALL {
+            if let Some(app) = self.wanted(name).filter(|it| it.program != Program::Serves) {
+                let repaired = AppSpec {
+                    release: app.release + REPAIRED_RELEASE,
+                    program: Program::Serves,
+                    rolls_back: false,
+                    ..app
+                };
+                self.change_app("ann", &AppStep::Apply(vec![repaired]));
+            }
+        }
+        for process in self
+            .machines
+            .iter_mut()
+            .flat_map(|it| &mut it.processes)
+            .filter(|it| it.is_alive())
+        {
+            match process.workload {
+                Workload::App(_) if process.healthy != Some(false) => {}
+                Workload::App(_) => process.update(TaskState::Failed, None, self.wall),
+                Workload::Job(_) | Workload::Outside => {
+                    process.update(TaskState::Finished, None, self.wall)
+                }
+            }
+        }
+    }
+}

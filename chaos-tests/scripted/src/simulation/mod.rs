@@ -1,0 +1,32 @@
+//! The simulation of workloads: seeded histories of all that users and faults can combine, on the real state, sessions,
+//! allocator, engines and scalers. See `docs/testing-workloads.md`.
+//!
+//! | module | holds |
+//! |---|---|
+//! | `definitions`, `step`, `generator` | the apps and jobs of users, the steps of a history, and their random choice |
+//! | `requests`, `operations`, `restores` | the effect of users' steps, and of operators' steps and faults |
+//! | `machine`, `agent` | the ledger of processes and data, and the agent's side of a session |
+//! | `masters`, `duties`, `provider`, `outside` | the state with the leader's memory, its rounds, the machine program, another framework |
+//! | `world`, `history` | the clock and the order of all these, and the phases of one history |
+//! | `checkers`, `coverage`, `campaign` | the rules, the situations that must occur, and many histories |
+
+mod agent;
+mod campaign;
+mod checkers;
+mod coverage;
+mod definitions;
+mod duties;
+mod generator;
+mod history;
+mod machine;
+mod masters;
+mod operations;
+mod outside;
+mod provider;
+mod requests;
+mod restores;
+mod step;
+mod world;
+
+pub use campaign::{Campaign, trace};
+pub use coverage::Coverage;

@@ -1,0 +1,106 @@
+//! The steps of a history. Each is valid in any state, so that shrinking may remove any other. Machines, processes and
+//! volumes are chosen by a number, modulo those that exist.
+
+use regency_workload::restore::DrainRelease;
+
+use super::definitions::{AppName, AppSpec, JobKind, JobSpec};
+
+#[derive(Debug, Clone)]
+pub(super) enum Step {
+    /// So many seconds pass.
+    Wait(u64),
+    /// A request of this principal.
+    App(&'static str, AppStep),
+    Job(&'static str, JobStep),
+    Machine(usize, MachineStep),
+    Cluster(ClusterStep),
+    Crash(usize),
+    /// The health check of a process begins to fail, or passes again.
+    ToggleHealth(usize),
+    /// The result of the query of `autoscale`; `None` if it fails.
+    Load(Option<u32>),
+}
+
+#[derive(Debug, Clone)]
+pub(super) enum AppStep {
+    Apply(Vec<AppSpec>),
+    /// The apps that it omits are deleted.
+    ApplyGroup(Vec<AppSpec>),
+    Scale(AppName, usize),
+    Restart(AppName),
+    UndoDeployment(AppName),
+    ReturnToVersion(AppName),
+    Remove(AppName),
+    Kill(AppName, usize),
+    Wipe(usize),
+    DestroyVolume(usize),
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) enum JobStep {
+    /// Without a schedule it is also started.
+    Apply(JobSpec),
+    Stop(JobKind),
+    Retry(JobKind),
+    Remove(JobKind),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum MachineStep {
+    CutOff,
+    PowerOff,
+    Reboot,
+    /// It is connected and switched on.
+    Return,
+    /// It is installed again, with an empty disk.
+    Rebuild,
+    Drain,
+    DrainGently,
+    Reactivate,
+    MarkGone,
+    ScheduleMaintenance,
+    StartMaintenance,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) enum ClusterStep {
+    AddAgent,
+    SetGroup {
+        min: usize,
+        max: usize,
+    },
+    SetPool {
+        name: &'static str,
+        guarantee: u64,
+        limit: Option<u64>,
+        lends: bool,
+    },
+    /// The outside framework wants so many further tasks.
+    Outside {
+        n_tasks: usize,
+        holds_offers: bool,
+    },
+    CutOffAll,
+    /// All machines return, and maintenance ends.
+    Heal,
+    /// The leader dies within its rounds. The next has read a snapshot, or followed the log.
+    Failover {
+        from_snapshot: bool,
+    },
+    /// For so many seconds, proposals are committed late or refused.
+    SlowLog(u64),
+    /// For so many seconds, the machine program fails.
+    ProviderOutage(u64),
+    /// So many other instances end that the state forgets the earlier ones, and the masters restart.
+    ForgetEndedInstances,
+    Backup,
+    /// One of the backups, counted from the newest.
+    Restore(usize),
+    Release(DrainRelease),
+    /// The operator names the listed orphans among runs and machines.
+    RemoveOrphans,
+    /// Masters with empty disks run for a while with the same machine program.
+    EmptyMasters,
+    /// The same with a restored copy that no agent knows.
+    InspectBackup,
+}
