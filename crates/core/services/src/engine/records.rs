@@ -17,9 +17,11 @@ pub(super) fn due_writes(
     }
     let state = &catalog.state;
     let mut writes = restore::review_update(state, service, orders.awaits_agents);
-    if !orders.awaits_agents
-        && let Some(ledger) = service.ledger_update(&orders.wiped)
-    {
+    let update = match orders.awaits_agents {
+        true => service.ledger_with_volumes_in_use(),
+        false => service.ledger_update(&orders.wiped),
+    };
+    if let Some(ledger) = update {
         let key = Key::Volumes(service.id.clone());
         let author = service.definition().and_then(|it| it.author.as_deref());
         writes.push(match ledger.is_empty() {

@@ -113,6 +113,28 @@ impl Service {
         (ledger != *self.ledger).then_some(ledger)
     }
 
+    /// The ledger with the volumes in use that it lacks, if any. That needs no report of other agents, and lets a
+    /// restored cluster notice a loss while it still waits for them.
+    pub(crate) fn ledger_with_volumes_in_use(&self) -> Option<VolumeLedger> {
+        let listed: BTreeSet<_> = self.ledger.volumes.iter().map(|it| &it.instance).collect();
+        let running = self.instances.values().filter(|it| it.is_active());
+        let added: BTreeMap<_, _> = running
+            .filter_map(|it| self.volumes_of(it.id()))
+            .filter(|set| !listed.contains(&set.instance) && self.owns(set))
+            .take(ENTRIES_MAX.saturating_sub(listed.len()))
+            .map(|set| (set.instance.clone(), set.hostname.clone()))
+            .collect();
+        (!added.is_empty()).then(|| {
+            let mut ledger = VolumeLedger::clone(&self.ledger);
+            ledger.volumes.extend(
+                added
+                    .into_iter()
+                    .map(|(instance, hostname)| LedgerEntry { instance, hostname }),
+            );
+            ledger
+        })
+    }
+
     /// Adds the volumes that the ledger lacks, and moves those in use to its front.
     fn enter_volumes(&self, ledger: &mut VolumeLedger, kept: &[&VolumeSet], wanted: usize) {
         // A crashed instance counts too: its end is acknowledged only after this is stored. One that was

@@ -35,6 +35,15 @@ fn inventory_task(task: &Task) -> InventoryTask {
 
 /// A cluster in which `web` was `backed_up`, then `current`, and whose backup was restored without harm to a task.
 fn restored(backed_up: Option<Value>, current: &Value) -> Fixture {
+    let mut cluster = reporting(backed_up, current);
+    let running = task_ids(&cluster);
+    end_wait(&mut cluster);
+    assert_eq!(task_ids(&cluster), running);
+    cluster
+}
+
+/// The same, while it still waits for agents.
+fn reporting(backed_up: Option<Value>, current: &Value) -> Fixture {
     let mut cluster = Fixture::new(&["a", "b"]);
     if let Some(app) = backed_up {
         cluster.put("web", app);
@@ -72,13 +81,16 @@ fn restored(backed_up: Option<Value>, current: &Value) -> Fixture {
         }));
         cluster.run();
     }
+    assert_eq!(task_ids(&cluster), running);
+    cluster
+}
+
+fn end_wait(cluster: &mut Fixture) {
     while let Some(command) = restore::next_step(&cluster.state, cluster.now) {
         cluster.commit(command);
         cluster.pass(5_000);
     }
     assert!(!restore::awaits_agents(&cluster.state));
-    assert_eq!(task_ids(&cluster), running);
-    cluster
 }
 
 fn task_ids(cluster: &Fixture) -> Vec<TaskId> {
@@ -204,4 +216,17 @@ fn a_held_single_instance_is_replaced_only_after_its_end() {
     assert!(cluster.tasks("web").is_empty());
     cluster.settle();
     assert_eq!(cluster.tasks("web").len(), 1);
+}
+
+#[test]
+fn a_volume_that_is_lost_during_the_wait_for_agents_is_a_problem() {
+    let mut cluster = reporting(
+        Some(database(json!({"instances": 0}))),
+        &json!({"instances": 1}),
+    );
+    let agent = cluster.tasks("web")[0].agent.clone();
+    cluster.attached.remove(&agent);
+    cluster.commit(Command::MarkAgentGone(MarkAgentGone { agent }));
+    end_wait(&mut cluster);
+    assert!(problem_kinds(&cluster).contains(&"volume-lost".to_owned()));
 }
