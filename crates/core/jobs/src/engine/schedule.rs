@@ -11,7 +11,7 @@ use crate::job::{MissCause, MissedTime, ScheduleRecord};
 use crate::run::{Due, Origin, Run};
 use crate::spec::{ConcurrencyPolicy, MissedPolicy, Schedule};
 use crate::workflow::{Graph, Trigger};
-use crate::{Definition, JobId};
+use crate::{Catalog, Definition, JobId};
 
 /// Most due times of one schedule that a round passes over.
 const MISSED_PER_ROUND_MAX: usize = 1_000;
@@ -117,7 +117,9 @@ fn start_workflow(
     let mut unfinished = workflow.iter().flat_map(|id| catalog.unfinished_runs(id));
     if policy == ConcurrencyPolicy::Forbid
         && (unfinished.any(|it| draft.run(&it.key).is_some_and(|it| it.end.is_none()))
-            || workflow.iter().any(|id| catalog.orphan_run(id).is_some()))
+            || workflow
+                .iter()
+                .any(|id| catalog.orphan_run(id).is_some() || has_removed_run(catalog, id)))
     {
         return Start::Missed(MissCause::Overlap);
     }
@@ -161,6 +163,15 @@ fn start_workflow(
     }
     runs.into_iter().for_each(|run| draft.put_run(run));
     Start::Started
+}
+
+/// Whether a run of a removed job with this id is still being stopped.
+fn has_removed_run(catalog: &Catalog, id: &JobId) -> bool {
+    catalog.jobs.get(id).is_some_and(|job| {
+        job.unfinished
+            .get_min()
+            .is_some_and(|(sequence, _)| *sequence < job.removed())
+    })
 }
 
 /// Whether the unfinished runs of these jobs take over a quarter of the store.

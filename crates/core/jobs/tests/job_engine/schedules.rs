@@ -120,3 +120,22 @@ fn a_run_that_finds_no_room_for_an_hour_is_a_problem() {
     jobs.pass(1);
     assert_eq!(jobs.view().problems()[0].runbook, "job-waiting");
 }
+
+#[test]
+fn forbid_also_counts_the_run_of_a_removed_job_of_the_same_id() {
+    let mut jobs = overlapping("FORBID");
+    jobs.request(&Request::Remove {
+        job: job_id("tick"),
+        stop_runs: true,
+    })
+    .unwrap();
+    let mut tick = job("tick", json!({}));
+    tick["schedules"] =
+        json!([{"id": "again", "cron": "* * * * *", "concurrencyPolicy": "FORBID"}]);
+    jobs.request(&Request::Apply(tick)).unwrap();
+    jobs.pass(60);
+    assert!(jobs.states("tick").is_empty());
+    jobs.report(TaskState::Killed, "");
+    jobs.pass(60);
+    assert_eq!(jobs.states("tick"), [Running]);
+}
