@@ -238,7 +238,7 @@ fn volume_message(service: &Service) -> Option<String> {
                 "the lost volume {name} of app {id} is back on {host}, and not in use; copy its data, or wipe the instance that replaced it"
             ),
             false => format!(
-                "app {id} has lost its volume {name} on {host}, so that instance gets an empty or older one; restore its data, then run 'regency volume destroy {name}'"
+                "app {id} has lost its volume {name} on {host}, so it may run on an empty or older one; check or restore its data, then run 'regency volume destroy {name}'"
             ),
         },
     )

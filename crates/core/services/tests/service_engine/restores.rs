@@ -35,6 +35,14 @@ fn inventory_task(task: &Task) -> InventoryTask {
 
 /// A cluster in which `web` was `backed_up`, then `current`, and whose backup was restored without harm to a task.
 fn restored(backed_up: Option<Value>, current: &Value) -> Fixture {
+    restored_with(backed_up, current, |_| {})
+}
+
+fn restored_with(
+    backed_up: Option<Value>,
+    current: &Value,
+    before_reports: impl FnOnce(&mut Fixture),
+) -> Fixture {
     let mut cluster = reporting(backed_up, current);
     let running = task_ids(&cluster);
     end_wait(&mut cluster);
@@ -70,6 +78,8 @@ fn reporting(backed_up: Option<Value>, current: &Value) -> Fixture {
     ) {
         cluster.commit(command);
     }
+    cluster.pass(60_000);
+    before_reports(&mut cluster);
     for agent in former.agents() {
         let tasks = former.tasks().filter(|it| it.agent == agent.id);
         cluster.commit(Command::TakeInventory(TakeInventory {
@@ -128,7 +138,7 @@ fn a_hold_survives_a_scale_and_a_restart_and_the_current_file_ends_it_without_a_
             cluster.put("web", json!({"instances": 2}));
             cluster
                 .submit(&Request::RestartApp(id("web")), false)
-                .unwrap();
+                .unwrap_err();
             cluster.settle();
             assert_eq!(problem_kinds(&cluster)[0], "service-held", "{current}");
             cluster
@@ -229,4 +239,30 @@ fn a_volume_that_is_lost_during_the_wait_for_agents_is_a_problem() {
     cluster.commit(Command::MarkAgentGone(MarkAgentGone { agent }));
     end_wait(&mut cluster);
     assert!(problem_kinds(&cluster).contains(&"volume-lost".to_owned()));
+}
+
+#[test]
+fn a_file_that_is_applied_before_the_agents_report_restarts_nothing() {
+    let file = database(json!({"cmd": "newer"}));
+    for backed_up in [None, Some(database(json!({})))] {
+        let cluster = restored_with(backed_up, &file, |it| drop(it.put("web", file.clone())));
+        assert!(problem_kinds(&cluster).is_empty() && !cluster.is_deploying());
+    }
+}
+
+#[test]
+fn the_current_file_keeps_the_autoscaled_count_and_is_not_undone() {
+    let file = |instances| {
+        app(
+            json!({"cmd": "newer", "instances": instances, "autoscale": {"min": 1, "max": 4, "cpuPercent": 50}}),
+        )
+    };
+    for backed_up in [None, Some(app(json!({})))] {
+        let mut cluster = restored(backed_up, &file(3));
+        let running = task_ids(&cluster);
+        let rollback = Request::RollBack(cluster.put("web", file(1)).id);
+        assert_eq!(cluster.submit(&rollback, false).unwrap_err().status(), 409);
+        cluster.settle();
+        assert_eq!(task_ids(&cluster), running);
+    }
 }

@@ -1,6 +1,7 @@
 //! Tests of the ownership of persistent volumes: orders, orphans, takeovers and losses.
 
 use regency_api::volumes::{VolumeChanges, VolumeState};
+use regency_services::request::{KillMode, TaskSelection};
 use regency_services::{problems, view};
 use regency_workload::document;
 
@@ -92,6 +93,19 @@ fn an_app_of_another_user_neither_gets_nor_destroys_an_orphan() {
     cluster.settle();
     cluster.put("shop/db", database(json!({"user": "billing"})));
     assert_eq!(volumes(&mut cluster).len(), 2);
+    let task = format!("{name}._app.1");
+    for (selection, is_accepted) in [
+        (TaskSelection::Listed(json!({"ids": [task]})), false),
+        (TaskSelection::One(id("shop/db"), task), false),
+        (TaskSelection::OfApp(id("shop/db"), None), true),
+    ] {
+        assert_eq!(
+            cluster
+                .submit(&Request::Kill(selection, KillMode::Wipe), false)
+                .is_ok(),
+            is_accepted
+        );
+    }
     submit(&mut cluster, &Request::DeleteApp(id("shop/db")));
     assert_eq!(volumes(&mut cluster), [(name, VolumeState::Orphan)]);
     assert_eq!(submit(&mut cluster, &destroy).destroyed.len(), 1);
