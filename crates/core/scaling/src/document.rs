@@ -41,6 +41,9 @@ pub(crate) struct Machine {
     /// Whether its agent had persistent volumes, or had yet to report them. This outlasts the record of the agent.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) may_have_volumes: bool,
+    /// Whether its agent could not report its idle volumes after a restore. This outlasts an upgrade of the agent.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_partial_inventory: bool,
     /// Whether an operator has named it to be destroyed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_destroy_order: bool,
@@ -54,6 +57,7 @@ impl Machine {
             phase,
             since,
             may_have_volumes: false,
+            has_partial_inventory: false,
             has_destroy_order: false,
         }
     }

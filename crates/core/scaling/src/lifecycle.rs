@@ -4,8 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use regency_state::model::Agent;
-use regency_state::{Command, DocumentWrite, MarkAgentGone, WriteDocuments};
-use regency_types::{ClusterTime, DurationMs};
+use regency_state::{
+    Command, DocumentWrite, FEATURE_LEVEL_ORPHANS, MarkAgentGone, State, WriteDocuments,
+};
+use regency_types::DurationMs;
+use regency_workload::restore;
 
 use crate::ScalerInputs;
 use crate::document::{Machine, MachinePhase, ScalingDocument as _};
@@ -163,16 +166,19 @@ impl Inventory {
                     writes.push(Machine::remove(state, name))
                 }
                 (MachinePhase::Running(id), Some(agent)) if *id == agent.id => {
-                    let current = running(record, agent, inputs.now);
+                    let current = running(record, agent, inputs);
                     let is_confirmed = snapshot.is_from_backup(record) && !snapshot.awaits_agents;
-                    if is_confirmed || current.may_have_volumes != record.may_have_volumes {
+                    if is_confirmed
+                        || current.may_have_volumes != record.may_have_volumes
+                        || current.has_partial_inventory != record.has_partial_inventory
+                    {
                         writes.push(current.put(state, name));
                     } else if !snapshot.awaits_agents && self.has_vanished(snapshot, name, agent) {
                         commands.push(Command::MarkAgentGone(MarkAgentGone { agent: id.clone() }));
                     }
                 }
                 (_, Some(agent)) => {
-                    writes.push(running(record, agent, inputs.now).put(state, name));
+                    writes.push(running(record, agent, inputs).put(state, name));
                     if let Some(group) =
                         group.filter(|it| Some(it.template.revision) == record.revision)
                     {
@@ -246,7 +252,7 @@ impl Inventory {
             let agent = snapshot.unrecorded.get(name)?;
             let group = snapshot.group_named_by(agent)?.clone();
             let record = Machine::new(group, MachinePhase::Requested, inputs.now);
-            Some(running(&record, agent, inputs.now).put(inputs.state, name))
+            Some(running(&record, agent, inputs).put(inputs.state, name))
         });
         records.collect()
     }
@@ -256,12 +262,28 @@ fn has_volumes(agent: &Agent) -> bool {
     !agent.checkpointed.persistent_volumes().is_empty()
 }
 
+/// Whether an agent may have idle volumes that a restored cluster does not know.
+pub(crate) fn has_partial_inventory(state: &State, record: &Machine, agent: &Agent) -> bool {
+    let is_old_release = ["0.1.", "0.2.", "0.3."]
+        .iter()
+        .any(|it| agent.spec.version.starts_with(it));
+    let is_adopted = || {
+        let mut ancestors = state.ancestors();
+        ancestors.any(|it| agent.id.as_str().starts_with(&it.cluster.to_string()))
+            && restore::restored_at(state).is_some()
+    };
+    record.has_partial_inventory
+        || ((is_old_release || state.feature_level() < FEATURE_LEVEL_ORPHANS) && is_adopted())
+}
+
 /// The record of a machine with this agent.
-fn running(record: &Machine, agent: &Agent, now: ClusterTime) -> Machine {
+fn running(record: &Machine, agent: &Agent, inputs: &ScalerInputs<'_>) -> Machine {
+    let has_partial_inventory = has_partial_inventory(inputs.state, record, agent);
     Machine {
         phase: MachinePhase::Running(agent.id.clone()),
-        since: now,
-        may_have_volumes: agent.inventory_due || has_volumes(agent),
+        since: inputs.now,
+        may_have_volumes: agent.inventory_due || has_volumes(agent) || has_partial_inventory,
+        has_partial_inventory,
         ..record.clone()
     }
 }

@@ -11,7 +11,7 @@ use regency_workload::fit::PendingTasks;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::document::{Group, Machine, MachinePhase, ScalingDocument as _};
-use crate::lifecycle::{Inventory, needed_calls};
+use crate::lifecycle::{Inventory, has_partial_inventory, needed_calls};
 use crate::name::GroupName;
 use crate::program::{Operation, ProgramCall, ProgramSettings, machine_name};
 use crate::sizing::{GroupSizer, SizingPlan, is_underused};
@@ -217,7 +217,9 @@ fn departures(sizer: &GroupSizer<'_, '_>, plan: &SizingPlan) -> Vec<Command> {
             return set(Some(Evacuation::ScaleIn));
         }
         agent.evacuation.filter(|it| *it == Evacuation::ScaleIn)?;
-        if !agent.checkpointed.is_empty() {
+        if !agent.checkpointed.is_empty()
+            || has_partial_inventory(sizer.inputs.state, &member.record, agent)
+        {
             return set(None);
         }
         let is_done = sizer.inputs.state.is_empty_of_work(agent)

@@ -12,6 +12,7 @@ use regency_workload::trial::{Node, NodeKind, Obstacle, TrialPlacement};
 
 use crate::ScalerInputs;
 use crate::document::Group;
+use crate::lifecycle::has_partial_inventory;
 use crate::name::{GroupName, MachineName};
 use crate::program::{CallLog, Operation};
 use crate::snapshot::{GroupSnapshot, Member};
@@ -316,7 +317,7 @@ impl<'a> GroupSizer<'a, '_> {
             .collect();
         let mut agents: Vec<_> = members()
             .filter(|it| it.stays())
-            .filter_map(|it| Some((it.agent?, it.record.revision)))
+            .filter_map(|it| Some((it.agent?, &it.record)))
             .collect();
         let n_awaited = |agent: &Agent| {
             agent
@@ -325,8 +326,8 @@ impl<'a> GroupSizer<'a, '_> {
                 .filter(|it| !SERVICES.has_id(it.framework.as_str()))
                 .count()
         };
-        agents.sort_by_cached_key(|(it, revision)| (n_awaited(it), it.tasks.len(), *revision));
-        for (agent, _) in agents {
+        agents.sort_by_cached_key(|(it, record)| (n_awaited(it), it.tasks.len(), record.revision));
+        for (agent, record) in agents {
             let (at, is_surplus) = (places.get(&agent.id).copied(), size > group.max as usize);
             let reasons = [
                 (
@@ -337,6 +338,10 @@ impl<'a> GroupSizer<'a, '_> {
                 (
                     !agent.checkpointed.is_empty(),
                     "it has volumes or reservations",
+                ),
+                (
+                    has_partial_inventory(self.inputs.state, record, agent),
+                    "it may have volumes that the restored backup lacks; check, then run 'regency agents gone'",
                 ),
                 (size <= group.min as usize, "the group is at its minimum"),
                 (

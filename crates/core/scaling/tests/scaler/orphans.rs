@@ -120,3 +120,34 @@ fn a_restored_cluster_only_lists_until_it_is_released_and_keeps_what_was_booting
     assert_eq!(cloud.pass(100), 2);
     assert_eq!(cloud.status.strays, [booting]);
 }
+
+#[test]
+fn a_machine_whose_agent_reports_no_idle_volumes_stays_after_a_restore() {
+    for (version, n_left) in [("0.3.0", 1), ("0.4.0", 0)] {
+        let mut cloud = Cloud::new(json!({"min": 1}));
+        cloud.pass(200);
+        let agent = cloud.pools.state().agents().next().unwrap().clone();
+        let mut spec = agent.spec.clone();
+        spec.version = version.to_owned();
+        let jobs = &mut cloud.pools.jobs;
+        jobs.commit(Command::ReregisterAgent(regency_state::ReregisterAgent {
+            agent: agent.id.clone(),
+            epoch: agent.epoch,
+            boot: agent.boot,
+            spec,
+        }));
+        jobs.restore(jobs.cluster.state.clone());
+        for command in restore::preparation(
+            &jobs.cluster.state,
+            RestoreKind::RestoreWithoutHold,
+            Vec::new(),
+            1 << 20,
+        ) {
+            jobs.commit(command);
+        }
+        jobs.cluster.now += regency_types::DurationMs::from_secs(5);
+        jobs.commit(restore::next_step(&jobs.cluster.state, jobs.cluster.now).unwrap());
+        cloud.set("g", json!({"min": 0}));
+        assert_eq!(cloud.pass(1000), n_left, "{version}");
+    }
+}
