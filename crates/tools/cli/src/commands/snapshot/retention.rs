@@ -5,9 +5,9 @@ use std::time::SystemTime;
 
 use anyhow::Context as _;
 
-/// The name has no colon, which some file systems refuse.
+/// The name has no colon, which some file systems refuse. Simultaneous saves differ in its nanoseconds.
 pub(super) fn file_name(time: SystemTime, cluster: &str, index: u64) -> String {
-    let time = humantime::format_rfc3339_millis(time)
+    let time = humantime::format_rfc3339_nanos(time)
         .to_string()
         .replace([':', '-'], "");
     format!("regency-{time}-{cluster}-{index}.snapshot")
