@@ -35,22 +35,20 @@ impl Service {
                 .is_none_or(|set| set.has_layout_of(app))
     }
 
-    /// An orphan that was reported after an app of its id was created, and that this app does not take over.
+    /// An instance of another app with this id, which this app does not take over.
     pub(crate) fn conflicting_orphan(&self) -> Option<&Instance> {
         let definition = self.definition().filter(|_| !self.is_steady())?;
         let is_taken_over = |instance: &Instance| match self.mounted_volumes(instance) {
             Some(set) => self.ownership(set, &WipedInstances::new()) != Ownership::Orphan,
-            None => self
-                .versions()
-                .any(|it| self.could_take_over(&it.app, instance)),
+            None => {
+                instance.version() >= definition.created
+                    || self
+                        .versions()
+                        .any(|it| self.could_take_over(&it.app, instance))
+            }
         };
         let mut instances = self.instances.values().map(|it| &**it);
-        instances.find(|it| {
-            it.version() < definition.created
-                && it.is_active()
-                && !self.has_deleted(it)
-                && !is_taken_over(it)
-        })
+        instances.find(|it| it.is_active() && !is_taken_over(it) && !self.has_deleted(it))
     }
 
     /// The configuration of an adopted instance's own file, if that was applied before its agent reported.

@@ -212,7 +212,13 @@ impl Review {
                 let is_unexplained = boots.any(|(agent, boot)| {
                     app.is_resident() || boot_of(state, agent).as_ref() == Some(boot)
                 });
-                let have_ended = service.instances.values().all(|it| it.task.is_terminal());
+                let is_unreported =
+                    |agent: &AgentId| state.agent(agent).is_some_and(|it| it.inventory_due);
+                // An absent agent must not let the backup's version start on the data of the others.
+                let ignores_unreported = app.is_resident() && !self.boots.keys().all(is_unreported);
+                let have_ended = service.instances.values().all(|it| {
+                    it.task.is_terminal() || (ignores_unreported && is_unreported(&it.task.agent))
+                });
                 (have_ended && is_unexplained && !awaits_agents).then_some(Contradiction::AllEnded)
             }
         }
@@ -310,7 +316,7 @@ impl Service {
         }
         let task = short_id::task(self.conflicting_orphan()?.id().as_str());
         Some(format!(
-            "held: {task} is of an earlier app with this id, and has another user, role or volume; to keep it and its data, 'regency service wipe' a newer instance, else run 'regency kill {task}'"
+            "held: {task} is of another app with this id, and has another user, role or volume; to keep it and its data, 'regency service wipe' an instance of this app, else run 'regency kill {task}'"
         ))
     }
 

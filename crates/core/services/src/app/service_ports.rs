@@ -43,6 +43,10 @@ impl ServicePorts {
         }
     }
 
+    pub(crate) fn contains(&self, port: u16) -> bool {
+        self.use_counts.contains_key(&port)
+    }
+
     /// Adds a user to each of these ports.
     pub(crate) fn reserve(&mut self, ports: &[u16]) {
         ports.iter().for_each(|port| self.insert(*port));

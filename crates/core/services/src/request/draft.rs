@@ -86,8 +86,10 @@ impl<'a> Draft<'a> {
         let Some(service) = self.catalog.services.get(id) else {
             return Ok(());
         };
-        if let Some(orphan) = service.conflicting_orphan() {
-            self.authorize(Some(&orphan.run_as()))?;
+        // After a restore, another team's instances may have this id.
+        if service.hold_reason().is_some() || service.has_open_review() {
+            let mut active = service.instances().filter(|it| it.is_active());
+            active.try_for_each(|it| self.authorize(Some(&it.run_as())))?;
         }
         match service.definition() {
             Some(it) => self.authorize(Some(&it.app.run_as().for_stopping())),
@@ -144,7 +146,7 @@ impl<'a> Draft<'a> {
             Error::require_level("a secret", FEATURE_LEVEL_SECRETS, catalog.feature_level)?;
         }
         self.keep_count(&mut app)?;
-        app.assign_service_ports(&catalog.service_ports_of(&app.id), &mut self.service_ports)?;
+        app.assign_service_ports(&self.former_service_ports(&app.id), &mut self.service_ports)?;
         let unchanged = before
             .filter(|it| it.app.has_config_of(&app))
             .map(|it| it.config);
@@ -206,6 +208,19 @@ impl<'a> Draft<'a> {
             }),
         );
         self.check_count()
+    }
+
+    /// The service ports that an app keeps: those of its definition, or of its orphans if they are still free.
+    fn former_service_ports(&mut self, id: &PathId) -> Vec<u16> {
+        let service = self.catalog.services.get(id);
+        let orphan = service.and_then(|it| it.orphans().max_by_key(|it| it.version()));
+        match orphan.map(|it| &it.marks.service_ports) {
+            Some(ports) if !ports.iter().any(|it| self.service_ports.contains(*it)) => {
+                self.service_ports.reserve(ports);
+                ports.clone()
+            }
+            _ => self.catalog.service_ports_of(id),
+        }
     }
 
     /// An app with the service ports that it would get; `None` if none are free.

@@ -202,7 +202,8 @@ fn is_still_current(first: &Deployment, catalog: &Catalog, cx: Context<'_>) -> b
             .values()
             .filter(|it| it.version > first.version);
         // The versions of a deleted app may be removed before the record of its deletion is.
-        apps.all(|(version, _)| *version <= first.version)
+        catalog.within(path).all(|it| it.contradiction().is_none())
+            && apps.all(|(version, _)| *version <= first.version)
             && !later.any(|it| {
                 it.changes.iter().any(|change| change.app.is_within(path))
                     || it.groups.keys().any(|group| group.is_within(path))

@@ -23,6 +23,8 @@ pub(crate) struct InstanceLabels {
     /// Of its configuration, by which a restored cluster recognizes the file. Releases before 0.4.0 did not label it.
     pub(crate) digest: Option<u64>,
     pub(crate) ports: Vec<u16>,
+    /// Empty before release 0.4.0.
+    pub(crate) service_ports: Vec<u16>,
     /// The HTTP status codes that mean ready; none without a readiness check.
     pub(crate) ready_codes: Vec<u16>,
     pub(crate) has_health_check: bool,
@@ -49,6 +51,7 @@ impl InstanceLabels {
             ("version", definition.version.to_string()),
             ("config", definition.config.to_string()),
             ("digest", format!("{:x}", definition.config_digest())),
+            ("service_ports", comma_separated(app.service_ports().iter())),
             ("ports", comma_separated(launch.host_ports.iter().flatten())),
             (
                 "ready",
@@ -93,6 +96,7 @@ impl InstanceLabels {
             config: label("config")?.parse().ok()?,
             digest: label("digest").and_then(|it| u64::from_str_radix(it, 16).ok()),
             ports: numbers("ports")?,
+            service_ports: numbers("service_ports")?,
             ready_codes: numbers("ready")?,
             has_health_check: task.health_check.is_some(),
             warm_up_seconds: numbers("uptime")?.first().copied(),

@@ -80,7 +80,8 @@ fn reporting(backed_up: Option<Value>, current: &Value) -> Fixture {
     }
     cluster.pass(60_000);
     before_reports(&mut cluster);
-    for agent in former.agents() {
+    let attached = cluster.attached.clone();
+    for agent in former.agents().filter(|it| attached.contains(&it.id)) {
         let tasks = former.tasks().filter(|it| it.agent == agent.id);
         cluster.commit(Command::TakeInventory(TakeInventory {
             agent: agent.id.clone(),
@@ -107,6 +108,7 @@ fn task_ids(cluster: &Fixture) -> Vec<TaskId> {
     cluster
         .tasks("web")
         .iter()
+        .filter(|it| it.state != TaskState::Unreachable)
         .map(|it| it.key.task.clone())
         .collect()
 }
@@ -265,4 +267,25 @@ fn the_current_file_keeps_the_autoscaled_count_and_is_not_undone() {
         cluster.settle();
         assert_eq!(task_ids(&cluster), running);
     }
+}
+
+#[test]
+fn a_suspended_database_is_held_although_one_of_its_agents_is_absent() {
+    let lose_one = |it: &mut Fixture| it.lose(&it.tasks("web")[0].agent);
+    let cluster = restored_with(
+        Some(database(json!({"instances": 2}))),
+        &json!({"instances": 0}),
+        lose_one,
+    );
+    assert_eq!(held_apps(&cluster.catalog), [id("web")]);
+}
+
+#[test]
+fn an_orphan_keeps_its_service_port() {
+    let file = |port| app(json!({"portDefinitions": [{"port": port}]}));
+    let mut cluster = restored(None, &file(10_005));
+    let running = task_ids(&cluster);
+    cluster.put("web", file(0));
+    cluster.settle();
+    assert_eq!(task_ids(&cluster), running);
 }
