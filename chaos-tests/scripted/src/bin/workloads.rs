@@ -1,4 +1,4 @@
-//! `workloads`: the command line of the simulation of workloads. See `docs/testing.md`.
+//! `workloads`: the command line of the simulation of workloads. See `docs/testing-workloads.md`.
 
 #![allow(
     clippy::print_stdout,
@@ -10,6 +10,9 @@ use std::time::Instant;
 
 use clap::Parser;
 use regency_scripted::simulation::{Campaign, trace};
+
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Runs random histories of apps, jobs, pools, agent groups, faults and restores.
 #[derive(Parser)]

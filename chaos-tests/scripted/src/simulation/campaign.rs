@@ -110,7 +110,7 @@ mod tests {
 
     #[test]
     fn all_rules_hold_in_histories_that_reach_every_situation() {
-        let from = setting::<u64>("REGENCY_SEED", 0);
+        let from = setting::<u64>("REGENCY_MODEL_FROM", 0);
         let failures = Campaign::run(from..from + N_HISTORIES).failures(1);
         assert!(failures.is_empty(), "{}", failures.join("\n\n"));
     }
