@@ -1,5 +1,7 @@
 //! `PUT /regency/last-backup`: a client's report that it has stored a backup.
 
+use std::time::Duration;
+
 use axum::Json;
 use regency_api::snapshot::BackupReport;
 use regency_auth::{Action, operation};
@@ -7,6 +9,9 @@ use regency_workload::document;
 
 use crate::api::workload::{RequestContext, WorkloadError, WritePlan};
 use crate::backups::{KEY, KIND, LastBackup};
+
+/// A backup is recorded if it is this much newer than the last.
+const RESOLUTION: Duration = Duration::from_secs(10);
 
 pub(in crate::api) async fn record(
     request: RequestContext,
@@ -18,13 +23,18 @@ pub(in crate::api) async fn record(
     let report: BackupReport = request.typed_body()?;
     let write = request.write(KIND.store, move |request, base| {
         let principal = request.rights.0.principal();
-        let last = LastBackup::after_report(
-            LastBackup::from_state(&base.state),
-            report.saved_ms,
-            request.cx.clock.wall(),
+        let earlier = LastBackup::from_state(&base.state);
+        let last = LastBackup::after_report(earlier, report.saved_ms, request.cx.clock.wall());
+        // Snapshots of several masters can be compared only if saving one adds no entry.
+        let resolution = RESOLUTION.min(request.cx.backup_age_max / 10);
+        let is_news = earlier.is_none_or(|it| {
+            Duration::from_millis(it.saved_ms.abs_diff(last.saved_ms)) >= resolution
+        });
+        let writes = Vec::from_iter(
+            is_news.then(|| document::put(&base.state, KEY.to_owned(), &last, principal)),
         );
-        let writes = vec![document::put(&base.state, KEY.to_owned(), &last, principal)];
         let mut plan = WritePlan::new("record_backup", "cluster", writes, last.saved_ms);
+        plan.has_receipt = is_news;
         // The reports of a timer would displace all other records from the audit trail.
         if base
             .state
