@@ -44,13 +44,20 @@ impl Service {
         let sets = self.volumes.values().map(|it| &**it);
         let mut all: Vec<_> = sets.map(|set| (set, self.ownership(set, wiped))).collect();
         let n_owned = all.iter().filter(|(_, it)| *it == Ownership::Owned).count();
-        // An app that has all its volumes may have newer data on them.
-        let adopter = self
-            .definition()
-            .filter(|it| n_owned < it.app.instances.max(1) as usize);
+        let Some(definition) = self.definition() else {
+            return all;
+        };
+        // An app that has all its volumes may have newer data on them, unless a later app runs on the orphan.
+        let lacks_volumes = n_owned < definition.app.instances.max(1) as usize;
+        let is_newer_and_used = |set: &VolumeSet| {
+            let mut active = self.instances.values().filter(|it| it.is_active());
+            set.created > definition.created
+                && active.any(|it| instance_of(it.id()) == set.instance)
+        };
         for (set, ownership) in &mut all {
             if *ownership == Ownership::Orphan
-                && adopter.is_some_and(|it| self.could_adopt(&it.app, set))
+                && (lacks_volumes || is_newer_and_used(set))
+                && self.could_adopt(&definition.app, set)
             {
                 *ownership = Ownership::Adoptable;
             }
