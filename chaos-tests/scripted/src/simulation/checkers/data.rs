@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use regency_services::restore::held_apps;
 use regency_types::WallTime;
 
 use super::{Checker, Event, Order, launches, require};
@@ -54,7 +55,15 @@ impl Checker for DataChecker {
             }
             Event::Decided(calls) => {
                 for task in launches(calls) {
-                    let count = world.wanted(AppName::Db).map_or(0, |it| it.instances);
+                    let mut count = world.wanted(AppName::Db).map_or(0, |it| it.instances);
+                    // An app that is held for its count replaces instances beside those that run.
+                    if held_apps(&world.masters.apps)
+                        .iter()
+                        .any(|it| it.as_str() == AppName::Db.path())
+                    {
+                        let n_launched = launches(calls).filter(|it| it.name == task.name).count();
+                        count = count.max(world.instances(AppName::Db).count() + n_launched);
+                    }
                     self.wanted_at_launch
                         .insert(task.task_id.value.clone(), count);
                 }

@@ -21,6 +21,8 @@ pub(super) struct RestoreChecker {
     surplus: BTreeSet<u64>,
     /// The machines that the operator has put to use again since their last drain or maintenance.
     in_use: BTreeSet<String>,
+    /// The processes that ran on a machine when it was drained. A reactivation takes no kill back.
+    drained: BTreeSet<u64>,
     /// The count of each app at the last tick. A replacement that has started ahead is no growth.
     counts: BTreeMap<AppName, usize>,
 }
@@ -122,6 +124,7 @@ impl RestoreChecker {
                 self.in_use.extend([machine.name.clone()])
             }
             Order::Machine(machine, MachineStep::Drain) => {
+                self.drained.extend(machine.alive().map(|it| it.pid));
                 self.in_use.retain(|it| *it != machine.name)
             }
             Order::Release => self.in_use.clear(),
@@ -162,7 +165,7 @@ impl RestoreChecker {
         };
         match cause {
             SignalCause::Drain => require(
-                !self.in_use.contains(&machine.name),
+                !self.in_use.contains(&machine.name) || self.drained.contains(&process.pid),
                 "restore repeats a drain",
                 what,
             ),
