@@ -113,7 +113,7 @@ impl Service {
         (ledger != *self.ledger).then_some(ledger)
     }
 
-    /// The ledger with the volumes in use that it lacks, if any. That needs no report of other agents, and lets a
+    /// The ledger led by the volumes in use that it lacks, if any. That needs no report of other agents, and lets a
     /// restored cluster notice a loss while it still waits for them.
     pub(crate) fn ledger_with_volumes_in_use(&self) -> Option<VolumeLedger> {
         let listed: BTreeSet<_> = self.ledger.volumes.iter().map(|it| &it.instance).collect();
@@ -126,7 +126,8 @@ impl Service {
             .collect();
         (!added.is_empty()).then(|| {
             let mut ledger = VolumeLedger::clone(&self.ledger);
-            ledger.volumes.extend(
+            ledger.volumes.splice(
+                ..0,
                 added
                     .into_iter()
                     .map(|(instance, hostname)| LedgerEntry { instance, hostname }),
