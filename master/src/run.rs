@@ -429,6 +429,7 @@ mod tests {
             "--machine-program=/m",
             "--secrets-key-file=/s",
             "--agent-ca-dir=/a",
+            "--adopt-agents-of=0e1d2c3b-4a59-4867-9a8b-7c6d5e4f3a2b",
         ]);
         for flag in Cli::command().get_arguments() {
             let name = flag.get_id().as_str();

@@ -198,6 +198,9 @@ def restore(shell: Shell) -> None:
     cluster.restart({**master, "argv": [word.replace(peers, peers.split(",")[0]) for word in master["argv"]]})
     shell.until_prints("regency ps --all --json", task["id"])
     shell.ok("regency snapshot save after.snapshot")
+    # It was restarted after the backup.
+    shell.until_prints("regency status", "app /db is held")
+    shell.ok("regency snapshot release db")
     assert_starts_with_value(shell)
     assert_value_is_nowhere(shell)
 
