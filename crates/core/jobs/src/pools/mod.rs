@@ -112,7 +112,12 @@ impl PoolScheduler {
         let apps = inputs.app_demands.waiting();
         let plan = Pass::new(inputs, cluster, queue, draft, &mut self.timers).run(lanes, &apps);
         plan.write(inputs, draft, round);
-        (self.is_outdated, self.has_changed_claims) = (false, !round.claims.is_empty());
+        self.is_outdated = false;
+        // A waiting claim frees nothing, and a pass that releases it again must not follow without a pause.
+        self.has_changed_claims = round
+            .claims
+            .iter()
+            .any(|it| !matches!(it, regency_state::ClaimChange::Put(claim) if !claim.is_assured));
         self.next_pass =
             inputs.now + DurationMs(INTERVAL.0 + (state.n_agents() + lanes.len()) as u64 / 10);
     }
