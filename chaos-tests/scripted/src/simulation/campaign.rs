@@ -148,6 +148,17 @@ mod tests {
     }
 
     #[test]
+    fn the_rules_hold_in_rare_histories() {
+        for seed in [1_682, 32_124, 60_064, 78_765] {
+            assert_eq!(
+                history::run(seed, &generator::steps(seed), false).violations,
+                [],
+                "seed {seed}"
+            );
+        }
+    }
+
+    #[test]
     fn the_same_seed_gives_the_same_history() {
         (0..5).for_each(|seed| assert_eq!(trace(seed), trace(seed)));
     }

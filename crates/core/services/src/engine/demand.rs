@@ -263,7 +263,10 @@ pub(super) fn reconcile_app<'a>(
     if let Some((change, earlier)) = waiting.filter(|(change, _)| !has_begun(change)) {
         // Until its turn, instances that end are replaced as they were.
         let before = change.before.and_then(|version| service.version(version));
-        let replacements = before.and_then(|before| {
+        // The earlier version may have accepted two instances, which the newest does not.
+        let is_blocked = newest.app.waits_for_unreachable()
+            && rollout::free_slots(&newest.app, service, &active) == 0;
+        let replacements = before.filter(|_| !is_blocked).and_then(|before| {
             let wanted = before.app.instances.min(newest.app.instances) as usize;
             demand(
                 before,
