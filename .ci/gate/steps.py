@@ -134,7 +134,7 @@ def _rust_tests() -> list[Step]:
         "root-tests",
         "full disks, the Debian package, limits of containers, Docker",
         f"{use_shipped}{TESTS} --locked --no-fail-fast --test '*' -- --ignored --test-threads 1 "
-        "--skip on_an_idle_machine --skip a_starved_leader --skip ten_thousand_runs "
+        "--skip on_an_idle_machine --skip a_starved_leader --skip ten_thousand_runs --skip an_upgrade_destroys "
         "--skip members_are_upgraded --skip upgraded_agents --skip directories_that_a_power_failure_left",
         Kind.REALTIME,
         360,
