@@ -152,6 +152,8 @@ tests:
   - name: an app lacks instances
     interval: 1m
     input_series:
+      - { series: 'up{job="regency-master", instance="m1"}', values: 1x70 }
+      - { series: 'regency_raft_is_leader{instance="m1"}', values: 1x70 }
       - { series: 'regency_master_problem{instance="m1", problem="service-degraded", subject="a"}', values: 1x70 }
     alert_rule_test:
       - { alertname: RegencyServiceDegraded, eval_time: 29m }
@@ -167,6 +169,8 @@ tests:
   - name: a run finds no room
     interval: 1m
     input_series:
+      - { series: 'up{job="regency-master", instance="m1"}', values: 1x70 }
+      - { series: 'regency_raft_is_leader{instance="m1"}', values: 1x70 }
       - { series: 'regency_master_problem{instance="m1", problem="job-waiting", subject="a"}', values: 1x70 }
     alert_rule_test:
       - { alertname: RegencyJobWaiting, eval_time: 29m }
@@ -182,6 +186,8 @@ tests:
   - name: a gentle drain waits for tasks
     interval: 1m
     input_series:
+      - { series: 'up{job="regency-master", instance="m1"}', values: 1x70 }
+      - { series: 'regency_raft_is_leader{instance="m1"}', values: 1x70 }
       - { series: 'regency_master_problem{instance="m1", problem="drain-unfinished", subject="a"}', values: 1x70 }
     alert_rule_test:
       - { alertname: RegencyDrainUnfinished, eval_time: 59m }
