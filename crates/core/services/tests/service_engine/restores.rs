@@ -43,7 +43,7 @@ fn restored_with(
     current: &Value,
     before_reports: impl FnOnce(&mut Fixture),
 ) -> Fixture {
-    let mut cluster = reporting(backed_up, current);
+    let mut cluster = reporting(backed_up, current, before_reports);
     let running = task_ids(&cluster);
     end_wait(&mut cluster);
     assert_eq!(task_ids(&cluster), running);
@@ -51,7 +51,11 @@ fn restored_with(
 }
 
 /// The same, while it still waits for agents.
-fn reporting(backed_up: Option<Value>, current: &Value) -> Fixture {
+fn reporting(
+    backed_up: Option<Value>,
+    current: &Value,
+    before_reports: impl FnOnce(&mut Fixture),
+) -> Fixture {
     let mut cluster = Fixture::new(&["a", "b"]);
     if let Some(app) = backed_up {
         cluster.put("web", app);
@@ -235,6 +239,7 @@ fn a_volume_that_is_lost_during_the_wait_for_agents_is_a_problem() {
     let mut cluster = reporting(
         Some(database(json!({"instances": 0}))),
         &json!({"instances": 1}),
+        |_| {},
     );
     let agent = cluster.tasks("web")[0].agent.clone();
     cluster.attached.remove(&agent);
