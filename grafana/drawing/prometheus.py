@@ -6,7 +6,8 @@ import urllib.parse
 import urllib.request
 from dataclasses import dataclass
 
-TIMEOUT_S = 30
+# The check asks the list of problems for every step of a run, which Grafana asks for one moment.
+TIMEOUT_S = 120
 
 
 class QueryError(Exception):
