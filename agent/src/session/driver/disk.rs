@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use bytes::Bytes;
-use regency_agent_core::{Action, CheckpointOutage, Cursors, Record};
+use regency_agent_core::{Action, CheckpointCursors, CheckpointOutage, Record};
 use regency_runtime::{IdGenerator, RandomIds};
 use tokio::time::Instant;
 
@@ -165,7 +165,7 @@ impl<H: Host> Driver<H> {
     ) -> anyhow::Result<Result<(), DiskError>> {
         match written {
             Ok(()) => {
-                self.written = Cursors::from(self.core.durable());
+                self.written = CheckpointCursors::from(self.core.durable());
                 self.found_space();
                 Ok(Ok(()))
             }

@@ -24,7 +24,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use regency_agent_core::{
-    ContainerId, Core, Cursors, Cx, IdSource, Input, LaunchId, RecoveredProcess, Step, StreamNo,
+    CheckpointCursors, ContainerId, Core, Cx, IdSource, Input, LaunchId, RecoveredProcess, Step,
+    StreamNo,
 };
 use regency_rpc::proto::regency::agent::v1 as rpc;
 use regency_runtime::{Clock, IdGenerator, RandomIds, SystemClock};
@@ -61,7 +62,7 @@ pub(crate) struct Driver<H> {
     /// Away only while it is being written.
     log: Option<Log>,
     /// The cursors of the last checkpoint.
-    written: Cursors,
+    written: CheckpointCursors,
     outage: Option<DiskOutage>,
     /// Volumes whose data must go before the next checkpoint.
     volumes_to_destroy: VecDeque<Bytes>,
@@ -112,7 +113,7 @@ impl<H: Host> Driver<H> {
         leaves: mpsc::Sender<Leave>,
     ) -> Self {
         Self {
-            written: Cursors::from(core.durable()),
+            written: CheckpointCursors::from(core.durable()),
             outage: None,
             volumes_to_destroy: VecDeque::new(),
             failed_starts: Vec::new(),

@@ -45,7 +45,7 @@ pub use exit::Exit;
 pub use launch::{ContainerId, Launch, LaunchId};
 pub use limitation::{Limitation, LimitationKind};
 pub use machine::{
-    CheckpointOutage, Core, Cursors, Input, RecoveredProcess, RestrictedStep, Timing,
+    CheckpointCursors, CheckpointOutage, Core, Input, RecoveredProcess, RestrictedStep, Timing,
 };
 pub use message::{
     Adoption, AgentMessage, Command, Drain, Fence, GroupMember, MasterMessage, NumberedCommand,

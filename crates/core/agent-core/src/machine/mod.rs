@@ -44,7 +44,7 @@ use crate::step::Cx;
 use connection::Attachment;
 
 pub use input::{Input, RecoveredProcess};
-pub use outage::{CheckpointOutage, Cursors, RestrictedStep};
+pub use outage::{CheckpointCursors, CheckpointOutage, RestrictedStep};
 pub use state::Core;
 pub use timing::Timing;
 

@@ -20,12 +20,12 @@ use crate::step::Action;
 
 /// An agent's positions in the streams of reports and commands.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Cursors {
+pub struct CheckpointCursors {
     report_seq: u64,
     command_seq: u64,
 }
 
-impl From<&DurableState> for Cursors {
+impl From<&DurableState> for CheckpointCursors {
     fn from(durable: &DurableState) -> Self {
         Self {
             report_seq: durable.report_seq,
@@ -46,7 +46,7 @@ pub struct RestrictedStep {
 /// The time from a failed checkpoint until the whole state is written again.
 #[derive(Debug)]
 pub struct CheckpointOutage {
-    written: Cursors,
+    written: CheckpointCursors,
     /// Launches that the masters would send again after a crash.
     unwritten_launches: BTreeSet<LaunchId>,
     /// Whether the masters wait for an inventory, which only an agent that can write may send.
@@ -59,7 +59,7 @@ pub struct CheckpointOutage {
 impl CheckpointOutage {
     /// Begins an outage after the checkpoint that has these cursors.
     #[must_use]
-    pub fn new(written: Cursors) -> Self {
+    pub fn new(written: CheckpointCursors) -> Self {
         Self {
             written,
             unwritten_launches: BTreeSet::new(),

@@ -3,11 +3,11 @@
 use regency_types::TaskState;
 
 use super::*;
-use crate::{Cursors, Exit};
+use crate::{CheckpointCursors, Exit};
 
 impl Fixture {
     fn break_disk(&mut self) {
-        self.outage = Some(CheckpointOutage::new(Cursors::from(&self.disk)));
+        self.outage = Some(CheckpointOutage::new(CheckpointCursors::from(&self.disk)));
         self.actions.clear();
     }
 
