@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use openraft::raft::{
-    AppendEntriesRequest, StreamAppendError, StreamAppendResult, TransferLeaderError,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, TransferLeaderError, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::vote::RaftLeaderId;
 use openraft::vote::leader_id_std::LeaderId;
@@ -178,6 +178,11 @@ pub(crate) fn membership_from_proto(
     if voter_sets.is_empty() && members.is_empty() {
         return Ok(Membership::default());
     }
+    if voter_sets.iter().any(BTreeSet::is_empty) {
+        return Err(ConvertError::Membership(
+            "a set of voters is empty".to_owned(),
+        ));
+    }
     Membership::new(voter_sets, members)
         .map_err(|error| ConvertError::Membership(error.to_string()))
 }
@@ -258,7 +263,7 @@ pub(crate) fn append_from_proto(
 }
 
 pub(crate) fn appended_to_proto(
-    result: &StreamAppendResult<TypeConfig>,
+    result: &AppendResult<TypeConfig>,
     timing_level: u32,
 ) -> proto::AppendResponse {
     use proto::append_response::Result as Appended;
@@ -268,20 +273,25 @@ pub(crate) fn appended_to_proto(
             Ok(matched) => Appended::Matched(proto::Matched {
                 log_id: matched.as_ref().map(log_id_to_proto),
             }),
-            Err(StreamAppendError::Conflict(at)) => Appended::Conflict(log_id_to_proto(at)),
-            Err(StreamAppendError::HigherVote(vote)) => Appended::HigherVote(vote_to_proto(vote)),
+            Err(AppendError::Conflict { log_id, .. }) => {
+                Appended::Conflict(log_id_to_proto(log_id))
+            }
+            Err(AppendError::HigherVote(vote)) => Appended::HigherVote(vote_to_proto(vote)),
         }),
     }
 }
 
 pub(crate) fn appended_from_proto(
     response: &proto::AppendResponse,
-) -> Result<StreamAppendResult<TypeConfig>, ConvertError> {
+) -> Result<AppendResult<TypeConfig>, ConvertError> {
     use proto::append_response::Result as Appended;
     Ok(match required(response.result.as_ref(), "result")? {
         Appended::Matched(matched) => Ok(matched.log_id.as_ref().map(log_id_from_proto)),
-        Appended::Conflict(at) => Err(StreamAppendError::Conflict(log_id_from_proto(at))),
-        Appended::HigherVote(vote) => Err(StreamAppendError::HigherVote(vote_from_proto(vote))),
+        Appended::Conflict(at) => Err(AppendError::Conflict {
+            log_id: log_id_from_proto(at),
+            hint: None,
+        }),
+        Appended::HigherVote(vote) => Err(AppendError::HigherVote(vote_from_proto(vote))),
     })
 }
 
@@ -293,18 +303,26 @@ pub(crate) fn vote_request_to_proto(
         envelope: Some(envelope),
         vote: Some(vote_to_proto(&request.vote)),
         last_log_id: request.last_log_id.as_ref().map(log_id_to_proto),
-        leadership_transfer: request.leadership_transfer,
+        leadership_transfer: request.leadership_transfer_from.is_some(),
+        leadership_transfer_from: request.leadership_transfer_from.as_ref().map(vote_to_proto),
     }
 }
 
+/// Releases up to 0.3 only flag a leadership transfer. It then counts as one by the leader of `own_vote`, the vote of
+/// the receiver, if the candidate's term is the next one.
 pub(crate) fn vote_request_from_proto(
     request: &proto::VoteRequest,
+    own_vote: Vote,
 ) -> Result<VoteRequest<TypeConfig>, ConvertError> {
-    let mut vote = VoteRequest::new(
+    let mut vote = VoteRequest::<TypeConfig>::new(
         vote_from_proto(required(request.vote.as_ref(), "vote")?),
         request.last_log_id.as_ref().map(log_id_from_proto),
     );
-    vote.leadership_transfer = request.leadership_transfer;
+    let is_next_term = own_vote.leader_id.term.checked_add(1) == Some(vote.vote.leader_id.term);
+    vote.leadership_transfer_from = match &request.leadership_transfer_from {
+        Some(leader) => Some(vote_from_proto(leader)),
+        None => (request.leadership_transfer && is_next_term).then_some(own_vote),
+    };
     Ok(vote)
 }
 
@@ -435,6 +453,37 @@ mod tests {
         assert_eq!(back.prev_log_id, request.prev_log_id);
         assert_eq!(back.entries, request.entries);
         assert_eq!(back.leader_commit, None);
+    }
+
+    #[test]
+    fn a_leadership_transfer_is_understood_across_releases() {
+        let leader = Vote::new_committed(4, 1);
+        let older_leader = Vote::new_committed(3, 3);
+        let transfer_from = |message: &proto::VoteRequest, own_vote| {
+            let request = vote_request_from_proto(message, own_vote).expect("valid");
+            request.leadership_transfer_from
+        };
+        let mut request = VoteRequest::<TypeConfig>::new(Vote::new(5, 2), None);
+        let ordinary = vote_request_to_proto(&request, proto::Envelope::default());
+        assert_eq!(transfer_from(&ordinary, leader), None);
+
+        request.leadership_transfer_from = Some(leader);
+        let mut message = vote_request_to_proto(&request, proto::Envelope::default());
+        assert!(message.leadership_transfer, "older releases read the flag");
+        assert_eq!(transfer_from(&message, older_leader), Some(leader));
+
+        message.leadership_transfer_from = None;
+        assert_eq!(transfer_from(&message, leader), Some(leader));
+        assert_eq!(transfer_from(&message, older_leader), None);
+    }
+
+    #[test]
+    fn an_empty_set_of_voters_is_refused() {
+        let membership = proto::Membership {
+            voter_sets: vec![proto::VoterSet::default()],
+            ..proto::Membership::default()
+        };
+        assert!(membership_from_proto(&membership).is_err());
     }
 
     #[test]

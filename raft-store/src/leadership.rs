@@ -204,6 +204,11 @@ impl LeaderContact {
         (last_us > 0).then(|| self.origin + Duration::from_micros(last_us))
     }
 
+    /// Returns the time since openraft last renewed its lease for a leader: at a contact, or at the start.
+    pub(crate) fn lease_age(&self) -> Duration {
+        self.age().unwrap_or_else(|| self.origin.elapsed())
+    }
+
     /// Returns the time since the last contact with a leader; `None` if there was none.
     pub(crate) fn age(&self) -> Option<Duration> {
         let last_us = self.last_us.load(Ordering::Relaxed);

@@ -40,6 +40,7 @@ mod quorum;
 pub mod recover;
 mod removed_members;
 mod server;
+mod server_changes;
 #[cfg(feature = "simulation")]
 pub mod simulation;
 mod snapshot;

@@ -11,6 +11,7 @@ use std::time::Duration;
 use openraft::async_runtime::watch::WatchReceiver as _;
 
 use crate::log::LogGauge;
+use crate::server_changes::ServerChanges;
 use crate::snapshot::OutgoingSnapshots;
 use crate::state::Raft;
 
@@ -22,6 +23,7 @@ const BYTES_CHECK_TICKS: u64 = 10;
 /// The task that purges the log.
 pub(crate) struct LogPurger {
     pub(crate) raft: Raft,
+    pub(crate) server_changes: ServerChanges,
     pub(crate) log: LogGauge,
     pub(crate) outgoing: Arc<OutgoingSnapshots>,
     pub(crate) bounds: RetentionLimits,
@@ -90,7 +92,7 @@ impl PurgePlan {
 impl LogPurger {
     /// Runs until the core stops.
     pub(crate) async fn run(self) {
-        let mut server = self.raft.server_metrics();
+        let mut server = self.server_changes.clone();
         let mut tick = tokio::time::interval(CHECK_INTERVAL);
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut ticks = 0u64;

@@ -291,6 +291,14 @@ impl Timing {
         (self.election_max * 5).max(Duration::from_millis(1500))
     }
 
+    /// Returns how long a heartbeat may stay unanswered after `timeouts` others in a row did.
+    pub(crate) fn heartbeat_timeout(&self, timeouts: u32) -> Duration {
+        let doubled = self
+            .support_max()
+            .saturating_mul(2_u32.saturating_pow(timeouts));
+        doubled.min(self.append_timeout())
+    }
+
     /// Longest time to find out whether a connection to a leader is refused.
     pub(crate) fn probe_timeout(&self) -> Duration {
         self.heartbeat * 2

@@ -23,7 +23,7 @@ openraft::declare_raft_types!(
 pub(crate) type LogId = openraft::LogId<CommittedLeaderId<u64>>;
 pub(crate) type Vote = openraft::Vote<LeaderId<u64, u64>>;
 pub(crate) type Entry = openraft::alias::EntryOf<TypeConfig>;
-pub(crate) type EntryPayload = openraft::EntryPayload<EncodedProposal, u64, MemberInfo>;
+pub(crate) type EntryPayload = openraft::EntryPayload<EncodedProposal, Membership>;
 pub(crate) type Membership = openraft::Membership<u64, MemberInfo>;
 pub(crate) type StoredMembership = openraft::alias::StoredMembershipOf<TypeConfig>;
 pub(crate) type SnapshotMeta = openraft::alias::SnapshotMetaOf<TypeConfig>;

@@ -71,7 +71,11 @@ impl FailureEvidence {
     }
 
     fn ends_lease(&self, raft: &Raft, vote: &Vote) -> bool {
-        self.holds(vote) || vote.committed && self.lease_is_over(raft)
+        // openraft renews the lease of the stored leader at a start (`startup` in its `src/engine/engine_impl.rs`), for
+        // the sake of lease reads, which Regency does not use.
+        let own = raft.server_metrics().borrow_watched().id;
+        let is_restored = vote.leader_id.voted_for != own && self.contact.age().is_none();
+        self.holds(vote) || vote.committed && (is_restored || self.lease_is_over(raft))
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<ConnectionLoss>> {
@@ -153,7 +157,7 @@ impl FailureEvidence {
         let vote = raft.server_metrics().borrow_watched().vote;
         if self.ends_lease(raft, &vote) {
             // To the library this means that no lease protects the leader. Votes and logs decide.
-            request.leadership_transfer = true;
+            request.leadership_transfer_from = Some(vote);
         }
         request
     }

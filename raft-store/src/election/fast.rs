@@ -24,6 +24,7 @@ use super::pre_vote::would_win;
 use crate::adaptive_timing::AdaptiveTiming;
 use crate::metrics;
 use crate::network::{PeerNetworks, WatchOutcome, identify, watch_connection};
+use crate::server_changes::ServerChanges;
 use crate::state::Raft;
 use crate::types::{Member, MemberInfo, Vote};
 
@@ -40,6 +41,7 @@ const REPLACED_PROBE_INTERVAL: Duration = Duration::from_millis(50);
 /// The task that watches a connection to the leader and campaigns when it breaks.
 pub(crate) struct FastElection {
     pub(crate) raft: Raft,
+    pub(crate) server_changes: ServerChanges,
     pub(crate) own: Member,
     pub(crate) networks: PeerNetworks,
     pub(crate) evidence: Arc<FailureEvidence>,
@@ -72,7 +74,7 @@ type Shared<T> = Arc<Mutex<T>>;
 impl FastElection {
     /// Runs until the core stops.
     pub(crate) async fn run(self) {
-        let mut server = self.raft.server_metrics();
+        let mut server = self.server_changes.clone();
         let mut retry = Backoff::new(RECONNECT_DELAY_FIRST, RECONNECT_DELAY_MAX);
         let mut attended = None;
         let lock = Shared::<Lockout>::default();
@@ -113,9 +115,10 @@ impl FastElection {
 
     /// Waits until this master no longer follows this leader; `false` when the core stopped.
     async fn wait_for_leader_change(&self, following: &FollowedLeader) -> bool {
-        let mut server = self.raft.server_metrics();
+        let mut server = self.server_changes.clone();
         loop {
             {
+                let server = self.raft.server_metrics();
                 let server = server.borrow_watched();
                 let same = server.vote == following.vote && server.state == ServerState::Follower;
                 if !same {

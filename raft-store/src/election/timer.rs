@@ -139,8 +139,10 @@ impl ElectionTimer {
         let (raft, networks) = (self.raft.clone(), self.networks.clone());
         let (contact, heard) = (Arc::clone(&self.contact), self.wait.heard);
         let library = self.timing.configured().ceiling();
-        let is_leased =
-            vote.committed && contact.age().is_some_and(|age| age <= library.election_max);
+        // A restarted leader has no lease: openraft demotes its vote in memory, but reports the stored one.
+        let follows =
+            vote.committed && vote.leader_id.voted_for != networks.gate.identity().member().node.0;
+        let is_leased = follows && contact.lease_age() <= library.election_max;
         // Errors of triggers say that the core stopped.
         regency_runtime::spawn(async move {
             if !is_leased {

@@ -8,12 +8,18 @@ use openraft::{Instant as _, ServerState};
 use regency_types::NodeId;
 
 use super::vitals::Vitals;
+use crate::server_changes::ServerChanges;
 use crate::state::Raft;
 
 /// Periodically records in `vitals` that the core responds and, on a leader, when a quorum last did. Ends when the core
 /// stops.
-pub(crate) async fn probe_core(raft: Raft, own: NodeId, vitals: Arc<Vitals>, every: Duration) {
-    let mut server = raft.server_metrics();
+pub(crate) async fn probe_core(
+    raft: Raft,
+    mut server: ServerChanges,
+    own: NodeId,
+    vitals: Arc<Vitals>,
+    every: Duration,
+) {
     loop {
         if raft.with_raft_state(|_| ()).await.is_err() {
             return;

@@ -20,6 +20,7 @@ use regency_types::NodeId;
 use super::peer_status::{PeerStatus, PeerStatuses};
 use crate::metrics;
 use crate::network::{PeerNetworks, connect_ahead, identify, verify_responder};
+use crate::server_changes::ServerChanges;
 use crate::state::{CommitAge, Raft};
 use crate::timing::Timing;
 use crate::types::{Member, MemberInfo};
@@ -81,6 +82,7 @@ impl<T: Copy + PartialEq> MismatchTable<T> {
 /// The task that probes the other members.
 pub(crate) struct PeerProbe {
     pub(crate) raft: Raft,
+    pub(crate) server_changes: ServerChanges,
     pub(crate) own: Member,
     pub(crate) networks: PeerNetworks,
     pub(crate) timing: Timing,
@@ -100,7 +102,7 @@ pub(crate) struct PeerProbe {
 impl PeerProbe {
     /// Runs until the core stops.
     pub(crate) async fn run(self) {
-        let mut server = self.raft.server_metrics();
+        let mut server = self.server_changes.clone();
         let mut tick = tokio::time::interval(PROBE_INTERVAL);
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut ticks = 0u64;

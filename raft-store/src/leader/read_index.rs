@@ -1,8 +1,7 @@
 //! ReadIndex: the log index that a linearizable read must see, confirmed with a quorum.
 //!
-//! openraft also confirms reads, but it counts a response to one append for appends sent later. When a partitioned
-//! leader reconnects, old responses arrive all at once and confirm it although it has a successor. Here a response
-//! counts only for its own request, and no request is sent before the read arrives.
+//! A response counts only for its own request, and no request is sent before the read arrives: when a partitioned
+//! leader reconnects, old responses arrive all at once, and must not confirm it although it has a successor.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,7 +13,7 @@ use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::network::{RPCOption, RaftNetworkFactory as _, RaftNetworkV2 as _};
 use openraft::raft::linearizable_read::LinearizerOption;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use openraft::raft::{AppendEntriesRequest, AppendError};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::network::PeerNetworks;
@@ -134,7 +133,7 @@ impl QuorumRound {
             };
             let answer = network.append_entries(request, RPCOption::new(patience));
             let answer = tokio::time::timeout(patience, answer).await.ok()?.ok()?;
-            (!matches!(answer, AppendEntriesResponse::HigherVote(_))).then_some(voter)
+            (!matches!(answer, Err(AppendError::HigherVote(_)))).then_some(voter)
         }
     }
 }

@@ -29,6 +29,7 @@ use crate::health::{UnfitReason, Vitals, last_quorum_ack};
 use crate::leadership::{LeaderContact, Leadership, Role};
 use crate::metrics;
 use crate::network::{Peers, RolledBack};
+use crate::server_changes::ServerChanges;
 use crate::state::{AppliedState, Raft};
 use crate::types::StoredMembership;
 use crate::uptime::now;
@@ -39,6 +40,7 @@ const LOW_DISK_TRANSFER_INTERVAL: Duration = Duration::from_secs(2);
 /// The task that follows the Raft core and publishes this master's leadership.
 pub(crate) struct TermTask {
     pub(crate) raft: Raft,
+    pub(crate) server_changes: ServerChanges,
     pub(crate) identity: Arc<Identity>,
     pub(crate) peers: Arc<Peers>,
     pub(crate) clock: Arc<dyn Clock>,
@@ -75,7 +77,7 @@ type BeginTermFuture = Pin<Box<dyn Future<Output = Result<TermStart, String>> + 
 impl TermTask {
     /// Runs until the core stops.
     pub(crate) async fn run(self) {
-        let mut server = self.raft.server_metrics();
+        let mut server = self.server_changes.clone();
         // Between changes, leases run out and failures happen.
         let configured = self.timing.configured();
         let mut tick = tokio::time::interval(configured.poll_interval());

@@ -1,4 +1,4 @@
-//! Read-only views of the log for other tasks: purge index, durability, memory use, high-water mark.
+//! Read-only views of the log for other tasks: purge index, memory use, high-water mark.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -7,7 +7,6 @@ use tokio::sync::mpsc;
 
 use super::request::WriteRequest;
 use super::shared::{QUEUE_MAX, SharedLog};
-use crate::types::{LogId, Vote};
 
 /// A view of how far the log is purged.
 pub(crate) struct PurgeView(pub(super) Arc<SharedLog>);
@@ -16,18 +15,6 @@ impl PurgeView {
     /// Index of the last entry that was removed.
     pub(crate) fn index(&self) -> Option<u64> {
         self.0.read().purged.map(|purged| purged.index)
-    }
-}
-
-/// A view of which vote and entries are durable.
-#[derive(Clone)]
-pub(crate) struct DurabilityView(pub(super) Arc<SharedLog>);
-
-impl DurabilityView {
-    /// Whether `vote` and all entries up to `last` are durable.
-    pub(crate) fn has(&self, vote: &Vote, last: Option<LogId>) -> bool {
-        let log = self.0.read();
-        log.vote.as_ref() == Some(vote) && last.is_none_or(|last| last.index < log.durable_to)
     }
 }
 

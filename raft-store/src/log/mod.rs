@@ -18,7 +18,7 @@ mod simulated;
 mod store;
 mod writer;
 
-pub(crate) use self::gauge::{DurabilityView, HighWater, LogGauge};
+pub(crate) use self::gauge::{HighWater, LogGauge};
 pub(crate) use self::shared::{LogBounds, QUEUE_MAX};
 pub(crate) use self::store::LogStore;
 pub(crate) use self::writer::{ReopenContext, WriterHandle};

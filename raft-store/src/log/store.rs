@@ -11,7 +11,7 @@ use regency_log_engine::{DiskWatch, LogEngine, Position, RecoveredLog};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::entry::{record_from_entry, stored_vote, vote_from_stored};
-use super::gauge::{DurabilityView, LogGauge, PurgeView};
+use super::gauge::{LogGauge, PurgeView};
 use super::memory::{MemoryLog, cost};
 use super::reader::LogReader;
 use super::request::{Done, WriteRequest};
@@ -116,11 +116,6 @@ impl LogStore {
     /// Returns a view of how far the log is purged.
     pub(crate) fn purged(&self) -> PurgeView {
         PurgeView(Arc::clone(&self.shared))
-    }
-
-    /// Returns a view of what is durable.
-    pub(crate) fn durable(&self) -> DurabilityView {
-        DurabilityView(Arc::clone(&self.shared))
     }
 
     /// Returns the watch that detects disk stalls.

@@ -146,9 +146,9 @@ pub(super) fn change_error(error: ChangeError) -> MemberError {
     use openraft::errors::ChangeMembershipError as Change;
     match error {
         RaftError::APIError(ClientWriteError::ForwardToLeader(_)) => MemberError::NotLeader,
-        RaftError::APIError(ClientWriteError::ChangeMembershipError(Change::InProgress(_))) => {
-            MemberError::InProgress
-        }
+        RaftError::APIError(ClientWriteError::ChangeMembershipError(
+            Change::InProgress(_) | Change::UncommittedLeaderLog(_),
+        )) => MemberError::InProgress,
         RaftError::APIError(ClientWriteError::PreconditionFailed(_)) => MemberError::InProgress,
         other => MemberError::OutcomeUnknown(other.to_string()),
     }

@@ -17,7 +17,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
-use super::client::{AppendResult, PeerNetwork, RpcError, rolled_back};
+use super::client::{AppendOutcome, PeerNetwork, RpcError, rolled_back};
 use crate::convert;
 use crate::types::{TypeConfig, Vote};
 
@@ -29,9 +29,6 @@ const APPENDS_IN_FLIGHT_MAX: usize = 64;
 
 impl PeerNetwork {
     /// Opens the append stream; `None` if there is nothing to send.
-    ///
-    /// The first request is taken before anything else: openraft backs off *inside* its request stream, so a client
-    /// that fails without polling it would be called again immediately, forever.
     pub(super) async fn open_appends<S>(
         &self,
         mut input: S,
@@ -45,29 +42,29 @@ impl PeerNetwork {
         let vote = first.vote;
         let first = convert::append_to_proto(&first, Some(self.envelope()?), self.timing.level());
         let mut client = self.client(self.purpose)?;
-        // openraft's request stream is not handed to the transport: it must be dropped as soon as the responses are,
-        // because its successor waits for what it holds. The capacity is one above the in-flight limit: a held request
-        // is always sent.
+        // The capacity is one above the in-flight limit: a held request is always sent.
         let (outgoing, body) = mpsc::channel(APPENDS_IN_FLIGHT_MAX + 1);
         // There is room: nothing was sent yet.
         let _ = outgoing.try_send(first);
-        let opened = tokio::time::timeout(
-            self.append_timeout(),
-            client.append(ReceiverStream::new(body)),
-        );
+        // A heartbeat ends its stream immediately. openraft reads the responses to their end before it counts one,
+        // which would otherwise take a second round trip.
+        let has_more = input.size_hint().1 != Some(0);
+        let outgoing = has_more.then_some(outgoing);
+        let timeout = self.append_timeout();
+        let opened = tokio::time::timeout(timeout, client.append(ReceiverStream::new(body)));
         let answers = match opened.await {
             Ok(Ok(response)) => response.into_inner(),
             Ok(Err(status)) => return Err(self.failed(&status)),
             Err(_) => {
                 self.timed_out(self.purpose);
-                return Err(self.timeout(RPCTypes::AppendEntries, self.append_timeout()));
+                return Err(self.timeout(RPCTypes::AppendEntries, timeout));
             }
         };
         Ok(Some(AppendPipeline {
             network: self,
             vote,
-            input: Some(input),
-            outgoing: Some(outgoing),
+            input: has_more.then_some(input),
+            outgoing,
             answers,
             held: None,
             not_before: None,
@@ -102,13 +99,15 @@ where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
 {
     /// Returns the next response, sending pending requests while it waits.
-    pub(super) async fn next(&mut self) -> Option<AppendResult> {
+    pub(super) async fn next(&mut self) -> Option<AppendOutcome> {
         loop {
             let not_before = self.not_before;
             let may_send = self.input.is_some()
                 && self.in_flight < APPENDS_IN_FLIGHT_MAX
                 && not_before.is_none();
             let held_until = self.held.as_ref().map(|(_, until)| *until);
+            // The end of the stream is awaited like a response.
+            let is_waiting = self.in_flight > 0 || self.outgoing.is_none();
             tokio::select! {
                 request = next_request(&mut self.input), if may_send => match request {
                     Some(request) if request.entries.is_empty() => {
@@ -126,18 +125,20 @@ where
                         self.input = None;
                         self.send_held();
                         self.outgoing = None;
+                        if self.in_flight == 0 {
+                            self.progress = Instant::now();
+                        }
                     }
                 },
                 answer = self.answers.message() => return self.answered(answer),
                 () = sleep_until(held_until), if held_until.is_some() => self.send_held(),
                 () = sleep_until(not_before), if not_before.is_some() => self.not_before = None,
-                () = tokio::time::sleep(self.network.append_timeout() / 6), if self.in_flight > 0 => {
+                () = tokio::time::sleep(self.network.append_timeout() / 6), if is_waiting => {
                     let network = self.network;
-                    if self.progress.elapsed() > network.append_timeout() {
+                    let timeout = network.append_timeout();
+                    if self.progress.elapsed() > timeout {
                         network.timed_out(network.purpose);
-                        return Some(Err(
-                            network.timeout(RPCTypes::AppendEntries, network.append_timeout())
-                        ));
+                        return Some(Err(network.timeout(RPCTypes::AppendEntries, timeout)));
                     }
                 }
             }
@@ -186,7 +187,7 @@ where
     fn answered(
         &mut self,
         answer: Result<Option<proto::AppendResponse>, Status>,
-    ) -> Option<AppendResult> {
+    ) -> Option<AppendOutcome> {
         let network = self.network;
         match answer {
             Ok(Some(answer)) => {

@@ -12,6 +12,7 @@
 
 use std::future::Future;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -23,8 +24,8 @@ use openraft::errors::{
 };
 use openraft::network::{RPCOption, RPCTypes, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError,
-    StreamAppendResult, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use regency_rpc::MESSAGE_BYTES_MAX;
 use regency_rpc::proto::regency::raft::v1 as proto;
@@ -43,7 +44,7 @@ use crate::snapshot::{OutgoingSnapshots, SnapshotFile, SnapshotTransfer};
 use crate::types::{Member, MemberInfo, TypeConfig, Vote};
 
 pub(super) type RpcError = RPCError<TypeConfig>;
-pub(super) type AppendResult = Result<StreamAppendResult<TypeConfig>, RpcError>;
+pub(super) type AppendOutcome = Result<AppendResult<TypeConfig>, RpcError>;
 pub(super) type Snapshot = openraft::alias::SnapshotOf<TypeConfig, SnapshotFile>;
 
 pub(super) fn client(channel: Channel) -> RaftClient<Channel> {
@@ -84,6 +85,7 @@ impl PeerNetworks {
             outgoing: Arc::clone(&self.outgoing),
             pace: Arc::clone(&self.pace),
             transfer: None,
+            timeouts: AtomicU32::new(0),
         }
     }
 }
@@ -118,12 +120,22 @@ pub(crate) struct PeerNetwork {
     pub(super) pace: Arc<AppendPacer>,
     /// The snapshot on its way, until it arrived.
     pub(super) transfer: Option<SnapshotTransfer>,
+    /// Calls in a row that were not answered in time.
+    timeouts: AtomicU32,
 }
 
 impl PeerNetwork {
     /// Returns how long an append may stay unanswered while no other response arrives either.
     pub(super) fn append_timeout(&self) -> Duration {
-        self.timing.in_force().append_timeout()
+        let timing = self.timing.in_force();
+        match self.purpose {
+            // openraft never cancels a heartbeat, and sends the next one only after it (`HeartbeatSend::send` in its
+            // `src/core/heartbeat/heartbeat_send.rs`).
+            ChannelPurpose::Control => {
+                timing.heartbeat_timeout(self.timeouts.load(Ordering::Relaxed))
+            }
+            ChannelPurpose::Entries | ChannelPurpose::Snapshot => timing.append_timeout(),
+        }
     }
 
     /// Looks where the member is now. The library keeps this for as long as a leader leads.
@@ -148,11 +160,13 @@ impl PeerNetwork {
     }
 
     pub(super) fn answered(&self, purpose: ChannelPurpose) {
+        self.timeouts.store(0, Ordering::Relaxed);
         self.peers
             .answered(&self.address, Some(self.target.node), purpose);
     }
 
     pub(super) fn timed_out(&self, purpose: ChannelPurpose) {
+        self.timeouts.fetch_add(1, Ordering::Relaxed);
         self.peers
             .timed_out(&self.address, Some(self.target.node), purpose);
     }
@@ -221,16 +235,11 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RpcError> {
+    ) -> AppendOutcome {
         let input = futures::stream::once(std::future::ready(request));
         let mut answers = self.stream_append(Box::pin(input), option).await?;
         match answers.next().await {
-            Some(Ok(Ok(matched))) => Ok(AppendEntriesResponse::PartialSuccess(matched)),
-            Some(Ok(Err(StreamAppendError::Conflict(_)))) => Ok(AppendEntriesResponse::Conflict),
-            Some(Ok(Err(StreamAppendError::HigherVote(vote)))) => {
-                Ok(AppendEntriesResponse::HigherVote(vote))
-            }
-            Some(Err(error)) => Err(error),
+            Some(answer) => answer,
             None => Err(RPCError::Network(NetworkError::from_string(
                 "the peer gave no answer",
             ))),
@@ -241,7 +250,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         &'s mut self,
         input: S,
         _option: RPCOption,
-    ) -> BoxFuture<'s, Result<BoxStream<'s, AppendResult>, RpcError>>
+    ) -> BoxFuture<'s, Result<BoxStream<'s, AppendOutcome>, RpcError>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {

@@ -4,12 +4,10 @@ use std::pin::pin;
 
 use futures::StreamExt as _;
 use openraft::async_runtime::watch::WatchReceiver as _;
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, StreamAppendError, StreamAppendResult,
-};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult};
 use regency_rpc::proto::regency::raft::v1 as proto;
 use regency_tls::Transport;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
@@ -20,8 +18,6 @@ use crate::types::TypeConfig;
 
 /// Appends of one stream that are decoded ahead.
 const APPENDS_AHEAD: usize = 16;
-
-type AppendResult = StreamAppendResult<TypeConfig>;
 
 impl RaftService {
     /// Handles the leader's requests on one stream, and responds in the same order.
@@ -39,18 +35,6 @@ impl RaftService {
             };
             let service = &service;
             let raft = service.admit(&from, message.envelope.as_ref()).await?;
-            if message.entries.is_empty() {
-                // A heartbeat has a stream of its own.
-                let request = service.take(raft, message)?;
-                let answer = service.answer_without_entries(raft, request).await?;
-                if !service.answer(&answers, &answer).await || answer.is_err() {
-                    return Ok(());
-                }
-                match incoming.message().await? {
-                    Some(next) => message = next,
-                    None => return Ok(()),
-                }
-            }
             let (requests, decoded) = mpsc::channel(APPENDS_AHEAD);
             let decode = async move {
                 loop {
@@ -118,55 +102,13 @@ impl RaftService {
         convert::append_from_proto(message).map_err(|e| malformed(&e))
     }
 
-    /// Responds to a request without entries. The response asserts that this master follows the leader and still has
-    /// what it had, so it is sent as soon as the core has taken the request.
-    ///
-    /// The core itself responds only when everything that it took before is durable. While a large entry is written,
-    /// that is too late: the leader would hear from no majority and stop serving.
-    async fn answer_without_entries(
-        &self,
-        raft: &Raft,
-        request: AppendEntriesRequest<TypeConfig>,
-    ) -> Result<AppendResult, Status> {
-        let (vote, before) = (request.vote, request.prev_log_id);
-        let mut answered = pin!(raft.append_entries(request));
-        let taken = async {
-            // Queued behind the request: if the core rejected it, the rejection has arrived by now.
-            let (tell, follows) = oneshot::channel();
-            let ask = raft.external_request(move |state| {
-                // The receiver is gone if the core itself responded.
-                let _ = tell.send(*state.vote_ref() == vote);
-            });
-            let follows = ask.await.is_ok() && matches!(follows.await, Ok(true));
-            if !follows || !self.durable.has(&vote, before) {
-                std::future::pending::<()>().await;
-            }
-        };
-        let answer = tokio::select! {
-            biased;
-            answer = &mut answered => answer.map_err(stopped)?,
-            () = taken => AppendEntriesResponse::Success,
-        };
-        Ok(match (answer, before) {
-            (AppendEntriesResponse::HigherVote(vote), _) => {
-                Err(StreamAppendError::HigherVote(vote))
-            }
-            (AppendEntriesResponse::Conflict, Some(before)) => {
-                Err(StreamAppendError::Conflict(before))
-            }
-            (AppendEntriesResponse::PartialSuccess(matched), _) => Ok(matched),
-            // Nothing conflicts with the beginning of the log.
-            (AppendEntriesResponse::Success | AppendEntriesResponse::Conflict, _) => Ok(before),
-        })
-    }
-
     /// Sends a response; returns `false` if the receiver is gone.
     async fn answer(
         &self,
         answers: &mpsc::Sender<Result<proto::AppendResponse, Status>>,
-        result: &AppendResult,
+        result: &AppendResult<TypeConfig>,
     ) -> bool {
-        if !matches!(result, Err(StreamAppendError::HigherVote(_))) {
+        if !matches!(result, Err(AppendError::HigherVote(_))) {
             self.contact.note_contact();
         }
         let answer = convert::appended_to_proto(result, self.timing.level());

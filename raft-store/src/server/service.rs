@@ -22,7 +22,6 @@ use crate::election::FailureEvidence;
 use crate::health::Vitals;
 use crate::leader::{ReadIndex, timing_to_proto};
 use crate::leadership::{LeaderContact, Leadership};
-use crate::log::DurabilityView;
 use crate::network::{PeerGate, Peers, ProcessReport};
 use crate::snapshot::SnapshotStore;
 use crate::state::{Raft, StateAudit};
@@ -42,7 +41,6 @@ pub(crate) struct RaftService {
     pub(crate) evidence: Arc<FailureEvidence>,
     pub(crate) audit: Arc<StateAudit>,
     pub(crate) space: Arc<DiskMonitor>,
-    pub(crate) durable: DurabilityView,
     pub(crate) vitals: Arc<Vitals>,
     pub(crate) leadership: watch::Receiver<Leadership>,
     pub(crate) read_index: ReadIndex,
@@ -216,7 +214,9 @@ impl RaftRpc for RaftService {
     ) -> Result<Response<proto::VoteResponse>, Status> {
         let (from, message) = (transport(&request), request.into_inner());
         let raft = self.admit_candidate(&from, &message).await?;
-        let vote = convert::vote_request_from_proto(&message).map_err(|e| malformed(&e))?;
+        let own_vote = raft.server_metrics().borrow_watched().vote;
+        let vote =
+            convert::vote_request_from_proto(&message, own_vote).map_err(|e| malformed(&e))?;
         let vote = self.evidence.waive_lease(raft, vote);
         #[cfg(feature = "simulation")]
         let asked = vote.vote;
@@ -232,7 +232,9 @@ impl RaftRpc for RaftService {
     ) -> Result<Response<proto::VoteResponse>, Status> {
         let (from, message) = (transport(&request), request.into_inner());
         let raft = self.admit_candidate(&from, &message).await?;
-        let vote = convert::vote_request_from_proto(&message).map_err(|e| malformed(&e))?;
+        let own_vote = raft.server_metrics().borrow_watched().vote;
+        let vote =
+            convert::vote_request_from_proto(&message, own_vote).map_err(|e| malformed(&e))?;
         let response = match self.evidence.pre_vote(raft, &vote).await {
             Some(response) => response,
             None => raft.pre_vote(vote).await.map_err(stopped)?,

@@ -22,8 +22,8 @@ pub(super) fn library_config(
     log: &LogConfig,
 ) -> Result<openraft::Config, StartError> {
     let ms = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
-    // openraft uses these only as timeouts: for an answer to a heartbeat or a vote, and for its lease. When to
-    // send and when to campaign is decided by `ticker`.
+    // openraft uses these only as timeouts: for an answer to a vote, and for its lease. When to send heartbeats
+    // and when to campaign is decided by `ticker`.
     let timing = timing.ceiling();
     openraft::Config {
         enable_tick: false,
@@ -34,14 +34,17 @@ pub(super) fn library_config(
         election_timeout_min: ms(timing.election_min),
         election_timeout_max: ms(timing.election_max),
         max_payload_entries: 1024,
-        snapshot_policy: openraft::SnapshotPolicy::LogsSinceLast(log.snapshot_every_entries),
+        snapshot_policy: openraft::SnapshotPolicy::LogsSinceLast(log.snapshot_every_entries.max(1)),
         // What is in a snapshot is removed from the log by `LogPurger`.
         max_in_snapshot_log_to_keep: u64::MAX,
         quorum_loss_probe_interval: None,
+        // Leases are waived, and followers serve reads.
+        enable_local_lease_read: Some(false),
+        enable_relaxed_read: Some(false),
         enable_pre_vote: Some(true),
         enable_leader_restore: Some(false),
         allow_log_reversion: Some(false),
-        backoff: "20ms 40ms ..500ms".to_owned(),
+        backoff: Some("20ms 40ms ..500ms".to_owned()),
         ..openraft::Config::default()
     }
     .validate()

@@ -20,6 +20,7 @@ use crate::health::{ServingGate, StartProgress, StartStep, StartWatchdog, Vitals
 use crate::leader::{PeerStatuses, ReadIndex};
 use crate::leadership::LeaderContact;
 use crate::network::OwnDisk;
+use crate::server_changes::ServerChanges;
 use crate::state::StateReader;
 use crate::types::MemberInfo;
 use crate::{gauges, priority};
@@ -95,7 +96,7 @@ impl Consensus {
         gauges::limits(&config.limits, &config.log);
         let in_flight = tasks::gauges(&config.limits, &stored.log, &stored.effects);
         let (log, read_in) = (stored.log.gauge(), stored.read_in);
-        let (measured, durable) = (stored.log.gauge(), stored.log.durable());
+        let measured = stored.log.gauge();
         let states = stored.machine.states();
         let newest = stored.machine.newest();
         let identity = stored.identity;
@@ -138,6 +139,7 @@ impl Consensus {
         };
         let read_index = ReadIndex::start(raft.clone(), networks.clone(), config.node.0);
         let tasks = TaskContext {
+            server_changes: ServerChanges::start(&raft),
             raft,
             networks,
             read_index,
@@ -174,7 +176,6 @@ impl Consensus {
                 snapshots: stored.snapshots.clone(),
                 audit: Arc::clone(&stored.audit),
                 space: Arc::clone(&stored.space),
-                durable,
             },
             leadership.clone(),
         );

@@ -23,10 +23,11 @@ use crate::leader::{
     ConfigMismatches, Heartbeats, PeerProbe, PeerStatuses, ReadIndex, Session, TermTask,
 };
 use crate::leadership::{LeaderContact, Leadership};
-use crate::log::{DurabilityView, LogGauge, LogStore};
+use crate::log::{LogGauge, LogStore};
 use crate::log_bound::{LogPurger, RetentionLimits};
 use crate::network::PeerNetworks;
 use crate::server::{RaftService, RaftSlot};
+use crate::server_changes::ServerChanges;
 use crate::snapshot::SnapshotStore;
 use crate::state::{AppliedState, CommitAge, EffectSink, Raft, StateAudit};
 use crate::ticker::Ticker;
@@ -37,7 +38,6 @@ pub(super) struct ServedStorage {
     pub(super) snapshots: SnapshotStore,
     pub(super) audit: Arc<StateAudit>,
     pub(super) space: Arc<DiskMonitor>,
-    pub(super) durable: DurabilityView,
 }
 
 /// Starts the gauges of all bounded queues and caches; returns the semaphore for proposals in flight.
@@ -60,6 +60,7 @@ pub(super) fn gauges(limits: &Limits, log: &LogStore, effects: &EffectSink) -> A
 /// The components that the background tasks share.
 pub(super) struct TaskContext {
     pub(super) raft: Raft,
+    pub(super) server_changes: ServerChanges,
     pub(super) identity: Arc<Identity>,
     pub(super) networks: PeerNetworks,
     pub(super) read_index: ReadIndex,
@@ -113,6 +114,7 @@ impl TaskContext {
         }
         regency_runtime::spawn(
             FastElection {
+                server_changes: self.server_changes.clone(),
                 raft: self.raft.clone(),
                 own: self.identity.member(),
                 networks: self.networks.clone(),
@@ -128,6 +130,7 @@ impl TaskContext {
         let disagreements = Arc::new(ConfigMismatches::default());
         regency_runtime::spawn(
             PeerProbe {
+                server_changes: self.server_changes.clone(),
                 raft: self.raft.clone(),
                 own: self.identity.member(),
                 networks: self.networks.clone(),
@@ -149,6 +152,7 @@ impl TaskContext {
     pub(super) fn spawn_log_purger(&self, log: LogGauge, bounds: RetentionLimits) {
         regency_runtime::spawn(
             LogPurger {
+                server_changes: self.server_changes.clone(),
                 raft: self.raft.clone(),
                 log,
                 outgoing: Arc::clone(&self.networks.outgoing),
@@ -179,7 +183,6 @@ impl TaskContext {
             evidence: Arc::clone(&self.evidence),
             audit: storage.audit,
             space: storage.space,
-            durable: storage.durable,
             vitals: Arc::clone(&self.vitals),
             leadership,
             read_index: self.read_index.clone(),
@@ -216,6 +219,7 @@ impl TaskContext {
         let member = self.identity.member();
         regency_runtime::spawn(
             TermTask {
+                server_changes: self.server_changes.clone(),
                 raft: self.raft.clone(),
                 identity: Arc::clone(&self.identity),
                 peers: Arc::clone(&self.networks.peers),
@@ -275,6 +279,7 @@ impl TaskContext {
         let vitals = &self.vitals;
         regency_runtime::spawn(probe_core(
             self.raft.clone(),
+            self.server_changes.clone(),
             own,
             Arc::clone(vitals),
             every,
