@@ -7,7 +7,7 @@ use regency_jobs::RunKey;
 use regency_services::PathId;
 use regency_services::restore::{held_apps, release_writes};
 use regency_state::{AtomicBatch, Command, FEATURE_LEVEL_ORPHANS};
-use regency_workload::restore::{self, DrainRelease, Release};
+use regency_workload::restore::{self, DrainRelease, HoldRelease};
 use regency_workload::store::Store;
 use regency_workload::{Error, Rights as _};
 
@@ -47,7 +47,7 @@ fn plan_release(
         FEATURE_LEVEL_ORPHANS,
         base.state.feature_level(),
     )?;
-    let mut release = drains.map_or_else(Release::default, |mode| {
+    let mut release = drains.map_or_else(HoldRelease::default, |mode| {
         restore::release(&base.state, mode, base.now)
     });
     if !apps.is_empty() || drains == Some(DrainRelease::Resume) {

@@ -18,7 +18,7 @@ use regency_workload::document::{self, DocumentKind, SERVICES_PREFIX};
 use regency_workload::store::Store;
 use serde::Serialize;
 
-use crate::restore::Review;
+use crate::restore::RestoreReview;
 use crate::revision::Revision;
 use crate::service::ScaledCount;
 use crate::volume::VolumeLedger;
@@ -34,7 +34,7 @@ pub const DOCUMENT_KINDS: &[DocumentKind] = &[
         check: |it| Revision::decode(it).map(drop),
     },
     DocumentKind::new::<VolumeLedger>("services/volumes/", Store::Services, FEATURE_LEVEL_ORPHANS),
-    DocumentKind::new::<Review>("services/review/", Store::Services, FEATURE_LEVEL_ORPHANS),
+    DocumentKind::new::<RestoreReview>("services/review/", Store::Services, FEATURE_LEVEL_ORPHANS),
     DocumentKind::new::<ScaledCount>("services/count/", Store::Services, 11),
     DocumentKind::new::<Group>("services/group/", Store::Services, 6),
     DocumentKind::new::<Deployment>("services/deployment/", Store::Services, 6),

@@ -19,7 +19,7 @@ const AGENTS_MAX: usize = 16;
 
 /// One app as the backup has it, and the result of the comparison.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Review {
+pub(crate) struct RestoreReview {
     /// The id of the restored cluster.
     cluster: String,
     /// Launches up to this one were made by former clusters.
@@ -50,7 +50,7 @@ pub fn review_writes(catalog: &Catalog) -> Vec<DocumentWrite> {
     let state = &catalog.state;
     let writes = catalog.services.values().filter_map(|service| {
         let is_reviewed = service.review.as_ref().is_some_and(|it| it.is_of(state));
-        let review = Review::from_backup(service, state).filter(|_| !is_reviewed)?;
+        let review = RestoreReview::from_backup(service, state).filter(|_| !is_reviewed)?;
         Some(Key::Review(service.id.clone()).put(state, &review, None))
     });
     writes.collect()
@@ -131,7 +131,7 @@ fn boot_of(state: &State, agent: &AgentId) -> Option<String> {
     Some(format!("{:x}", state.agent(agent)?.boot.0))
 }
 
-impl Review {
+impl RestoreReview {
     /// The stand-in for a damaged document, which holds its app until it is released.
     pub(crate) fn unreadable() -> Self {
         Self {

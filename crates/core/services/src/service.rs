@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::app::App;
 use crate::instance::instance_of;
-use crate::restore::Review;
+use crate::restore::RestoreReview;
 use crate::revision::Revision;
 use crate::volume::{VolumeLedger, VolumeSet, VolumeUse};
 use crate::{Failures, Instance, PathId, RunAs, Version};
@@ -241,7 +241,7 @@ pub struct Service {
     pub(crate) volumes: OrdMap<(String, String), Arc<VolumeSet>>,
     pub(crate) volume_use: VolumeUse,
     pub(crate) ledger: Arc<VolumeLedger>,
-    pub(crate) review: Option<Arc<Review>>,
+    pub(crate) review: Option<Arc<RestoreReview>>,
     pub(crate) cache: Cache,
 }
 

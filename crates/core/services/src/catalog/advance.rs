@@ -11,7 +11,7 @@ use serde::de::DeserializeOwned;
 
 use super::{Catalog, EditToken, Group};
 use crate::document::Key;
-use crate::restore::Review;
+use crate::restore::RestoreReview;
 use crate::revision::Revision;
 use crate::service::Cache;
 use crate::volume::VolumeSet;
@@ -206,7 +206,7 @@ impl Catalog {
             Some(Key::Review(id)) => {
                 let review = self
                     .read(document)
-                    .or_else(|| document.map(|_| Review::unreadable()));
+                    .or_else(|| document.map(|_| RestoreReview::unreadable()));
                 self.edit(&id, |service| service.review = review.map(Arc::new));
             }
             Some(Key::Count(id)) => {

@@ -14,7 +14,7 @@ use regency_types::{AgentId, DurationMs};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::Release;
+use super::HoldRelease;
 use crate::document;
 
 pub(super) const DRAIN_PREFIX: &str = "restore/drain/";
@@ -243,16 +243,16 @@ pub(super) fn superseded_holds(state: &State) -> Vec<DocumentWrite> {
 }
 
 /// Drains come first, because the state refuses one for a machine that is scheduled.
-pub(super) fn release(state: &State, mode: DrainRelease) -> Release {
+pub(super) fn release(state: &State, mode: DrainRelease) -> HoldRelease {
     let verb = match mode {
         DrainRelease::Resume => "resumed",
         DrainRelease::Discard => "discarded",
     };
     let drains = held::<HeldDrain>(state, DRAIN_PREFIX);
     let machines = held::<HeldMaintenance>(state, MAINTENANCE_PREFIX);
-    let mut release = Release {
+    let mut release = HoldRelease {
         n_remaining: (drains.len() + machines.len()).saturating_sub(ENTRY_HOLDS_MAX),
-        ..Release::default()
+        ..HoldRelease::default()
     };
     for (key, hold) in drains.into_iter().take(ENTRY_HOLDS_MAX) {
         let command = hold.command(state, mode);

@@ -20,7 +20,8 @@ pub use self::drains::DrainRelease;
 pub use self::problems::{RestoreProblem, problems};
 pub use self::record::{awaits_agents, is_idle, restored_at};
 pub use self::steps::{
-    Release, abandon_preparation, needs_preparation, next_step, preparation, release, write_batches,
+    HoldRelease, abandon_preparation, needs_preparation, next_step, preparation, release,
+    write_batches,
 };
 use crate::document::DocumentKind;
 use crate::store::Store;

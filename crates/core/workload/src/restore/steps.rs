@@ -85,7 +85,7 @@ pub fn next_step(state: &State, now: ClusterTime) -> Option<Command> {
             .agents()
             .any(|it| it.inventory_due && it.is_registered())
     };
-    let mut step = Release::default();
+    let mut step = HoldRelease::default();
     match record.phase {
         RestorePhase::Idle if has_report(state) => {
             step.writes
@@ -107,7 +107,7 @@ pub fn next_step(state: &State, now: ClusterTime) -> Option<Command> {
 
 /// One entry of a release.
 #[derive(Debug, Default)]
-pub struct Release {
+pub struct HoldRelease {
     /// The holds that end.
     pub writes: Vec<DocumentWrite>,
     /// To be committed atomically with them.
@@ -118,7 +118,7 @@ pub struct Release {
     pub n_remaining: usize,
 }
 
-impl Release {
+impl HoldRelease {
     /// The entry, unless it would change nothing.
     #[must_use]
     pub fn into_command(self) -> Option<Command> {
@@ -133,7 +133,7 @@ impl Release {
 
 /// Ends the holds of drains and maintenance. Resuming them also ends the wait for a first agent.
 #[must_use]
-pub fn release(state: &State, mode: DrainRelease, now: ClusterTime) -> Release {
+pub fn release(state: &State, mode: DrainRelease, now: ClusterTime) -> HoldRelease {
     let mut release = drains::release(state, mode);
     if mode == DrainRelease::Resume
         && matches!(phase(state), RestorePhase::Unprepared | RestorePhase::Idle)
