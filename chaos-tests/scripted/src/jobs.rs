@@ -10,10 +10,8 @@ use regency_jobs::request::{Context, Request, Subject};
 use regency_jobs::view::View;
 use regency_jobs::{Catalog, Limits, RunKey};
 use regency_state::model::Task;
-use regency_state::{
-    ChangeCluster, Command, InventoryTask, State, TakeInventory, TaskReport, TaskSpec,
-    WriteDocuments,
-};
+use regency_state::{ChangeCluster, Command, State, TakeInventory, WriteDocuments};
+use regency_testkit::inventory_task;
 use regency_types::{ClusterId, DurationMs, StreamId, TaskState, WallTime};
 use regency_wire::v1::TaskStatus;
 use regency_workload::framework::JOBS;
@@ -84,27 +82,14 @@ impl Jobs {
         ));
     }
 
-    /// Restores a backup. The agent brings the tasks that it has now.
+    /// Restores a backup. The agent brings the tasks that it has now, as running and without their statuses.
     pub fn restore(&mut self, backup: State) {
-        let describe = |task: &Arc<Task>| InventoryTask {
-            report: TaskReport {
-                report_seq: 0,
-                task: task.key.clone(),
-                generation: task.generation,
-                task_seq: 0,
-                head: None,
-                latest_state: TaskState::Running,
-            },
-            spec: Some(TaskSpec {
-                task: task.key.task.clone(),
-                agent: task.agent.clone(),
-                name: task.name.clone(),
-                resources: task.resources.clone(),
-                info: task.info.clone(),
-                executor: None,
-            }),
-            role: Some(task.role.clone()),
-            last_status: None,
+        let describe = |task: &Arc<Task>| {
+            let mut described = inventory_task(task);
+            described.report.task_seq = 0;
+            described.report.latest_state = TaskState::Running;
+            described.last_status = None;
+            described
         };
         let agent = self.cluster.state.agents().next().unwrap();
         let inventory = TakeInventory {

@@ -4,6 +4,7 @@
 //! - [`arbitrary`]: arbitrary values of the replicated state machine's types.
 //! - [`Workload`]: a small simulated cluster that proposes realistic commands.
 //! - [`agent`]: a harness around the real agent state machine.
+//! - [`inventory_task`]: a task as its agent reports it after a restore.
 //! - [`rules`]: invariants that span log entries.
 //! - [`malformed`]: HTTP requests with one defect each.
 //! - [`Proxy`]: TCP connections that a test can break.
@@ -14,6 +15,7 @@
 
 pub mod agent;
 pub mod arbitrary;
+mod inventory;
 mod latch;
 pub mod loopback;
 pub mod malformed;
@@ -24,6 +26,7 @@ pub mod rules;
 pub mod wait;
 pub mod workload;
 
+pub use inventory::inventory_task;
 pub use latch::Latch;
 pub use proxy::Proxy;
 pub use rng::Rng;

@@ -1,37 +1,12 @@
 //! Tests of apps in a restored cluster: agreement, holds and orphaned instances.
 
 use regency_services::restore::{held_apps, release_writes, review_writes};
-use regency_state::model::{RestoreKind, Task};
+use regency_state::model::RestoreKind;
+use regency_testkit::inventory_task;
 use regency_workload::restore;
 
 use super::volumes::{database, problem_kinds, volumes};
 use super::*;
-
-fn inventory_task(task: &Task) -> InventoryTask {
-    InventoryTask {
-        report: TaskReport {
-            report_seq: 0,
-            task: task.key.clone(),
-            generation: task.generation,
-            task_seq: task.task_seq,
-            head: None,
-            latest_state: task.state,
-        },
-        spec: Some(TaskSpec {
-            task: task.key.task.clone(),
-            agent: task.agent.clone(),
-            name: task.name.clone(),
-            resources: task.resources.clone(),
-            executor: None,
-            info: task.info.clone(),
-        }),
-        role: Some(task.role.clone()),
-        last_status: Some(LastStatus {
-            task_seq: task.task_seq,
-            status: task.status.clone(),
-        }),
-    }
-}
 
 /// A cluster in which `web` was `backed_up`, then `current`, and whose backup was restored without harm to a task.
 fn restored(backed_up: Option<Value>, current: &Value) -> Fixture {

@@ -3,10 +3,10 @@
 use regency_state::model::{Agent, AgentCommand, Task};
 use regency_state::{
     AdoptAgent, ChangeCluster, ExecutorSpec, ExpireFramework, FEATURE_LEVEL_ORPHANS, InventoryTask,
-    LastStatus, RecoveredFramework, SubscribeFramework, TaskSpec,
+    LastStatus, RecoveredFramework, SubscribeFramework,
 };
 use regency_testkit::prerequisites::setting;
-use regency_testkit::{Rng, Workload};
+use regency_testkit::{Rng, Workload, inventory_task};
 use regency_types::StreamId;
 
 use super::*;
@@ -48,27 +48,13 @@ fn restored_and_lost(seed: u64) -> (State, State) {
     (restored, lost)
 }
 
-fn inventory_task(task: &Task) -> InventoryTask {
+fn with_newer_status(task: &Task) -> InventoryTask {
     InventoryTask {
-        report: TaskReport {
-            task: task.key.clone(),
-            generation: task.generation,
-            latest_state: task.state_before_unreachable.unwrap_or(task.state),
-            ..report(0)
-        },
-        spec: Some(TaskSpec {
-            task: task.key.task.clone(),
-            agent: task.agent.clone(),
-            name: task.name.clone(),
-            resources: task.resources.clone(),
-            executor: None,
-            info: task.info.clone(),
-        }),
-        role: Some(task.role.clone()),
         last_status: Some(LastStatus {
             task_seq: task.task_seq + 1,
             status: Bytes::from_static(b"healthy"),
         }),
+        ..inventory_task(task)
     }
 }
 
@@ -134,7 +120,7 @@ fn adopt(restored: &mut State, lost: &State, agent: &Agent, is_old: bool) -> boo
             .confirmed_seq,
         executors: executors.collect(),
         tasks: ResyncedTasks::Inventory(Inventory {
-            tasks: tasks.map(|task| inventory_task(task)).collect(),
+            tasks: tasks.map(|task| with_newer_status(task)).collect(),
             frameworks: frameworks.collect(),
             checkpointed: (!is_old).then(|| agent.checkpointed.clone()),
         }),
