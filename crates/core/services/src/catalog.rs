@@ -15,6 +15,7 @@ use regency_workload::store::{Capacity, Store, StoreUsage};
 use serde::{Deserialize, Serialize};
 
 use crate::app::ServicePorts;
+use crate::problems::orphan_message;
 use crate::{Definition, Deployment, Error, Instance, PathId, Rights, Service, Version};
 
 /// An explicitly defined group. Other groups exist only as long as they contain something.
@@ -120,7 +121,17 @@ impl Catalog {
             .services
             .get(id)
             .and_then(|service| visible(service, rights));
-        found.ok_or_else(|| Error::unknown("App", id))
+        found.ok_or_else(|| self.unknown_app(id, rights))
+    }
+
+    /// The error for an app that is not found. It names the orphans of that id.
+    pub(crate) fn unknown_app(&self, id: &PathId, rights: &dyn Rights) -> Error {
+        let unknown = Error::unknown("App", id);
+        let undefined = self.services.get(id).filter(|it| it.definition().is_none());
+        match undefined.and_then(|it| orphan_message(it, &self.wiped_instances(), rights)) {
+            Some(orphans) => Error::NotFound(format!("{unknown}, but has orphans: {orphans}")),
+            None => unknown,
+        }
     }
 
     /// One version of an app.

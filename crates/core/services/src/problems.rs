@@ -162,7 +162,8 @@ fn stalled_deployment(
     Some(problem("deployment-stalled", &deployment.id, message))
 }
 
-fn orphan_message(
+/// The orphans of an app that the reader may see, and what to do about them.
+pub(crate) fn orphan_message(
     service: &Service,
     wiped: &WipedInstances<'_>,
     rights: &dyn Rights,

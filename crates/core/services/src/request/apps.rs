@@ -108,7 +108,7 @@ impl Draft<'_> {
             return self.restore(self.catalog.app_version(id, version, self.cx.rights)?);
         }
         let base = match (update, self.catalog.definition(id)) {
-            (UpdateMode::Patch, None) => return Err(Error::unknown("App", id)),
+            (UpdateMode::Patch, None) => return Err(self.catalog.unknown_app(id, self.cx.rights)),
             (UpdateMode::Replace, _) | (UpdateMode::Merge, None) => None,
             (UpdateMode::Merge | UpdateMode::Patch, Some(before)) => Some(&before.app),
         };

@@ -3,7 +3,7 @@
 use regency_services::restore::{held_apps, release_writes, review_writes};
 use regency_state::model::RestoreKind;
 use regency_testkit::inventory_task;
-use regency_workload::restore;
+use regency_workload::{Rights, RunAs, restore};
 
 use super::volumes::{database, problem_kinds, volumes};
 use super::*;
@@ -188,6 +188,46 @@ fn an_app_that_the_backup_lacks_is_taken_over_by_its_file_or_stopped_by_name() {
         .unwrap();
     assert_eq!(volumes(&mut cluster).len(), 1);
     assert_eq!(task_ids(&cluster), []);
+}
+
+struct NoRights;
+
+impl Rights for NoRights {
+    fn principal(&self) -> Option<&str> {
+        None
+    }
+
+    fn may_view(&self, _: Option<&RunAs>) -> bool {
+        false
+    }
+
+    fn authorize(&self, _: Option<&RunAs>) -> Result<(), String> {
+        Err("it has no rights".to_owned())
+    }
+}
+
+#[test]
+fn the_error_for_an_unknown_app_names_its_orphans_to_those_who_may_see_them() {
+    let assert_names = |cluster: &Fixture, words: &str| {
+        let error = |rights: &dyn Rights| {
+            cluster
+                .catalog
+                .app(&id("web"), rights)
+                .map(drop)
+                .unwrap_err()
+        };
+        let shown = error(&Unrestricted);
+        assert_eq!(shown.status(), 404);
+        assert!(shown.to_string().contains(words), "{shown}");
+        assert_eq!(error(&NoRights).to_string(), "App '/web' does not exist");
+    };
+    let mut cluster = restored(None, &database(json!({})));
+    assert_names(&cluster, "runs 1 instance(s) without a definition");
+    cluster
+        .submit(&Request::DeleteApp(id("web")), false)
+        .unwrap();
+    assert_eq!(volumes(&mut cluster).len(), 1);
+    assert_names(&cluster, "1 orphaned volume(s)");
 }
 
 #[test]
