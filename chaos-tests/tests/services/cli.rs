@@ -58,9 +58,12 @@ async fn a_removal_in_progress_can_be_rolled_back() {
     std::fs::write(&file, web.to_string()).unwrap();
     service(&cluster, &["apply", &file], true).await;
     until_true("it ignores SIGTERM", || started.exists()).await;
-    service(&cluster, &["remove", "web", "--detach"], true).await;
-    service(&cluster, &["rollback", "web", "--detach"], true).await;
-    service(&cluster, &["versions", "web"], true).await;
+    // With --force too it is undone, and not just canceled.
+    for flags in [&["--detach"][..], &["--detach", "--force"]] {
+        service(&cluster, &["remove", "web", "--detach"], true).await;
+        service(&cluster, &[&["rollback", "web"], flags].concat(), true).await;
+        service(&cluster, &["versions", "web"], true).await;
+    }
     std::fs::remove_file(&file).unwrap();
 }
 
@@ -115,6 +118,8 @@ async fn a_broken_upgrade_fails_with_its_stderr_and_shows_in_the_status_and_on_t
     client.until_contains("/ui", "app /web keeps failing").await;
     let series = r#"regency_master_problem{problem="service-failing",subject="/web"} 1"#;
     client.until_contains("/metrics", series).await;
+    // The upgrade is still in progress, so --to needs --force.
+    service(&cluster, &["rollback", "web", "--to", "v1"], false).await;
     service(&cluster, &["rollback", "web"], true).await;
     eventually(async || {
         assert_eq!(client.get("/regency/problems").await["problems"], json!([]));

@@ -36,6 +36,8 @@ pub(super) struct DeploymentRequest {
     pub(super) source: Option<RequestSource>,
     /// The number that the app's newest version must have.
     pub(super) if_version: Option<u32>,
+    /// Whether its purpose is to end a deployment in progress, so that it needs no `--force`.
+    pub(super) replaces_deployment: bool,
 }
 
 impl DeploymentRequest {
@@ -46,7 +48,20 @@ impl DeploymentRequest {
             body,
             source: None,
             if_version: None,
+            replaces_deployment: false,
         }
+    }
+
+    fn is_undo(&self) -> bool {
+        self.path.starts_with("/v2/deployments/")
+    }
+
+    /// The parameter `force`, given the flag. An undo ends its deployment without it; with it, nothing would be undone.
+    fn force_parameter(&self, force: bool) -> String {
+        format!(
+            "force={}",
+            (force || self.replaces_deployment) && !self.is_undo()
+        )
     }
 
     pub(super) fn is_for_one_app(&self) -> bool {
@@ -210,7 +225,7 @@ impl MarathonClient {
         {
             bail!("the leader does not know --if-version; upgrade the masters");
         }
-        let answer = self.send(change, &format!("force={force}")).await?;
+        let answer = self.send(change, &change.force_parameter(force)).await?;
         DeploymentResult::deserialize(answer).context("the response names no deployment")
     }
 
@@ -220,7 +235,7 @@ impl MarathonClient {
         change: &DeploymentRequest,
         force: bool,
     ) -> anyhow::Result<Vec<ChangePlan>> {
-        let parameters = format!("force={force}&dryRun=true");
+        let parameters = change.force_parameter(force) + "&dryRun=true";
         let steps = DryRun::deserialize(self.send(change, &parameters).await?)?.steps;
         let actions = steps.into_iter().flat_map(|it| it.actions);
         let stops: Vec<_> = actions
@@ -291,8 +306,12 @@ impl MarathonClient {
             .and_then(|it| it.affected_apps.into_iter().next())
             .unwrap_or_else(|| "APP".into());
         let id = short_id::deployment(&id);
+        let flags = match change.is_undo() {
+            true => "--to VERSION --force",
+            false => "--force",
+        };
         bail!(
-            "deployment {id} of {app} is in progress; wait for it, undo it with 'regency service rollback {app}', or add --force"
+            "deployment {id} of {app} is in progress; wait for it, undo it with 'regency service rollback {app}', or add {flags}"
         )
     }
 

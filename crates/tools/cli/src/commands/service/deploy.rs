@@ -40,7 +40,6 @@ pub(super) async fn rollback(
     api: &MarathonClient,
     app: &str,
     to: Option<String>,
-    force: &mut bool,
 ) -> anyhow::Result<DeploymentRequest> {
     // Not from the app, which is gone while its removal is in progress.
     let id = format!("/{}", app.trim_matches('/'));
@@ -50,6 +49,7 @@ pub(super) async fn rollback(
         .into_iter()
         .find(|it| it.affected_apps.contains(&id.as_str().into()));
     let is_guess = to.is_none() && running.is_none();
+    let replaces_deployment = to.is_none() && running.is_some();
     let version = match (to, running) {
         (Some(version), _) => version,
         (None, Some(running)) => {
@@ -69,8 +69,6 @@ pub(super) async fn rollback(
                 .map(|it| it.condition)
                 .filter(|it| it.serving > 0 && it.up_to_date == 0);
             let serving = condition.and_then(|it| it.rollback_version);
-            // On a deployment, `force` would cancel it and leave the app as it is.
-            *force = serving.is_some();
             let Some(version) = serving else {
                 return Ok(DeploymentRequest::new(
                     Method::DELETE,
@@ -115,11 +113,10 @@ pub(super) async fn rollback(
     );
     let version = target.map_or(&version, |it| &it.version);
     writeln!(std::io::stderr(), "returning to version {name}")?;
-    Ok(DeploymentRequest::new(
-        Method::PUT,
-        app_path(app),
-        json!({"version": version}),
-    ))
+    let mut change =
+        DeploymentRequest::new(Method::PUT, app_path(app), json!({"version": version}));
+    change.replaces_deployment = replaces_deployment;
+    Ok(change)
 }
 
 /// Starts the changes, and waits for them. `outcome` is the word for their success.

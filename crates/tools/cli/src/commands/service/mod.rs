@@ -89,6 +89,9 @@ pub(crate) enum ServiceCommand {
         flags: DeployFlags,
     },
     /// Undo the deployment in progress, or, if there is none, return to the last version that differs, a stable one first.
+    #[command(mut_arg("force", |it| it.help(
+        "With --to, cancel a deployment of the app that is in progress. Without --to, that deployment is always undone"
+    )))]
     Rollback {
         /// Id of the app.
         app: String,
@@ -247,11 +250,12 @@ pub(crate) fn run(command: ServiceCommand) -> anyhow::Result<ExitCode> {
             ServiceCommand::Remove {
                 app,
                 confirmation,
-                mut flags,
+                flags,
             } => {
+                let mut change =
+                    DeploymentRequest::new(Method::DELETE, app_path(&app), Value::Null);
                 // As in the API, a removal does not wait for a deployment in progress.
-                flags.force = true;
-                let change = DeploymentRequest::new(Method::DELETE, app_path(&app), Value::Null);
+                change.replaces_deployment = true;
                 deletions::confirm(
                     std::slice::from_ref(&change),
                     Some(&app),
@@ -265,10 +269,10 @@ pub(crate) fn run(command: ServiceCommand) -> anyhow::Result<ExitCode> {
                 app,
                 to,
                 confirmation,
-                mut flags,
+                flags,
             } => {
                 let api = MarathonClient::connect(&flags.common.masters).await?;
-                let change = rollback(&api, &app, to, &mut flags.force).await?;
+                let change = rollback(&api, &app, to).await?;
                 deletions::confirm(
                     std::slice::from_ref(&change),
                     Some(&app),
