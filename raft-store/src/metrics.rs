@@ -91,6 +91,10 @@ regency_telemetry::catalogue! {
     /// such an alarm.
     FAST_ELECTIONS = "regency_raft_fast_elections_total", Counter, Process,
         [OUTCOME => ["elected", "undecided", "false_alarm", "locked"]];
+    /// Silences of the leader that led to a probe: it `responded` to that, or in the following campaign it `returned` or
+    /// was `replaced`.
+    SILENT_LEADERS = "regency_raft_silent_leaders_total", Counter, Process,
+        [OUTCOME => ["responded", "returned", "replaced", "undecided"]];
     /// 1 while that member runs with another timing than this master.
     TIMING_DIFFERS = "regency_raft_timing_differs", Gauge, Process, [PEER];
     /// The greatest election timeout in force; more than configured under overload.
@@ -442,4 +446,8 @@ pub(crate) fn halted() {
 
 pub(crate) fn fast_election(outcome: &'static str) {
     counter!(FAST_ELECTIONS, OUTCOME => outcome).increment(1);
+}
+
+pub(crate) fn silent_leader(outcome: &'static str) {
+    counter!(SILENT_LEADERS, OUTCOME => outcome).increment(1);
 }

@@ -4,17 +4,19 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use openraft::async_runtime::watch::WatchReceiver as _;
+use tokio::sync::watch;
 
-use crate::adaptive_timing::{AdaptiveTiming, StretchCause};
-use crate::election::ElectionTimer;
-use crate::health::Vitals;
+use crate::adaptive_timing::AdaptiveTiming;
+use crate::election::{ElectionTimer, Tick};
+use crate::health::{ProcessorDemand, Vitals};
 use crate::leader::Heartbeats;
-use crate::state::Raft;
+use crate::state::{AppliedState, Raft};
 
 pub(crate) struct Ticker {
     pub(crate) raft: Raft,
     pub(crate) timing: Arc<AdaptiveTiming>,
     pub(crate) vitals: Arc<Vitals>,
+    pub(crate) states: watch::Receiver<Arc<AppliedState>>,
     pub(crate) heartbeats: Heartbeats,
     pub(crate) election: ElectionTimer,
 }
@@ -23,23 +25,35 @@ impl Ticker {
     /// Runs until the core stops.
     pub(crate) async fn run(mut self) {
         let every = self.timing.configured().heartbeat;
-        let (mut last, mut pause) = (Instant::now(), Duration::ZERO);
+        let mut last = Instant::now();
+        let mut pause = Duration::ZERO;
+        let mut demand = ProcessorDemand::new();
         // The write of the log that was in progress at the last tick, and its age then.
         let mut write = (0, Duration::ZERO);
         while self.raft.metrics().borrow_watched().running_state.is_ok() {
             tokio::time::sleep(pause).await;
             let elapsed = std::mem::replace(&mut last, Instant::now()).elapsed();
             let lateness = elapsed.saturating_sub(pause);
-            self.timing.delayed(lateness, StretchCause::LateWakeUps);
-            let disk = self.vitals.disk();
-            let (mark, took) = std::mem::replace(&mut write, (disk.mark(), disk.busy_for()));
+            // The rest of the lateness was a pause of the process.
+            let runnable = demand.sample(lateness > self.timing.tolerated_delay());
+            self.timing.note_late_wake_up(lateness.min(runnable));
+            let current_write = (self.vitals.disk().mark(), self.vitals.disk_stall());
+            let (mark, took) = std::mem::replace(&mut write, current_write);
             if mark != write.0 && !took.is_zero() {
-                self.timing.synced(took);
+                self.timing.note_sync(took);
             }
-            self.timing.relax();
+            let term = self.raft.metrics().borrow_watched().vote.leader_id.term;
+            let n_agents = self.states.borrow().state.n_agents();
+            self.timing.refresh(term, n_agents);
 
-            let awake = elapsed.min(pause + every);
-            let next = [self.heartbeats.tick(awake).await, self.election.tick(awake)];
+            let tick = Tick {
+                awake: elapsed.min(pause + every),
+                listened: elapsed * u32::from(lateness <= every / 2),
+            };
+            let next = [
+                self.heartbeats.tick(tick.awake).await,
+                self.election.tick(tick),
+            ];
             pause = next.into_iter().flatten().fold(every, Duration::min);
         }
     }

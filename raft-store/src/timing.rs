@@ -15,6 +15,11 @@ const ELECTION_MAX: Duration = Duration::from_secs(60);
 const HAND_OVER_TIMEOUT_MIN: Duration = Duration::from_secs(5);
 /// Minimum number of heartbeats per minimum election timeout: one may be lost or late.
 const HEARTBEATS_MIN: u32 = 2;
+/// Each stretch level multiplies the silence timeout by this, so that it catches up with the election timer.
+const SILENCE_GROWTH: u32 = 3;
+/// Addition to the silence timeout for each agent, and its limit: a needless failover makes all agents reconnect.
+const SILENCE_PER_AGENT: Duration = Duration::from_micros(50);
+const SILENCE_FOR_AGENTS_MAX: Duration = Duration::from_secs(1);
 
 /// Timing that fits a kind of network and disk.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -86,7 +91,7 @@ pub struct Timing {
     pub election_min: Duration,
     /// Greatest such time, and the leader's lease.
     pub election_max: Duration,
-    /// Whether a leader whose connections break and are then refused is considered lost before its lease ends. Each
+    /// Whether a leader is considered lost before its lease ends, when it refuses connections or answers no probe. Each
     /// master decides this independently.
     pub fast_election: bool,
     /// Whether the times grow under overload, at most to those of [`Profile::Wan`]. Each master decides this for
@@ -227,13 +232,27 @@ impl Timing {
         below.count() as u32
     }
 
+    /// Returns how long a leader may be silent, including the probe, before a fast election starts. `None` if only the
+    /// election timer applies: without fast elections, and from the timeouts of [`Profile::Wan`] on.
+    pub(crate) fn silence_timeout(&self, level: u32, n_agents: usize) -> Option<Duration> {
+        let stretched = self.stretched(level);
+        let wan = Profile::Wan.timing();
+        let is_below_wan =
+            stretched.election_min < wan.election_min && stretched.election_max < wan.election_max;
+        let base = self.election_min.max(self.election_max / 2) + self.heartbeat;
+        let grown = base.saturating_mul(SILENCE_GROWTH.saturating_pow(level));
+        let for_agents = SILENCE_PER_AGENT * u32::try_from(n_agents).unwrap_or(u32::MAX);
+        (self.fast_election && is_below_wan)
+            .then(|| grown.min(stretched.support_max()) + for_agents.min(SILENCE_FOR_AGENTS_MAX))
+    }
+
     /// Returns how long a leader whose lease has lapsed holds its responses before it closes its streams.
     pub(crate) fn doubt_max(&self) -> Duration {
         self.election_max * 2
     }
 
-    /// Returns the maximum age of a serving leader's last quorum acknowledgement. No other master is elected by timeout
-    /// before then: a follower campaigns no sooner.
+    /// Returns the maximum age of a serving leader's last quorum acknowledgement. No election timer runs out before
+    /// then. A fast election may replace the leader sooner, so nothing that must be correct relies on this.
     #[must_use]
     pub fn support_max(&self) -> Duration {
         self.election_max + self.election_min
@@ -309,8 +328,7 @@ impl Timing {
         self.heartbeat * 3 / 5
     }
 
-    /// Returns how long survivors try to replace a leader whose connections broke, before they fall back to the
-    /// election timeout.
+    /// Returns how long survivors try to replace a suspected leader, before they fall back to the election timeout.
     pub(crate) fn campaign_timeout(&self) -> Duration {
         self.election_max * 2
     }
@@ -388,6 +406,31 @@ mod tests {
                 assert_eq!(timing.stretched(level).check(), Ok(()), "{timing}, {level}");
             }
         }
+    }
+
+    #[test]
+    fn the_silence_timeout_follows_profile_level_and_agents() {
+        let silence_ms = |profile: Profile, level, n_agents| {
+            let timeout = profile.timing().silence_timeout(level, n_agents);
+            timeout.map(|timeout| timeout.as_millis())
+        };
+        assert_eq!(
+            Profile::ALL.map(|profile| silence_ms(profile, 0, 0)),
+            [Some(80), Some(200), None]
+        );
+        assert_eq!(
+            [1, 2, 3].map(|level| silence_ms(Profile::Lan, level, 0)),
+            [Some(600), Some(1800), None]
+        );
+        assert_eq!(
+            [10_000, usize::MAX].map(|n_agents| silence_ms(Profile::Lan, 0, n_agents)),
+            [Some(700), Some(1200)]
+        );
+        let switched_off = Timing {
+            fast_election: false,
+            ..Timing::default()
+        };
+        assert_eq!(switched_off.silence_timeout(0, 0), None);
     }
 
     #[test]

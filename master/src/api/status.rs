@@ -50,6 +50,12 @@ pub(crate) async fn status(State(cx): State<MasterContext>) -> Json<Status<regen
                 .consensus
                 .stretch_cause()
                 .map(|cause| cause.name().to_owned()),
+            silence_timeout_ms: cx.consensus.silence_timeout().map(ms),
+            vote_timeout_ms: ms(cx.consensus.vote_timing().election_max),
+            votes_stretched_by: cx
+                .consensus
+                .vote_stretch_cause()
+                .map(|cause| cause.name().to_owned()),
         },
         writable: outage.is_none(),
         write_outage: outage,

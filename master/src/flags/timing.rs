@@ -27,8 +27,8 @@ pub struct TimingFlags {
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub election_timeout_max: Option<Duration>,
 
-    /// Treat the leader as failed immediately when its connections break and it refuses new ones; `off` waits for the
-    /// election timeout.
+    /// Treat the leader as failed as soon as it refuses connections, or misses heartbeats and a probe; `off` waits for
+    /// its lease and the election timeout.
     #[arg(
         long,
         default_value = "on",

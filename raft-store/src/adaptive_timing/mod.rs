@@ -1,30 +1,31 @@
-//! Adaptive Raft timing: the configured timeouts, stretched while this master or its leader is overloaded
-//! (`docs/adr/0062-slow-is-not-dead.md`).
+//! Adaptive Raft timing: the configured timeouts, stretched after near misses and never after an outage
+//! (`docs/adr/0078-a-silent-leader-is-waited-for-once.md`).
 //!
 //! The stretch level is the number of times that the timeouts are doubled. A leader sends its level with each append,
 //! and followers respond with theirs. The leader's heartbeat interval and lease follow the lowest of these levels, so
-//! they stay safe for a follower that does not stretch.
+//! they stay safe for a follower that does not stretch. Waits for votes have a level of their own, which is never lower.
 
+mod levels;
+mod near_misses;
+mod round_trips;
 mod stretch;
+#[cfg(test)]
+mod tests;
 
-use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Mutex, PoisonError};
+use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use regency_types::NodeId;
 
+use self::levels::Levels;
 pub use self::stretch::StretchCause;
-use self::stretch::StretchLevel;
+use self::stretch::covering_level;
 use crate::metrics;
 use crate::timing::Timing;
 
-/// Delays up to the minimum election timeout divided by this are tolerated.
+/// Delays up to a timeout divided by this are tolerated.
 const TOLERATED_PART: u32 = 3;
-/// Time for which a follower's level counts after its last response.
-const FOLLOWER_MEMORY: Duration = Duration::from_secs(5);
-/// Maximum number of times that `--disk-stall-timeout` is doubled.
-const DISK_LEVEL_MAX: u32 = 2;
 
 /// The timing in force. Read without a lock, also by the watchdog.
 #[derive(Debug)]
@@ -34,15 +35,10 @@ pub(crate) struct AdaptiveTiming {
     level: AtomicU32,
     /// The lowest level among this master and its followers.
     common_level: AtomicU32,
+    vote_level: AtomicU32,
     disk_level: AtomicU32,
+    n_agents: AtomicUsize,
     levels: Mutex<Levels>,
-}
-
-#[derive(Debug)]
-struct Levels {
-    own: StretchLevel,
-    disk: StretchLevel,
-    followers: BTreeMap<NodeId, (u32, Instant)>,
 }
 
 impl AdaptiveTiming {
@@ -53,12 +49,10 @@ impl AdaptiveTiming {
             disk_stall_max,
             level: AtomicU32::new(0),
             common_level: AtomicU32::new(0),
+            vote_level: AtomicU32::new(0),
             disk_level: AtomicU32::new(0),
-            levels: Mutex::new(Levels {
-                own: StretchLevel::new(configured.level_max()),
-                disk: StretchLevel::new(DISK_LEVEL_MAX * u32::from(configured.adaptive)),
-                followers: BTreeMap::new(),
-            }),
+            n_agents: AtomicUsize::new(0),
+            levels: Mutex::new(Levels::new(&configured)),
         }
     }
 
@@ -77,6 +71,12 @@ impl AdaptiveTiming {
         }
     }
 
+    /// The timing of waits that include a sync of the log, such as those for votes.
+    pub(crate) fn for_votes(&self) -> Timing {
+        let level = self.vote_level.load(Ordering::Relaxed);
+        self.configured.stretched(level)
+    }
+
     /// The timing that all followers have at least.
     pub(crate) fn common(&self) -> Timing {
         let level = self.common_level.load(Ordering::Relaxed);
@@ -85,10 +85,15 @@ impl AdaptiveTiming {
 
     /// The timing of the most patient among this master and its followers.
     pub(crate) fn slowest(&self) -> Timing {
-        let levels = self.levels.lock().unwrap_or_else(PoisonError::into_inner);
-        let followers = levels.followers.values().map(|(level, _)| *level);
-        let level = followers.fold(levels.own.level(), u32::max);
+        let levels = self.lock();
+        let level = levels.followers().fold(levels.votes().level, u32::max);
         self.configured.stretched(level)
+    }
+
+    /// See [`Timing::silence_timeout`].
+    pub(crate) fn silence_timeout(&self) -> Option<Duration> {
+        let n_agents = self.n_agents.load(Ordering::Relaxed);
+        self.configured.silence_timeout(self.level(), n_agents)
     }
 
     /// Returns how long one log write may take before the leader transfers leadership.
@@ -96,121 +101,112 @@ impl AdaptiveTiming {
         self.disk_stall_max * (1 << self.disk_level.load(Ordering::Relaxed))
     }
 
-    pub(crate) fn cause(&self) -> Option<StretchCause> {
-        let levels = self.levels.lock().unwrap_or_else(PoisonError::into_inner);
-        levels.own.cause()
+    /// Returns the longest delay that is no near miss.
+    pub(crate) fn tolerated_delay(&self) -> Duration {
+        self.configured.election_min / TOLERATED_PART
     }
 
-    /// Something was late. What no stretching would cover was an outage, and is ignored.
-    pub(crate) fn delayed(&self, delay: Duration, cause: StretchCause) {
-        let tolerated = self.configured.election_min / TOLERATED_PART;
-        if delay > tolerated && delay <= self.configured.ceiling().support_max() {
-            self.change(|levels, now| levels.own.delayed(delay, tolerated, cause, now));
+    pub(crate) fn cause(&self) -> Option<StretchCause> {
+        self.lock().detection().cause
+    }
+
+    pub(crate) fn vote_cause(&self) -> Option<StretchCause> {
+        self.lock().votes().cause
+    }
+
+    /// Records that the replication thread was late because it was busy or waited for a processor.
+    pub(crate) fn note_late_wake_up(&self, delay: Duration) {
+        if let Some(level) = self.near_miss_level(delay) {
+            let cause = StretchCause::LateWakeUps;
+            self.change(|levels, now| levels.late_wake_ups.record(level, cause, now));
         }
     }
 
-    /// A write of the log is over that took at least this long. One that never ends stretches nothing.
-    pub(crate) fn synced(&self, took: Duration) {
-        let cause = StretchCause::SlowDisk;
-        // A vote waits for one sync within a timeout; heartbeats wait for none.
-        let tolerated = self.configured.election_max / TOLERATED_PART;
-        let disk_tolerated = self.disk_stall_max / TOLERATED_PART;
+    /// Records that a heartbeat or its acknowledgement was late, and the term went on.
+    pub(crate) fn note_late_heartbeat(&self, delay: Duration, cause: StretchCause) {
+        if let Some(level) = self.near_miss_level(delay) {
+            self.change(|levels, now| levels.term.late_heartbeats.record(level, cause, now));
+        }
+    }
+
+    /// A delay that no stretching would cover was an outage, and has no level.
+    fn near_miss_level(&self, delay: Duration) -> Option<u32> {
+        let level = covering_level(delay, self.tolerated_delay());
+        (level > 0 && delay <= self.configured.ceiling().support_max()).then_some(level)
+    }
+
+    pub(crate) fn note_round_trip(&self, peer: NodeId, round_trip: Duration) {
+        // The probe of a silent leader needs room for a round trip above the median.
+        let tolerated = self.tolerated_delay() / 2;
         self.change(|levels, now| {
-            levels.own.delayed(took, tolerated, cause, now);
-            levels.disk.delayed(took, disk_tolerated, cause, now);
+            levels.round_trips.record(peer, round_trip, now);
+            let median = levels.round_trips.to_majority().unwrap_or_default();
+            let level = covering_level(median, tolerated);
+            levels.network.raise_to(level, StretchCause::RoundTrip, now);
         });
     }
 
-    /// Leadership ended, and nothing shows that a process died.
-    pub(crate) fn leader_lost(&self) {
-        let cause = StretchCause::Election;
-        self.change(|levels, now| levels.own.raise_to(levels.own.level() + 1, cause, now));
+    /// Records a finished write of the log that took at least this long. One that never ends stretches nothing.
+    pub(crate) fn note_sync(&self, duration: Duration) {
+        let cause = StretchCause::SlowDisk;
+        // A vote waits for one sync within a timeout; heartbeats wait for none.
+        let tolerated = self.configured.election_max / TOLERATED_PART;
+        let stall_tolerated = self.disk_stall_max / TOLERATED_PART;
+        self.change(|levels, now| {
+            levels.syncs.delayed(duration, tolerated, cause, now);
+            levels
+                .disk_stall
+                .delayed(duration, stall_tolerated, cause, now);
+        });
+    }
+
+    /// Records how many terms in a row ended before their leader made contact.
+    pub(crate) fn note_failed_campaigns(&self, count: u32) {
+        self.change(|levels, _| levels.failed_campaigns = count);
     }
 
     pub(crate) fn note_leader_level(&self, level: u32) {
-        if level > 0 {
-            self.change(|levels, now| levels.own.raise_to(level, StretchCause::Leader, now));
+        if level > 0 || self.level() > 0 {
+            self.change(|levels, _| levels.term.leader_level = level);
         }
     }
 
     pub(crate) fn note_follower_level(&self, node: NodeId, level: u32) {
         self.change(|levels, now| {
-            levels.followers.insert(node, (level, now));
+            levels.term.follower_levels.insert(node, (level, now));
         });
     }
 
-    /// Lets time pass.
-    pub(crate) fn relax(&self) {
-        self.change(|levels, now| {
-            levels.own.relax(now);
-            levels.disk.relax(now);
-            let is_recent = |at: Instant| now.saturating_duration_since(at) < FOLLOWER_MEMORY;
-            levels.followers.retain(|_, (_, at)| is_recent(*at));
-        });
+    /// Records the current term and cluster size, and drops outdated evidence.
+    pub(crate) fn refresh(&self, term: u64, n_agents: usize) {
+        self.n_agents.store(n_agents, Ordering::Relaxed);
+        self.change(|levels, now| levels.expire(term, now));
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Levels> {
+        self.levels.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn change(&self, change: impl FnOnce(&mut Levels, Instant)) {
-        let mut levels = self.levels.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut levels = self.lock();
         change(&mut levels, Instant::now());
-        let (level, cause) = (levels.own.level(), levels.own.cause());
-        let followers = levels.followers.values().map(|(level, _)| *level);
-        let common_level = followers.fold(level, u32::min);
+        let detection = levels.detection();
+        let common_level = levels.followers().fold(detection.level, u32::min);
         self.common_level.store(common_level, Ordering::Relaxed);
-        let disk_level = levels.disk.level();
-        self.disk_level.store(disk_level, Ordering::Relaxed);
-        let before = self.level.swap(level, Ordering::Relaxed);
+        self.vote_level
+            .store(levels.votes().level, Ordering::Relaxed);
+        self.disk_level
+            .store(levels.disk_stall.level(), Ordering::Relaxed);
+        let before = self.level.swap(detection.level, Ordering::Relaxed);
         drop(levels);
-        if level == before {
+        if detection.level == before {
             return;
         }
-        let timing = self.configured.stretched(level);
+        let timing = self.configured.stretched(detection.level);
         metrics::election_timeout(timing.election_max);
-        match cause.filter(|_| level > before) {
+        match detection.cause.filter(|_| detection.level > before) {
             Some(cause) => tracing::info!(%timing, cause = cause.name(), "timeouts stretched"),
             None => tracing::info!(%timing, "timeouts shrunk"),
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const SECOND: Duration = Duration::from_secs(1);
-
-    #[test]
-    fn heartbeat_and_lease_stretch_only_as_far_as_every_follower_does() {
-        let lan = Timing::default();
-        let timing = AdaptiveTiming::new(lan, SECOND);
-        timing.note_follower_level(NodeId(2), 2);
-        timing.note_follower_level(NodeId(3), 0);
-        timing.leader_lost();
-        assert_eq!(timing.in_force().election_max, lan.election_max * 2);
-        assert_eq!(timing.in_force().heartbeat, lan.heartbeat);
-        assert_eq!(timing.common(), lan);
-        assert_eq!(timing.slowest(), lan.stretched(2));
-        timing.note_follower_level(NodeId(3), 1);
-        assert_eq!(timing.in_force(), lan.stretched(1));
-    }
-
-    #[test]
-    fn an_outage_stretches_nothing_and_fixed_timing_stays() {
-        let timing = AdaptiveTiming::new(Timing::default(), SECOND);
-        timing.delayed(SECOND * 60, StretchCause::LateWakeUps);
-        assert_eq!(timing.level(), 0);
-        timing.synced(SECOND);
-        assert_eq!((timing.level(), timing.disk_stall_max()), (1, SECOND * 2));
-
-        let fixed = Timing {
-            adaptive: false,
-            ..Timing::default()
-        };
-        let timing = AdaptiveTiming::new(fixed, SECOND);
-        timing.synced(SECOND);
-        timing.note_leader_level(3);
-        assert_eq!(
-            (timing.in_force(), timing.disk_stall_max()),
-            (fixed, SECOND)
-        );
     }
 }

@@ -1,4 +1,4 @@
-//! The stretch level of a timeout: one more doubling at each sign of overload, one less after each calm period.
+//! The stretch level of a timeout: the number of doublings, which rises with delays and drops after calm periods.
 
 use std::time::{Duration, Instant};
 
@@ -8,16 +8,20 @@ const CALM: Duration = Duration::from_secs(20);
 /// The reason that timeouts are longer than configured.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StretchCause {
-    /// The replication thread woke up late.
+    /// The replication thread was busy or waited for a processor.
     LateWakeUps,
-    /// Syncs of the log took long.
+    /// Syncs of the log took long. Lengthens only the wait for votes.
     SlowDisk,
     /// The majority answered this leader late.
     SlowQuorum,
-    /// A leader was replaced or stepped down, and nothing showed that a process had died.
+    /// Campaigns ended without a leader. Lengthens only the wait for votes.
     Election,
     /// The leader has stretched its own.
     Leader,
+    /// The leader's heartbeats were late, and it still leads.
+    LateLeader,
+    /// The median round trip to the other masters is long.
+    RoundTrip,
 }
 
 impl StretchCause {
@@ -30,8 +34,16 @@ impl StretchCause {
             Self::SlowQuorum => "slow_quorum",
             Self::Election => "election",
             Self::Leader => "leader",
+            Self::LateLeader => "late_leader",
+            Self::RoundTrip => "round_trip",
         }
     }
+}
+
+/// Returns how often `tolerated` must be doubled to cover `delay`.
+pub(super) fn covering_level(delay: Duration, tolerated: Duration) -> u32 {
+    let exceeded = (0..u32::BITS).take_while(|level| delay > tolerated * (1 << level));
+    exceeded.count() as u32
 }
 
 /// The number of times that a timeout is doubled, and the latest cause.
@@ -69,8 +81,8 @@ impl StretchLevel {
         cause: StretchCause,
         now: Instant,
     ) {
-        let exceeded = (0..=self.level).take_while(|level| delay > tolerated * (1 << level));
-        self.raise_to(exceeded.count() as u32, cause, now);
+        let level = covering_level(delay, tolerated).min(self.level + 1);
+        self.raise_to(level, cause, now);
     }
 
     /// Goes up to this level, or stays at it.

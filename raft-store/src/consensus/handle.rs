@@ -236,6 +236,24 @@ impl Consensus {
         self.inner.timing.cause()
     }
 
+    /// Returns the silence after which this master starts a fast election; `None` if only the election timer applies.
+    #[must_use]
+    pub fn silence_timeout(&self) -> Option<Duration> {
+        self.inner.timing.silence_timeout()
+    }
+
+    /// Returns the timing of waits that include a sync of the log, such as those for votes.
+    #[must_use]
+    pub fn vote_timing(&self) -> Timing {
+        self.inner.timing.for_votes()
+    }
+
+    /// Returns why [`Self::vote_timing`] is stretched, if it is.
+    #[must_use]
+    pub fn vote_stretch_cause(&self) -> Option<StretchCause> {
+        self.inner.timing.vote_cause()
+    }
+
     /// Returns the members whose last reported timing differs from this master's. All should have the same.
     #[must_use]
     pub fn timing_disagreements(&self) -> BTreeMap<NodeId, Timing> {

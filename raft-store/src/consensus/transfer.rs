@@ -44,7 +44,7 @@ impl Consensus {
     /// # Errors
     /// When this master does not lead or `to` cannot or did not take over.
     pub async fn transfer_leader(&self, to: NodeId) -> Result<(), TransferError> {
-        let patience = self.timing_in_force().hand_over_timeout();
+        let patience = self.vote_timing().hand_over_timeout();
         self.transfer_within(to, patience).await
     }
 
@@ -115,7 +115,7 @@ impl Consensus {
         let Some(address) = address else {
             return false;
         };
-        let patience = self.timing_in_force().election_min;
+        let patience = self.vote_timing().election_min;
         let answer = identify(&inner.peers, self.member(), &address, patience).await;
         // An older version does not say; that it leads was all that was waited for then.
         answer.is_ok_and(|answer| answer.serves.unwrap_or(true))
@@ -130,7 +130,7 @@ impl Consensus {
             && let Some(heir) =
                 transfer_target(&inner.raft, &inner.conditions, &self.timing_in_force())
             && let Err(error) = self
-                .transfer_within(heir, self.timing_in_force().shutdown_transfer_timeout())
+                .transfer_within(heir, self.vote_timing().shutdown_transfer_timeout())
                 .await
         {
             tracing::warn!(%error, "leaving without leadership transfer");

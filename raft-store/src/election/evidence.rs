@@ -1,10 +1,10 @@
 //! Evidence that the leader has failed, and its effect on this master's responses to vote requests.
 //!
-//! Evidence is either silence for as long as the lease in force, or broken connections. The latter applies to one
-//! leader in one term, for a short time. Both are void as soon as a message from that leader arrives. While there is
-//! evidence, this master treats the lease that it gave to the leader as expired when it handles a vote request. Nothing
-//! else changes, and nothing lasts: a lease revoked inside openraft would stay revoked for the rest of the term, even
-//! after a false alarm.
+//! Evidence is either silence for as long as the lease in force, or a suspicion: broken connections, or a shorter
+//! silence with an unanswered probe. A suspicion applies to one leader in one term, for a short time. Both are void as
+//! soon as a message from that leader arrives. While there is evidence, this master treats the lease that it gave to
+//! the leader as expired when it handles a vote request. Nothing else changes, and nothing lasts: a lease revoked
+//! inside openraft would stay revoked for the rest of the term, even after a false alarm.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -22,12 +22,14 @@ use crate::types::{TypeConfig, Vote};
 type VoteRequest = openraft::raft::VoteRequest<TypeConfig>;
 type VoteResponse = openraft::raft::VoteResponse<TypeConfig>;
 
-/// An observed loss of the connections to a leader, and any pre-vote granted because of it.
+/// The suspicion of a leader during a fast election, and any pre-vote granted because of it.
 #[derive(Debug, Clone, Copy)]
-struct ConnectionLoss {
+struct Suspicion {
     /// The vote that identifies the leader and its term.
     vote: Vote,
-    at: Instant,
+    /// A later contact voids the suspicion.
+    silent_since: Instant,
+    deadline: Instant,
     /// Time at which another candidate was promised this master's vote.
     granted_at: Option<Instant>,
 }
@@ -37,7 +39,7 @@ struct ConnectionLoss {
 pub(crate) struct FailureEvidence {
     contact: Arc<LeaderContact>,
     timing: Arc<AdaptiveTiming>,
-    seen: Mutex<Option<ConnectionLoss>>,
+    suspicion: Mutex<Option<Suspicion>>,
     /// As the election timer counts it.
     silence: Mutex<Duration>,
 }
@@ -47,7 +49,7 @@ impl FailureEvidence {
         Self {
             contact,
             timing,
-            seen: Mutex::default(),
+            suspicion: Mutex::default(),
             silence: Mutex::default(),
         }
     }
@@ -78,8 +80,10 @@ impl FailureEvidence {
         self.holds(vote) || vote.committed && (is_restored || self.lease_is_over(raft))
     }
 
-    fn lock(&self) -> MutexGuard<'_, Option<ConnectionLoss>> {
-        self.seen.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, Option<Suspicion>> {
+        self.suspicion
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Whether a connection to the leader is held that would break with it.
@@ -87,13 +91,18 @@ impl FailureEvidence {
         self.contact.set_connection_watched(attended);
     }
 
-    /// The leader of `vote` broke its connections at `at` and refuses new ones.
-    pub(super) fn hold(&self, vote: Vote, at: Instant) {
+    /// Records that the leader of `vote` broke its connections and refuses new ones.
+    pub(super) fn note_connection_loss(&self, vote: Vote) {
         let term = vote.leader_id.term;
         self.contact.lost(term, LeaderChangeReason::ConnectionLost);
-        *self.lock() = Some(ConnectionLoss {
+    }
+
+    /// Suspects the leader of `vote` until `deadline`, or until it makes contact later than `silent_since`.
+    pub(super) fn hold(&self, vote: Vote, silent_since: Instant, deadline: Instant) {
+        *self.lock() = Some(Suspicion {
             vote,
-            at,
+            silent_since,
+            deadline,
             granted_at: None,
         });
     }
@@ -102,27 +111,24 @@ impl FailureEvidence {
         *self.lock() = None;
     }
 
-    /// Whether the leader whose connection broke at `at` has been heard from since, not counting messages that were in
-    /// flight then.
-    pub(super) fn has_contact_since(&self, at: Instant) -> bool {
-        // Messages that arrive within this time were on their way.
-        let settle = self.timing.in_force().heartbeat;
-        let since = at.elapsed();
-        since > settle && self.contact.age().is_some_and(|age| age < since - settle)
+    pub(super) fn has_contact_since(&self, time: Instant) -> bool {
+        self.contact.last_contact() > Some(time)
     }
 
     /// Whether there is evidence against the leader of `vote` at this moment.
     fn holds(&self, vote: &Vote) -> bool {
-        let (seen, lasts) = (*self.lock(), self.timing.in_force().campaign_timeout());
-        seen.is_some_and(|seen| {
-            seen.vote == *vote && seen.at.elapsed() < lasts && !self.has_contact_since(seen.at)
+        self.lock().is_some_and(|suspicion| {
+            suspicion.vote == *vote
+                && Instant::now() < suspicion.deadline
+                && !self.has_contact_since(suspicion.silent_since)
         })
     }
 
     /// Whether another candidate was promised this vote less than `patience` ago.
     pub(super) fn granted_within(&self, patience: Duration) -> bool {
-        let seen = *self.lock();
-        seen.and_then(|seen| seen.granted_at)
+        let suspicion = *self.lock();
+        suspicion
+            .and_then(|suspicion| suspicion.granted_at)
             .is_some_and(|at| at.elapsed() < patience)
     }
 
@@ -146,8 +152,8 @@ impl FailureEvidence {
         }
         let granted =
             request.last_log_id >= last && request.vote.leader_id.term > vote.leader_id.term;
-        if granted && let Some(seen) = self.lock().as_mut() {
-            seen.granted_at = Some(Instant::now());
+        if granted && let Some(suspicion) = self.lock().as_mut() {
+            suspicion.granted_at = Some(Instant::now());
         }
         Some(VoteResponse::new(vote, last, granted))
     }
@@ -168,44 +174,36 @@ mod tests {
     use super::*;
     use crate::timing::Timing;
 
-    fn evidence(election_max: Duration) -> (FailureEvidence, Arc<LeaderContact>) {
-        let contact = Arc::new(LeaderContact::new());
-        let timing = Timing {
-            heartbeat: Duration::from_millis(5),
-            election_max,
-            ..Timing::default()
-        };
-        let timing = Arc::new(AdaptiveTiming::new(timing, Duration::from_secs(1)));
-        (FailureEvidence::new(Arc::clone(&contact), timing), contact)
+    const HOUR: Duration = Duration::from_secs(3600);
+
+    fn evidence() -> FailureEvidence {
+        let timing = Arc::new(AdaptiveTiming::new(Timing::default(), HOUR));
+        FailureEvidence::new(Arc::new(LeaderContact::new()), timing)
     }
 
     #[test]
     fn evidence_applies_to_one_leader_and_term_and_is_void_after_contact() {
-        let (evidence, contact) = evidence(Duration::from_secs(30));
-        let (old, new) = (Vote::new_committed(3, 1), Vote::new_committed(4, 1));
-        contact.note_contact();
-        assert!(!evidence.holds(&old));
-        evidence.hold(old, Instant::now());
-        assert!(evidence.holds(&old));
-        assert!(!evidence.holds(&new));
-        // On its way when the connection broke.
-        contact.note_contact();
-        let arrival = contact.last_contact().expect("heard");
-        evidence.hold(old, arrival - Duration::from_millis(1));
-        std::thread::sleep(Duration::from_millis(12));
-        assert!(evidence.holds(&old));
-        contact.note_contact();
-        assert!(!evidence.holds(&old));
+        let evidence = evidence();
+        let vote = Vote::new_committed(3, 1);
+        evidence.contact.note_contact();
+        let contact = evidence.contact.last_contact().expect("heard");
+        assert!(!evidence.holds(&vote));
+        evidence.hold(vote, contact, contact + HOUR);
+        assert!(evidence.holds(&vote));
+        assert!(!evidence.holds(&Vote::new_committed(4, 1)));
+        std::thread::sleep(Duration::from_millis(1));
+        evidence.contact.note_contact();
+        assert!(!evidence.holds(&vote));
     }
 
     #[test]
     fn evidence_expires() {
-        let (evidence, _) = evidence(Duration::from_micros(500));
+        let evidence = evidence();
         let vote = Vote::new_committed(3, 1);
-        evidence.hold(vote, Instant::now());
-        std::thread::sleep(Duration::from_millis(2));
+        let now = Instant::now();
+        evidence.hold(vote, now, now);
         assert!(!evidence.holds(&vote));
-        evidence.hold(vote, Instant::now());
+        evidence.hold(vote, now, now + HOUR);
         evidence.withdraw();
         assert!(!evidence.holds(&vote));
     }

@@ -2,21 +2,35 @@
 //!
 //! openraft's timer is disabled: its timeouts cannot change, and it counts time in which this master did not run
 //! (`handle_tick_election` in openraft's `src/core/raft_core.rs`). This one also waits for a lease plus a random
-//! election timeout, but uses the timing in force and counts only while its thread runs.
+//! election timeout, but uses the timing in force and counts only while its thread runs. Before that, it probes the
+//! leader and starts a fast election, as `silence` decides.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver as _;
+use tokio::sync::oneshot;
 
+use super::campaign::{CampaignOutcome, FastCampaign, FollowedLeader};
 use super::evidence::FailureEvidence;
 use super::pre_vote::would_win;
-use crate::adaptive_timing::AdaptiveTiming;
+use super::silence::{Silence, SilenceAction};
+use crate::adaptive_timing::{AdaptiveTiming, StretchCause};
 use crate::leadership::LeaderContact;
-use crate::network::PeerNetworks;
+use crate::metrics;
+use crate::network::{PeerNetworks, identify};
 use crate::state::Raft;
 use crate::types::Vote;
+
+/// The time since the previous tick.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Tick {
+    /// The elapsed time, with at most one heartbeat interval of lateness.
+    pub(crate) awake: Duration,
+    /// The elapsed time if the tick was punctual, and otherwise zero: messages may be waiting in unread sockets.
+    pub(crate) listened: Duration,
+}
 
 pub(crate) struct ElectionTimer {
     raft: Raft,
@@ -24,7 +38,10 @@ pub(crate) struct ElectionTimer {
     contact: Arc<LeaderContact>,
     evidence: Arc<FailureEvidence>,
     timing: Arc<AdaptiveTiming>,
+    fast_campaign: Arc<FastCampaign>,
     wait: ElectionWait,
+    /// The number of terms in a row that ended before their leader made contact.
+    failed_campaigns: u32,
 }
 
 /// The time since the last sign of a leader or candidate.
@@ -32,7 +49,12 @@ pub(crate) struct ElectionTimer {
 struct ElectionWait {
     vote: Option<Vote>,
     heard: Option<Instant>,
+    /// Whether the leader of `vote` has made contact.
+    is_established: bool,
     silence: Duration,
+    /// The part of the silence that counts towards a fast election.
+    observed: Silence,
+    probe_response: Option<oneshot::Receiver<()>>,
     /// The silence at the last campaign.
     campaigned_at: Option<Duration>,
     /// Position of the next timeout between the minimum and the maximum, from 0 to 1.
@@ -45,6 +67,7 @@ impl ElectionTimer {
         networks: PeerNetworks,
         contact: Arc<LeaderContact>,
         evidence: Arc<FailureEvidence>,
+        fast_campaign: Arc<FastCampaign>,
     ) -> Self {
         Self {
             raft,
@@ -52,13 +75,14 @@ impl ElectionTimer {
             networks,
             contact,
             evidence,
+            fast_campaign,
             wait: ElectionWait::default(),
+            failed_campaigns: 0,
         }
     }
 
-    /// Counts the time that this thread was `awake` since the last tick, and campaigns if that is due. Returns the
-    /// time until it will be.
-    pub(crate) fn tick(&mut self, awake: Duration) -> Option<Duration> {
+    /// Counts the silence, and probes or campaigns if that is due. Returns the time until the next such step.
+    pub(crate) fn tick(&mut self, tick: Tick) -> Option<Duration> {
         let (vote, state, is_voter, is_alone) = {
             let metrics = self.raft.metrics();
             let metrics = metrics.borrow_watched();
@@ -77,9 +101,18 @@ impl ElectionTimer {
         if state == ServerState::Leader {
             self.wait = ElectionWait::default();
             self.evidence.leader_silent_for(Duration::ZERO);
+            if self
+                .raft
+                .data_metrics()
+                .borrow_watched()
+                .last_quorum_acked
+                .is_some()
+            {
+                self.set_failed_campaigns(0);
+            }
             return None;
         }
-        self.count(vote, awake);
+        self.count(vote, tick);
         if !is_voter {
             return None;
         }
@@ -92,43 +125,128 @@ impl ElectionTimer {
             self.wait.random = rand::random();
             self.campaign(vote);
         }
-        Some(self.due(vote).saturating_sub(self.wait.silence))
+        let until_campaign = self.due(vote).saturating_sub(self.wait.silence);
+        Some(
+            self.check_silence()
+                .into_iter()
+                .fold(until_campaign, Duration::min),
+        )
     }
 
-    fn count(&mut self, vote: Vote, awake: Duration) {
+    fn count(&mut self, vote: Vote, tick: Tick) {
         let heard = self.contact.last_contact();
-        if self.wait.vote != Some(vote) && self.was_replaced_for_silence() {
-            self.timing.leader_lost();
+        let mut silent_part = Duration::MAX;
+        if self.wait.vote != Some(vote) {
+            let is_new_term = self
+                .wait
+                .vote
+                .is_some_and(|old| old.leader_id.term < vote.leader_id.term);
+            if is_new_term && !self.wait.is_established && self.wait.heard == heard {
+                self.set_failed_campaigns(self.failed_campaigns.saturating_add(1));
+            }
+            silent_part = Duration::ZERO;
+            self.restart_wait(vote, heard);
+        } else if self.wait.heard != heard {
+            silent_part = self.contact.age().unwrap_or_default();
+            if self.wait.is_established {
+                let gap = self.wait.observed.duration() + tick.listened.saturating_sub(silent_part);
+                let delay = gap.saturating_sub(self.timing.in_force().heartbeat);
+                self.timing
+                    .note_late_heartbeat(delay, StretchCause::LateLeader);
+            }
+            self.set_failed_campaigns(0);
+            self.restart_wait(vote, heard);
+            self.wait.is_established = vote.committed;
         }
-        if (self.wait.vote, self.wait.heard) == (Some(vote), heard) {
-            self.wait.silence += awake;
-        } else {
-            let since_heard = self.contact.age().filter(|_| self.wait.vote == Some(vote));
-            self.wait = ElectionWait {
-                vote: Some(vote),
-                heard,
-                silence: since_heard.unwrap_or_default().min(awake),
-                campaigned_at: None,
-                random: rand::random(),
-            };
+        self.wait.silence += tick.awake.min(silent_part);
+        self.wait.observed.extend(tick.listened.min(silent_part));
+        if self
+            .wait
+            .probe_response
+            .take_if(|response| response.try_recv().is_ok())
+            .is_some()
+        {
+            metrics::silent_leader("responded");
+            self.wait.observed.note_probe_response();
         }
         self.evidence.leader_silent_for(self.wait.silence);
     }
 
-    /// Whether the leader that was waited for fell silent without dying or handing over.
-    fn was_replaced_for_silence(&self) -> bool {
-        let leader = self.wait.vote.filter(|vote| vote.committed);
-        let lost_term = self.contact.loss().map(|loss| loss.term);
-        leader.is_some_and(|vote| lost_term != Some(vote.leader_id.term))
-            && self.wait.heard.is_some()
-            && self.wait.silence >= self.timing.configured().election_min
+    fn restart_wait(&mut self, vote: Vote, heard: Option<Instant>) {
+        self.wait = ElectionWait {
+            vote: Some(vote),
+            heard,
+            random: rand::random(),
+            ..ElectionWait::default()
+        };
     }
 
-    /// The silence at which the next campaign begins.
+    fn set_failed_campaigns(&mut self, count: u32) {
+        if std::mem::replace(&mut self.failed_campaigns, count) != count {
+            self.timing.note_failed_campaigns(count);
+        }
+    }
+
+    /// Probes or suspects a silent leader. Returns the time until the next of these steps.
+    fn check_silence(&mut self) -> Option<Duration> {
+        let timeout = self.timing.silence_timeout()?;
+        let heard = self.wait.heard?;
+        if let Some(action) = self.wait.observed.take_action(timeout)
+            && let Some(leader) = self.fast_campaign.followed_leader()
+            && self.wait.vote == Some(leader.vote)
+        {
+            match action {
+                SilenceAction::Probe => self.wait.probe_response = Some(self.probe(leader)),
+                SilenceAction::Campaign => self.suspect(leader, heard),
+            }
+        }
+        self.wait.observed.remaining(timeout)
+    }
+
+    /// Asks the leader for its identity. Its replication thread answers that, in every release, on a connection that
+    /// carries no heartbeats.
+    fn probe(&self, leader: FollowedLeader) -> oneshot::Receiver<()> {
+        let (responded, response) = oneshot::channel();
+        let peers = Arc::clone(&self.networks.peers);
+        let own = self.networks.gate.identity().member();
+        let timeout = self.timing.configured().ceiling().election_max;
+        regency_runtime::spawn(async move {
+            if identify(&peers, own, &leader.address, timeout)
+                .await
+                .is_ok()
+            {
+                // The receiver is gone if the silence has ended.
+                let _ = responded.send(());
+            }
+        });
+        response
+    }
+
+    fn suspect(&self, leader: FollowedLeader, heard: Instant) {
+        let campaign = Arc::clone(&self.fast_campaign);
+        regency_runtime::spawn(async move {
+            metrics::silent_leader(match campaign.run(&leader, heard).await {
+                CampaignOutcome::Elected => "replaced",
+                CampaignOutcome::FalseAlarm => "returned",
+                CampaignOutcome::Undecided => "undecided",
+            });
+        });
+    }
+
+    /// The silence at which the next ordinary campaign begins.
     fn due(&self, vote: Vote) -> Duration {
-        let timing = self.timing.in_force();
+        // In every other case, a sync may be what this master is waiting for.
+        let is_detection = self.wait.is_established
+            && self.wait.campaigned_at.is_none()
+            && !self.wait.observed.leader_is_alive();
+        let timing = match is_detection {
+            true => self.timing.in_force(),
+            false => self.timing.for_votes(),
+        };
         let lease = match vote.committed && self.wait.heard.is_some() {
-            true => timing.election_max,
+            true => timing
+                .election_max
+                .max(self.timing.silence_timeout().unwrap_or_default()),
             false => Duration::ZERO,
         };
         let spread = (timing.election_max - timing.election_min).mul_f64(self.wait.random);

@@ -61,6 +61,8 @@ pub(crate) struct Vitals {
     core_us: AtomicU64,
     /// Send time of the newest message that a majority acknowledged; 0 for never.
     quorum_us: AtomicU64,
+    /// The time for which the watchdog has seen the same log write in progress.
+    disk_stall_us: AtomicU64,
 }
 
 impl Vitals {
@@ -73,6 +75,7 @@ impl Vitals {
             doubt_ended: Notify::new(),
             core_us: AtomicU64::new(micros(now())),
             quorum_us: AtomicU64::new(0),
+            disk_stall_us: AtomicU64::new(0),
         }
     }
 
@@ -123,6 +126,18 @@ impl Vitals {
         &self.disk
     }
 
+    pub(super) fn set_disk_stall(&self, observed: Duration) {
+        self.disk_stall_us
+            .store(micros(observed), Ordering::Release);
+    }
+
+    /// Returns the age of the log write in progress, without the time in which the process was paused.
+    pub(crate) fn disk_stall(&self) -> Duration {
+        let observed = Duration::from_micros(self.disk_stall_us.load(Ordering::Acquire));
+        // The watchdog may not have seen the end of the previous write yet.
+        observed.min(self.disk.busy_for())
+    }
+
     /// Returns the time since the core last responded.
     pub(crate) fn core_age(&self, now: Duration) -> Duration {
         now.saturating_sub(Duration::from_micros(self.core_mark()))
@@ -135,7 +150,7 @@ impl Vitals {
         let support_max = self.timing.common().support_max();
         if self.core_age(now) > support_max {
             Some(UnfitReason::CoreStalled)
-        } else if self.disk.busy_for() >= self.timing.disk_stall_max() * STOP_FACTOR {
+        } else if self.disk_stall() >= self.timing.disk_stall_max() * STOP_FACTOR {
             Some(UnfitReason::DiskStalled)
         } else if quorum_us == 0 || quorum_age > support_max {
             Some(UnfitReason::QuorumLost)
@@ -287,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stalled_disk_closes_the_gate() {
+    fn a_stalled_disk_closes_the_gate_and_a_pause_during_a_write_does_not() {
         let disk = Arc::<DiskWatch>::default();
         let vitals = Vitals::new(timing(Duration::from_micros(500)), Arc::clone(&disk));
         vitals.quorum_answered(Some(Duration::ZERO));
@@ -295,6 +310,8 @@ mod tests {
         assert_eq!(vitals.unfit_reason(now), None);
         disk.write_requested();
         std::thread::sleep(Duration::from_millis(2));
+        assert_eq!(vitals.unfit_reason(now), None, "the watchdog did not run");
+        vitals.set_disk_stall(Duration::from_millis(2));
         assert_eq!(vitals.unfit_reason(now), Some(UnfitReason::DiskStalled));
         disk.end(false);
         assert_eq!(vitals.unfit_reason(now), None);

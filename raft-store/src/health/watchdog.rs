@@ -61,13 +61,14 @@ struct WatchdogState {
 impl WatchdogState {
     fn check(&mut self, awake: Duration) {
         let now = now();
-        self.check_doubt(now, awake);
         self.stalls.update(&self.vitals, awake);
+        self.vitals.set_disk_stall(self.stalls.disk);
+        self.check_doubt(now, awake);
         if now.saturating_sub(self.told) >= METRICS_INTERVAL {
             self.told = now;
             self.reporter.send(Report::Stalls {
                 core: self.vitals.core_age(now),
-                disk: self.vitals.disk().busy_for(),
+                disk: self.vitals.disk_stall(),
             });
         }
         if let Some(limit) = self.abort_after

@@ -5,7 +5,7 @@
 //! majority into an election.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver as _;
@@ -20,6 +20,8 @@ pub(crate) struct Heartbeats {
     timing: Arc<AdaptiveTiming>,
     /// Send time of the newest message that a majority acknowledged.
     acked: Option<SerdeInstantOf<TypeConfig>>,
+    /// The time of the tick at which `acked` changed.
+    acked_at: Instant,
     /// Running time of this thread since `acked` changed.
     unanswered: Duration,
     since_sent: Duration,
@@ -31,6 +33,7 @@ impl Heartbeats {
             raft,
             timing,
             acked: None,
+            acked_at: Instant::now(),
             unanswered: Duration::ZERO,
             since_sent: Duration::ZERO,
         }
@@ -54,9 +57,14 @@ impl Heartbeats {
         if acked == self.acked {
             self.unanswered += awake;
         } else {
-            let delay = std::mem::take(&mut self.unanswered).saturating_sub(interval);
+            self.unanswered = Duration::ZERO;
+            // This includes the leader's own pauses: it still leads, so they were near misses.
+            let gap = std::mem::replace(&mut self.acked_at, Instant::now()).elapsed();
+            // An acknowledgement is noticed up to one tick after it arrived.
+            let delay = gap.saturating_sub(interval + self.timing.configured().heartbeat);
             if std::mem::replace(&mut self.acked, acked).is_some() {
-                self.timing.delayed(delay, StretchCause::SlowQuorum);
+                self.timing
+                    .note_late_heartbeat(delay, StretchCause::SlowQuorum);
             }
         }
         self.since_sent += awake;
@@ -73,7 +81,7 @@ impl Heartbeats {
     /// Whether heartbeats are paused: a leader that stepped down after losing its quorum is silent every other period.
     /// Otherwise a master that hears it and both halves of a partition would never vote for another one.
     fn is_paused(&self) -> bool {
-        let timing = self.timing.in_force();
+        let timing = self.timing.for_votes();
         let given_up = timing.support_max() + timing.doubt_max();
         self.unanswered.checked_sub(given_up).is_some_and(|since| {
             let period = self.timing.slowest().quorum_loss_probe();

@@ -233,8 +233,13 @@ impl PeerProbe {
         member: Member,
         address: &str,
     ) -> Result<proto::IdentifyResponse, String> {
+        let sent = std::time::Instant::now();
         let answer = identify(&self.networks.peers, self.own, address, PROBE_TIMEOUT).await?;
-        verify_responder(member, &answer).map(|()| answer)
+        verify_responder(member, &answer)?;
+        self.networks
+            .timing
+            .note_round_trip(member.node, sent.elapsed());
+        Ok(answer)
     }
 
     /// Probes a member at an unverified address.

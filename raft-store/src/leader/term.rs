@@ -115,8 +115,7 @@ impl TermTask {
                 observer.serves(view.unfit);
             }
             self.publish(&view, begun, takeover.as_ref());
-            let stalled =
-                view.elected && self.vitals.disk().busy_for() > self.timing.disk_stall_max();
+            let stalled = view.elected && self.vitals.disk_stall() > self.timing.disk_stall_max();
             let crowded = begun.is_some() && !self.conditions.has_room(self.master.node);
             if crowded && next_try.is_none_or(|at| Instant::now() >= at) {
                 next_try = Some(Instant::now() + LOW_DISK_TRANSFER_INTERVAL);
@@ -244,9 +243,6 @@ impl TermTask {
             false => view.unfit.is_none(),
         };
         let serving = begun.filter(|_| view.elected && is_fit);
-        if view.elected && self.vitals.is_leading() && !is_fit {
-            self.timing.leader_lost();
-        }
         let node = view.leader.map(NodeId);
         let (role, leader) = match (serving, node) {
             (Some(_), _) => (Role::Leader, Some(own)),
@@ -330,8 +326,7 @@ impl TermTask {
         let heir = transfer_target(&self.raft, &self.conditions, &self.timing.in_force());
         if news || heir.is_some() {
             tracing::error!(
-                busy_ms =
-                    u64::try_from(self.vitals.disk().busy_for().as_millis()).unwrap_or(u64::MAX),
+                busy_ms = u64::try_from(self.vitals.disk_stall().as_millis()).unwrap_or(u64::MAX),
                 heir = heir.map_or(0, |heir| heir.0),
                 "leader disk stalled; transferring leadership"
             );

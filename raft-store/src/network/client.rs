@@ -127,7 +127,7 @@ pub(crate) struct PeerNetwork {
 impl PeerNetwork {
     /// Returns how long an append may stay unanswered while no other response arrives either.
     pub(super) fn append_timeout(&self) -> Duration {
-        let timing = self.timing.in_force();
+        let timing = self.timing.for_votes();
         match self.purpose {
             // openraft never cancels a heartbeat, and sends the next one only after it (`HeartbeatSend::send` in its
             // `src/core/heartbeat/heartbeat_send.rs`).

@@ -159,8 +159,7 @@ impl Consensus {
             may_move: config.listens.is_some(),
             listens_there: config.listens_on_advertised_ports(),
         };
-        tasks.spawn_ticker();
-        tasks.spawn_fast_election();
+        tasks.spawn_elections();
         tasks.spawn_log_purger(measured, raft::log_bounds(&config.log));
         let disagreements = tasks.spawn_peer_probe(stored.audit.every_entries());
         let (gate, gate_rx) = watch::channel(false);

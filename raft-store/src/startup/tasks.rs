@@ -16,7 +16,7 @@ use crate::config::Limits;
 use crate::consensus::PERMIT_BYTES;
 use crate::data_dir::identity::Identity;
 use crate::disk::DiskMonitor;
-use crate::election::{ElectionTimer, FailureEvidence, FastElection};
+use crate::election::{ConnectionWatch, ElectionTimer, FailureEvidence, FastCampaign};
 use crate::gauges::GaugeUpdater;
 use crate::health::{Vitals, Watchdog, probe_core};
 use crate::leader::{
@@ -88,32 +88,45 @@ pub(super) struct LeadershipChannels {
 }
 
 impl TaskContext {
-    /// Sends heartbeats, and campaigns after a silence.
-    pub(super) fn spawn_ticker(&self) {
+    /// Spawns the tasks that send heartbeats, detect a failed leader and campaign.
+    pub(super) fn spawn_elections(&self) {
+        let evidence = Arc::clone(&self.evidence);
+        let campaign = Arc::new(FastCampaign::new(
+            self.raft.clone(),
+            self.networks.clone(),
+            evidence,
+        ));
+        self.spawn_ticker(Arc::clone(&campaign));
+        self.spawn_connection_watch(campaign);
+    }
+
+    fn spawn_ticker(&self, campaign: Arc<FastCampaign>) {
         regency_runtime::spawn(
             Ticker {
                 raft: self.raft.clone(),
                 timing: Arc::clone(&self.timing),
                 vitals: Arc::clone(&self.vitals),
+                states: self.states.clone(),
                 heartbeats: Heartbeats::new(self.raft.clone(), Arc::clone(&self.timing)),
                 election: ElectionTimer::new(
                     self.raft.clone(),
                     self.networks.clone(),
                     Arc::clone(&self.contact),
                     Arc::clone(&self.evidence),
+                    campaign,
                 ),
             }
             .run(),
         );
     }
 
-    /// Sees that a leader is gone by its connections.
-    pub(super) fn spawn_fast_election(&self) {
+    fn spawn_connection_watch(&self, campaign: Arc<FastCampaign>) {
         if !self.timing.configured().fast_election {
             return;
         }
         regency_runtime::spawn(
-            FastElection {
+            ConnectionWatch {
+                campaign,
                 server_changes: self.server_changes.clone(),
                 raft: self.raft.clone(),
                 own: self.identity.member(),

@@ -175,3 +175,23 @@ async fn switched_off_a_dead_leader_is_found_by_its_silence_only() {
     let least = cluster.timing.election_max - cluster.timing.heartbeat;
     assert!(killed.elapsed() >= least, "{:?}", killed.elapsed());
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_that_alone_finds_the_leader_silent_does_not_depose_it() {
+    let mut cluster = Cluster::linked(3);
+    for i in 0..3 {
+        cluster.start(i).await;
+    }
+    cluster.write(1).await;
+    let leader = cluster.leader().await;
+    let isolated = others(3, leader)[0];
+    cluster.sees(isolated, [1]).await;
+    let before = term(&cluster, leader);
+
+    // Nothing is written, so its log would be good enough to win.
+    for link in cluster.links().both(leader, isolated) {
+        link.black_hole();
+    }
+    let is_same_term = || (0..3).all(|i| term(&cluster, i) == before);
+    assert_holds_throughout(cluster.timing.support_max(), "no election", is_same_term).await;
+}

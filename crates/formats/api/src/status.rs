@@ -151,8 +151,14 @@ pub struct Timing {
     pub election_timeout_min_ms: u64,
     /// Longest such time.
     pub election_timeout_max_ms: u64,
-    /// The cause if they are longer than configured, such as `slow_disk` or `late_wake_ups`.
+    /// The cause if they are longer than configured, such as `late_wake_ups` or `round_trip`.
     pub stretched_by: Option<String>,
+    /// The silence of a leader after which a fast election starts; null if only the election timeouts apply.
+    pub silence_timeout_ms: Option<u64>,
+    /// Longest wait for votes before the next campaign.
+    pub vote_timeout_ms: u64,
+    /// The cause if that wait is longer than configured: one of `stretched_by`, `slow_disk` or `election`.
+    pub votes_stretched_by: Option<String>,
 }
 
 /// Numbers of agents, frameworks, offers and tasks. Only the leader counts connections.

@@ -59,6 +59,12 @@ pub(in crate::api) async fn health(State(cx): State<MasterContext>, uri: Uri) ->
     if let Some(cause) = cx.consensus.stretch_cause() {
         let (timing, cause) = (cx.consensus.timing_in_force(), cause.name());
         notes.push(format!("timing is stretched ({cause}): {timing}"));
+    } else if let Some(cause) = cx.consensus.vote_stretch_cause() {
+        let timeout = cx.consensus.vote_timing().election_max;
+        notes.push(format!(
+            "the wait for votes is stretched ({}): {timeout:?}",
+            cause.name()
+        ));
     }
     let own = cx.consensus.node();
     // Unhealthy members are listed as problems already.

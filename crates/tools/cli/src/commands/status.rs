@@ -169,7 +169,12 @@ async fn print_leaderless(
 
 /// The slowness, if any, that may keep a responding master from winning an election.
 fn slowness(id: u64, timing: &Timing) -> Option<String> {
-    let cause = match timing.stretched_by.as_deref()? {
+    // Masters of earlier releases report every cause in `stretched_by`.
+    let stretched_by = timing
+        .votes_stretched_by
+        .as_deref()
+        .or(timing.stretched_by.as_deref());
+    let cause = match stretched_by? {
         "slow_disk" => "its log is synced slowly; check its disk",
         "late_wake_ups" => "it runs late; check its processors",
         _ => return None,

@@ -1,9 +1,9 @@
-//! Fast elections: detection of a dead leader by its broken connections, without waiting for the election timeout.
+//! Detection of a dead leader by its broken connections, without waiting for the election timeout.
 //!
 //! When a leader's process dies, its connections break immediately and new ones are refused. That is evidence, not
 //! proof, so it decides nothing: a follower that sees both briefly waives only its *own* lease to the leader, and
 //! starts a pre-vote. A majority must have waived the lease for the same reason, each based on its own connections, and
-//! votes and logs decide as always. A frozen or partitioned leader is still detected only by the timeout.
+//! votes and logs decide as always. A frozen or partitioned leader is detected by `timer`.
 //!
 //! After a false alarm, fast elections are locked out for a time that grows with each one. An alarm was false if the
 //! leader makes contact again, or if it was replaced and its process turns out to be alive.
@@ -18,15 +18,15 @@ use regency_runtime::Backoff;
 use regency_telemetry::ClusterEvent;
 use regency_types::NodeId;
 
+use super::campaign::{CampaignOutcome, FastCampaign, FollowedLeader};
 use super::evidence::FailureEvidence;
 use super::lockout::Lockout;
-use super::pre_vote::would_win;
 use crate::adaptive_timing::AdaptiveTiming;
 use crate::metrics;
 use crate::network::{PeerNetworks, WatchOutcome, identify, watch_connection};
 use crate::server_changes::ServerChanges;
 use crate::state::Raft;
-use crate::types::{Member, MemberInfo, Vote};
+use crate::types::Member;
 
 /// Waits between attempts to connect: a process that dies may close its port after its
 /// connections.
@@ -39,39 +39,19 @@ const REPLACED_PROBE_PERIOD: Duration = Duration::from_secs(3);
 const REPLACED_PROBE_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The task that watches a connection to the leader and campaigns when it breaks.
-pub(crate) struct FastElection {
+pub(crate) struct ConnectionWatch {
     pub(crate) raft: Raft,
     pub(crate) server_changes: ServerChanges,
     pub(crate) own: Member,
     pub(crate) networks: PeerNetworks,
     pub(crate) evidence: Arc<FailureEvidence>,
+    pub(crate) campaign: Arc<FastCampaign>,
     pub(crate) timing: Arc<AdaptiveTiming>,
-}
-
-/// The leader that this master follows.
-#[derive(Clone)]
-struct FollowedLeader {
-    vote: Vote,
-    node: NodeId,
-    info: MemberInfo,
-    address: String,
-    /// Number of voters with a lower node id that campaign before this one.
-    rank: u32,
-}
-
-/// The result of a fast campaign.
-enum CampaignOutcome {
-    /// Another term has a leader.
-    Elected,
-    /// Contact with the leader resumed.
-    FalseAlarm,
-    /// Neither, in time.
-    Undecided,
 }
 
 type Shared<T> = Arc<Mutex<T>>;
 
-impl FastElection {
+impl ConnectionWatch {
     /// Runs until the core stops.
     pub(crate) async fn run(self) {
         let mut server = self.server_changes.clone();
@@ -79,7 +59,7 @@ impl FastElection {
         let mut attended = None;
         let lock = Shared::<Lockout>::default();
         loop {
-            let Some(following) = self.following() else {
+            let Some(following) = self.campaign.followed_leader() else {
                 if server.changed().await.is_err() {
                     return;
                 }
@@ -137,22 +117,21 @@ impl FastElection {
         process: Option<u128>,
         lock: &Shared<Lockout>,
     ) {
-        let seen = Instant::now();
+        // Messages that arrive until then were already on their way.
+        let settled = Instant::now() + self.timing.in_force().heartbeat;
         if is_locked(lock) {
             metrics::fast_election("locked");
             return;
         }
-        if !self.refuses(following, seen).await {
+        if !self.refuses(following, settled).await {
             return;
         }
         ClusterEvent::LeaderGone {
             leader: following.node.0,
         }
         .log();
-        self.evidence.hold(following.vote, seen);
-        let end = self.campaign(following, seen).await;
-        self.evidence.withdraw();
-        match end {
+        self.evidence.note_connection_loss(following.vote);
+        match self.campaign.run(following, settled).await {
             CampaignOutcome::Elected => {
                 metrics::fast_election("elected");
                 self.probe_replaced_leader(following, process, lock);
@@ -189,32 +168,11 @@ impl FastElection {
         });
     }
 
-    /// The leader, when this master is a voter that follows one.
-    fn following(&self) -> Option<FollowedLeader> {
-        let own = self.own.node.0;
-        let server = self.raft.server_metrics();
-        let server = server.borrow_watched();
-        let membership = server.membership_config.membership();
-        let leader = server.current_leader.filter(|leader| *leader != own)?;
-        if server.state != ServerState::Follower || !server.vote.committed {
-            return None;
-        }
-        let info = membership.get_node(&leader)?;
-        let before = |voter: &u64| *voter < own && *voter != leader;
-        Some(FollowedLeader {
-            vote: server.vote,
-            node: NodeId(leader),
-            address: self.networks.peers.raft_address(NodeId(leader), info),
-            info: info.clone(),
-            rank: u32::try_from(membership.voter_ids().filter(before).count()).ok()?,
-        })
-    }
-
-    /// Whether the leader refuses connections and has not been heard from since `seen`.
-    async fn refuses(&self, following: &FollowedLeader, seen: Instant) -> bool {
+    /// Whether the leader refuses connections and has not been heard from since `settled`.
+    async fn refuses(&self, following: &FollowedLeader, settled: Instant) -> bool {
         for wait_ms in PROBES_MS {
             tokio::time::sleep(Duration::from_millis(wait_ms)).await;
-            if self.evidence.has_contact_since(seen) {
+            if self.evidence.has_contact_since(settled) {
                 return false;
             }
             if refused(&following.address, self.timing.in_force().probe_timeout()).await {
@@ -222,56 +180,6 @@ impl FastElection {
             }
         }
         false
-    }
-
-    /// Campaigns until a leader is elected, the old leader is heard from, or the time is up. Survivors take turns.
-    async fn campaign(&self, following: &FollowedLeader, seen: Instant) -> CampaignOutcome {
-        // Overload makes this more patient, and never slower.
-        let (timing, in_force) = (self.timing.configured(), self.timing.in_force());
-        let deadline = seen + in_force.campaign_timeout();
-        let turn = timing.stagger() * following.rank;
-        let mut campaigned = Instant::now();
-        let mut wait = turn;
-        while Instant::now() < deadline {
-            tokio::time::sleep(wait).await;
-            wait = timing.campaign_retry();
-            let (vote, leads) = {
-                let server = self.raft.server_metrics();
-                let server = server.borrow_watched();
-                (server.vote, server.vote.committed)
-            };
-            if vote != following.vote && leads {
-                return CampaignOutcome::Elected;
-            }
-            if vote != following.vote {
-                // An election began. If it ended without a leader, the next one is open to all.
-                let patience = in_force.stagger() * 2 + turn;
-                if campaigned.elapsed() > patience {
-                    campaigned = Instant::now();
-                    let _ = self.raft.trigger().elect(true).await;
-                }
-                continue;
-            }
-            campaigned = Instant::now();
-            if self.evidence.has_contact_since(seen) {
-                return CampaignOutcome::FalseAlarm;
-            }
-            // Give a candidate that was promised this vote the time to use it.
-            if !self.evidence.granted_within(in_force.stagger())
-                && self.would_win(following).await
-                && self.raft.trigger().elect(false).await.is_err()
-            {
-                return CampaignOutcome::Undecided;
-            }
-        }
-        CampaignOutcome::Undecided
-    }
-
-    /// Whether the other voters, besides the lost leader, would elect this master.
-    async fn would_win(&self, following: &FollowedLeader) -> bool {
-        let patience = self.timing.in_force().probe_timeout();
-        let (vote, leader) = (following.vote, Some(following.node));
-        would_win(&self.raft, &self.networks, vote, leader, patience).await
     }
 }
 

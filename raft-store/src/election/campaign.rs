@@ -1,0 +1,155 @@
+//! The fast election: followers that suspect their leader campaign in the order of their ids, with no random timeout.
+//!
+//! Each attempt starts with a pre-vote, which only masters with evidence of their own grant.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use openraft::ServerState;
+use openraft::async_runtime::watch::WatchReceiver as _;
+use regency_types::NodeId;
+use tokio::sync::Mutex;
+
+use super::evidence::FailureEvidence;
+use super::pre_vote::would_win;
+use crate::network::PeerNetworks;
+use crate::state::Raft;
+use crate::types::{MemberInfo, Vote};
+
+/// The leader that this master follows.
+#[derive(Clone)]
+pub(super) struct FollowedLeader {
+    pub(super) vote: Vote,
+    pub(super) node: NodeId,
+    pub(super) info: MemberInfo,
+    pub(super) address: String,
+    /// Number of voters with a lower node id that campaign before this one.
+    rank: u32,
+}
+
+/// The result of a fast campaign.
+pub(super) enum CampaignOutcome {
+    /// Another term has a leader.
+    Elected,
+    /// Contact with the leader resumed.
+    FalseAlarm,
+    /// Neither, in time.
+    Undecided,
+}
+
+/// This master's part in fast elections.
+pub(crate) struct FastCampaign {
+    raft: Raft,
+    networks: PeerNetworks,
+    evidence: Arc<FailureEvidence>,
+    /// Held during a campaign: a silent leader's connections may break as well.
+    running: Mutex<()>,
+}
+
+impl FastCampaign {
+    pub(crate) fn new(raft: Raft, networks: PeerNetworks, evidence: Arc<FailureEvidence>) -> Self {
+        Self {
+            raft,
+            networks,
+            evidence,
+            running: Mutex::new(()),
+        }
+    }
+
+    /// The leader, when this master is a voter that follows one.
+    pub(super) fn followed_leader(&self) -> Option<FollowedLeader> {
+        let server = self.raft.server_metrics();
+        let server = server.borrow_watched();
+        let own = server.id;
+        let membership = server.membership_config.membership();
+        let leader = server.current_leader.filter(|leader| *leader != own)?;
+        if server.state != ServerState::Follower || !server.vote.committed {
+            return None;
+        }
+        let info = membership.get_node(&leader)?;
+        let before = |voter: &u64| *voter < own && *voter != leader;
+        Some(FollowedLeader {
+            vote: server.vote,
+            node: NodeId(leader),
+            address: self.networks.peers.raft_address(NodeId(leader), info),
+            info: info.clone(),
+            rank: u32::try_from(membership.voter_ids().filter(before).count()).ok()?,
+        })
+    }
+
+    /// Campaigns until a leader is elected, the old leader makes contact later than `silent_since`, or the time is up.
+    pub(super) async fn run(
+        &self,
+        leader: &FollowedLeader,
+        silent_since: Instant,
+    ) -> CampaignOutcome {
+        let _running = self.running.lock().await;
+        let deadline = Instant::now() + self.networks.timing.for_votes().campaign_timeout();
+        self.evidence.hold(leader.vote, silent_since, deadline);
+        let outcome = self.take_turns(leader, silent_since, deadline).await;
+        self.evidence.withdraw();
+        outcome
+    }
+
+    async fn take_turns(
+        &self,
+        leader: &FollowedLeader,
+        silent_since: Instant,
+        deadline: Instant,
+    ) -> CampaignOutcome {
+        // Overload makes this more patient, and never slower.
+        let configured = self.networks.timing.configured();
+        let turn = configured.stagger() * leader.rank;
+        let mut last_attempt = Instant::now();
+        let mut pause = turn;
+        while Instant::now() < deadline {
+            tokio::time::sleep(pause).await;
+            pause = configured.campaign_retry();
+            let stagger = self.networks.timing.for_votes().stagger();
+            let vote = self.vote();
+            if vote != leader.vote && vote.committed {
+                return CampaignOutcome::Elected;
+            }
+            if vote != leader.vote {
+                // An election began. If it ended without a leader, the next one is open to all.
+                if last_attempt.elapsed() > stagger * 2 + turn {
+                    last_attempt = Instant::now();
+                    if self.raft.trigger().elect(true).await.is_err() {
+                        break;
+                    }
+                }
+                continue;
+            }
+            if self.evidence.has_contact_since(silent_since) {
+                return CampaignOutcome::FalseAlarm;
+            }
+            // Give a candidate that was promised this vote the time to use it.
+            let may_elect = !self.evidence.granted_within(stagger)
+                && self.would_win(leader).await
+                && self.vote() == leader.vote
+                && !self.evidence.has_contact_since(silent_since);
+            last_attempt = Instant::now();
+            if may_elect && self.raft.trigger().elect(false).await.is_err() {
+                break;
+            }
+        }
+        CampaignOutcome::Undecided
+    }
+
+    fn vote(&self) -> Vote {
+        self.raft.server_metrics().borrow_watched().vote
+    }
+
+    /// Whether the other voters, besides the lost leader, would elect this master.
+    async fn would_win(&self, leader: &FollowedLeader) -> bool {
+        let timeout = self.networks.timing.for_votes().probe_timeout();
+        would_win(
+            &self.raft,
+            &self.networks,
+            leader.vote,
+            Some(leader.node),
+            timeout,
+        )
+        .await
+    }
+}
