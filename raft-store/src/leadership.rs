@@ -71,6 +71,12 @@ impl Leadership {
         self.role == Role::Leader
     }
 
+    /// The term, if its leader is known. It compares higher for each later leader.
+    #[must_use]
+    pub fn term_with_leader(&self) -> Option<Term> {
+        self.leader.as_ref().map(|_| self.term)
+    }
+
     /// Returns the leader, if it is known and is not `own`.
     pub(crate) fn leader_other_than(&self, own: NodeId) -> Option<NodeId> {
         let leader = self.leader.as_ref().map(|leader| leader.node);

@@ -30,17 +30,24 @@ impl Consensus {
     pub async fn read_barrier(&self) -> Result<u64, ReadError> {
         let inner = &*self.inner;
         let deadline = tokio::time::Instant::now() + inner.limits.read_timeout;
+        let mut leadership = self.leadership();
         let index = loop {
             if inner.halted.borrow().is_some() {
                 return Err(ReadError::Halted(self.halt_reason()));
             }
-            if let Some(index) = self.confirmed_index(deadline).await {
-                break index;
+            let known = leadership.borrow().term_with_leader();
+            let newer_leader = async {
+                leadership
+                    .wait_for(|now| now.term_with_leader() > known)
+                    .await
+                    .is_ok()
+            };
+            // A frozen leader never answers, and its successor can confirm the read just as well.
+            tokio::select! {
+                biased;
+                index = self.confirm_or_pause(deadline) => if let Some(index) = index? { break index },
+                true = newer_leader => {}
             }
-            if tokio::time::Instant::now() + self.timing().heartbeat >= deadline {
-                return Err(ReadError::NoLeader);
-            }
-            tokio::time::sleep(self.timing().heartbeat).await;
         };
         let left = deadline.saturating_duration_since(tokio::time::Instant::now());
         inner
@@ -49,6 +56,21 @@ impl Consensus {
             .await
             .map_err(ReadError::Behind)?;
         Ok(index)
+    }
+
+    /// One attempt, with the pause before the next one if it fails.
+    async fn confirm_or_pause(
+        &self,
+        deadline: tokio::time::Instant,
+    ) -> Result<Option<u64>, ReadError> {
+        if let Some(index) = self.confirmed_index(deadline).await {
+            return Ok(Some(index));
+        }
+        if tokio::time::Instant::now() + self.timing().heartbeat >= deadline {
+            return Err(ReadError::NoLeader);
+        }
+        tokio::time::sleep(self.timing().heartbeat).await;
+        Ok(None)
     }
 
     async fn confirmed_index(&self, deadline: tokio::time::Instant) -> Option<u64> {
