@@ -4,7 +4,11 @@
 //! cannot, or drop their credentials when they do. The scheduler API keeps its redirects, because a framework must
 //! connect to the leader itself.
 
-use std::sync::Arc;
+mod succession;
+#[cfg(test)]
+mod tests;
+
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use axum::body::{Body, Bytes};
@@ -16,9 +20,13 @@ use axum::middleware::Next;
 use axum::response::IntoResponse as _;
 use regency_auth::Caller;
 use regency_http::{Http, RequestError};
+use regency_raft_store::Leadership;
 use regency_runtime::IdGenerator;
-use tokio::time::Instant;
+use regency_types::Term;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
 
+use self::succession::SuccessorWatch;
 use super::latency::CallName;
 use super::responses::{LeaderRedirect, text};
 use crate::metrics;
@@ -41,10 +49,12 @@ pub(super) struct Idempotent;
 /// The handles needed to forward a request.
 #[derive(Debug, Clone)]
 pub(crate) struct Forwarder {
-    pub(crate) http: Http,
+    /// The client of a term. Connections of earlier ones may lead to a machine that has restarted without closing them.
+    pool: Arc<Mutex<(Term, Http)>>,
+    leadership: Arc<watch::Receiver<Leadership>>,
     /// This master, for the leader's log and against circles.
-    pub(crate) node: u64,
-    pub(crate) ids: Arc<dyn IdGenerator>,
+    node: u64,
+    ids: Arc<dyn IdGenerator>,
 }
 
 /// Handles a request locally, or returns the leader's response.
@@ -67,33 +77,51 @@ pub(crate) async fn to_leader(
         Ok(body) => body,
         Err(refused) => return refused.into_response(),
     };
-    let mut deadline = None;
+    let began = Instant::now();
+    let mut search_deadline = None;
     loop {
+        // Before the handler names a leader, so that no change is missed.
+        let mut successor = SuccessorWatch::new(&forwarder.leadership);
         let response = next.clone().run(clone_request(&head, &body)).await;
         let Some(LeaderRedirect(leader)) = response.extensions().get().cloned() else {
             return response;
         };
-        let is_repeatable = response.extensions().get::<Idempotent>().is_some();
+        let is_repeatable =
+            head.method.is_safe() || response.extensions().get::<Idempotent>().is_some();
         // Not before: a handler may itself have waited for a leader.
-        let deadline = *deadline.get_or_insert_with(|| Instant::now() + LEADER_SEARCH_TIMEOUT);
-        match forwarder.send(&leader, &head, body.clone()).await {
+        let deadline =
+            *search_deadline.get_or_insert_with(|| Instant::now() + LEADER_SEARCH_TIMEOUT);
+        let replaced = async {
+            match is_repeatable {
+                true => successor.replaced(&leader).await,
+                false => successor.grace_ended(&leader).await,
+            }
+        };
+        let sent = tokio::select! {
+            biased;
+            sent = forwarder.send(&leader, &head, body.clone()) => sent,
+            () = replaced => {
+                if !is_repeatable || began.elapsed() >= ANSWER_TIMEOUT {
+                    return unknown_outcome(&leader, "another master leads now");
+                }
+                count("repeated");
+                search_deadline = None;
+                continue;
+            }
+        };
+        match sent {
             // That master is no longer the leader and did nothing, so the request is retried at the current leader.
             Ok(answer) if answer.status() == StatusCode::TEMPORARY_REDIRECT => {}
             Ok(answer) => {
                 count("answered");
-                let mut answer = answer.map(Body::new);
+                let mut answer = answer.map(|body| successor.guard(leader, Body::new(body)));
                 CallName::copy(&response, &mut answer);
                 return answer;
             }
             Err(error) if error.was_not_sent() || is_repeatable => {
                 tracing::debug!(%leader, %error, "cannot reach leader; looking for it again");
             }
-            Err(error) => {
-                count("unknown");
-                return unavailable(format!(
-                    "no answer from the leader at {leader}; the request may have been carried out: {error}"
-                ));
-            }
+            Err(error) => return unknown_outcome(&leader, &error.to_string()),
         }
         if Instant::now() >= deadline {
             count("unreachable");
@@ -101,8 +129,19 @@ pub(crate) async fn to_leader(
                 "the leader changes, or {leader} cannot be reached; try again"
             ));
         }
-        tokio::time::sleep(RETRY_INTERVAL).await;
+        tokio::select! {
+            () = sleep(RETRY_INTERVAL) => {}
+            // The handlers of Mesos' own calls do not wait for a winner that is about to serve.
+            () = successor.replaced(&leader), if is_repeatable => {}
+        }
     }
+}
+
+fn unknown_outcome(leader: &str, why: &str) -> Response<Body> {
+    count("unknown");
+    unavailable(format!(
+        "no answer from the leader at {leader}; the request may have been carried out: {why}"
+    ))
 }
 
 fn unavailable(why: String) -> Response<Body> {
@@ -114,6 +153,29 @@ fn count(result: &'static str) {
 }
 
 impl Forwarder {
+    pub(crate) fn new(
+        http: Http,
+        node: u64,
+        ids: Arc<dyn IdGenerator>,
+        leadership: watch::Receiver<Leadership>,
+    ) -> Self {
+        Self {
+            pool: Arc::new(Mutex::new((Term(0), http))),
+            leadership: Arc::new(leadership),
+            node,
+            ids,
+        }
+    }
+
+    fn client(&self) -> Http {
+        let term = self.leadership.borrow().term;
+        let mut pool = self.pool.lock().unwrap_or_else(PoisonError::into_inner);
+        if pool.0 < term {
+            *pool = (term, pool.1.with_own_connections());
+        }
+        pool.1.clone()
+    }
+
     async fn send(
         &self,
         leader: &str,
@@ -129,7 +191,7 @@ impl Forwarder {
         head.headers.remove(ORIGIN);
         let path = head.uri.path_and_query().map_or("/", |path| path.as_str());
         let path = path.to_owned();
-        self.http
+        self.client()
             .forward(leader, &path, &head, body, ANSWER_TIMEOUT)
             .await
     }

@@ -85,11 +85,12 @@ pub(crate) fn routers(cx: &MasterContext, events: Arc<EventHub>) -> ApiRoutes {
         .merge(native_driver::routes())
         .method_not_allowed_fallback(responses::no_such_method)
         .with_state(cx.clone());
-    let forwarder = Forwarder {
-        http: cx.http.clone(),
-        node: cx.consensus.node().0,
-        ids: Arc::clone(&cx.ids),
-    };
+    let forwarder = Forwarder::new(
+        cx.http.clone(),
+        cx.consensus.node().0,
+        Arc::clone(&cx.ids),
+        cx.consensus.leadership(),
+    );
     let here = operator::LiveContext::new(cx.clone(), events);
     regency_runtime::spawn(here.clone().watch_catch_up());
     regency_runtime::spawn(jobs::collect_stderr(cx.clone()));

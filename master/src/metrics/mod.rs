@@ -69,6 +69,8 @@ regency_telemetry::catalogue! {
     /// state; `deferred` if an overloaded leader told the agent to come back.
     ATTACHMENTS = "regency_master_agent_attachments_total", Counter, Process,
         [RESULT => ["attached", "resynced", "adopted", "refused", "deferred"]];
+    /// Agents that watch this follower to learn of a new leader.
+    AGENT_WATCHES = "regency_master_agent_leader_watches", FromZero, Process;
     /// 1 while this leader does not keep up with its agents or its commits; `/regency/status` says with what.
     OVERLOADED = "regency_master_overloaded", FromZero, Process;
     /// Agents that wait to attach because of `--max-attaching-agents`.
@@ -115,9 +117,10 @@ regency_telemetry::catalogue! {
     /// Event streams of operators closed by this master.
     OPERATOR_STREAMS_CLOSED = "regency_master_operator_streams_closed_total", Counter, Process,
         [REASON => ["too_slow", "too_many", "gap", "no_leader"]];
-    /// HTTP requests forwarded to the leader, by result: `unknown` if the connection broke before the answer.
+    /// HTTP requests forwarded to the leader, by result: `unknown` if the answer was lost; `repeated` counts each
+    /// time that one was taken from a replaced leader to its successor.
     FORWARDED = "regency_master_http_requests_forwarded_total", Counter, Process,
-        [RESULT => ["answered", "unreachable", "unknown"]];
+        [RESULT => ["answered", "unreachable", "unknown", "repeated"]];
     /// Requests for files of agents through this master, by HTTP status.
     AGENT_FILES = "regency_master_agent_file_requests_total", Counter, Process, [CODE];
     /// Connections of HTTP clients closed by this master after a timeout.

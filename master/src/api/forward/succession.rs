@@ -1,0 +1,69 @@
+//! The end of the waits for a leader that has been replaced. A frozen or unplugged one closes no connection.
+
+use std::future::pending;
+use std::time::Duration;
+
+use axum::body::{Body, HttpBody as _};
+use futures::{StreamExt as _, stream};
+use regency_raft_store::Leadership;
+use regency_types::Term;
+use tokio::sync::watch;
+
+/// The time that a replaced leader has for an answer that no other master can give.
+const REPLACED_GRACE: Duration = Duration::from_secs(2);
+
+/// A watch for the successor of the leader that this master knows at its creation.
+#[derive(Debug)]
+pub(super) struct SuccessorWatch {
+    leadership: watch::Receiver<Leadership>,
+    /// `None` if no leader was known.
+    term: Option<Term>,
+}
+
+impl SuccessorWatch {
+    pub(super) fn new(leadership: &watch::Receiver<Leadership>) -> Self {
+        Self {
+            leadership: leadership.clone(),
+            term: leadership.borrow().term_with_leader(),
+        }
+    }
+
+    /// Completes when a later term has a leader other than the one at `address`.
+    pub(super) async fn replaced(&mut self, address: &str) {
+        let term = self.term;
+        let has_successor = |now: &Leadership| {
+            Some(now.term) > term && now.leader.as_ref().is_some_and(|it| it.http != address)
+        };
+        let has_stopped = self.leadership.wait_for(has_successor).await.is_err();
+        if has_stopped {
+            pending::<()>().await;
+        }
+    }
+
+    /// Completes [`REPLACED_GRACE`] after that.
+    pub(super) async fn grace_ended(&mut self, address: &str) {
+        self.replaced(address).await;
+        tokio::time::sleep(REPLACED_GRACE).await;
+    }
+
+    /// Makes a response body fail once its sender is both replaced and silent.
+    pub(super) fn guard(self, address: String, body: Body) -> Body {
+        if body.is_end_stream() {
+            return body;
+        }
+        let start = (self, address, body.into_data_stream());
+        Body::from_stream(stream::try_unfold(
+            start,
+            |(mut successor, address, mut chunks)| async move {
+                let chunk = tokio::select! {
+                    biased;
+                    chunk = chunks.next() => chunk.transpose()?,
+                    () = successor.grace_ended(&address) => {
+                        return Err(axum::Error::new(format!("the leader at {address} was replaced during its answer")));
+                    }
+                };
+                Ok::<_, axum::Error>(chunk.map(|chunk| (chunk, (successor, address, chunks))))
+            },
+        ))
+    }
+}
