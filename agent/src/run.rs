@@ -476,9 +476,11 @@ fn keep_attached(
     events: mpsc::Sender<attach::Event>,
     leaves: mpsc::Receiver<attach::Leave>,
 ) -> impl Future<Output = ()> + use<> {
+    let dial = attach::dial(security.tls.connector(Expected::Master));
     attach::keep_attached(
         attach::MasterList::stored(flags.master.clone(), directory.members(), is_new_agent),
-        attach::dial(security.tls.connector(Expected::Master)),
+        dial.clone(),
+        dial,
         flags.registration_backoff_factor,
         is_new_agent,
         events,

@@ -382,6 +382,7 @@ pub async fn run(flags: AgentFlags, machine: SimulatedMachine) -> anyhow::Result
         attach::keep_attached(
             attach::MasterList::new(flags.master),
             attach::dial(regency_tls::Connector::default()),
+            attach::dial(regency_tls::Connector::default()),
             flags.registration_backoff_factor,
             is_new_agent,
             stream_events,

@@ -441,7 +441,7 @@ impl Service {
         use rpc::agent_message::Message as Said;
         let mut memory = self.memory.lock().expect("no panic");
         match message.message? {
-            Said::Attach(_) => None,
+            Said::Attach(_) | Said::WatchLeader(_) => None,
             Said::Pong(pong) => {
                 memory.noted = pong.command_seq;
                 if let Some(faults) = pong.faults {

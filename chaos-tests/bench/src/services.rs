@@ -82,7 +82,7 @@ async fn with_agents(cluster: &Cluster, flags: &Flags) -> anyhow::Result<()> {
         .map(|n| {
             let agent = SimulatedAgent::new(n, cpus, std::sync::Arc::default());
             let dial = regency_agent::attach::dial(regency_tls::Connector::default());
-            agent.run(vec![port.to_owned()], dial)
+            agent.run(vec![port.to_owned()], dial.clone(), dial)
         })
         .collect();
     tokio::select! {

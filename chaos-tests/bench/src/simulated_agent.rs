@@ -92,13 +92,14 @@ impl SimulatedAgent {
         mut self,
         masters: Vec<String>,
         dial: impl Fn(&str, Option<SocketAddr>) -> Result<AgentChannel, AddressError>,
+        dial_watch: impl Fn(&str, Option<SocketAddr>) -> Result<AgentChannel, AddressError>,
     ) -> anyhow::Result<()> {
         let (events, happened) = mpsc::channel(4);
         let (leaves, left) = mpsc::channel(4);
         let masters = MasterList::new(masters);
         let is_new_agent = self.attach.agent_id.is_empty();
         tokio::select! {
-            () = keep_attached(masters, dial, BACKOFF_MAX, is_new_agent, events, left) => bail!("no masters"),
+            () = keep_attached(masters, dial, dial_watch, BACKOFF_MAX, is_new_agent, events, left) => bail!("no masters"),
             ended = self.serve(happened, leaves) => ended,
         }
     }

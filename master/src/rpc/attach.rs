@@ -19,7 +19,7 @@ use super::authorize::AgentAuthorizer;
 use super::pending_attach::PendingAttach;
 use super::pings::{Pinger, ms};
 use super::session::{Admission, SessionDriver};
-use super::{convert, outgoing};
+use super::{convert, leader_hints, outgoing};
 use crate::leader::{AgentReachability, Leader, LeaderWatch};
 use crate::metrics;
 
@@ -111,6 +111,24 @@ impl Outbox {
     }
 }
 
+/// The request with which an agent opens a stream.
+enum FirstMessage {
+    Attach(Box<wire::Attach>),
+    WatchLeader,
+    Invalid,
+}
+
+async fn first_message(incoming: &mut AgentMessages) -> FirstMessage {
+    let Ok(Some(first)) = incoming.message().await else {
+        return FirstMessage::Invalid;
+    };
+    match first.message {
+        Some(FromAgent::Attach(attach)) => FirstMessage::Attach(Box::new(attach)),
+        Some(FromAgent::WatchLeader(_)) => FirstMessage::WatchLeader,
+        _ => FirstMessage::Invalid,
+    }
+}
+
 impl AttachService {
     /// Begins to serve an agent's call.
     pub(super) fn attach(
@@ -163,9 +181,16 @@ impl AttachService {
         mut incoming: AgentMessages,
         messages: mpsc::Sender<Box<wire::MasterMessage>>,
     ) {
+        let attach = match Box::pin(first_message(&mut incoming)).await {
+            FirstMessage::Attach(attach) => Some(attach),
+            FirstMessage::WatchLeader if name.is_some() || !self.access.needs_certificate => {
+                return leader_hints::serve(&self.consensus, &messages).await;
+            }
+            FirstMessage::WatchLeader | FirstMessage::Invalid => None,
+        };
         let leader = Box::pin(self.leader()).await;
         let outbox = self.outbox(leader.as_deref(), messages);
-        let admitted = Box::pin(self.admit(leader.as_ref(), name, &mut incoming, &outbox)).await;
+        let admitted = Box::pin(self.admit(leader.as_ref(), name, attach, &outbox)).await;
         let (Some(leader), Some((admission, withdrawn))) = (&leader, admitted) else {
             return;
         };
@@ -214,18 +239,15 @@ impl AttachService {
         belongs && (name.is_some() || !self.access.needs_certificate)
     }
 
-    /// Reads and checks an agent's request, or sends it a refusal. The future completes when its right is withdrawn.
+    /// Checks an agent's request, or sends it a refusal. The future completes when its right is withdrawn.
     async fn admit<'a>(
         &'a self,
         leader: Option<&'a Arc<Leader>>,
         name: Option<&'a str>,
-        incoming: &mut AgentMessages,
+        attach: Option<Box<wire::Attach>>,
         outbox: &Outbox,
     ) -> Option<(Box<Admission<'a>>, BoxFuture<'a, ()>)> {
-        let Ok(Some(wire::AgentMessage {
-            message: Some(FromAgent::Attach(attach)),
-        })) = incoming.message().await
-        else {
+        let Some(attach) = attach else {
             let refused = AttachRefusal::new(Reason::BadInfo, "the first message must be Attach");
             outbox.refuse(refused).await;
             return None;
@@ -259,7 +281,7 @@ impl AttachService {
         outbox
             .pending
             .begin(leader, &attach.address, &attach.address);
-        let attach = match convert::attach(attach) {
+        let attach = match convert::attach(*attach) {
             Ok(attach) => attach,
             Err(error) => {
                 let refused = AttachRefusal::new(Reason::BadInfo, error);

@@ -8,6 +8,7 @@ mod entry_tests;
 mod executor;
 mod incoming;
 mod inventory;
+mod leader_hints;
 mod notices;
 mod outgoing;
 mod pending_attach;

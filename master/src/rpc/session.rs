@@ -461,7 +461,7 @@ impl<'a> SessionDriver<'a> {
         let status_bytes_max =
             reports::status_bytes_max(self.leader.consensus.proposal_bytes_max());
         let said = match message {
-            FromAgent::Attach(_) => Err("attached already".to_owned()),
+            FromAgent::Attach(_) | FromAgent::WatchLeader(_) => Err("attached already".to_owned()),
             FromAgent::Pong(wire::Pong { command_seq, .. }) => {
                 Ok(InboundMessage::Pong { command_seq })
             }

@@ -47,7 +47,7 @@ impl Target {
         Ok(sockets.take(ADDRESSES_MAX).collect())
     }
 
-    fn is_at(&self, address: &str) -> bool {
+    pub(super) fn is_at(&self, address: &str) -> bool {
         self.address == address
             || self
                 .socket
@@ -72,6 +72,8 @@ pub struct MasterList {
     resolved: Vec<Target>,
     /// Empty until `--master` has named a member by its advertised address: otherwise a proxy is meant.
     members: Vec<String>,
+    /// Whether the leader has named several members, and `--master` none of them.
+    is_behind_proxy: bool,
     lost_leader: Option<Target>,
     file: Option<PathBuf>,
     saving: Option<JoinHandle<()>>,
@@ -85,6 +87,7 @@ impl MasterList {
             configured,
             resolved: Vec::new(),
             members: Vec::new(),
+            is_behind_proxy: false,
             lost_leader: None,
             file: None,
             saving: None,
@@ -152,6 +155,21 @@ impl MasterList {
         }
     }
 
+    /// The addresses at which masters other than `current` may answer. A sole load balancer is one of them.
+    pub(super) fn others(&self, current: &Target) -> Vec<Target> {
+        let is_resolved =
+            |target: &Target| self.resolved.iter().any(|it| it.is_at(&target.address));
+        let unresolved = self.round().into_iter().filter(|it| !is_resolved(it));
+        let mut all: Vec<Target> = unresolved.chain(self.resolved.iter().cloned()).collect();
+        if !self.is_behind_proxy || all.len() > 1 {
+            all.retain(|it| match (it.socket, current.socket) {
+                (Some(socket), Some(other)) => socket != other,
+                _ => !it.is_at(&current.address) && !current.is_at(&it.address),
+            });
+        }
+        all
+    }
+
     pub(super) fn note_lost(&mut self, leader: Target) {
         self.lost_leader = Some(leader);
     }
@@ -164,6 +182,9 @@ impl MasterList {
                 || self.resolved.iter().any(|target| target.is_at(member))
         };
         let is_direct = !self.members.is_empty() || members.iter().any(is_configured);
+        if !members.is_empty() {
+            self.is_behind_proxy = !is_direct && members.len() > 1;
+        }
         if is_direct && !members.is_empty() && self.members != members {
             self.members = members.to_vec();
             self.save();
@@ -226,6 +247,21 @@ mod tests {
             list.learn(&addresses("c d"));
             list.learn(&[]);
             assert_eq!(text(&list.round()), round);
+        }
+    }
+
+    #[test]
+    fn the_other_masters_are_watched_or_their_load_balancer() {
+        for (flag, members, others) in [
+            ("a b", "a b c", "b c?"),
+            ("a", "a", ""),
+            ("a", "x", ""),
+            ("a", "x y z", "a"),
+            ("a b", "x y z", "b"),
+        ] {
+            let mut list = MasterList::new(addresses(flag));
+            list.learn(&addresses(members));
+            assert_eq!(text(&list.others(&Target::new("a", true)).into()), others);
         }
     }
 

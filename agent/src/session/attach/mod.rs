@@ -3,10 +3,12 @@
 //! It tries the masters in turn until one keeps the stream, and starts over when the stream ends. A master that does
 //! not lead names the leader, which is tried next. An overloaded leader gets more time, and is retried after the delay
 //! that it requests. `masters` has the addresses, and `search` logs what keeps the agent from attaching.
+//! `leader_watch` ends the wait for a master that is silent while another one leads.
 //!
 //! This module knows only addresses, delays and bytes. The state machine that receives each [`Event`] decides whether a
 //! stream is valid.
 
+mod leader_watch;
 mod masters;
 mod search;
 mod timeouts;
@@ -24,10 +26,11 @@ use regency_rpc::{AddressError, AgentChannel, ChannelSettings};
 use regency_runtime::Backoff;
 use regency_runtime::backoff::jitter;
 use regency_tls::Connector;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::ReceiverStream;
 
+use leader_watch::{LeaderHint, WatchScope};
 pub use masters::MasterList;
 use masters::Target;
 use search::{Failure, LeaderSearch};
@@ -80,6 +83,8 @@ struct Attempt {
     reattach_spread: Duration,
     why: Option<String>,
     hint: Option<String>,
+    /// The hint of another master that ended the attempt.
+    successor: Option<LeaderHint>,
 }
 
 impl Attempt {
@@ -126,9 +131,11 @@ pub fn dial(
 }
 
 /// Maintains a stream to the leader until the receiver of `events` is dropped. A new agent is one without an id.
+/// `dial` makes the channels of attachments, and `dial_watch` those of leader watches.
 pub async fn keep_attached(
     mut masters: MasterList,
     dial: impl Fn(&str, Option<SocketAddr>) -> Result<AgentChannel, AddressError>,
+    dial_watch: impl Fn(&str, Option<SocketAddr>) -> Result<AgentChannel, AddressError>,
     backoff_max: Duration,
     is_new_agent: bool,
     events: mpsc::Sender<Event>,
@@ -138,6 +145,8 @@ pub async fn keep_attached(
     let mut last_stream = StreamNo(0);
     let mut search = LeaderSearch::begin(Instant::now());
     let mut timeouts = AnswerTimeouts::at_start(is_new_agent);
+    let mut followed: Option<LeaderHint> = None;
+    let mut reattach_spread = Duration::ZERO;
     while !events.is_closed() {
         let mut round = masters.round();
         if round.is_empty() {
@@ -167,23 +176,51 @@ pub async fn keep_attached(
                 let address = target.to_string();
                 last_stream = StreamNo(last_stream.0 + 1);
                 let timeout = timeouts.take(&address, n_redirects > 0);
+                let (scope, scopes) = watch::channel(None);
+                // It outlives the attempt, so that the agents of a killed leader do not close their watches all together.
+                let mut next_hint = Box::pin(leader_watch::next_hint(
+                    &dial_watch,
+                    scopes,
+                    followed.clone(),
+                ));
                 let master = Master {
                     address: &address,
-                    is_learnt: target.is_learnt,
+                    target: &target,
+                    scope: &scope,
+                    reattach_spread,
                     list: &mut masters,
                     channel: dial(&target.address, target.socket),
                     answer_timeout: timeout,
                 };
-                let attempt = attempt(master, last_stream, &events, &mut leaves, &mut search);
+                let attempt = attempt(
+                    master,
+                    last_stream,
+                    &events,
+                    &mut leaves,
+                    &mut search,
+                    &mut next_hint,
+                );
                 let attempt = attempt.await;
                 stood = attempt.stood;
                 let why = attempt.why.unwrap_or_else(|| "the stream ended".to_owned());
+                if let Some(successor) = attempt.successor {
+                    next = Some(successor.target.clone());
+                    n_redirects = 1;
+                    followed = Some(successor);
+                }
                 if stood {
                     tracing::info!(master = address, why, "detached");
                     search = search.again(Instant::now());
                     timeouts = AnswerTimeouts::after_attachment(attempt.reattach_spread);
                     masters.note_lost(target);
-                    tokio::time::sleep(jitter(attempt.reattach_spread)).await;
+                    reattach_spread = attempt.reattach_spread;
+                    if next.is_some() {
+                        // The master that sent the hint has waited for a part of the spread.
+                        backoff.reset();
+                        round = masters.round();
+                        continue;
+                    }
+                    tokio::time::sleep(jitter(reattach_spread)).await;
                     break;
                 }
                 let follows = attempt.follows;
@@ -195,7 +232,7 @@ pub async fn keep_attached(
                     next = Some(target).filter(|_| !events.is_closed());
                 } else if attempt.unanswered {
                     timeouts.note_unanswered(&address, timeout);
-                } else if n_redirects < REDIRECTS_MAX {
+                } else if next.is_none() && n_redirects < REDIRECTS_MAX {
                     next = attempt
                         .hint
                         .map(|hint| Target::new(&hint, attempt.is_own_cluster));
@@ -216,7 +253,11 @@ pub async fn keep_attached(
 /// The target of an attempt.
 struct Master<'a> {
     address: &'a str,
-    is_learnt: bool,
+    target: &'a Target,
+    /// Takes the masters to watch during the attempt.
+    scope: &'a watch::Sender<Option<WatchScope>>,
+    /// Of the last attachment.
+    reattach_spread: Duration,
     /// Takes the members that this master sends.
     list: &'a mut MasterList,
     channel: Result<AgentChannel, AddressError>,
@@ -229,6 +270,7 @@ async fn attempt(
     events: &mpsc::Sender<Event>,
     leaves: &mut mpsc::Receiver<Leave>,
     search: &mut LeaderSearch,
+    next_hint: impl Future<Output = LeaderHint>,
 ) -> Attempt {
     let mut attempt = Attempt::default();
     let (outbound, inbound) = mpsc::channel(OUTBOUND_MAX);
@@ -245,8 +287,21 @@ async fn attempt(
         &mut attempt,
         search,
     );
-    if let Err(error) = talk.await {
-        attempt.why = Some(error);
+    let ended = tokio::select! {
+        biased;
+        ended = talk => ended.map(|()| None),
+        hint = next_hint => Ok(Some(hint)),
+    };
+    match ended {
+        Ok(None) => {}
+        Ok(Some(hint)) => {
+            attempt.why = Some(format!(
+                "another master names {} as the leader of term {}",
+                hint.target, hint.term
+            ));
+            attempt.successor = Some(hint);
+        }
+        Err(error) => attempt.why = Some(error),
     }
     // The driver is gone when this fails.
     let _ = events.send(Event::Closed(stream)).await;
@@ -266,18 +321,27 @@ async fn exchange_messages(
     let mut client = AgentAttachmentClient::new(channel)
         .max_decoding_message_size(regency_rpc::MESSAGE_BYTES_MAX)
         .max_encoding_message_size(regency_rpc::MESSAGE_BYTES_MAX);
-    let is_learnt = master.is_learnt;
+    let is_learnt = master.target.is_learnt;
     let answer = async {
         let mut request = outbound.recv().await.ok_or("the agent left the stream")?;
         let mut own_cluster = Bytes::new();
         if let Some(rpc::agent_message::Message::Attach(attach)) = &mut request.message {
             attach.own_cluster_only = is_learnt;
             own_cluster = attach.cluster_id.clone();
+            master.scope.send_replace(Some(WatchScope {
+                cluster: own_cluster.clone(),
+                term_min: attach.highest_term,
+                targets: master.list.others(master.target),
+                called: Some(master.target.clone()),
+                reattach_spread: master.reattach_spread,
+            }));
         }
         let answer = client
             .attach(tokio_stream::once(request).chain(ReceiverStream::new(outbound)))
             .await
             .map_err(|status| search::explain(&status))?;
+        // This master runs. If it is slow to decide, it is a busy leader.
+        master.scope.send_replace(None);
         search::check_grpc(&answer)?;
         let mut inbound = answer.into_inner();
         let first = inbound
@@ -314,6 +378,19 @@ async fn exchange_messages(
         if let Some(message) = &said.message {
             attempt.note(message);
         }
+        if changes_watches(&said) {
+            let scope = Some(WatchScope {
+                // A copy, which does not keep the buffer of the stream.
+                cluster: Bytes::copy_from_slice(&said.cluster_id),
+                term_min: said.term.saturating_add(1),
+                targets: master.list.others(master.target),
+                called: None,
+                reattach_spread: attempt.reattach_spread,
+            });
+            if *master.scope.borrow() != scope {
+                master.scope.send_replace(scope);
+            }
+        }
         if events.send(Event::Received(stream, said)).await.is_err() {
             return Ok(());
         }
@@ -336,6 +413,15 @@ async fn exchange_messages(
     // A refusal ends the stream; the leave request that it triggers names the actual leader.
     attempt.leave(wait_for_late_leave(stream, leaves).await);
     Ok(())
+}
+
+/// Whether a message has the term, the members or the size of the cluster.
+fn changes_watches(message: &rpc::MasterMessage) -> bool {
+    match &message.message {
+        Some(Message::Attached(_) | Message::PingSchedule(_)) => true,
+        Some(Message::Ping(ping)) => !ping.member_addresses.is_empty(),
+        _ => false,
+    }
 }
 
 /// Returns when `stream` is to be left.

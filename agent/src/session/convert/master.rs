@@ -53,6 +53,8 @@ pub(crate) fn from_master(
             let commands = commands.map(|one| command(one, abilities));
             MasterMessage::Commands(commands.collect::<Result<_, _>>()?)
         }
+        // It belongs on the stream of a leader watch.
+        Wire::LeaderHint(_) => return Err(MessageError::Missing("message of an attachment")),
         Wire::ReportsCommitted(committed) => MasterMessage::ReportsCommitted(committed.report_seq),
         Wire::Ping(ping) => MasterMessage::Ping {
             quorum_ack_age: DurationMs(ping.quorum_ack_age_ms),

@@ -14,6 +14,9 @@ use tokio::task::{AbortHandle, JoinSet};
 
 use crate::simulated_agent::{AttachCounts, SimulatedAgent};
 
+/// Agents whose leader watches share a connection, if the limit of open files does not allow one for each.
+const WATCHES_PER_CONNECTION: u32 = 32;
+
 /// Raises the limit of open files, and returns how many agents share a connection: `wanted`, or more to stay below it.
 pub(super) fn agents_per_connection(n_agents: u32, wanted: u32) -> anyhow::Result<u32> {
     let (_, files) = getrlimit(Resource::RLIMIT_NOFILE)?;
@@ -48,14 +51,23 @@ impl Fleet {
         let runtime = runtime.thread_name("simulated").enable_all().build()?;
         let (counts, mut agents) = (Arc::<AttachCounts>::default(), JoinSet::new());
         let mut shared = Arc::default();
+        let mut shared_watches = Arc::default();
+        let (files, _) = getrlimit(Resource::RLIMIT_NOFILE)?;
+        let shares_watches = 3 * u64::from(n_agents) > files;
         let handles = (0..n_agents).map(|number| {
             if number % per_connection == 0 {
                 shared = Arc::default();
             }
             let shared = (per_connection > 1).then(|| Arc::clone(&shared));
+            if number % WATCHES_PER_CONNECTION == 0 {
+                shared_watches = Arc::default();
+            }
+            let watches = shared
+                .clone()
+                .or_else(|| shares_watches.then(|| Arc::clone(&shared_watches)));
             let agent = SimulatedAgent::new(number, cpus, Arc::clone(&counts));
             agents.spawn_on(
-                agent.run(masters.to_vec(), sharing(shared)),
+                agent.run(masters.to_vec(), sharing(shared), sharing(watches)),
                 runtime.handle(),
             )
         });

@@ -1,0 +1,208 @@
+//! Leader watches: idle streams to the other masters, on which they name a new leader (docs/adr/0079).
+//!
+//! A frozen or unplugged master closes no connection. A hint only ends the wait for it: the attachment that follows is
+//! fenced like any other.
+
+use std::future::pending;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::StreamExt as _;
+use futures::stream::{self, FuturesUnordered};
+use regency_rpc::proto::regency::agent::v1 as rpc;
+use regency_rpc::proto::regency::agent::v1::agent_attachment_client::AgentAttachmentClient;
+use regency_rpc::proto::regency::agent::v1::master_message::Message;
+use regency_rpc::{AddressError, AgentChannel};
+use regency_runtime::Backoff;
+use regency_runtime::backoff::jitter;
+use tokio::sync::{Semaphore, watch};
+use tokio::time::{sleep, timeout};
+
+use super::masters::Target;
+use super::search;
+
+/// The time that a master has to take a call before the others are consulted.
+const SEARCH_DELAY: Duration = Duration::from_millis(200);
+/// The least time between an attachment and its watches, so that their handshakes delay no failover.
+const ATTACHED_DELAY: Duration = Duration::from_millis(100);
+/// The longest pause between two attempts at one master, in a small cluster.
+const RETRY_MAX: Duration = Duration::from_secs(2);
+/// The time for the first hint, in a small cluster.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+/// Watches are opened this many times more slowly than agents attach again.
+const SPREADS: u32 = 4;
+/// Open watches in a small cluster: all followers of seven masters. In a large one there is one.
+const WATCHES_MAX: usize = 6;
+/// An address at which the leader itself answers this often is another name for it, and no load balancer.
+const LEADER_ANSWERS_MAX: u32 = 4;
+
+/// The masters to watch, and the hints that count.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct WatchScope {
+    /// Empty for an agent that belongs to no cluster yet.
+    pub(super) cluster: Bytes,
+    pub(super) term_min: u64,
+    pub(super) targets: Vec<Target>,
+    /// The master that has not taken the agent's call yet; `None` while the agent is attached.
+    pub(super) called: Option<Target>,
+    /// As the last leader sent it; zero in a small cluster.
+    pub(super) reattach_spread: Duration,
+}
+
+/// A leader that a watched master has named.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct LeaderHint {
+    pub(super) cluster: Bytes,
+    pub(super) term: u64,
+    pub(super) target: Target,
+}
+
+impl WatchScope {
+    /// A term is followed only once, so that a wrong hint cannot keep the agent from a working leader.
+    fn accepts(&self, hint: &LeaderHint, followed: Option<&LeaderHint>) -> bool {
+        let address = &hint.target.address;
+        let is_repeated =
+            followed.is_some_and(|it| it.cluster == hint.cluster && it.term >= hint.term);
+        let is_called = self.called.as_ref().is_some_and(|it| it.is_at(address));
+        !address.is_empty() && hint.term >= self.term_min && !is_repeated && !is_called
+    }
+
+    fn start_delay(&self) -> Duration {
+        let spread = self.reattach_spread;
+        match self.called {
+            Some(_) => SEARCH_DELAY + spread + jitter(spread),
+            None => ATTACHED_DELAY + spread * 2 + jitter(ATTACHED_DELAY * 2 + spread * SPREADS),
+        }
+    }
+}
+
+enum WatchEnd {
+    Hint(LeaderHint),
+    /// The watched master is the leader that the agent already has.
+    Leader,
+    /// It is of another cluster, of a release without watches, or demands a certificate.
+    Refused,
+}
+
+/// Completes with the first hint that the current scope accepts. `followed` is the last hint that ended a stream.
+pub(super) async fn next_hint(
+    dial: &impl Fn(&str, Option<SocketAddr>) -> Result<AgentChannel, AddressError>,
+    mut scopes: watch::Receiver<Option<WatchScope>>,
+    followed: Option<LeaderHint>,
+) -> LeaderHint {
+    loop {
+        let scope = scopes.borrow_and_update().clone();
+        let hint = async { watch_all(dial, scope.as_ref()?, followed.as_ref()).await };
+        tokio::select! {
+            biased;
+            Ok(()) = scopes.changed() => {}
+            Some(hint) = hint => return hint,
+            else => pending::<()>().await,
+        }
+    }
+}
+
+/// Returns `None` if no master can be watched.
+async fn watch_all(
+    dial: &impl Fn(&str, Option<SocketAddr>) -> Result<AgentChannel, AddressError>,
+    scope: &WatchScope,
+    followed: Option<&LeaderHint>,
+) -> Option<LeaderHint> {
+    let is_small = scope.reattach_spread.is_zero();
+    let slots = Semaphore::new(if is_small { WATCHES_MAX } else { 1 });
+    let mut watches = FuturesUnordered::new();
+    for target in &scope.targets {
+        watches.push(watch_master(dial, target, &slots, scope, followed));
+    }
+    loop {
+        if let Some(hint) = watches.next().await? {
+            return Some(hint);
+        }
+    }
+}
+
+/// Watches one master whenever a slot is free. The random start spreads the agents over the masters.
+async fn watch_master(
+    dial: &impl Fn(&str, Option<SocketAddr>) -> Result<AgentChannel, AddressError>,
+    target: &Target,
+    slots: &Semaphore,
+    scope: &WatchScope,
+    followed: Option<&LeaderHint>,
+) -> Option<LeaderHint> {
+    let spread = scope.reattach_spread * SPREADS;
+    let mut backoff = Backoff::new(SEARCH_DELAY + spread, RETRY_MAX + spread * SPREADS);
+    let mut n_leader_answers = 0;
+    sleep(scope.start_delay()).await;
+    while n_leader_answers < LEADER_ANSWERS_MAX {
+        let slot = slots.acquire().await.expect("it is never closed");
+        // All agents that watched one master lose it together.
+        sleep(jitter(scope.reattach_spread)).await;
+        let channel = dial(&target.address, target.socket);
+        match Box::pin(read_hints(channel, scope, followed)).await {
+            Ok(WatchEnd::Hint(hint)) => return Some(hint),
+            Ok(WatchEnd::Leader) => n_leader_answers += 1,
+            Ok(WatchEnd::Refused) => break,
+            Err(why) => tracing::debug!(master = %target, why, "leader watch ended"),
+        }
+        drop(slot);
+        backoff.wait().await;
+    }
+    tracing::debug!(master = %target, "master takes no leader watch");
+    None
+}
+
+async fn read_hints(
+    channel: Result<AgentChannel, AddressError>,
+    scope: &WatchScope,
+    followed: Option<&LeaderHint>,
+) -> Result<WatchEnd, String> {
+    let mut client = AgentAttachmentClient::new(channel.map_err(|error| error.to_string())?);
+    let request = rpc::AgentMessage {
+        message: Some(rpc::agent_message::Message::WatchLeader(
+            rpc::WatchLeader {},
+        )),
+    };
+    // The direct transport ends a call with its request.
+    let requests = stream::iter([request]).chain(stream::pending());
+    let answer_timeout = ANSWER_TIMEOUT + scope.reattach_spread;
+    let mut inbound = within(answer_timeout, client.attach(requests))
+        .await?
+        .into_inner();
+    let mut silence_max = answer_timeout;
+    let has_cluster = !scope.cluster.is_empty();
+    while let Some(message) = within(silence_max, inbound.message()).await? {
+        let Some(Message::LeaderHint(received)) = message.message else {
+            return Ok(WatchEnd::Refused);
+        };
+        if has_cluster && message.cluster_id != scope.cluster {
+            return Ok(WatchEnd::Refused);
+        }
+        let hint = LeaderHint {
+            cluster: Bytes::copy_from_slice(&message.cluster_id),
+            term: received.term,
+            target: Target::new(&received.leader_address, has_cluster),
+        };
+        if scope.accepts(&hint, followed) {
+            return Ok(WatchEnd::Hint(hint));
+        }
+        if received.repeat_ms == 0 {
+            return Ok(WatchEnd::Leader);
+        }
+        silence_max = answer_timeout + Duration::from_millis(received.repeat_ms);
+    }
+    Err("the stream ended".to_owned())
+}
+
+async fn within<T>(
+    limit: Duration,
+    step: impl Future<Output = Result<T, tonic::Status>>,
+) -> Result<T, String> {
+    match timeout(limit, step).await {
+        Ok(result) => result.map_err(|status| search::explain(&status)),
+        Err(_) => Err(format!("no answer within {limit:?}")),
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,75 @@
+//! The master's end of an agent's leader watch: hints that name the leader, paced by cluster size (docs/adr/0079).
+
+use std::time::Duration;
+
+use regency_leader_core::pacing::PingSchedule;
+use regency_raft_store::{Consensus, Leadership};
+use regency_rpc::proto::regency::agent::v1 as wire;
+use regency_rpc::proto::regency::agent::v1::master_message::Message as ToAgent;
+use regency_runtime::backoff::jitter;
+use tokio::sync::mpsc;
+use tokio::time::{sleep, timeout};
+
+use super::pings::ms;
+use crate::metrics;
+
+/// Counts a watch until it is dropped.
+struct OpenWatch;
+
+impl OpenWatch {
+    fn count() -> Self {
+        ::metrics::gauge!(metrics::AGENT_WATCHES).increment(1);
+        Self
+    }
+}
+
+impl Drop for OpenWatch {
+    fn drop(&mut self) {
+        ::metrics::gauge!(metrics::AGENT_WATCHES).decrement(1);
+    }
+}
+
+/// Sends hints until the agent stops reading or this master leads: a leader needs its connections for attachments.
+pub(super) async fn serve(
+    consensus: &Consensus,
+    messages: &mpsc::Sender<Box<wire::MasterMessage>>,
+) {
+    let _open = OpenWatch::count();
+    let mut leadership = consensus.leadership();
+    while let Some(cluster) = consensus.cluster_id() {
+        // No agent is marked unreachable by a watch, so that timeout sets no bound.
+        let schedule =
+            PingSchedule::for_cluster(consensus.state().get().state.n_agents(), Duration::MAX);
+        let hint = current_hint(&leadership.borrow(), schedule.timeout);
+        let term = hint.term;
+        let is_last = hint.repeat_ms == 0;
+        let message = Box::new(wire::MasterMessage {
+            cluster_id: cluster.to_bytes().to_vec().into(),
+            term: 0,
+            leader: consensus.node().0,
+            message: Some(ToAgent::LeaderHint(hint)),
+        });
+        if messages.try_send(message).is_err() || is_last {
+            return;
+        }
+        let newer = leadership.wait_for(|it| it.leader.is_some() && it.term.0 > term);
+        let has_stopped = matches!(timeout(schedule.timeout, newer).await, Ok(Err(_)));
+        if has_stopped {
+            return;
+        }
+        sleep(jitter(schedule.reattach_spread)).await;
+    }
+}
+
+fn current_hint(leadership: &Leadership, repeat: Duration) -> wire::LeaderHint {
+    let leader = leadership.leader.as_ref();
+    wire::LeaderHint {
+        term: leader.map_or(0, |_| leadership.term.0),
+        leader_address: leader.map(|it| it.agent.clone()).unwrap_or_default(),
+        repeat_ms: if leadership.is_leader() {
+            0
+        } else {
+            ms(repeat)
+        },
+    }
+}
