@@ -17,6 +17,9 @@ const PREFIX: &str = "rgcy";
 const RANGE: [u8; 2] = [198, 18];
 /// Last octet of the bridge's address, which this process uses.
 const BRIDGE_OCTET: u8 = 254;
+/// Without an address of its own, a bridge has the lowest of its ports (`ip link show` displays it). Disconnecting that
+/// port would cut this process off from all other namespaces until their ARP entries expire.
+const BRIDGE_MAC: &str = "02:00:00:00:00:fe";
 
 /// The namespaces and the bridge of a run. Dropping it removes them.
 #[derive(Debug)]
@@ -69,8 +72,10 @@ impl Namespaces {
 
     fn set_up(&self) -> anyhow::Result<()> {
         let bridge = self.bridge.as_str();
-        ip(&["link", "add", bridge, "type", "bridge"])?;
-        let own = format!("{}/24", self.address(BRIDGE_OCTET.into()));
+        ip(&[
+            "link", "add", bridge, "address", BRIDGE_MAC, "type", "bridge",
+        ])?;
+        let own = format!("{}/24", self.bridge_address());
         ip(&["address", "add", &own, "dev", bridge])?;
         ip(&["link", "set", bridge, "up"])?;
         for number in 1..=self.n {
@@ -107,6 +112,12 @@ impl Namespaces {
     pub fn address(&self, number: u16) -> IpAddr {
         let last = u8::try_from(number).unwrap_or(u8::MAX);
         Ipv4Addr::new(RANGE[0], RANGE[1], self.subnet, last).into()
+    }
+
+    /// The address at which the namespaces reach this process.
+    #[must_use]
+    pub fn bridge_address(&self) -> IpAddr {
+        self.address(BRIDGE_OCTET.into())
     }
 
     /// The file that refers to a namespace.
@@ -146,7 +157,9 @@ impl Namespaces {
 impl Drop for Namespaces {
     fn drop(&mut self) {
         for number in 1..=self.n {
-            // An error means that it does not exist. Its interface is removed with it.
+            // An error means that it does not exist. A namespace may outlive its name, and the next
+            // `create` of this process needs the name of its interface.
+            let _ = ip(&["link", "delete", &self.name(number)]);
             let _ = ip(&["netns", "delete", &self.name(number)]);
         }
         let _ = ip(&["link", "delete", &self.bridge]);
@@ -266,6 +279,8 @@ mod tests {
         let cable = all.network_link(1);
         let before = cable.packets_sent().expect("a number");
         let pulled = cable.disconnect().expect("it can be pulled");
+        let bridge = ip(&["-o", "link", "show", &all.bridge]).expect("a bridge");
+        assert!(bridge.contains(BRIDGE_MAC), "{bridge}");
         there.write_all(b"x").expect("it is sent");
         let mut one = [0];
         assert!(here.read_exact(&mut one).is_err(), "it arrives");
