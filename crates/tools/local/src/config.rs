@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use regency_telemetry::{DEFAULT_FILTER, LogFormat};
 
 use crate::netns::Netns;
+use crate::ports::HOST;
 
 /// The resources that each agent offers by default, beside its ports.
 pub const DEFAULT_AGENT_RESOURCES: &str = "cpus:4;mem:4096;disk:8192";
@@ -46,6 +47,8 @@ pub struct Config {
     pub agent_proxies: Vec<u16>,
     /// Network namespaces of the masters.
     pub netns: Netns,
+    /// The address on which agents listen. Masters in namespaces cannot connect to the default, which is on loopback.
+    pub agent_ip: String,
     /// Number of masters that may be added later; agents know their addresses from the start.
     pub spare_masters: u16,
 }
@@ -71,6 +74,7 @@ impl Config {
             raft_proxies: Vec::new(),
             agent_proxies: Vec::new(),
             netns: Netns::default(),
+            agent_ip: HOST.to_owned(),
             spare_masters: 0,
         }
     }

@@ -6,7 +6,7 @@ use anyhow::Context;
 
 use crate::config::Config;
 use crate::member::{Member, MemberKind};
-use crate::ports::{HOST, Ports};
+use crate::ports::Ports;
 use crate::process::LaunchSpec;
 use crate::security_files::SecurityFiles;
 
@@ -105,13 +105,14 @@ impl Layout<'_> {
                 format!("{host}:{}", self.advertised_agent_port(id))
             })
             .collect();
+        let host = self.config.agent_ip.as_str();
         let http = self.ports.agent_http(id);
         let (dir, mut launch) = self.member(MemberKind::Agent, id)?;
         launch.argv.extend(
             [
                 ["--master", &masters.join(",")],
                 ["--work-dir", &dir.to_string_lossy()],
-                ["--ip", HOST],
+                ["--ip", host],
                 ["--port", &http.to_string()],
                 ["--resources", &self.agent_resources(id)],
             ]
@@ -126,7 +127,7 @@ impl Layout<'_> {
             tls: self.config.tls,
             kind: MemberKind::Agent,
             id,
-            http: format!("{HOST}:{http}"),
+            http: format!("{host}:{http}"),
             grpc: None,
             raft: None,
             zk: None,
