@@ -2,6 +2,19 @@
 
 use std::time::Duration;
 
+use crate::raft::latency::median;
+
+/// The explanation of [`slowdown`] below a table.
+pub(crate) const SLOWDOWN_LEGEND: &str =
+    "slowdown: median of the last five trials / of the first five";
+
+/// The median of the last five times over that of the first five, if there are at least ten.
+pub(crate) fn slowdown(times: &[f64]) -> Option<f64> {
+    let (first, later) = times.split_first_chunk::<5>()?;
+    let last = later.last_chunk::<5>()?;
+    Some(median(*last) / median(*first))
+}
+
 /// Prints median, p90, p99 and maximum of some durations in milliseconds.
 pub(crate) fn print(name: &str, durations: &mut [Duration]) {
     durations.sort();
@@ -43,6 +56,13 @@ pub(crate) fn quantile<T: Copy>(sorted: &[T], percent: usize) -> T {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_slowdown_compares_the_medians_of_both_ends() {
+        let times = [9.0, 2.0, 1.0, 2.0, 2.0, 99.0, 6.0, 1.0, 50.0, 7.0, 5.0];
+        assert_eq!(slowdown(&times), Some(3.0));
+        assert_eq!(slowdown(&times[..9]), None);
+    }
 
     #[test]
     fn quantiles_are_values_that_occurred() {

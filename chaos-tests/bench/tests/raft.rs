@@ -65,7 +65,7 @@ fn both_engines_are_loaded_in_one_run() {
 
 #[test]
 fn a_leader_is_killed_and_frozen_and_hands_over() {
-    let report = run_bench(&["failover", "--systems=segment", "--trials=1"]);
+    let report = run_bench(&["failover", "--systems=segment", "--trials=1", "--tls"]);
     let figures = report["figures"].as_array().expect("figures");
     let ways: Vec<&str> = figures.iter().filter_map(|f| f["way"].as_str()).collect();
     assert_eq!(ways, ["kill", "freeze", "hand-over"]);
@@ -73,6 +73,7 @@ fn a_leader_is_killed_and_frozen_and_hands_over() {
     for figure in figures {
         let trials = if figure["way"] == "hand-over" { 5 } else { 1 };
         assert_eq!(figure["gap"]["n"], trials, "{figure}");
+        assert_eq!(figure["gaps_ms"].as_array().map(Vec::len), Some(trials));
         assert!(figure["gap"]["max_ms"].as_f64() > Some(0.0), "{figure}");
     }
 }

@@ -9,8 +9,10 @@ use std::time::{Duration, Instant};
 use anyhow::Context as _;
 use bytes::Bytes;
 use nix::sys::signal::Signal;
+use regency_chaos::namespaces::{Namespaces, NetworkLink};
 use regency_raft_store::{LogConfig, Profile};
 
+use super::certificates::{self, MemberCertificate};
 use super::client::Client;
 use super::etcd::{self, Etcd};
 use super::flags::CommonFlags;
@@ -56,6 +58,20 @@ impl SnapshotPolicy {
     };
 }
 
+/// The addresses and files of one member.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct MemberLayout<'a> {
+    /// Its index among the members.
+    pub(crate) i: usize,
+    /// The address of each member for clients.
+    pub(crate) clients: &'a [SocketAddr],
+    /// The address of each member for the others, then a second one of each.
+    pub(crate) peers: &'a [SocketAddr],
+    pub(crate) home: &'a Path,
+    /// Absent without TLS.
+    pub(crate) certificate: Option<&'a MemberCertificate>,
+}
+
 /// The member processes. Dropping this ends them and removes their directories.
 #[derive(Debug)]
 pub(crate) struct Cluster {
@@ -63,6 +79,7 @@ pub(crate) struct Cluster {
     members: Vec<Process>,
     addresses: Vec<SocketAddr>,
     data: Vec<PathBuf>,
+    namespaces: Option<Namespaces>,
     _dir: tempfile::TempDir,
 }
 
@@ -74,29 +91,57 @@ impl Cluster {
         policy: SnapshotPolicy,
         flags: &CommonFlags,
     ) -> anyhow::Result<Self> {
+        Self::start_in(None, system, policy, flags).await
+    }
+
+    /// As [`Self::start`], with each member in one of these network namespaces instead of on loopback.
+    pub(crate) async fn start_in(
+        namespaces: Option<Namespaces>,
+        system: System,
+        policy: SnapshotPolicy,
+        flags: &CommonFlags,
+    ) -> anyhow::Result<Self> {
         let parent = flags.dir();
         let dir = tempfile::Builder::new()
             .prefix(&format!("regency-bench-{system}-"))
             .tempdir_in(&parent)
             .with_context(|| format!("cannot make a directory in {}", parent.display()))?;
         // One for clients of each member, and up to two for the members among themselves.
-        let ports = free_ports(3 * MEMBERS)?;
+        let mut ports = free_ports(3 * MEMBERS)?;
+        if let Some(namespaces) = &namespaces {
+            for (n, address) in ports.iter_mut().enumerate() {
+                address.set_ip(namespaces.address(namespace_number(n % MEMBERS)));
+            }
+        }
         let (clients, peers) = ports.split_at(MEMBERS);
+        let certificates = match flags.tls {
+            true => certificates::issue(&dir.path().join("tls"), clients)?,
+            false => Vec::new(),
+        };
         let mut members = Vec::new();
         let mut data = Vec::new();
         for i in 0..MEMBERS {
             let home = dir.path().join(format!("member{}", i + 1));
             std::fs::create_dir(&home)?;
             let tuned = system.is_tuned();
-            let one_each = &peers[..MEMBERS];
-            let program = match system.kind() {
+            let layout = MemberLayout {
+                i,
+                clients,
+                peers,
+                home: &home,
+                certificate: certificates.get(i),
+            };
+            let mut program = match system.kind() {
                 Product::Regency(engine) => {
                     let timing = if tuned { Profile::Fast } else { flags.timing };
-                    regency::program(i, engine, timing, policy, clients, one_each, &home)?
+                    regency::program(layout, engine, timing, policy)?
                 }
-                Product::Etcd => etcd::program(i, tuned, clients, one_each, &home),
-                Product::ZooKeeper => zookeeper::program(i, tuned, clients, peers, &home)?,
+                Product::Etcd => etcd::program(layout, tuned),
+                Product::ZooKeeper => zookeeper::program(layout, tuned)?,
             };
+            if let Some(namespaces) = &namespaces {
+                program = program.in_namespace(&namespaces.path(namespace_number(i)));
+            }
             members.push(Process::start(program)?);
             data.push(home);
         }
@@ -105,6 +150,7 @@ impl Cluster {
             members,
             addresses: clients.to_vec(),
             data,
+            namespaces,
             _dir: dir,
         };
         cluster.make_keys().await?;
@@ -232,6 +278,15 @@ impl Cluster {
         self.members[i].signal(Signal::SIGCONT)
     }
 
+    /// The connection of a member to all others and to the clients.
+    pub(crate) fn network_link(&self, i: usize) -> anyhow::Result<NetworkLink> {
+        let namespaces = self
+            .namespaces
+            .as_ref()
+            .context("the members are on loopback")?;
+        Ok(namespaces.network_link(namespace_number(i)))
+    }
+
     /// Starts a killed member again.
     pub(crate) fn restart(&mut self, i: usize) -> anyhow::Result<()> {
         self.members[i].restart()
@@ -274,6 +329,10 @@ impl MemberEndpoint {
             Product::ZooKeeper => Client::ZooKeeper(ZooKeeper::connect(self.address).await?),
         })
     }
+}
+
+fn namespace_number(member: usize) -> u16 {
+    u16::try_from(member + 1).expect("a cluster has few members")
 }
 
 /// Currently unused ports. All are open at the same time, so no two are the same.

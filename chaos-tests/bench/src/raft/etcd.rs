@@ -1,13 +1,13 @@
 //! etcd in the Raft benchmark: the command line of its members, and a client of its gRPC API.
 
 use std::net::SocketAddr;
-use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
 use tonic::transport::{Channel, Endpoint};
 
 use super::client::ClientError;
+use super::cluster::{MEMBERS, MemberLayout};
 use super::process::CommandLine;
 
 #[allow(
@@ -29,31 +29,41 @@ pub(crate) const PACKAGE: &str = "etcd-server";
 /// Enough for all values of a long run: etcd keeps overwritten ones, and by default stops at 2 GiB.
 const QUOTA_BYTES: u64 = 8 << 30;
 
-/// The command line of member `i`.
-pub(crate) fn program(
-    i: usize,
-    tuned: bool,
-    clients: &[SocketAddr],
-    peers: &[SocketAddr],
-    home: &Path,
-) -> CommandLine {
+/// The command line of a member.
+pub(crate) fn program(layout: MemberLayout<'_>, tuned: bool) -> CommandLine {
+    let MemberLayout {
+        i,
+        clients,
+        peers,
+        home,
+        certificate,
+    } = layout;
+    let scheme = certificate.map_or("http", |_| "https");
     let members: Vec<String> = (1..)
-        .zip(peers)
-        .map(|(n, peer)| format!("member{n}=http://{peer}"))
+        .zip(&peers[..MEMBERS])
+        .map(|(n, peer)| format!("member{n}={scheme}://{peer}"))
         .collect();
     let mut args = vec![
         format!("--name=member{}", i + 1),
         format!("--data-dir={}", home.join("data").display()),
         format!("--listen-client-urls=http://{}", clients[i]),
         format!("--advertise-client-urls=http://{}", clients[i]),
-        format!("--listen-peer-urls=http://{}", peers[i]),
-        format!("--initial-advertise-peer-urls=http://{}", peers[i]),
+        format!("--listen-peer-urls={scheme}://{}", peers[i]),
+        format!("--initial-advertise-peer-urls={scheme}://{}", peers[i]),
         format!("--initial-cluster={}", members.join(",")),
         "--initial-cluster-state=new".to_owned(),
         "--logger=zap".to_owned(),
         "--log-level=warn".to_owned(),
         format!("--quota-backend-bytes={QUOTA_BYTES}"),
     ];
+    if let Some(certificate) = certificate {
+        args.extend([
+            format!("--peer-cert-file={}", certificate.cert.display()),
+            format!("--peer-key-file={}", certificate.key.display()),
+            format!("--peer-trusted-ca-file={}", certificate.ca.display()),
+            "--peer-client-cert-auth".to_owned(),
+        ]);
+    }
     if tuned {
         args.push("--heartbeat-interval=10".to_owned());
         args.push("--election-timeout=100".to_owned());

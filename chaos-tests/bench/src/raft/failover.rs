@@ -1,10 +1,11 @@
-//! `regency-bench raft failover`: the gap in acknowledged writes when the leader is killed, is frozen, or transfers
-//! leadership.
+//! `regency-bench raft failover`: the gap in acknowledged writes when the leader is killed, frozen or unplugged, or
+//! transfers leadership.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
+use regency_chaos::namespaces::Namespaces;
 use serde::Serialize;
 use tokio::sync::mpsc;
 
@@ -16,12 +17,13 @@ use super::report;
 use super::retrying_client::{RequestCounts, RetryingClient};
 use super::system::{Product, System};
 use super::table;
+use crate::stats;
 
 /// Time limit of one trial; the run fails beyond it.
 const TRIAL_TIMEOUT: Duration = Duration::from_secs(60);
 /// Consecutive acknowledgements after which writes count as steady.
 const STEADY: u32 = 20;
-/// Interval between writes to each member during a kill or freeze.
+/// Interval between writes to each member while the leader fails.
 const WRITE_EVERY: Duration = Duration::from_millis(4);
 /// Interval between writes to each member during a leadership transfer, which is faster. Also the interval between a
 /// client's requests.
@@ -37,13 +39,17 @@ pub(crate) struct Flags {
     #[command(flatten)]
     pub(crate) common: CommonFlags,
 
-    /// Number of kills, and of freezes, of the leader. There are five times as many leadership transfers.
+    /// Number of faults of each kind, all in one cluster. There are five times as many leadership transfers.
     #[arg(long, default_value_t = 20)]
     pub(crate) trials: u32,
 
     /// Faults to apply to the leader.
     #[arg(long, value_delimiter = ',', default_value = "kill,freeze,hand-over")]
     pub(crate) ways: Vec<LeaderFault>,
+
+    /// Time between the recovery of all members and the next fault.
+    #[arg(long, default_value = "0s", value_name = "DURATION", value_parser = humantime::parse_duration)]
+    pub(crate) pause: Duration,
 
     /// Time after which no further trial of one fault and system starts, once 5 have run. The number of trials is
     /// reported. No limit by default.
@@ -59,6 +65,8 @@ pub(crate) enum LeaderFault {
     Kill,
     /// SIGSTOP: the sockets stay open without a response.
     Freeze,
+    /// Loss of all its packets. Needs root and iproute2.
+    Unplug,
     /// Leadership transfer. Not supported by ZooKeeper.
     HandOver,
 }
@@ -68,13 +76,14 @@ impl LeaderFault {
         match self {
             Self::Kill => "kill -9",
             Self::Freeze => "SIGSTOP",
+            Self::Unplug => "unplugged",
             Self::HandOver => "hand-over",
         }
     }
 
     fn trials(self, trials: u32) -> u32 {
         match self {
-            Self::Kill | Self::Freeze => trials,
+            Self::Kill | Self::Freeze | Self::Unplug => trials,
             Self::HandOver => trials.saturating_mul(HAND_OVERS),
         }
     }
@@ -85,9 +94,13 @@ impl LeaderFault {
 pub(crate) struct Measurement {
     pub(crate) system: System,
     pub(crate) way: LeaderFault,
-    /// After a kill or a freeze: until the first acknowledgement of a write that was sent after it.
+    /// After a failure: until the first acknowledgement of a write that was sent after it.
     /// At a hand-over: the longest time between two acknowledgements.
     pub(crate) gap: LatencySummary,
+    /// The gap of each trial, in their order.
+    pub(crate) gaps_ms: Vec<f64>,
+    /// The median of the last five gaps over that of the first five; `null` with fewer than ten.
+    pub(crate) slowdown: Option<f64>,
     /// For leadership transfers: the writes with an unknown outcome. Writes refused because the member was not the
     /// leader are not counted: they are safe to retry.
     pub(crate) unknown: u64,
@@ -105,25 +118,32 @@ pub(crate) async fn run(flags: &Flags) -> anyhow::Result<()> {
     report::measure_each_system(&flags.common, 1, measure, print).await
 }
 
-/// Runs all trials of one system. The result for each fault is appended as soon as it is complete.
+/// Runs all trials of one system, in one cluster. The result for each fault is appended as soon as it is complete.
 pub(crate) async fn measure(
     flags: &Flags,
     system: System,
     figures: &mut Vec<Measurement>,
 ) -> anyhow::Result<()> {
-    let mut cluster = Cluster::start(system, SnapshotPolicy::default(), &flags.common).await?;
+    let namespaces = match flags.ways.contains(&LeaderFault::Unplug) {
+        true => Some(Namespaces::create(u16::try_from(MEMBERS)?)?),
+        false => None,
+    };
+    let mut cluster =
+        Cluster::start_in(namespaces, system, SnapshotPolicy::default(), &flags.common).await?;
     for &way in &flags.ways {
         if way == LeaderFault::HandOver && system.kind() == Product::ZooKeeper {
             continue;
         }
         let begun = Instant::now();
         let mut gaps = LatencyHistogram::new();
+        let mut gaps_ms = Vec::new();
         let mut unknown = 0;
         let mut requests = RequestCounts::default();
         for trial in 1..=way.trials(flags.trials) {
             if trial > TRIALS_MIN && flags.limit.is_some_and(|limit| begun.elapsed() >= limit) {
                 break;
             }
+            tokio::time::sleep(flags.pause).await;
             let one = tokio::time::timeout(TRIAL_TIMEOUT, run_trial(&mut cluster, way))
                 .await
                 .with_context(|| format!("{system}, {}: trial {trial} hangs", way.name()))??;
@@ -132,10 +152,7 @@ pub(crate) async fn measure(
                 way.name(),
                 ms(one.gap.as_secs_f64() * 1000.0)
             ));
-            if way == LeaderFault::Freeze && system.is_regency() {
-                // The election has stretched its timeouts for a while, which would be part of the next trial.
-                cluster = Cluster::start(system, SnapshotPolicy::default(), &flags.common).await?;
-            }
+            gaps_ms.push(one.gap.as_secs_f64() * 1000.0);
             gaps.record(one.gap);
             unknown += one.unknown;
             requests += one.requests;
@@ -144,6 +161,8 @@ pub(crate) async fn measure(
             system,
             way,
             gap: gaps.summary(),
+            slowdown: stats::slowdown(&gaps_ms),
+            gaps_ms,
             unknown,
             requests,
         });
@@ -172,7 +191,7 @@ async fn run_trial(cluster: &mut Cluster, way: LeaderFault) -> anyhow::Result<Tr
     let leader = cluster.wait_until_healthy().await?;
     let every = match way {
         LeaderFault::HandOver => WRITE_EVERY_AT_HAND_OVER,
-        LeaderFault::Kill | LeaderFault::Freeze => WRITE_EVERY,
+        LeaderFault::Kill | LeaderFault::Freeze | LeaderFault::Unplug => WRITE_EVERY,
     };
     let (probes, mut acks) = Probes::start(cluster, every);
     wait_until_steady(&mut acks).await?;
@@ -192,6 +211,16 @@ async fn run_trial(cluster: &mut Cluster, way: LeaderFault) -> anyhow::Result<Tr
             cluster.thaw(leader)?;
             drop(probes);
             Trial::from_gap(gap?)
+        }
+        LeaderFault::Unplug => {
+            let link = cluster.network_link(leader)?;
+            let begun = Instant::now();
+            let _unplugged = link.disconnect()?;
+            // Packets stop at some time during that call. All of it counts, but no write that was sent during it.
+            let disconnected = Instant::now();
+            let gap = first_after(&mut acks, leader, disconnected).await?;
+            drop(probes);
+            Trial::from_gap(disconnected - begun + gap)
         }
         LeaderFault::HandOver => {
             let to = (leader + 1) % MEMBERS;
@@ -266,7 +295,7 @@ fn longest_between(times: &[Instant], from: Instant) -> Duration {
 
 pub(crate) fn print(figures: &[Measurement]) {
     let mut table = table::new(&[
-        "leader", "system", "trials", "p50 ms", "p90 ms", "p99 ms", "max ms", "failed",
+        "leader", "system", "trials", "p50 ms", "p90 ms", "p99 ms", "max ms", "slowdown", "failed",
     ]);
     let mut sorted: Vec<&Measurement> = figures.iter().collect();
     sorted.sort_by_key(|figure| figure.way);
@@ -279,6 +308,10 @@ pub(crate) fn print(figures: &[Measurement]) {
             ms(figure.gap.p90_ms),
             ms(figure.gap.p99_ms),
             ms(figure.gap.max_ms),
+            figure
+                .slowdown
+                .map(|ratio| format!("{ratio:.2}"))
+                .unwrap_or_default(),
             match figure.way {
                 LeaderFault::HandOver => {
                     let RequestCounts {
@@ -289,11 +322,12 @@ pub(crate) fn print(figures: &[Measurement]) {
                     } = &figure.requests;
                     format!("{failed}/{retried}/{sent}")
                 }
-                LeaderFault::Kill | LeaderFault::Freeze => String::new(),
+                LeaderFault::Kill | LeaderFault::Freeze | LeaderFault::Unplug => String::new(),
             },
         ]);
     }
     println!("{table}");
+    println!("{}", stats::SLOWDOWN_LEGEND);
     println!("failed: requests that failed twice / that were tried again / of all sent");
     for figure in figures {
         if let Some(failure) = &figure.requests.first_failure {

@@ -27,6 +27,10 @@ pub(crate) struct CommonFlags {
     #[arg(long, value_name = "PROFILE", default_value_t)]
     pub(crate) timing: Profile,
 
+    /// Use mutual TLS between the members of every system. The load generator connects without TLS.
+    #[arg(long)]
+    pub(crate) tls: bool,
+
     /// Print JSON instead of tables.
     #[arg(long)]
     pub(crate) json: bool,

@@ -16,11 +16,13 @@ use regency_rpc::Listener;
 use regency_runtime::{IdGenerator as _, RandomIds, SystemClock};
 use regency_state::model::AgentSpec;
 use regency_state::{Command, RegisterAgent, ReregisterAgent};
+use regency_tls::{Files, KeyFiles, Mode, Port, TlsFlags};
 use regency_types::{AgentEpoch, BootId, NodeId};
 use serde::{Deserialize, Serialize};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 
+use super::certificates::MemberCertificate;
 use super::{fill, frame};
 
 /// Operation codes: the first byte of a request.
@@ -66,6 +68,8 @@ pub(crate) struct MemberConfig {
     pub(crate) snapshot_every_entries: u64,
     pub(crate) keep_entries: u64,
     pub(crate) threads: usize,
+    /// Absent without TLS.
+    pub(crate) certificate: Option<MemberCertificate>,
 }
 
 /// The Raft status of a member.
@@ -134,10 +138,19 @@ async fn start(config: &MemberConfig) -> anyhow::Result<Consensus> {
         .iter()
         .find(|peer| peer.id.0 == config.node)
         .context("a member that is not among the members")?;
+    let mut listener = Listener::bind(own.raft.parse()?)?;
+    if let Some(MemberCertificate { ca, cert, key }) = config.certificate.clone() {
+        let files = Files {
+            ca,
+            own: Some(KeyFiles { cert, key }),
+        };
+        let tls = TlsFlags::new(Mode::Require, files).for_master(config.node)?;
+        listener = listener.with_tls(tls.acceptor(Port::Raft));
+    }
     let config = Config {
         node: own.id,
         data_dir: config.data_dir.clone(),
-        listener: Listener::bind(own.raft.parse()?)?,
+        listener,
         hostname: "localhost".into(),
         ip: None,
         listens: None,

@@ -6,6 +6,7 @@
 mod availability;
 mod busy_machine;
 mod catch_up;
+mod certificates;
 mod client;
 mod cluster;
 mod comparison;
@@ -15,7 +16,7 @@ mod fill;
 mod flags;
 mod frame;
 mod host;
-mod latency;
+pub(crate) mod latency;
 mod load;
 mod machine;
 mod member;

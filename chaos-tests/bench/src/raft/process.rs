@@ -1,7 +1,7 @@
 //! A child process of the Raft benchmark, which can be killed, frozen and restarted.
 
 use std::fs::File;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
@@ -17,6 +17,22 @@ pub(crate) struct CommandLine {
     pub(crate) args: Vec<String>,
     /// Receives the output of the program; appended to after a restart.
     pub(crate) log: PathBuf,
+}
+
+impl CommandLine {
+    /// The same program in a network namespace. `nsenter` executes it without a fork, so signals reach it.
+    pub(crate) fn in_namespace(self, namespace: &Path) -> Self {
+        let mut args = vec![
+            format!("--net={}", namespace.display()),
+            self.file.display().to_string(),
+        ];
+        args.extend(self.args);
+        Self {
+            file: "nsenter".into(),
+            args,
+            log: self.log,
+        }
+    }
 }
 
 /// The process. Dropping it kills it.

@@ -298,6 +298,7 @@ impl Flags {
             common: self.common.clone(),
             trials: u32::try_from(self.scaled(20)).unwrap_or(u32::MAX),
             ways,
+            pause: Duration::ZERO,
             limit: Some(TRIALS_LIMIT.mul_f64(self.scale.max(1.0))),
         }
     }

@@ -1,7 +1,6 @@
 //! Regency in the Raft benchmark: the command line of its members, and clients of their port.
 
 use std::net::SocketAddr;
-use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
@@ -9,7 +8,7 @@ use bytes::Bytes;
 use regency_raft_store::Profile;
 
 use super::client::ClientError;
-use super::cluster::SnapshotPolicy;
+use super::cluster::{MEMBERS, MemberLayout, SnapshotPolicy};
 use super::fill::StateSize;
 use super::member::{MemberConfig, MemberStatus, SnapshotStats, op, verdict};
 use super::pipe::Pipe;
@@ -18,26 +17,31 @@ use super::process::CommandLine;
 /// Replication threads in each member, as in a master.
 const THREADS: usize = 1;
 
-/// The command line of member `i`.
+/// The command line of a member.
 pub(crate) fn program(
-    i: usize,
+    layout: MemberLayout<'_>,
     engine: &str,
     timing: Profile,
     policy: SnapshotPolicy,
-    clients: &[SocketAddr],
-    peers: &[SocketAddr],
-    home: &Path,
 ) -> anyhow::Result<CommandLine> {
+    let MemberLayout {
+        i,
+        clients,
+        peers,
+        home,
+        certificate,
+    } = layout;
     let config = MemberConfig {
         node: i as u64 + 1,
         data_dir: home.join("data"),
-        raft: peers.iter().map(SocketAddr::to_string).collect(),
+        raft: peers[..MEMBERS].iter().map(SocketAddr::to_string).collect(),
         client: clients[i].to_string(),
         engine: engine.to_owned(),
         timing: timing.name().to_owned(),
         snapshot_every_entries: policy.snapshot_every_entries,
         keep_entries: policy.keep_entries,
         threads: THREADS,
+        certificate: certificate.cloned(),
     };
     Ok(CommandLine {
         file: std::env::current_exe()?,

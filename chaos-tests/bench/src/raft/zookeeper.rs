@@ -2,7 +2,6 @@
 //! values, but no watches.
 
 use std::net::SocketAddr;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,13 +11,22 @@ use tokio::net::TcpStream;
 use tokio::task::AbortHandle;
 
 use super::client::ClientError;
-use super::cluster::MEMBERS;
+use super::cluster::{MEMBERS, MemberLayout};
 use super::pipe::Pipe;
 use super::process::CommandLine;
 
 pub(crate) const JAVA: &str = "/usr/bin/java";
 pub(crate) const JAR: &str = "/usr/share/java/zookeeper.jar";
 pub(crate) const PACKAGE: &str = "zookeeper";
+/// Jars that are installed with the package. The first logs why a member exited; without the others, it accepts no TLS.
+const LIBRARIES: [&str; 6] = [
+    "slf4j-simple",
+    "netty-buffer",
+    "netty-codec",
+    "netty-common",
+    "netty-handler",
+    "netty-transport",
+];
 
 const SESSION_TIMEOUT: Duration = Duration::from_secs(10);
 const PING_EVERY: Duration = Duration::from_secs(2);
@@ -34,14 +42,15 @@ const PING_ID: u32 = -2_i32 as u32;
 /// The error code of a node that exists already.
 const NODE_EXISTS: i32 = -110;
 
-/// The command line of member `i`. Its configuration is written below `home`.
-pub(crate) fn program(
-    i: usize,
-    tuned: bool,
-    clients: &[SocketAddr],
-    peers: &[SocketAddr],
-    home: &Path,
-) -> anyhow::Result<CommandLine> {
+/// The command line of a member. Its configuration is written into its directory.
+pub(crate) fn program(layout: MemberLayout<'_>, tuned: bool) -> anyhow::Result<CommandLine> {
+    let MemberLayout {
+        i,
+        clients,
+        peers,
+        home,
+        certificate,
+    } = layout;
     let data = home.join("data");
     std::fs::create_dir_all(&data)?;
     std::fs::write(data.join("myid"), format!("{}\n", i + 1))?;
@@ -55,18 +64,31 @@ pub(crate) fn program(
         "maxSessionTimeout=40000".to_owned(),
         format!("dataDir={}", data.display()),
         format!("clientPort={}", clients[i].port()),
-        "clientPortAddress=127.0.0.1".to_owned(),
+        format!("clientPortAddress={}", clients[i].ip()),
         "4lw.commands.whitelist=srvr".to_owned(),
         "admin.enableServer=false".to_owned(),
     ];
     let (quorum, election) = peers.split_at(MEMBERS);
     for (n, (quorum, election)) in (1..).zip(quorum.iter().zip(election)) {
-        lines.push(format!(
-            "server.{n}=127.0.0.1:{}:{}",
-            quorum.port(),
-            election.port()
-        ));
+        lines.push(format!("server.{n}={quorum}:{}", election.port()));
     }
+    if let Some(certificate) = certificate {
+        let key_store = home.join("key-store.pem");
+        let pems = [
+            std::fs::read(&certificate.key)?,
+            std::fs::read(&certificate.cert)?,
+        ];
+        std::fs::write(&key_store, pems.concat())?;
+        lines.extend([
+            "sslQuorum=true".to_owned(),
+            format!("ssl.quorum.keyStore.location={}", key_store.display()),
+            format!(
+                "ssl.quorum.trustStore.location={}",
+                certificate.ca.display()
+            ),
+        ]);
+    }
+    let libraries = LIBRARIES.map(|name| format!("/usr/share/java/{name}.jar"));
     let config = home.join("zoo.cfg");
     std::fs::write(&config, lines.join("\n"))?;
     let mut args = vec!["-Xmx512m".to_owned()];
@@ -81,8 +103,7 @@ pub(crate) fn program(
     }
     args.extend([
         "-cp".to_owned(),
-        // The second jar is installed with the package, and logs why a member exited.
-        format!("{JAR}:/usr/share/java/slf4j-simple.jar"),
+        format!("{JAR}:{}", libraries.join(":")),
         "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn".to_owned(),
         "org.apache.zookeeper.server.quorum.QuorumPeerMain".to_owned(),
         config.display().to_string(),
