@@ -100,43 +100,51 @@ impl Cluster {
         Ok(first.context("there are no others")??)
     }
 
-    /// Returns the status of each master, omitting masters that do not respond.
-    pub(crate) async fn statuses(&self) -> Vec<MasterStatus> {
-        let mut statuses = Vec::new();
-        for master in &self.masters {
-            if let Ok(status) = MasterStatus::get(&self.http, &master.http, ANSWER_TIMEOUT).await {
-                statuses.push(status);
-            }
-        }
-        statuses
-    }
-
-    /// Waits until one master leads, all answer, and all have applied what is committed; gives
-    /// the leader's number and term.
+    /// As [`wait_until_whole`].
     pub(crate) async fn whole(&self) -> anyhow::Result<(u64, u64)> {
-        let deadline = tokio::time::Instant::now() + WHOLE_TIMEOUT;
-        loop {
-            let statuses = self.statuses().await;
-            let leader = statuses.iter().find(|s| s.leads());
-            if let Some(leader) = leader
-                && statuses.len() == self.masters.len()
-                && statuses
-                    .iter()
-                    .all(|s| s.applied_index + 5 >= leader.applied_index)
-                && statuses.iter().all(|s| s.term == leader.term)
-            {
-                return Ok((leader.node_id, leader.term));
-            }
-            if tokio::time::Instant::now() > deadline {
-                bail!("the cluster is not whole again after {WHOLE_TIMEOUT:?}: {statuses:?}");
-            }
-            tokio::time::sleep(LOOK_AGAIN).await;
-        }
+        wait_until_whole(&self.http, &self.masters).await
     }
 
     /// Asks the cluster to stop and waits for it.
     pub(crate) async fn stop(self) -> anyhow::Result<()> {
         self.local.stop().await?;
         Ok(())
+    }
+}
+
+/// Returns the status of each master, omitting masters that do not respond.
+async fn statuses(http: &Http, masters: &[MemberInfo]) -> Vec<MasterStatus> {
+    let mut statuses = Vec::new();
+    for master in masters {
+        if let Ok(status) = MasterStatus::get(http, &master.http, ANSWER_TIMEOUT).await {
+            statuses.push(status);
+        }
+    }
+    statuses
+}
+
+/// Waits until one master leads, all answer, and all have applied what is committed; gives
+/// the leader's number and term.
+pub(crate) async fn wait_until_whole(
+    http: &Http,
+    masters: &[MemberInfo],
+) -> anyhow::Result<(u64, u64)> {
+    let deadline = tokio::time::Instant::now() + WHOLE_TIMEOUT;
+    loop {
+        let statuses = statuses(http, masters).await;
+        let leader = statuses.iter().find(|s| s.leads());
+        if let Some(leader) = leader
+            && statuses.len() == masters.len()
+            && statuses
+                .iter()
+                .all(|s| s.applied_index + 5 >= leader.applied_index)
+            && statuses.iter().all(|s| s.term == leader.term)
+        {
+            return Ok((leader.node_id, leader.term));
+        }
+        if tokio::time::Instant::now() > deadline {
+            bail!("the cluster is not whole again after {WHOLE_TIMEOUT:?}: {statuses:?}");
+        }
+        tokio::time::sleep(LOOK_AGAIN).await;
     }
 }

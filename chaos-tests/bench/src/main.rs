@@ -15,6 +15,7 @@ mod scrape;
 mod services;
 mod simulated_agent;
 mod stats;
+mod task_failover;
 mod tls;
 
 use clap::{Parser, Subcommand};
@@ -37,6 +38,8 @@ enum Command {
     Cluster(scale::Flags),
     /// Kill the leader repeatedly and measure how soon a subscribed framework is served again.
     Failover(failover::Flags),
+    /// Fail the leader repeatedly and measure how soon a task runs that a follower receives at that moment.
+    TaskFailover(task_failover::Flags),
     /// Measure the cost of writes with and without a metrics scrape of the leader each second.
     Scrape(scrape::Flags),
     /// Measure task launches on an agent with and without container limits.
@@ -57,6 +60,7 @@ async fn main() -> anyhow::Result<()> {
     match Cli::parse().command {
         Command::Cluster(flags) => scale::run(flags).await,
         Command::Failover(flags) => failover::run(flags).await,
+        Command::TaskFailover(flags) => task_failover::run(flags).await,
         Command::Scrape(flags) => scrape::run(flags).await,
         Command::Isolation(flags) => isolation::run(flags).await,
         Command::Pages(flags) => pages::run(flags).await,

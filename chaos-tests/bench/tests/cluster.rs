@@ -1,4 +1,4 @@
-//! Smoke test of `regency-bench cluster`: it runs, and nothing is lost. No timing is asserted.
+//! Smoke tests of the benchmarks with real masters: they run, and nothing is lost. No timing is asserted.
 
 use std::process::Command;
 
@@ -34,4 +34,18 @@ fn agents_attach_through_the_smallest_queues_and_only_killed_ones_become_unreach
     let last = report["phases"].as_array().and_then(|phases| phases.last());
     assert_eq!(last.expect("a phase")["tasks_running"], 27 * 2, "{report}");
     assert!(report["killed_agents_lost_after_s"].is_array(), "{report}");
+}
+
+#[test]
+fn a_task_runs_that_a_follower_receives_while_the_leader_is_frozen() {
+    let mut bench = Command::new(env!("CARGO_BIN_EXE_regency-bench"));
+    bench.args(["task-failover", "--ways=freeze", "--trials=1"]);
+    if let Some(program) = std::env::var_os("REGENCY_BINARY") {
+        bench.arg("--regency").arg(program);
+    }
+    let output = bench.output().expect("runs");
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{stdout}\n{stderr}");
+    assert!(stdout.contains("SIGSTOP"), "{stdout}");
 }
