@@ -439,9 +439,11 @@ impl Framework {
             if let Some(update) = &mut call.update_framework {
                 update.framework_info.id = Some(live.framework_id.clone());
             }
-            let answer = timeout_at(deadline, self.attempt(&live, &call))
-                .await
-                .map_err(|_elapsed| unanswered(true))?;
+            let answer = tokio::select! {
+                biased;
+                answer = timeout_at(deadline, self.attempt(&live, &call)) => answer.map_err(|_elapsed| unanswered(true))?,
+                () = superseded(&mut states, &live) => Ok(Reply::TryAgain("the subscription was replaced".to_owned())),
+            };
             let reason = match answer {
                 Ok(Reply::Done) => return Ok(()),
                 Ok(Reply::TryAgain(reason)) => {
@@ -542,6 +544,13 @@ fn is_live(state: &State, live: &ActiveSubscription) -> bool {
 
 fn is_current(states: &watch::Receiver<State>, live: &ActiveSubscription) -> bool {
     is_live(&states.borrow(), live)
+}
+
+/// Waits for a later subscription. The end of `live` is not enough: a TEARDOWN is answered after it.
+async fn superseded(states: &mut watch::Receiver<State>, live: &ActiveSubscription) {
+    let is_later = |state: &State| matches!(state, State::Up(_)) && !is_live(state, live);
+    // The framework holds the sender, so that waiting cannot fail.
+    let _later = states.wait_for(is_later).await;
 }
 
 /// Waits for a subscription.

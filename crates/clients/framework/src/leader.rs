@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use http::StatusCode;
+use regency_api::routes::STATUS;
 use regency_runtime::Backoff;
 use tokio::task::JoinSet;
 
-use crate::status::{MasterStatus, StatusError};
+use crate::cluster::{ClusterView, Leader, WATCH_DELAY};
 use regency_http::client::redirected_to;
 use regency_http::{Denial, Http};
 
@@ -16,19 +17,10 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 const ROUND_DELAY_FIRST: Duration = Duration::from_millis(10);
 const ROUND_DELAY_MAX: Duration = Duration::from_millis(500);
 
-/// A master to subscribe at.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Leader {
-    /// Its `host:port`.
-    pub(crate) address: String,
-    /// The term it leads in; zero when unknown, at a master that is not of this project.
-    pub(crate) term: u64,
-}
-
 /// The configured masters, and a leader that is currently not trusted.
 #[derive(Debug, Clone)]
 pub(crate) struct LeaderFinder {
-    addresses: Vec<String>,
+    pub(crate) cluster: ClusterView,
     http: Http,
     /// A leader that failed. Other masters name it until they notice, and a dead machine costs a timeout; so
     /// until then only its own response counts.
@@ -37,9 +29,9 @@ pub(crate) struct LeaderFinder {
 }
 
 impl LeaderFinder {
-    pub(crate) fn new(addresses: Vec<String>, http: Http) -> Self {
+    pub(crate) fn new(addresses: &[String], http: Http) -> Self {
         Self {
-            addresses,
+            cluster: ClusterView::new(addresses, http.clone()),
             http,
             failed: None,
             backoff: Backoff::new(ROUND_DELAY_FIRST, ROUND_DELAY_MAX),
@@ -64,13 +56,37 @@ impl LeaderFinder {
 
     /// Repeats until a master names a leader. Fails if TLS does not match any of them, unless `persist` is set.
     pub(crate) async fn find(&mut self, persist: bool) -> Result<Leader, String> {
+        if !self.cluster.is_identified() {
+            self.identify_cluster().await;
+        }
+        let cluster = self.cluster.clone();
+        // A round that began during an election waits for the frozen master.
+        let elected = async {
+            tokio::time::sleep(WATCH_DELAY).await;
+            cluster.newer_leader(&Leader::default()).await
+        };
+        tokio::select! {
+            biased;
+            found = self.query_until_named(persist) => found,
+            leader = elected => Ok(leader),
+        }
+    }
+
+    async fn identify_cluster(&self) {
+        let addresses = self.cluster.addresses();
+        self.cluster
+            .first_response(&addresses, ANSWER_TIMEOUT)
+            .await;
+    }
+
+    async fn query_until_named(&mut self, persist: bool) -> Result<Leader, String> {
         let mut warned = false;
         loop {
             let mut mismatches = Vec::new();
             if let Some(leader) = self.query_all(&mut mismatches).await {
                 return Ok(leader);
             }
-            if !persist && mismatches.len() == self.addresses.len() {
+            if !persist && mismatches.len() == self.cluster.addresses().len() {
                 return Err(mismatches.swap_remove(0));
             }
             if let Some(error) = mismatches.first().filter(|_| !warned) {
@@ -85,10 +101,14 @@ impl LeaderFinder {
     /// failed one.
     async fn query_all(&self, mismatches: &mut Vec<String>) -> Option<Leader> {
         let mut asked = JoinSet::new();
-        for address in &self.addresses {
-            let (http, address) = (self.http.clone(), address.clone());
-            asked.spawn(async move { query_leader(&http, &address).await });
+        for address in self.cluster.addresses() {
+            asked.spawn(query_leader(
+                self.cluster.clone(),
+                self.http.clone(),
+                address,
+            ));
         }
+        let mut has_foreign = false;
         while let Some(answer) = asked.join_next().await {
             match answer {
                 Ok(Some(LeaderHint::FromLeader(leader))) => return Some(leader),
@@ -98,28 +118,16 @@ impl LeaderFinder {
                     return Some(leader);
                 }
                 Ok(Some(LeaderHint::TlsMismatch(why))) => mismatches.push(why),
+                Ok(Some(LeaderHint::Foreign)) => has_foreign = true,
                 Ok(_) => {}
                 Err(error) => tracing::warn!(%error, "cannot ask master for the leader"),
             }
         }
-        None
-    }
-
-    /// Returns a leader newer than the one a framework is subscribed at, if a master knows one. Each call queries one
-    /// master, in rotation.
-    pub(crate) async fn newer_than(&self, current: &Leader, turn: usize) -> Option<Leader> {
-        let others: Vec<&String> = self
-            .addresses
-            .iter()
-            .filter(|address| **address != current.address)
-            .collect();
-        let address = others.get(turn % others.len().max(1))?;
-        match query_leader(&self.http, address).await? {
-            LeaderHint::TlsMismatch(_) => None,
-            LeaderHint::FromLeader(leader) | LeaderHint::FromOther(leader) => {
-                (leader.term > current.term && leader.address != current.address).then_some(leader)
-            }
+        if has_foreign {
+            // It may be this cluster, restored from a backup.
+            self.identify_cluster().await;
         }
+        None
     }
 }
 
@@ -127,49 +135,44 @@ impl LeaderFinder {
 enum LeaderHint {
     FromLeader(Leader),
     FromOther(Leader),
+    /// No information, because the master is of another cluster.
+    Foreign,
     /// No information, because the TLS settings of master and client do not match.
     TlsMismatch(String),
 }
 
-async fn query_leader(http: &Http, address: &str) -> Option<LeaderHint> {
-    match MasterStatus::get_unless_denied(http, address, ANSWER_TIMEOUT).await {
-        Ok(Ok(status)) if status.leads() => Some(LeaderHint::FromLeader(Leader {
-            address: address.to_owned(),
-            term: status.term,
-        })),
-        Ok(Ok(status)) => status.leader.and_then(|leader| {
-            // A leader that does not serve yet names itself; that is no news.
-            (leader.id != status.node_id).then_some(LeaderHint::FromOther(Leader {
-                address: leader.http,
-                term: status.term,
-            }))
-        }),
-        Err(denial @ (Denial::NeedsTls | Denial::Tls(_))) => {
-            Some(LeaderHint::TlsMismatch(format!("{address}: {denial}")))
+async fn query_leader(cluster: ClusterView, http: Http, address: String) -> Option<LeaderHint> {
+    let probe = cluster
+        .clone()
+        .probe(address.clone(), STATUS.to_owned(), ANSWER_TIMEOUT)
+        .await;
+    if cluster.is_foreign(&probe) {
+        return Some(LeaderHint::Foreign);
+    }
+    let code = probe.result.as_ref().map(|it| it.status);
+    let leader = match (cluster.observe(&probe), Denial::of(&probe.result), code) {
+        (Some(status), ..) => Leader::from_status(&address, status)?,
+        (_, Some(denial @ (Denial::NeedsTls | Denial::Tls(_))), _) => {
+            return Some(LeaderHint::TlsMismatch(format!("{address}: {denial}")));
         }
         // A Mesos master has no such page, and a framework may not be allowed to read it. All may be redirected.
-        Ok(Err(StatusError::NotOk {
-            status: StatusCode::NOT_FOUND,
-            ..
-        }))
-        | Err(_) => {
+        (_, Some(_), _) | (_, _, Ok(StatusCode::NOT_FOUND)) => {
             let answer = http
-                .get(address, "/master/redirect", ANSWER_TIMEOUT)
+                .get(&address, "/master/redirect", ANSWER_TIMEOUT)
                 .await
                 .ok()?;
-            let leader = Leader {
+            Leader {
                 address: redirected_to(&answer.headers)?,
-                term: 0,
-            };
-            Some(if leader.address == address {
-                LeaderHint::FromLeader(leader)
-            } else {
-                LeaderHint::FromOther(leader)
-            })
+                ..Leader::default()
+            }
         }
-        Ok(Err(error)) => {
-            tracing::debug!(%error, "master does not know the leader");
-            None
+        (_, _, result) => {
+            tracing::debug!(%address, ?result, "master returned no status");
+            return None;
         }
-    }
+    };
+    Some(match leader.address == address {
+        true => LeaderHint::FromLeader(leader),
+        false => LeaderHint::FromOther(leader),
+    })
 }

@@ -3,7 +3,7 @@
 //! A framework subscribes at the leading master, receives offers, accepts them with tasks to launch, and receives the
 //! status of its tasks. This crate handles failures of masters and connections:
 //!
-//! - It finds the leader by asking all configured masters concurrently.
+//! - It finds the leader by asking all masters concurrently, and watches the others for a newer one.
 //! - When the event stream breaks or goes silent, or its master is no longer the leader, it resubscribes with the same
 //!   framework id.
 //! - It retries a call after a lost connection, or if a master has no quorum, until it is answered. Regency masters
@@ -65,6 +65,8 @@
 
 mod builder;
 mod calls;
+#[doc(hidden)]
+pub mod cluster;
 mod event;
 mod executors;
 mod leader;

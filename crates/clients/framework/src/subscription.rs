@@ -12,8 +12,9 @@ use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
 use crate::calls::{SCHEDULER_PATH, STREAM_ID_HEADER};
+use crate::cluster::{ClusterView, Leader, WATCH_DELAY};
 use crate::event::{Event, StreamRecord};
-use crate::leader::{Leader, LeaderFinder};
+use crate::leader::LeaderFinder;
 use crate::session::{ActiveSubscription, Break, Session};
 use crate::stream::EventStream;
 use regency_http::client::{read_whole, redirected_to};
@@ -30,9 +31,6 @@ const HEARTBEAT_INTERVAL_SECONDS_MIN: f64 = 0.1;
 const HEARTBEAT_INTERVAL_SECONDS_MAX: f64 = 3_600.0;
 /// After this many intervals without an event, a stream is considered dead.
 const HEARTBEATS_MISSED_MAX: f64 = 3.0;
-/// Interval at which another master is asked whether our leader is still the leader. This detects a leader that is
-/// paused, or partitioned from the others but not from us, long before missing heartbeats do.
-const LEADER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(crate) struct Subscription {
@@ -133,18 +131,25 @@ impl Subscription {
         let content_type = self.content_type;
         let body = encode(content_type, &self.subscribe_call());
         let media_type = content_type.media_type();
+        let headers = [("content-type", media_type), ("accept", media_type)];
         for _ in 0..=REDIRECTS_MAX {
-            let response = self
-                .http
-                .post_for_stream(
-                    &leader.address,
-                    SCHEDULER_PATH,
-                    &[("content-type", media_type), ("accept", media_type)],
-                    body.clone(),
-                    SUBSCRIBE_TIMEOUT,
-                )
-                .await
-                .map_err(retryable)?;
+            let address = leader.address.clone();
+            let request = self.http.post_for_stream(
+                &address,
+                SCHEDULER_PATH,
+                &headers,
+                body.clone(),
+                SUBSCRIBE_TIMEOUT,
+            );
+            let newer = newer_leader(self.masters.cluster.clone(), leader.clone());
+            let response = tokio::select! {
+                biased;
+                response = request => response.map_err(retryable)?,
+                newer = newer => {
+                    leader = newer;
+                    continue;
+                }
+            };
             match response.status() {
                 StatusCode::OK => {
                     let stream_id = response.headers().get(STREAM_ID_HEADER);
@@ -157,7 +162,10 @@ impl Subscription {
                     return Ok((leader, stream, stream_id));
                 }
                 StatusCode::TEMPORARY_REDIRECT => match redirected_to(response.headers()) {
-                    Some(address) => leader.address = address,
+                    Some(address) => {
+                        leader.address = address;
+                        leader.node = None;
+                    }
                     None => {
                         let reason = format!("redirect without location from {}", leader.address);
                         return Err(SubscribeError::Retryable(reason));
@@ -202,7 +210,7 @@ impl Subscription {
         mut stream: EventStream,
         stream_id: String,
     ) -> StreamEnd {
-        let newer = newer_leader(self.masters.clone(), leader.clone());
+        let newer = newer_leader(self.masters.cluster.clone(), leader.clone());
         tokio::pin!(newer);
         let mut silence_max = SUBSCRIBE_TIMEOUT;
         loop {
@@ -280,16 +288,10 @@ fn retryable(error: RequestError) -> SubscribeError {
     SubscribeError::Retryable(error.to_string())
 }
 
-/// Waits until some master names a leader of a later term.
-async fn newer_leader(masters: LeaderFinder, current: Leader) -> Leader {
-    let mut turn = 0;
-    loop {
-        sleep(LEADER_CHECK_INTERVAL).await;
-        if let Some(leader) = masters.newer_than(&current, turn).await {
-            return leader;
-        }
-        turn += 1;
-    }
+/// Detects a leader that is frozen, or cut off from the others but not from us, long before missing heartbeats do.
+async fn newer_leader(cluster: ClusterView, current: Leader) -> Leader {
+    sleep(WATCH_DELAY).await;
+    cluster.newer_leader(&current).await
 }
 
 #[cfg(test)]

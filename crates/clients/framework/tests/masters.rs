@@ -427,6 +427,24 @@ async fn a_leader_that_others_have_replaced_is_left_although_it_still_answers() 
 }
 
 #[tokio::test]
+async fn a_call_that_a_replaced_leader_holds_goes_to_the_new_one() {
+    let mut frozen = leader(1).await;
+    let mut other = follower(1, Some(&frozen)).await;
+    // It ends the call before the timeout of the first attempt could cause a second.
+    let builder = framework(&[&frozen, &other]).call_timeout(std::time::Duration::from_secs(5));
+    let (framework, mut events) = builder.connect().unwrap();
+    next(&mut events).await;
+    frozen.next_call().await;
+    frozen.hold_calls();
+    let call = tokio::spawn(async move { framework.decline([], None).await });
+    frozen.next_call().await;
+    other.set_role(RaftRole::Leader { term: 2 });
+    call.await.unwrap().unwrap();
+    assert_eq!(other.next_call().await.call.r#type(), Type::Subscribe);
+    assert_eq!(other.next_call().await.call.r#type(), Type::Decline);
+}
+
+#[tokio::test]
 async fn nothing_is_acknowledged_automatically_in_manual_mode() {
     let mut master = leader(1).await;
     let builder = framework(&[&master]).acknowledge(Acknowledge::Manual);

@@ -36,6 +36,7 @@ struct Script {
     /// One per open stream.
     streams: Vec<mpsc::UnboundedSender<Event>>,
     subscriptions: u64,
+    holds_calls: bool,
 }
 
 pub(crate) struct FakeMaster {
@@ -55,6 +56,7 @@ impl FakeMaster {
             heartbeat_interval_seconds: 15.0,
             streams: Vec::new(),
             subscriptions: 0,
+            holds_calls: false,
         }));
         let (sender, arrived) = mpsc::unbounded_channel();
         let (kill, mut killed) = watch::channel(false);
@@ -82,6 +84,11 @@ impl FakeMaster {
     /// Closes the listener and all connections.
     pub(crate) fn kill(&self) {
         self.kill.send_replace(true);
+    }
+
+    /// Later calls are received and never answered.
+    pub(crate) fn hold_calls(&self) {
+        self.script.lock().unwrap().holds_calls = true;
     }
 
     pub(crate) fn set_role(&self, part: RaftRole) {
@@ -123,7 +130,7 @@ async fn serve(
 ) {
     let mut stream = BufReader::new(stream);
     while let Some(request) = read_request(&mut stream).await {
-        if request.line.starts_with("GET /regency/status ") {
+        if request.line.starts_with("GET /regency/status") {
             let body = status_of(&script.lock().unwrap().part);
             answer(&mut stream, "200 OK", &body).await;
             continue;
@@ -159,6 +166,9 @@ async fn serve(
                 stream_id: request.header("mesos-stream-id").map(str::to_owned),
             })
             .ok();
+        if script.lock().unwrap().holds_calls {
+            return std::future::pending().await;
+        }
         if subscribe {
             return run_stream(stream, content_type, framework_id, script).await;
         }
@@ -209,16 +219,19 @@ async fn run_stream(
     }
 }
 
+/// Each term has another leader, whose id is the term.
 fn status_of(part: &RaftRole) -> String {
     match part {
         RaftRole::Leader { term } => {
-            format!(r#"{{"node_id":1,"term":{term},"role":"leader","serving":true,"leader":null}}"#)
+            format!(
+                r#"{{"node_id":{term},"term":{term},"role":"leader","serving":true,"leader":null}}"#
+            )
         }
         RaftRole::Follower { term, leader } => {
             let leader = leader.as_ref().map_or("null".to_owned(), |address| {
-                format!(r#"{{"id":1,"http":"{address}"}}"#)
+                format!(r#"{{"id":{term},"http":"{address}"}}"#)
             });
-            format!(r#"{{"node_id":2,"term":{term},"role":"follower","leader":{leader}}}"#)
+            format!(r#"{{"node_id":0,"term":{term},"role":"follower","leader":{leader}}}"#)
         }
     }
 }

@@ -1,0 +1,160 @@
+//! A client's view of its cluster, by which it leaves a frozen or unplugged master.
+//!
+//! Such a master keeps its connections, so only other masters can end the wait for it. `probe` finds a master that
+//! responds, and `term_watch` a newer leader. Both are hints where to send a request; the master there decides.
+//!
+//! Shared with the operator client, and no stable part of the SDK.
+
+mod probe;
+mod term_watch;
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use regency_api::status::Status;
+use regency_http::{Answer, Http, RequestError};
+
+pub use self::probe::HEDGE_DELAY;
+pub use self::term_watch::WATCH_DELAY;
+
+/// Limit of the addresses that are taken from the responses of masters.
+const MEMBERS_MAX: usize = 16;
+
+/// A leader. The default is older than all others.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Leader {
+    /// Its `host:port`.
+    pub address: String,
+    /// The term it leads in, or an earlier one; zero when unknown, as at a Mesos master.
+    pub term: u64,
+    /// Its id if known, by which it is recognized at another address.
+    pub node: Option<u64>,
+}
+
+impl Leader {
+    /// The leader in the status of the master at `address`. One that names itself and does not serve is none.
+    pub(crate) fn from_status(address: &str, status: &Status) -> Option<Self> {
+        let (address, node) = match &status.leader {
+            _ if status.leads() => (address, status.node_id),
+            Some(leader) if leader.id != status.node_id => (leader.http.as_str(), leader.id),
+            _ => return None,
+        };
+        Some(Self {
+            address: address.to_owned(),
+            term: status.term,
+            node: Some(node),
+        })
+    }
+}
+
+/// The result of one request for a status.
+#[derive(Debug)]
+pub struct Probe {
+    /// Where it was sent.
+    pub address: String,
+    /// The response.
+    pub result: Result<Answer, RequestError>,
+    /// Its content, if it is a status.
+    pub status: Option<Status>,
+}
+
+/// The masters that a client was given, and what it has learnt from them. Clones share that.
+#[derive(Debug, Clone)]
+pub struct ClusterView {
+    http: Http,
+    configured: Arc<[String]>,
+    observations: Arc<Mutex<Observations>>,
+}
+
+#[derive(Debug, Default)]
+struct Observations {
+    cluster_id: Option<String>,
+    members: Vec<String>,
+    /// The configured addresses at which this cluster has responded.
+    verified: BTreeSet<String>,
+    /// The one with the highest term.
+    leader: Leader,
+}
+
+impl ClusterView {
+    /// A view of the cluster at these addresses, each `host:port`.
+    #[must_use]
+    pub fn new(addresses: &[String], http: Http) -> Self {
+        Self {
+            http,
+            configured: addresses.into(),
+            observations: Arc::default(),
+        }
+    }
+
+    /// The configured addresses, then those of the other members.
+    #[must_use]
+    pub fn addresses(&self) -> Vec<String> {
+        let mut addresses = self.configured.to_vec();
+        addresses.extend_from_slice(&self.observations().members);
+        let mut seen = BTreeSet::new();
+        addresses.retain(|it| seen.insert(it.clone()));
+        addresses
+    }
+
+    /// The newest leader that a master has named.
+    #[must_use]
+    pub fn leader(&self) -> Leader {
+        self.observations().leader.clone()
+    }
+
+    /// Whether it is the only configured address, and none that a member advertises.
+    #[must_use]
+    pub fn may_be_load_balancer(&self, address: &str) -> bool {
+        let members = &self.observations().members;
+        matches!(&*self.configured, [only] if only == address && members.len() > 1 && !members.contains(only))
+    }
+
+    pub(crate) async fn probe(self, address: String, path: String, timeout: Duration) -> Probe {
+        let result = self.http.get(&address, &path, timeout).await;
+        let success = result.as_ref().ok().filter(|it| it.status.is_success());
+        let status = success.and_then(|it| serde_json::from_slice(&it.body).ok());
+        Probe {
+            address,
+            result,
+            status,
+        }
+    }
+
+    pub(crate) fn is_identified(&self) -> bool {
+        self.observations().cluster_id.is_some()
+    }
+
+    /// Whether the response is of another cluster, whose terms and leaders mean nothing here.
+    pub(crate) fn is_foreign(&self, probe: &Probe) -> bool {
+        let reported = probe.status.as_ref().and_then(|it| it.cluster_id.as_ref());
+        matches!((&self.observations().cluster_id, reported), (Some(own), Some(other)) if own != other)
+    }
+
+    /// Learns from a status and returns it, unless it is of another cluster.
+    pub(crate) fn observe<'a>(&self, probe: &'a Probe) -> Option<&'a Status> {
+        let status = probe.status.as_ref().filter(|_| !self.is_foreign(probe))?;
+        let mut known = self.observations();
+        if status.cluster_id.is_some() {
+            known.cluster_id.clone_from(&status.cluster_id);
+            if self.configured.contains(&probe.address) {
+                known.verified.insert(probe.address.clone());
+            }
+        }
+        if status.term >= known.leader.term {
+            let members = status.members.iter().take(MEMBERS_MAX);
+            known.members = members.map(|it| it.http.clone()).collect();
+            if let Some(leader) = Leader::from_status(&probe.address, status) {
+                known.leader = leader;
+            }
+        }
+        Some(status)
+    }
+
+    fn observations(&self) -> MutexGuard<'_, Observations> {
+        self.observations
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,186 @@
+//! The search for a master that responds, and the detection of one that does not while others do.
+
+use std::time::Duration;
+
+use regency_api::routes::STATUS;
+use regency_http::Denial;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+use super::{ClusterView, Observations, Probe};
+
+/// Time without a response after which other masters are asked.
+pub const HEDGE_DELAY: Duration = Duration::from_millis(200);
+/// Every release serves it, without credentials, rate limit or leader.
+const HEALTH: &str = "/health";
+const PING_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The use of a probe for the search, from worst to best.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Rank {
+    Foreign,
+    /// A timeout says more than this.
+    NotSent,
+    NoResponse,
+    /// Another cluster where this one was. If nothing else responds, it was restored under a new id.
+    Successor,
+    NoStatus,
+    /// A status that may be of another cluster than the first address.
+    Unverified,
+    Verified,
+}
+
+impl Probe {
+    /// Whether a process responded, if only by a failed TLS handshake.
+    #[must_use]
+    pub fn has_response(&self) -> bool {
+        self.result.is_ok() || Denial::of(&self.result).is_some()
+    }
+}
+
+impl ClusterView {
+    /// Requests the status of the first address, and that of all after [`HEDGE_DELAY`] or a failure. Returns the first
+    /// status of this cluster, or else the most useful failure; `None` if only other clusters are there.
+    ///
+    /// A new view takes its cluster from the first configured address, or from a master that has it as a member.
+    pub async fn first_response(&self, addresses: &[String], limit: Duration) -> Option<Probe> {
+        let request = |address: &String| {
+            self.clone()
+                .probe(address.clone(), STATUS.to_owned(), limit)
+        };
+        let mut probes = JoinSet::new();
+        probes.spawn(request(addresses.first()?));
+        let mut is_hedged = false;
+        let mut due = Some(Instant::now() + HEDGE_DELAY);
+        let mut best = None;
+        let mut best_rank = Rank::Foreign;
+        while best_rank < Rank::Verified {
+            let finished = tokio::select! {
+                biased;
+                finished = probes.join_next() => finished,
+                () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => None,
+            };
+            match finished {
+                Some(Ok(probe)) => {
+                    let rank = self.rank(&probe);
+                    if rank > best_rank {
+                        best_rank = rank;
+                        best = Some(probe);
+                    }
+                }
+                Some(Err(error)) => tracing::warn!(%error, "cannot probe master"),
+                None if is_hedged => break,
+                None => {
+                    // A silent first address is asked again: a load balancer passes that to another master.
+                    for address in &addresses[usize::from(probes.is_empty())..] {
+                        probes.spawn(request(address));
+                    }
+                    is_hedged = true;
+                    due = None;
+                }
+            }
+            if best_rank >= Rank::NoStatus && due.is_none() {
+                due = Some(Instant::now() + HEDGE_DELAY);
+            }
+        }
+        let best = best?;
+        if best_rank == Rank::Successor {
+            // Only if no master of this cluster was left out.
+            if self.addresses().iter().any(|it| !addresses.contains(it)) {
+                return None;
+            }
+            *self.observations() = Observations::default();
+        }
+        self.observe(&best);
+        Some(best)
+    }
+
+    fn rank(&self, probe: &Probe) -> Rank {
+        let Some(status) = &probe.status else {
+            return match &probe.result {
+                // The first address defines the cluster, so its refusal must not lead to another one.
+                Ok(answer)
+                    if answer.denial().is_some_and(|it| it != Denial::NeedsTls)
+                        && !self.is_identified()
+                        && self.configured.first() == Some(&probe.address) =>
+                {
+                    Rank::Verified
+                }
+                _ if probe.has_response() => Rank::NoStatus,
+                Err(error) if error.was_not_sent() => Rank::NotSent,
+                _ => Rank::NoResponse,
+            };
+        };
+        let has_master_at = |address: &String| {
+            *address == probe.address || status.members.iter().any(|it| it.http == *address)
+        };
+        if self.is_foreign(probe) {
+            let known = self.observations();
+            return match known
+                .members
+                .iter()
+                .chain(&known.verified)
+                .any(has_master_at)
+            {
+                true => Rank::Successor,
+                false => Rank::Foreign,
+            };
+        }
+        match self.is_identified() || self.configured.first().is_some_and(has_master_at) {
+            true => Rank::Verified,
+            false => Rank::Unverified,
+        }
+    }
+
+    /// Whether the process at an address responds.
+    pub async fn ping(&self, address: &str) -> bool {
+        self.http.get(address, HEALTH, PING_TIMEOUT).await.is_ok()
+    }
+
+    /// Waits until `master` has not answered a ping for `patience`, and another master has overtaken that ping. Returns
+    /// the other's address. A slow client or link delays both, and a slow request neither.
+    pub async fn overtaken(&self, master: &str, patience: Duration) -> String {
+        loop {
+            let other = async {
+                sleep(patience).await;
+                let mut others = self.addresses();
+                others.retain(|it| it != master);
+                let probe = self.first_response(&others, PING_TIMEOUT).await?;
+                probe.status.is_some().then_some(probe.address)
+            };
+            tokio::select! {
+                biased;
+                true = self.ping(master) => {}
+                Some(other) = other => return other,
+                else => {}
+            }
+            sleep(HEDGE_DELAY).await;
+        }
+    }
+
+    /// Waits while `master` would forward to a leader that responds neither to it nor to this client.
+    pub async fn await_responsive_leader(&self, master: &str) {
+        let begun = Instant::now();
+        while begun.elapsed() < PING_TIMEOUT {
+            let leader = self.leader();
+            if leader.node.is_none()
+                || leader.address == master
+                || timeout(HEDGE_DELAY, self.ping(&leader.address))
+                    .await
+                    .is_ok()
+            {
+                return;
+            }
+            let silence = begun.elapsed();
+            let probe = self
+                .clone()
+                .probe(master.to_owned(), STATUS.to_owned(), HEDGE_DELAY)
+                .await;
+            let follower = self.observe(&probe).filter(|it| it.leader.is_some());
+            let contact_ms = follower.and_then(|it| it.last_leader_contact_ms);
+            if contact_ms.is_none_or(|ms| Duration::from_millis(ms) < silence) {
+                return;
+            }
+        }
+    }
+}

@@ -1,0 +1,139 @@
+//! The watch for a newer leader: a request for the status at each other master, which holds it until the term changes.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use regency_api::routes::STATUS;
+use regency_api::status::Status;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep_until};
+
+use super::{ClusterView, Leader, MEMBERS_MAX, Probe};
+
+/// Time for which a request runs unwatched. Most are answered by then, and no silent leader is replaced much sooner.
+pub const WATCH_DELAY: Duration = Duration::from_millis(100);
+/// Masters hold a request for 20 seconds.
+const POLL_TIMEOUT: Duration = Duration::from_secs(25);
+/// For a master that is down, or holds no requests: one of an earlier release, or at its limit.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// For a server that responds without a status of this cluster.
+const REFUSED_INTERVAL: Duration = Duration::from_secs(2);
+
+/// One request of a watch.
+struct TermPoll {
+    after_term: u64,
+    start: Instant,
+    repeats: bool,
+}
+
+impl TermPoll {
+    fn now(after_term: u64, repeats: bool) -> Self {
+        Self {
+            after_term,
+            start: Instant::now(),
+            repeats,
+        }
+    }
+
+    async fn send(self, cluster: ClusterView, address: String) -> (Self, Probe) {
+        sleep_until(self.start).await;
+        let path = format!("{STATUS}?after_term={}", self.after_term);
+        (self, cluster.probe(address, path, POLL_TIMEOUT).await)
+    }
+}
+
+impl Leader {
+    fn is_replaced_by(&self, address: &str, status: &Status) -> bool {
+        let advertised = status
+            .leader
+            .as_ref()
+            .map_or(address, |it| it.http.as_str());
+        let is_same_master = match self.node {
+            Some(node) => node == status.node_id,
+            None => self.address == address || self.address == advertised,
+        };
+        status.leads() && status.term > self.term && !is_same_master
+    }
+}
+
+impl ClusterView {
+    /// Waits until another master of this cluster itself reports that it serves in a later term than `current`.
+    pub async fn newer_leader(&self, current: &Leader) -> Leader {
+        let mut polls = JoinSet::new();
+        let mut watched = BTreeSet::new();
+        if !self.may_be_load_balancer(&current.address) {
+            watched.insert(current.address.clone());
+        }
+        let mut named = current.clone();
+        loop {
+            let mut addresses = self.addresses();
+            addresses.extend((named.term > current.term).then(|| named.address.clone()));
+            for address in addresses {
+                if watched.len() <= self.configured.len() + MEMBERS_MAX
+                    && watched.insert(address.clone())
+                {
+                    polls.spawn(TermPoll::now(current.term, true).send(self.clone(), address));
+                }
+            }
+            let (mut poll, probe) = match polls.join_next().await {
+                Some(Ok(finished)) => finished,
+                Some(Err(error)) => {
+                    tracing::warn!(%error, "cannot watch master");
+                    continue;
+                }
+                None => return std::future::pending().await,
+            };
+            let status = self.observe(&probe);
+            let leader = status.and_then(|it| Leader::from_status(&probe.address, it));
+            match (status, leader) {
+                (Some(status), Some(leader)) if current.is_replaced_by(&probe.address, status) => {
+                    return leader;
+                }
+                (_, Some(leader)) if leader.term > poll.after_term => {
+                    poll.after_term = leader.term;
+                    if leader.term > named.term {
+                        // The standing request to that master may be paused, or on a dead connection.
+                        let check = TermPoll::now(leader.term - 1, false);
+                        polls.spawn(check.send(self.clone(), leader.address.clone()));
+                        named = leader;
+                    }
+                }
+                (None, _) if probe.has_response() => poll.start += REFUSED_INTERVAL,
+                _ => poll.start += POLL_INTERVAL,
+            }
+            if poll.repeats {
+                poll.start = poll.start.max(Instant::now());
+                polls.spawn(poll.send(self.clone(), probe.address));
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_another_master_that_serves_in_a_later_term_replaces_a_leader() {
+        for known_node in [Some(1), None] {
+            let current = Leader {
+                address: "m1:5050".to_owned(),
+                term: 4,
+                node: known_node,
+            };
+            for (node, term, serving, expected) in [
+                (2, 5, true, true),
+                (2, 5, false, false),
+                (2, 3, true, false),
+                (1, 5, true, false),
+            ] {
+                let json = json!({"node_id": node, "term": term, "role": "leader", "serving": serving,
+                    "leader": {"id": node, "http": format!("m{node}:5050")}});
+                let status: Status = serde_json::from_value(json).unwrap();
+                assert_eq!(current.is_replaced_by("alias:5050", &status), expected);
+            }
+        }
+    }
+}
