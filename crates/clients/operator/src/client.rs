@@ -1,15 +1,17 @@
 //! The operator client, and its retry loop for idempotent requests that any master serves or passes on.
 
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
 use http::{Method, StatusCode};
+use regency_client::cluster::{ClusterView, HEDGE_DELAY};
 use regency_http::{Answer, Denial, Http};
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
 use crate::denied::Denied;
-use crate::request::{JSON, Request, V1_PATH, redirect_target};
+use crate::request::{JSON, Request, V1_PATH, is_success, redirect_target};
 
 /// Makes a read linearizable at any master.
 pub(crate) const CONSISTENT: &str = "?consistent=true";
@@ -19,7 +21,9 @@ pub(crate) const RETRY_TIMEOUT: Duration = Duration::from_secs(20);
 pub(crate) const NO_RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// Timeout of one attempt: a write waits for its commit.
-const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Longest wait for further masters after one has responded.
+const PATIENCE_MAX: Duration = Duration::from_secs(2);
 /// A redirect can be outdated during an election.
 const REDIRECTS_MAX: usize = 2;
 
@@ -33,6 +37,11 @@ pub struct OperatorClient {
     pub(crate) http: Http,
     /// For how long requests search for a leader and retry.
     pub(crate) leader_timeout: Duration,
+    pub(crate) cluster: ClusterView,
+    /// The master that responded last.
+    pub(crate) preferred: Arc<Mutex<Option<String>>>,
+    /// Whether no other member may stand in for `masters`.
+    pub(crate) is_pinned: bool,
     idempotency_key: String,
 }
 
@@ -88,6 +97,9 @@ impl OperatorClient {
     #[must_use]
     pub fn new(masters: Vec<String>, http: Http) -> Self {
         Self {
+            cluster: ClusterView::new(&masters, http.clone()),
+            preferred: Arc::default(),
+            is_pinned: false,
             masters,
             http,
             leader_timeout: RETRY_TIMEOUT,
@@ -95,11 +107,13 @@ impl OperatorClient {
         }
     }
 
-    /// Returns a copy of this client for other master addresses.
+    /// Returns a copy of this client for what only one master knows.
     #[must_use]
-    pub fn with_masters(&self, masters: Vec<String>) -> Self {
+    pub fn pinned_to(&self, master: &str) -> Self {
         Self {
-            masters,
+            masters: vec![master.to_owned()],
+            preferred: Arc::default(),
+            is_pinned: true,
             ..self.clone()
         }
     }
@@ -111,7 +125,7 @@ impl OperatorClient {
         self
     }
 
-    /// The addresses that it tries, in this order.
+    /// The addresses that it was given, with those of [`Self::with_all_members`].
     #[must_use]
     pub fn masters(&self) -> &[String] {
         &self.masters
@@ -158,14 +172,14 @@ impl OperatorClient {
         serde_json::from_slice(&response).map_err(|_| CallError::UnexpectedResponse(master))
     }
 
-    /// Tries the masters in turn. Returns the one that served the request, and the body of its response.
+    /// Tries the masters that respond in turn. Returns the one that served the request, and the body of its response.
     pub(crate) async fn send_until_answered(
         &self,
         method: &Method,
         path: &str,
         body: Option<&Value>,
     ) -> Result<(String, Bytes), CallError> {
-        let request = Request::new(method.clone(), path, ATTEMPT_TIMEOUT)
+        let request = &Request::new(method.clone(), path, ATTEMPT_TIMEOUT)
             .json(body)
             .header("accept", JSON)
             .header("idempotency-key", &self.idempotency_key)
@@ -178,10 +192,20 @@ impl OperatorClient {
         let mut may_be_done = false;
         loop {
             let mut tls_mismatches = Vec::new();
-            for master in &self.masters {
-                let delivery = request
-                    .follow_redirects(&self.http, master, REDIRECTS_MAX, |_| true)
+            let mut search = self.search(request.kind());
+            // A frozen master must not delay the next round, and a distant one must get its turn.
+            search.patience = begun.elapsed().clamp(HEDGE_DELAY, PATIENCE_MAX);
+            while let Some(master) = search.next_master().await {
+                let send = |master: String| async move {
+                    request
+                        .follow_redirects(&self.http, &master, REDIRECTS_MAX, |_| true)
+                        .await
+                };
+                let hedged = self
+                    .hedge(&master, request.kind(), send, |it| is_success(&it.result))
                     .await;
+                may_be_done |= hedged.was_repeated;
+                let delivery = hedged.result;
                 let (address, denial) = (delivery.address, Denial::of(&delivery.result));
                 if delivery.was_redirected || (delivery.result.is_ok() && denial.is_none()) {
                     // A master runs, and may have a leader soon.
@@ -202,7 +226,7 @@ impl OperatorClient {
                     (None, Err(error)) => {
                         if delivery.was_redirected {
                             last_response = Some((
-                                master.clone(),
+                                hedged.master,
                                 format!("its leader does not respond ({error})"),
                             ));
                         }
@@ -239,7 +263,13 @@ impl OperatorClient {
                     },
                 }
             }
-            if tls_mismatches.len() == self.masters.len()
+            if !may_be_done
+                && tls_mismatches.is_empty()
+                && let Some(failure) = search.failure
+            {
+                reason = failure;
+            }
+            if tls_mismatches.len() >= self.masters.len()
                 && let Some(denied) = tls_mismatches.pop()
             {
                 return Err(denied.into());

@@ -8,21 +8,30 @@
 //!   and retry there until the outcome is known.
 //! - [`write_once`] follows redirects and repeats nothing, for callers that record the outcome of each attempt.
 //!
+//! The first two leave a frozen master. Streams and downloads do so with [`OperatorClient::search`] and
+//! [`OperatorClient::unless_silent`].
+//!
 //! Errors name the flags of the `regency` commands that help.
 
 mod client;
 mod denied;
+mod failover;
 mod members;
 mod reads;
 mod request;
+mod search;
 mod single_attempt;
 
+#[cfg(test)]
+mod failover_tests;
 #[cfg(test)]
 mod tests;
 
 pub use client::{CallError, OperatorClient};
 pub use denied::Denied;
+pub use failover::{Hedged, LeaderReplaced, MasterSilent};
 pub use members::MembersError;
 pub use reads::{Parsed, master_status};
 pub use request::{Request, retry_rate_limited};
+pub use search::{MasterSearch, RequestKind};
 pub use single_attempt::{WriteOutcome, write_once};

@@ -6,17 +6,17 @@ use http::{Method, StatusCode};
 use regency_api::error::{ErrorResponse, code};
 use regency_api::members::{Health, MemberChange, Membership, TransferLeader};
 use regency_api::routes;
-use regency_client::MasterStatus;
+use regency_client::cluster::Leader;
 use regency_http::{Answer, Denial, RequestError};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::client::{NO_RESPONSE_TIMEOUT, OperatorClient, RETRY_INTERVAL, RETRY_TIMEOUT};
 use crate::denied::Denied;
 use crate::reads::Parsed;
-use crate::request::{Request, redirect_target};
+use crate::request::{Request, is_success, redirect_target};
+use crate::search::{NO_MASTER, RequestKind};
 
 /// Timeout of a read that a master answers from memory.
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
@@ -98,18 +98,19 @@ enum Attempt {
 impl OperatorClient {
     /// The members as the leader reports them, or as any master does if there is no leader.
     pub async fn members(&self) -> Result<Parsed<Membership>, MembersError> {
-        let leader = match self.find_leader().await {
-            LeaderSearch::Leader(address) => Some(address),
-            LeaderSearch::Denied(address, denial) => {
-                Denied::check(&address, Some(denial))?;
-                None
-            }
-            LeaderSearch::NoLeader | LeaderSearch::NoResponse(_) => None,
-        };
+        if let LeaderSearch::Denied(address, denial) = self.find_leader().await {
+            Denied::check(&address, Some(denial))?;
+        }
         let request =
-            Request::new(Method::GET, routes::MEMBERS, READ_TIMEOUT).wait_for_rate_limit();
-        for address in leader.iter().chain(&self.masters) {
-            if let Ok(answer) = request.send(&self.http, address).await {
+            &Request::new(Method::GET, routes::MEMBERS, READ_TIMEOUT).wait_for_rate_limit();
+        let mut search = self.search(RequestKind::Read);
+        while let Some(master) = search.next_master().await {
+            let send = |master: String| async move { request.send(&self.http, &master).await };
+            let hedged = self
+                .hedge(&master, RequestKind::Read, send, is_success)
+                .await;
+            let address = &hedged.master;
+            if let Ok(answer) = hedged.result {
                 if let Some(denial) = answer.denial() {
                     return Err(Denied::new(address, denial)
                         .with_response(Some(&answer))
@@ -167,7 +168,7 @@ impl OperatorClient {
     }
 
     async fn send_to_leader(&self, request: Request<'_>) -> Result<Value, MembersError> {
-        let request = request.wait_for_rate_limit();
+        let request = &request.wait_for_rate_limit();
         let begun = Instant::now();
         let mut redirect: Option<String> = None;
         let mut unknown: Option<String> = None;
@@ -177,7 +178,25 @@ impl OperatorClient {
                 None => self.find_leader().await,
             };
             let attempt = match search {
-                LeaderSearch::Leader(address) => self.attempt(&address, &request).await,
+                // A newer leader is what a transfer brings about, and a second one would depose it.
+                LeaderSearch::Leader(address)
+                    if request.path() == routes::MEMBERS_TRANSFER_LEADER =>
+                {
+                    let attempt = self.unless_replaced(self.attempt(&address, request)).await;
+                    attempt.map_err(|error| MembersError::OutcomeUnknown(error.to_string()))?
+                }
+                LeaderSearch::Leader(address) => {
+                    let send = |master: String| async move { self.attempt(&master, request).await };
+                    let hedged = self
+                        .hedge(&address, request.kind(), send, |it| {
+                            matches!(it, Ok(Attempt::Succeeded(_)))
+                        })
+                        .await;
+                    if hedged.was_repeated && !request.is_read() {
+                        unknown = Some(format!("no response from {address}"));
+                    }
+                    hedged.result
+                }
                 LeaderSearch::Denied(address, denial) => retry_if_rate_limited(&address, denial),
                 LeaderSearch::NoLeader => Ok(Attempt::NotApplied("no known leader".to_owned())),
                 LeaderSearch::NoResponse(reason)
@@ -252,36 +271,49 @@ impl OperatorClient {
         }
     }
 
-    /// Requests the status of all masters concurrently. A master that serves as leader ends the search; one that
-    /// others name is used only after all have responded or timed out.
-    ///
-    /// The SDK for frameworks has another policy: it takes the first name, because there every millisecond counts.
+    /// Finds a master that itself reports that it serves as leader, so it is not frozen, and prefers it from now on.
     async fn find_leader(&self) -> LeaderSearch {
-        let mut requests = JoinSet::new();
-        for master in &self.masters {
-            let (http, address) = (self.http.clone(), master.clone());
-            requests.spawn(async move {
-                let status = MasterStatus::get_unless_denied(&http, &address, READ_TIMEOUT).await;
-                (address, status)
-            });
+        let Some(probe) = self
+            .cluster
+            .first_response(&self.candidates(), READ_TIMEOUT)
+            .await
+        else {
+            return LeaderSearch::NoResponse(NO_MASTER.to_owned());
+        };
+        let address = probe.address.clone();
+        if probe.has_response() {
+            self.prefer(&address);
         }
-        let mut search = LeaderSearch::NoResponse("there are none".to_owned());
-        while let Some(Ok((address, status))) = requests.join_next().await {
-            search = match (status, search) {
-                (Ok(Ok(status)), _) if status.leads() => return LeaderSearch::Leader(address),
-                (_, LeaderSearch::Leader(named)) => LeaderSearch::Leader(named),
-                (Ok(Ok(status)), _) => match status.leader {
-                    Some(leader) => LeaderSearch::Leader(leader.http),
-                    None => LeaderSearch::NoLeader,
-                },
-                (Err(denial), LeaderSearch::NoResponse(_)) => LeaderSearch::Denied(address, denial),
-                (Ok(Err(error)), LeaderSearch::NoResponse(_)) => {
-                    LeaderSearch::NoResponse(error.to_string())
-                }
-                (Ok(Err(_)) | Err(_), search) => search,
-            };
+        match (probe.status, Denial::of(&probe.result), probe.result) {
+            (Some(status), ..) if status.leads() => return LeaderSearch::Leader(address),
+            (Some(_), ..) => {}
+            (_, Some(denial), _) => return LeaderSearch::Denied(address, denial),
+            (_, _, Err(error)) => return LeaderSearch::NoResponse(error.to_string()),
+            (_, _, Ok(answer)) => {
+                return LeaderSearch::NoResponse(format!(
+                    "{address} returned {} and no status for {}",
+                    answer.status,
+                    routes::STATUS
+                ));
+            }
         }
-        search
+        let any = Leader::default();
+        if let Ok(leader) = timeout(READ_TIMEOUT, self.cluster.newer_leader(&any)).await {
+            self.prefer(&leader.address);
+            return LeaderSearch::Leader(leader.address);
+        }
+        // The leader may be out of this client's reach, as behind a load balancer. A follower forwards to it.
+        let probe = self
+            .cluster
+            .first_response(std::slice::from_ref(&address), READ_TIMEOUT)
+            .await;
+        let status = probe
+            .and_then(|it| it.status)
+            .filter(|it| it.leader.is_some());
+        match status.and_then(|it| it.last_leader_contact_ms) {
+            Some(ms) if Duration::from_millis(ms) < READ_TIMEOUT => LeaderSearch::Leader(address),
+            _ => LeaderSearch::NoLeader,
+        }
     }
 
     fn no_leader(&self, reason: String) -> MembersError {

@@ -19,6 +19,7 @@ use tokio::time::{Instant, sleep};
 use crate::client::{CONSISTENT, CallError, OperatorClient, RETRY_INTERVAL, RETRY_TIMEOUT};
 use crate::denied::Denied;
 use crate::request::retry_rate_limited;
+use crate::search::NO_MASTER;
 
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -61,19 +62,28 @@ pub async fn master_status(http: &Http, address: &str, timeout: Duration) -> Opt
 impl OperatorClient {
     /// The status of the first master that responds, with or without a leader. Tries each master once.
     pub async fn status(&self) -> Result<Parsed<Status>, CallError> {
-        let (mut reason, mut denied) = ("no masters given".to_owned(), None);
-        for master in &self.masters {
-            let result =
-                retry_rate_limited(|| self.http.get(master, routes::STATUS, STATUS_TIMEOUT)).await;
-            match (Denial::of(&result), result) {
-                (Some(denial), result) => {
-                    denied = Some(Denied::new(master, denial).with_response(result.as_ref().ok()))
-                }
-                (None, Ok(answer)) => return Parsed::from_response(master, &answer.body),
-                (None, Err(error)) => reason = error.to_string(),
-            }
+        let probe = self
+            .cluster
+            .first_response(&self.candidates(), STATUS_TIMEOUT)
+            .await;
+        let probe = probe.ok_or_else(|| self.no_response(NO_MASTER.to_owned()))?;
+        if probe.has_response() {
+            self.prefer(&probe.address);
         }
-        Err(denied.map_or_else(|| self.no_response(reason), CallError::Denied))
+        let master = &probe.address;
+        let result = match Denial::of(&probe.result) {
+            Some(Denial::RateLimited) => {
+                retry_rate_limited(|| self.http.get(master, routes::STATUS, STATUS_TIMEOUT)).await
+            }
+            _ => probe.result,
+        };
+        match (Denial::of(&result), result) {
+            (Some(denial), result) => Err(Denied::new(master, denial)
+                .with_response(result.as_ref().ok())
+                .into()),
+            (None, Ok(answer)) => Parsed::from_response(master, &answer.body),
+            (None, Err(error)) => Err(self.no_response(error.to_string())),
+        }
     }
 
     /// Waits for any response from any address, for as long as a restart of all masters may take.
@@ -103,11 +113,14 @@ impl OperatorClient {
         }
     }
 
-    /// Adds the [`Self::member_addresses`] to the client, which then survives the loss of the masters it was given.
+    /// Adds the [`Self::member_addresses`] to [`Self::masters`], and puts the master that responded first.
     pub async fn with_all_members(mut self) -> Result<Self, Denied> {
         self.masters.extend(self.member_addresses().await?);
         let mut seen = BTreeSet::new();
         self.masters.retain(|master| seen.insert(master.clone()));
+        let preferred = self.preferred();
+        self.masters
+            .sort_by_key(|it| Some(it) != preferred.as_ref());
         Ok(self)
     }
 

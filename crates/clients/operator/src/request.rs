@@ -10,6 +10,9 @@ use regency_http::{Answer, Denial, Http, RequestError};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
+use crate::client::CONSISTENT;
+use crate::search::RequestKind;
+
 /// Path of the v1 operator API.
 pub(crate) const V1_PATH: &str = "/api/v1";
 pub(crate) const JSON: &str = "application/json";
@@ -83,7 +86,14 @@ impl<'a> Request<'a> {
     }
 
     pub(crate) fn is_read(&self) -> bool {
-        self.method == Method::GET
+        self.method == Method::GET || self.path.strip_prefix(V1_PATH) == Some(CONSISTENT)
+    }
+
+    pub(crate) fn kind(&self) -> RequestKind {
+        match self.is_read() {
+            true => RequestKind::Read,
+            false => RequestKind::Write,
+        }
     }
 
     /// Sends it to one master, and follows no redirect.
@@ -136,6 +146,10 @@ impl<'a> Request<'a> {
             }
         }
     }
+}
+
+pub(crate) fn is_success(result: &Result<Answer, RequestError>) -> bool {
+    result.as_ref().is_ok_and(|it| it.status.is_success())
 }
 
 /// The `host:port` that a response redirects to, if it is a 307 that names one.

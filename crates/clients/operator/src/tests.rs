@@ -32,7 +32,7 @@ enum Reply {
     Never,
 }
 
-/// A master that responds to requests for its status with a fixed text, and to all others with the next reply of a
+/// A master that responds to requests for its status or health with a fixed text, and to all others with the next reply of a
 /// script. The last reply is repeated.
 struct MockMaster {
     address: String,
@@ -53,7 +53,7 @@ impl MockMaster {
         let received = Arc::clone(&requests);
         // The body is read so that the connection can be kept.
         let handler = move |uri: Uri, headers: HeaderMap, _body: String| async move {
-            if uri.path() == routes::STATUS {
+            if [routes::STATUS, "/health"].contains(&uri.path()) {
                 return status.into_response();
             }
             let key = headers
@@ -329,10 +329,11 @@ async fn the_response_of_a_survivor_is_reported_although_a_dead_master_is_tried_
         ),
     ] {
         let survivor = MockMaster::leader(&[reply]).await;
-        let client = survivor
-            .client()
-            .with_masters(vec![survivor.address.clone(), dead.clone()])
-            .with_leader_timeout(Duration::ZERO);
+        let client = OperatorClient::new(
+            vec![survivor.address.clone(), dead.clone()],
+            Http::default(),
+        )
+        .with_leader_timeout(Duration::ZERO);
         let text = client.get("/roles").await.unwrap_err().to_string();
         assert!(
             text.contains(expected) && !text.contains("--masters"),

@@ -77,10 +77,14 @@ async fn collect(operator: OperatorClient, after: u64) -> anyhow::Result<MergedA
     };
     let query = AuditQuery { after: Some(after) };
     let asked = masters.iter().map(async |master| {
-        operator
-            .with_masters(vec![master.clone()])
-            .audit(&query)
-            .await
+        let pinned = operator.pinned_to(master);
+        let log = operator.unless_silent(master, pinned.audit(&query)).await;
+        log.unwrap_or_else(|_silent| {
+            Err(CallError::NoResponse {
+                masters: master.clone(),
+                reason: "it is silent while other masters respond".to_owned(),
+            })
+        })
     });
     let (mut all, mut failures) = (MergedAudit::default(), Vec::new());
     let last = |records: &[Record]| records.iter().map(|record| record.index).max();

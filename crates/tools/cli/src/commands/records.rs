@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _};
 use http_body_util::BodyExt as _;
-use regency_operator::OperatorClient;
+use regency_operator::{OperatorClient, RequestKind};
 use regency_wire::recordio::Decoder;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -44,30 +44,43 @@ pub(super) struct RecordStream {
 }
 
 impl RecordStream {
-    /// Posts a request to the first master that takes it.
+    /// Posts a request to the first master that takes it. A write is not repeated at a newer leader.
     pub(super) async fn open(
         client: &OperatorClient,
+        kind: RequestKind,
         path: &str,
         request: &Value,
     ) -> anyhow::Result<Self> {
-        let mut failure = anyhow!("no masters given");
+        let mut failure = None;
         let mut last_response = None;
-        for master in client.masters() {
-            match client
+        let send = |master: String| async move {
+            let body = request.to_string().into();
+            client
                 .http()
-                .post_for_stream(
-                    master,
-                    path,
-                    &JSON_HEADERS,
-                    request.to_string().into(),
-                    SILENCE_MAX,
-                )
+                .post_for_stream(&master, path, &JSON_HEADERS, body, SILENCE_MAX)
                 .await
-            {
-                Err(error) => failure = error.into(),
+        };
+        let mut search = client.search(kind);
+        while let Some(mut master) = search.next_master().await {
+            let result = match kind {
+                RequestKind::Read => {
+                    let hedged = client
+                        .hedge(&master, kind, send, |it| {
+                            it.as_ref().is_ok_and(|it| it.status().is_success())
+                        })
+                        .await;
+                    master = hedged.master;
+                    hedged.result
+                }
+                RequestKind::Write => client.unless_replaced(send(master.clone())).await.context(
+                    "outcome unknown; check whether the command ran before you repeat it",
+                )?,
+            };
+            match result {
+                Err(error) => failure = Some(error.into()),
                 Ok(response) if response.status().is_success() => {
                     return Ok(Self {
-                        master: master.clone(),
+                        master,
                         body: response.into_data_stream().err_into().boxed(),
                         decoder: Decoder::new(RECORD_BYTES_MAX),
                     });
@@ -86,7 +99,9 @@ impl RecordStream {
             }
         }
         // The response of one master says more than the silence of the others.
-        Err(last_response.unwrap_or(failure))
+        Err(last_response
+            .or(failure)
+            .unwrap_or_else(|| anyhow!(search.failure.unwrap_or_default())))
     }
 
     /// `None` at the end of the stream.

@@ -8,7 +8,7 @@ use regency_api::members::Member;
 use regency_api::routes;
 use regency_api::status::{self, Status};
 use regency_client::Http;
-use regency_operator::retry_rate_limited;
+use regency_operator::{OperatorClient, retry_rate_limited};
 use regency_tls::{Mode, PlainPeer};
 use serde::{Deserialize, Serialize};
 
@@ -26,29 +26,20 @@ pub(super) struct Security {
     unknown: Option<String>,
 }
 
-impl Security {
-    /// Whether the master answered.
-    pub(super) fn is_known(&self) -> bool {
-        self.unknown.is_none()
-    }
-}
-
 /// The security status of each master, by node id.
 pub(super) type SecurityByMaster = BTreeMap<u64, Security>;
 
 /// Queries all members concurrently.
-pub(super) async fn collect(http: &Http, members: &[Member]) -> SecurityByMaster {
+pub(super) async fn collect(operator: &OperatorClient, members: &[Member]) -> SecurityByMaster {
     let asked = members.iter().map(async |member| {
         let unknown = |why: anyhow::Error| Security {
             unknown: Some(why.to_string()),
             ..Security::default()
         };
-        (
-            member.id,
-            fetch_security(http, &member.http)
-                .await
-                .unwrap_or_else(unknown),
-        )
+        let request = fetch_security(operator.http(), &member.http);
+        let result = operator.unless_silent(&member.http, request).await;
+        let result = result.unwrap_or_else(|silent| Err(silent.into()));
+        (member.id, result.unwrap_or_else(unknown))
     });
     join_all(asked).await.into_iter().collect()
 }

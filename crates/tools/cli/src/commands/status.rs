@@ -54,28 +54,18 @@ pub(crate) fn run(flags: Flags) -> anyhow::Result<ExitCode> {
 }
 
 async fn show(common: QueryFlags) -> anyhow::Result<ExitCode> {
-    let mut operator = common.masters.client()?.with_leader_timeout(LEADER_TIMEOUT);
+    let operator = common.masters.client()?.with_leader_timeout(LEADER_TIMEOUT);
     let Parsed {
         body: mut health,
         mut json,
     } = match operator.health().await {
         Ok(health) => health,
-        Err(failure) => {
-            // The master that was asked may be cut off from a leader that the others have.
-            let Some(leader) = serving_leader(&operator, &failure).await else {
-                return print_leaderless(&common, &operator, failure).await;
-            };
-            operator = operator.with_masters(vec![leader]);
-            operator.health().await?
-        }
+        Err(failure) => return print_leaderless(&common, &operator, failure).await,
     };
     let members = &health.membership.members;
-    let security = security::collect(operator.http(), members).await;
-    // Those that have just answered first: any of them forwards, and a frozen one would be waited for.
-    let answering = members.iter().filter(|it| security[&it.id].is_known());
-    let masters = answering.map(|it| &it.http).chain(operator.masters());
-    let operator = operator.with_masters(masters.cloned().collect());
-    let (problems, problems_json) = match operator.problems().await {
+    let (security, problems) =
+        tokio::join!(security::collect(&operator, members), operator.problems());
+    let (problems, problems_json) = match problems {
         Ok(problems) => (problems.body, problems.json),
         // A leader of an earlier release.
         Err(CallError::UnexpectedResponse(_)) => (ProblemReport::default(), Value::Null),
@@ -109,22 +99,6 @@ async fn statuses(operator: &OperatorClient, members: &[Member]) -> Vec<Option<S
             .map(|it| master_status(operator.http(), &it.http, STATUS_TIMEOUT)),
     )
     .await
-}
-
-/// The address of a member that reports itself as the serving leader.
-async fn serving_leader(operator: &OperatorClient, failure: &MembersError) -> Option<String> {
-    let MembersError::NoLeader { .. } = failure else {
-        return None;
-    };
-    let members = operator.members().await.ok()?.body.members;
-    let statuses = statuses(operator, &members).await;
-    let serves =
-        |status: &Option<Status>| status.as_ref().is_some_and(|it| it.serving && it.writable);
-    members
-        .into_iter()
-        .zip(statuses)
-        .find(|it| serves(&it.1))
-        .map(|it| it.0.http)
 }
 
 /// Prints the status of a cluster that has no leader.

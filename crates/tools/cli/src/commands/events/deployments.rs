@@ -5,13 +5,14 @@ use std::time::{Duration, UNIX_EPOCH};
 use http_body_util::BodyExt as _;
 use regency_api::plan::{AppVersion, VersionList};
 use regency_api::routes::VERSIONS;
-use regency_operator::{CallError, OperatorClient};
+use regency_operator::{CallError, OperatorClient, RequestKind};
 use regency_services::view::bodies::{DeploymentStatus, DeploymentStep};
 use serde::Deserialize;
 
 use super::{Event, Flags, RECONNECT_PAUSE, now};
 
-const STREAM: &str = "/v2/events?event_type=deployment_info&event_type=deployment_success&event_type=deployment_failed";
+/// The first event has the position from which another master can resume.
+const STREAM: &str = "/v2/events?event_type=event_stream_attached&event_type=deployment_info&event_type=deployment_success&event_type=deployment_failed";
 /// Each takes a request.
 const HISTORIES_MAX: usize = 50;
 const SILENCE_MAX: Duration = Duration::from_secs(90);
@@ -111,29 +112,48 @@ fn deployment_events(record: DeploymentEvent) -> Vec<Event> {
 
 /// Prints deployments until the output fails. The stream of tasks reports masters that fail or refuse.
 pub(super) async fn follow(client: &OperatorClient, flags: &Flags) -> anyhow::Result<()> {
-    for master in client.masters().iter().cycle() {
-        if let Ok(mut response) = client
-            .http()
-            .get_for_stream(master, STREAM, SILENCE_MAX)
-            .await
-        {
-            let mut unread = Vec::new();
-            while let Ok(Some(Ok(frame))) =
-                tokio::time::timeout(SILENCE_MAX, response.frame()).await
-            {
-                unread.extend(frame.into_data().unwrap_or_default());
-                let complete: Vec<_> = unread
-                    .drain(..unread.iter().rposition(|it| *it == b'\n').unwrap_or(0))
-                    .collect();
-                for data in complete
-                    .split(|it| *it == b'\n')
-                    .filter_map(|it| it.strip_prefix(b"data: "))
-                {
-                    flags.print(deployment_events(serde_json::from_slice(data)?), usize::MAX)?;
-                }
+    let mut last_id = None;
+    loop {
+        let mut search = client.search(RequestKind::Read);
+        while let Some(master) = search.next_master().await {
+            let read = print_stream(client, &master, flags, &mut last_id);
+            if let Ok(printed) = client.unless_silent(&master, read).await {
+                printed?;
             }
         }
         tokio::time::sleep(RECONNECT_PAUSE).await;
+    }
+}
+
+/// Prints the deployments after `last_id` until the stream of one master ends.
+async fn print_stream(
+    client: &OperatorClient,
+    master: &str,
+    flags: &Flags,
+    last_id: &mut Option<http::HeaderValue>,
+) -> anyhow::Result<()> {
+    let (mut head, ()) = http::Request::new(()).into_parts();
+    if let Some(id) = last_id.clone() {
+        head.headers.insert("last-event-id", id);
+    }
+    let request = client
+        .http()
+        .forward(master, STREAM, &head, bytes::Bytes::new(), SILENCE_MAX);
+    let Ok(mut response) = request.await else {
+        return Ok(());
+    };
+    let mut unread: Vec<u8> = Vec::new();
+    while let Ok(Some(Ok(frame))) = tokio::time::timeout(SILENCE_MAX, response.frame()).await {
+        unread.extend(frame.into_data().unwrap_or_default());
+        let end = unread.windows(2).rposition(|it| it == b"\n\n");
+        let complete: Vec<u8> = unread.drain(..end.unwrap_or(0)).collect();
+        for line in complete.split(|it| *it == b'\n') {
+            if let Some(id) = line.strip_prefix(b"id: ") {
+                *last_id = Some(http::HeaderValue::from_bytes(id)?);
+            } else if let Some(data) = line.strip_prefix(b"data: ") {
+                flags.print(deployment_events(serde_json::from_slice(data)?), usize::MAX)?;
+            }
+        }
     }
     Ok(())
 }

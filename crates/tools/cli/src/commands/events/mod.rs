@@ -12,7 +12,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::Context as _;
 use regency_api::short_id;
-use regency_operator::OperatorClient;
+use regency_operator::{MasterSilent, OperatorClient, RequestKind};
 use regency_telemetry::printable;
 use regency_wire::v1::master::event::Type as EventType;
 use regency_wire::v1::master::response::GetState;
@@ -275,8 +275,16 @@ async fn subscribe(
     client: &OperatorClient,
     timeline: &mut Timeline,
 ) -> anyhow::Result<(RecordStream, Vec<Event>)> {
-    let mut records = RecordStream::open(client, "/api/v1", &json!({"type": "SUBSCRIBE"})).await?;
-    let first: master::Event = records.next().await?.context("the stream ended")?;
+    let mut records = RecordStream::open(
+        client,
+        RequestKind::Read,
+        "/api/v1",
+        &json!({"type": "SUBSCRIBE"}),
+    )
+    .await?;
+    let source = records.master.clone();
+    let first = client.unless_silent(&source, records.next()).await??;
+    let first: master::Event = first.context("the stream ended")?;
     let state = first.subscribed.and_then(|it| it.get_state);
     Ok((records, timeline.catch_up(state.unwrap_or_default())))
 }
@@ -285,7 +293,10 @@ pub(crate) fn run(flags: &Flags) -> anyhow::Result<ExitCode> {
     block_on(async {
         let client = flags.common.masters.client()?.with_all_members().await?;
         let mut timeline = Timeline::default();
-        let (records, mut events) = subscribe(&client, &mut timeline).await?;
+        let (records, mut events) = match subscribe(&client, &mut timeline).await {
+            Err(error) if error.is::<MasterSilent>() => subscribe(&client, &mut timeline).await?,
+            result => result?,
+        };
         events.extend(deployments::latest(&client, flags).await?);
         events.sort_by(|a, b| a.time.total_cmp(&b.time));
         flags.print(events, flags.limit)?;
@@ -308,18 +319,27 @@ async fn follow(
     let mut events;
     loop {
         let n_max = timeline.0.len() + ENDS_MAX;
-        while timeline.0.len() < n_max
-            && let Ok(Some(record)) = records.next().await
-        {
-            flags.print(Vec::from_iter(timeline.follow(record)), 1)?;
-        }
+        let source = records.master.clone();
+        let read = async {
+            while timeline.0.len() < n_max
+                && let Ok(Some(record)) = records.next().await
+            {
+                flags.print(Vec::from_iter(timeline.follow(record)), 1)?;
+            }
+            anyhow::Ok(())
+        };
+        let mut pause = match client.unless_silent(&source, read).await {
+            Ok(printed) => printed.map(|()| RECONNECT_PAUSE)?,
+            Err(_silent) => Duration::ZERO,
+        };
         writeln!(
             std::io::stderr(),
             "regency: the stream of {} ended; connecting again",
             records.master
         )?;
         (records, events) = loop {
-            tokio::time::sleep(RECONNECT_PAUSE).await;
+            tokio::time::sleep(pause).await;
+            pause = RECONNECT_PAUSE;
             match subscribe(client, &mut timeline).await {
                 Err(error) if !error.is::<StreamRefused>() => {}
                 result => break result?,

@@ -11,7 +11,7 @@ use regency_client::v1::scheduler::OfferConstraints;
 use regency_client::v1::{
     Filters, FrameworkId, Label, Labels, Offer, TaskId, TaskState, TaskStatus,
 };
-use regency_client::{Acknowledge, CallError, Event, Events, Framework, Http, MasterStatus};
+use regency_client::{Acknowledge, CallError, Event, Events, Framework, MasterStatus};
 use regency_operator::OperatorClient;
 use regency_runtime::{StopSignal, stop_signal};
 use tokio::sync::watch;
@@ -62,15 +62,14 @@ pub(super) struct RunRequest {
 pub(super) async fn run(operator: OperatorClient, order: RunRequest) -> anyhow::Result<ExitCode> {
     operator.await_any_master().await?;
     let operator = operator.with_all_members().await?;
-    let (masters, http) = (operator.masters().to_vec(), operator.http().clone());
     let lives_on = if order.detach {
         DETACHED_FAILOVER_TIMEOUT
     } else {
         ATTACHED_FAILOVER_TIMEOUT
     };
     let mut builder = Framework::builder(format!("run {}", order.spec.name))
-        .masters(masters.clone())
-        .http(http.clone())
+        .masters(operator.masters())
+        .http(operator.http().clone())
         .user(order.user)
         .role(order.role)
         .capability(capability::Type::PartitionAware)
@@ -94,11 +93,10 @@ pub(super) async fn run(operator: OperatorClient, order: RunRequest) -> anyhow::
     let driver = Driver {
         launches: Launches::new(order.spec, &run, order.instances),
         detach: order.detach,
-        stdin: order.stdin.map(|pipe| (pipe, operator)),
+        stdin: order.stdin.map(|pipe| (pipe, operator.clone())),
         input: JoinSet::new(),
         framework,
-        http,
-        masters,
+        operator,
         leader: None,
         framework_id: FrameworkId::default(),
         calls: JoinSet::new(),
@@ -118,8 +116,7 @@ struct Driver {
     stdin: Option<(InputPipe, OperatorClient)>,
     input: JoinSet<anyhow::Result<()>>,
     framework: Framework,
-    http: Http,
-    masters: Vec<String>,
+    operator: OperatorClient,
     /// The master at which the framework is subscribed.
     leader: Option<String>,
     framework_id: FrameworkId,
@@ -299,7 +296,7 @@ impl Driver {
 
     fn copy_output(&mut self, task_id: String, agent_id: &str) {
         let sandbox = Sandbox::for_command_task(agent_id, &self.framework_id.value, &task_id);
-        let reader = |file| SandboxReader::new(&self.http, &self.masters, &sandbox, file);
+        let reader = |file| SandboxReader::new(&self.operator, &sandbox, file);
         let (ended, watched) = watch::channel(false);
         let stdout = reader("stdout").copy(watched.clone(), tokio::io::stdout());
         let stderr = reader("stderr").copy(watched, tokio::io::stderr());
@@ -388,7 +385,7 @@ impl Driver {
 
     async fn wait_reason(&self) -> Option<String> {
         let Some(leader) = &self.leader else {
-            let masters = self.masters.join(",");
+            let masters = self.operator.masters().join(",");
             return Some(format!("waiting for a leading master; asking {masters}"));
         };
         if !self.launches.wants_offers() {
@@ -398,7 +395,7 @@ impl Driver {
         if let Some(why) = self.launches.why_not_used() {
             return Some(format!("waiting for resources: {why}"));
         }
-        let status = MasterStatus::get(&self.http, leader, REPORT_AFTER)
+        let status = MasterStatus::get(self.operator.http(), leader, REPORT_AFTER)
             .await
             .ok()?;
         Some(match status.agents_attached {

@@ -9,7 +9,7 @@ use anyhow::{Context, bail};
 use http::Method;
 use regency_api::routes::LAST_BACKUP;
 use regency_api::snapshot::BackupReport;
-use regency_operator::{Denied, OperatorClient};
+use regency_operator::{Denied, OperatorClient, RequestKind};
 use regency_raft_store::{SnapshotSummary, verify_snapshot};
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
@@ -78,7 +78,7 @@ pub(super) async fn run(flags: Flags) -> anyhow::Result<()> {
         "saved {output} from {master}: {}",
         show::line(&facts)
     ))?;
-    if let Err(error) = record(&operator.with_masters(vec![master]), &facts).await {
+    if let Err(error) = record(&operator, &facts).await {
         writeln!(
             std::io::stderr(),
             "warning: the backup is complete, but the masters did not record its time: {}",
@@ -97,15 +97,26 @@ async fn download(
 ) -> anyhow::Result<Download> {
     let mut failures = Vec::new();
     let mut advice = "check --masters";
-    for master in operator.masters() {
-        let mut file = partial_file(dir)?;
-        let fetched = fetch(operator.http(), master, consistent, &mut file).await;
+    let mut search = operator.search(RequestKind::Read);
+    while let Some(master) = search.next_master().await {
+        let download = |master: String| async move {
+            let mut file = partial_file(dir)?;
+            let fetched = fetch(operator.http(), &master, consistent, &mut file).await;
+            anyhow::Ok((file, fetched))
+        };
+        let hedged = operator
+            .hedge(&master, RequestKind::Read, download, |it| {
+                matches!(it, Ok((_, Ok(()))))
+            })
+            .await;
+        let master = hedged.master;
+        let (file, fetched) = hedged.result?;
         match fetched
             .and_then(|()| verify_snapshot(file.path()).context("received a damaged snapshot"))
         {
             Ok(facts) => {
                 return Ok(Download {
-                    master: master.clone(),
+                    master,
                     file,
                     facts,
                 });
@@ -122,6 +133,7 @@ async fn download(
             }
         }
     }
+    failures.extend(search.failure);
     bail!(
         "no master returned a snapshot ({}); {advice}",
         failures.join("; ")

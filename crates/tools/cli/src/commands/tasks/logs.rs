@@ -76,7 +76,7 @@ pub(crate) async fn copy_output(
     n_lines: Option<usize>,
     ended: watch::Receiver<bool>,
 ) -> Result<(), CopyError> {
-    let reader = |file| SandboxReader::new(operator.http(), operator.masters(), &sandbox, file);
+    let reader = |file| SandboxReader::new(operator, &sandbox, file);
     let stdout = reader("stdout")
         .skip_to_last_lines(n_lines)
         .await?
@@ -95,7 +95,7 @@ pub(crate) async fn show_end_of_stderr(masters: &ClusterFlags, task: &str) -> st
     let read = async {
         let operator = masters.client()?.with_all_members().await?;
         let sandbox = find(&operator, task, None).await?.sandbox();
-        let reader = SandboxReader::new(operator.http(), operator.masters(), &sandbox, "stderr");
+        let reader = SandboxReader::new(&operator, &sandbox, "stderr");
         anyhow::Ok(reader.tail(END_BYTES).await?)
     };
     let text = match read.await {

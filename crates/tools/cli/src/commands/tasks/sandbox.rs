@@ -5,8 +5,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use regency_api::routes;
-use regency_client::{Answer, Http};
-use regency_operator::Denied;
+use regency_client::Answer;
+use regency_operator::{Denied, OperatorClient, RequestKind};
 use tokio::io::{AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
@@ -70,10 +70,7 @@ pub(crate) enum CopyError {
 /// A file in a sandbox and how much of it was read.
 #[derive(Debug)]
 pub(crate) struct SandboxReader {
-    http: Http,
-    masters: Vec<String>,
-    /// Selects the master for the next request.
-    turn: usize,
+    client: OperatorClient,
     /// The agent's files, and which of them, as parameters.
     files: String,
     path: String,
@@ -93,14 +90,12 @@ enum ReadOutcome {
 }
 
 impl SandboxReader {
-    pub(crate) fn new(http: &Http, masters: &[String], sandbox: &Sandbox, file: &str) -> Self {
+    pub(crate) fn new(client: &OperatorClient, sandbox: &Sandbox, file: &str) -> Self {
         let encode = |text: &str| utf8_percent_encode(text, NON_ALPHANUMERIC).to_string();
         let path = encode(&format!("{}/{file}", sandbox.path));
         let agent = encode(&sandbox.agent);
         Self {
-            http: http.clone(),
-            masters: masters.to_vec(),
-            turn: 0,
+            client: client.clone(),
             files: routes::agent_files(&agent),
             path: format!("path={path}"),
             file: file.to_owned(),
@@ -146,7 +141,6 @@ impl SandboxReader {
                 }
                 ReadOutcome::Failed(why) => {
                     tracing::debug!(file = self.file, why, "cannot read output yet");
-                    self.turn += 1;
                     let since = *failing_since.get_or_insert_with(Instant::now);
                     if was_over && since.elapsed() > RETRY_TIMEOUT {
                         let file = self.file;
@@ -194,13 +188,10 @@ impl SandboxReader {
                 ReadOutcome::Failed(why) => why,
                 ReadOutcome::Denied(denied) => denied.to_string(),
             };
-            self.turn += 1;
-            if self.turn >= self.masters.len() {
-                return Err(CopyError::Unreadable {
-                    file: self.file,
-                    why,
-                });
-            }
+            return Err(CopyError::Unreadable {
+                file: self.file,
+                why,
+            });
         }
         self.offset -= end
             .split_inclusive(|it| *it == b'\n')
@@ -212,28 +203,55 @@ impl SandboxReader {
     }
 
     async fn skip_to_last_bytes(&mut self, n_bytes: u64) {
-        for master in &self.masters {
-            // Without an offset, `/files/read` of Mesos returns the size.
-            let url = format!("{}/read?{}", self.files, self.path);
-            let answer = self.http.get(master, &url, ANSWER_TIMEOUT).await.ok();
-            if let Some(size) = answer.as_ref().and_then(file_offset) {
-                self.offset = size.saturating_sub(n_bytes);
-                break;
-            }
+        // Without an offset, `/files/read` of Mesos returns the size.
+        let url = format!("{}/read?{}", self.files, self.path);
+        if let Ok((_, answer)) = self.get(&url, &[]).await
+            && let Some(size) = file_offset(&answer)
+        {
+            self.offset = size.saturating_sub(n_bytes);
         }
     }
 
+    /// The first master that has the file or denies access, with its response; or else the last failure.
+    async fn get(
+        &self,
+        url: &str,
+        headers: &[(&'static str, &str)],
+    ) -> Result<(String, Answer), String> {
+        let http = self.client.http();
+        let send = |master: String| async move {
+            match http.get_with(&master, url, headers, ANSWER_TIMEOUT).await {
+                // A master that lags may not know the agent.
+                Ok(answer) if answer.status.is_server_error() || answer.status == 404 => {
+                    Err(answer.text())
+                }
+                result => result.map_err(|error| error.to_string()),
+            }
+        };
+        let mut search = self.client.search(RequestKind::Read);
+        let mut failure = None;
+        while let Some(master) = search.next_master().await {
+            let hedged = self
+                .client
+                .hedge(&master, RequestKind::Read, send, Result::is_ok)
+                .await;
+            match hedged.result {
+                Ok(answer) => return Ok((hedged.master, answer)),
+                Err(why) => failure = Some(why),
+            }
+        }
+        Err(failure.or(search.failure).unwrap_or_default())
+    }
+
     async fn read_chunk(&mut self) -> ReadOutcome {
-        let master = &self.masters[self.turn % self.masters.len()];
         let range = format!("bytes={}-{}", self.offset, self.offset + CHUNK_BYTES - 1);
         let headers = [("range", range.as_str())];
         let url = format!("{}/download?{}", self.files, self.path);
-        let answer = self.http.get_with(master, &url, &headers, ANSWER_TIMEOUT);
-        let answer = match answer.await {
-            Ok(answer) => answer,
-            Err(error) => return ReadOutcome::Failed(error.to_string()),
+        let (master, answer) = match self.get(&url, &headers).await {
+            Ok(response) => response,
+            Err(why) => return ReadOutcome::Failed(why),
         };
-        if let Err(denied) = Denied::check(master, answer.denial()) {
+        if let Err(denied) = Denied::check(&master, answer.denial()) {
             return ReadOutcome::Denied(denied);
         }
         match answer.status.as_u16() {
@@ -254,15 +272,14 @@ impl SandboxReader {
 
     /// Skips to the oldest output that the agent still retains.
     async fn skip_to_retained(&mut self) -> ReadOutcome {
-        let master = &self.masters[self.turn % self.masters.len()];
         let url = format!(
             "{}/read?{}&offset={}&length=1",
             self.files, self.path, self.offset
         );
-        let answer = match self.http.get(master, &url, ANSWER_TIMEOUT).await {
-            Ok(answer) if answer.status.is_success() => answer,
-            Ok(answer) => return ReadOutcome::Failed(answer.text()),
-            Err(error) => return ReadOutcome::Failed(error.to_string()),
+        let answer = match self.get(&url, &[]).await {
+            Ok((_, answer)) if answer.status.is_success() => answer,
+            Ok((_, answer)) => return ReadOutcome::Failed(answer.text()),
+            Err(why) => return ReadOutcome::Failed(why),
         };
         let Some(first) = file_offset(&answer).filter(|first| *first > self.offset) else {
             return ReadOutcome::Failed("it does not say where the output begins".to_owned());

@@ -9,7 +9,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use http::{Method, StatusCode};
 use regency_api::exec::{ExecExit, ExecInput, ExecRequest, Session, WindowSize};
 use regency_api::routes;
-use regency_operator::{OperatorClient, retry_rate_limited};
+use regency_operator::{OperatorClient, RequestKind, retry_rate_limited};
 use regency_wire::v1::agent::ProcessIo;
 use regency_wire::v1::agent::process_io::data;
 use rustix::termios;
@@ -58,7 +58,8 @@ pub(crate) async fn run(
         window: has_terminal.then(window_size).transpose()?,
         term: std::env::var("TERM").ok().filter(|_| has_terminal),
     };
-    let output = RecordStream::open(client, routes::EXEC, &json!(request)).await?;
+    let output =
+        RecordStream::open(client, RequestKind::Write, routes::EXEC, &json!(request)).await?;
     let (master, raw_mode) = (
         output.master.clone(),
         has_terminal.then(TerminalMode::raw).transpose()?,
@@ -69,7 +70,7 @@ pub(crate) async fn run(
     };
     tokio::select! {
         biased;
-        ended = copy_output(output) => ended?,
+        ended = copy_output(client, output) => ended?,
         Err(error) = copy_input(client, &master, &request, input, resizes) => return Err(error),
     }
     drop(raw_mode);
@@ -155,13 +156,27 @@ async fn copy_input(
     std::future::pending().await
 }
 
-async fn copy_output(mut records: RecordStream) -> anyhow::Result<()> {
+/// Completes when the leader that carries the session has been replaced.
+async fn leader_replaced(client: &OperatorClient) -> anyhow::Result<Infallible> {
+    // The session may have begun under a later leader than the client knows. Without a status, only its silence counts.
+    if client.status().await.is_err() {
+        return std::future::pending().await;
+    }
+    Ok(client.unless_replaced(std::future::pending()).await?)
+}
+
+async fn copy_output(client: &OperatorClient, mut records: RecordStream) -> anyhow::Result<()> {
     let (mut stdout, mut stderr) = (tokio::io::stdout(), tokio::io::stderr());
-    while let Some(record) = records
-        .next::<ProcessIo>()
-        .await
-        .context("the session broke off, which kills the command")?
-    {
+    let mut replaced = Box::pin(leader_replaced(client));
+    loop {
+        let record = tokio::select! {
+            biased;
+            record = records.next::<ProcessIo>() => record.context("the session broke off, which kills the command")?,
+            Err(error) = &mut replaced => return Err(error.context("the session broke off; the command's outcome is unknown")),
+        };
+        let Some(record) = record else {
+            break;
+        };
         let Some(output) = record.data else {
             continue;
         };

@@ -1,0 +1,172 @@
+//! Limits of the wait for one master: what a request, a stream and an action do when it is silent or replaced.
+
+use std::future::pending;
+use std::pin::pin;
+use std::time::Duration;
+
+use regency_client::cluster::{HEDGE_DELAY, WATCH_DELAY};
+use tokio::time::{sleep, timeout};
+
+use crate::client::OperatorClient;
+use crate::search::RequestKind;
+
+/// Time for which a response is still awaited after its master was replaced.
+const RESPONSE_GRACE: Duration = Duration::from_secs(2);
+/// Silence after which a master is given up. That costs more than asking a second one.
+const SILENCE_MAX: Duration = Duration::from_millis(500);
+
+/// A master is silent while others respond.
+#[derive(Debug, thiserror::Error)]
+#[error("no response from {0}, although other masters respond")]
+pub struct MasterSilent(String);
+
+/// A request that must not be repeated was not answered before the leader changed.
+#[derive(Debug, thiserror::Error)]
+#[error("the leader stopped responding, and {0} leads now")]
+pub struct LeaderReplaced(String);
+
+/// The result of a request that may have gone to two masters.
+#[derive(Debug)]
+pub struct Hedged<T> {
+    /// The master that the result is from.
+    pub master: String,
+    /// A success, if either had one.
+    pub result: T,
+    /// Whether the other may have carried the request out.
+    pub was_repeated: bool,
+}
+
+impl OperatorClient {
+    /// Sends a repeatable request to `master`, and also to a second one if that is silent or a newer leader serves.
+    /// The first request stays open, because slow is not dead.
+    pub async fn hedge<T, F: Future<Output = T>>(
+        &self,
+        master: &str,
+        kind: RequestKind,
+        send: impl Fn(String) -> F,
+        is_success: impl Fn(&T) -> bool,
+    ) -> Hedged<T> {
+        let mut first = Box::pin(send(master.to_owned()));
+        let other = tokio::select! {
+            biased;
+            result = &mut first => return Hedged { master: master.to_owned(), result, was_repeated: false },
+            other = Box::pin(self.alternative(master, kind)) => other,
+        };
+        let mut second = Box::pin(send(other.clone()));
+        let (mut source, mut result, slower_source, slower) = tokio::select! {
+            biased;
+            result = &mut first => (master, result, other.as_str(), second),
+            result = &mut second => (other.as_str(), result, master, first),
+        };
+        // One copy of a write can be refused because the other was carried out.
+        if !is_success(&result)
+            && (kind == RequestKind::Write || source == master)
+            && let Ok(later) = timeout(RESPONSE_GRACE, slower).await
+            && (is_success(&later) || source == master)
+        {
+            source = slower_source;
+            result = later;
+        }
+        self.prefer(source);
+        Hedged {
+            master: source.to_owned(),
+            result,
+            was_repeated: true,
+        }
+    }
+
+    /// Waits for a reason to send a request elsewhere, and returns where.
+    async fn alternative(&self, master: &str, kind: RequestKind) -> String {
+        if self.is_pinned {
+            return pending().await;
+        }
+        let mut leader = self.cluster.leader();
+        // Others would forward a write to the same leader, and double its load.
+        let is_avoidable = kind == RequestKind::Read || leader.address != master;
+        // Pings say nothing about the master that a load balancer chose for the request.
+        let is_balanced = kind == RequestKind::Read && self.cluster.may_be_load_balancer(master);
+        sleep(WATCH_DELAY).await;
+        let newer = async {
+            loop {
+                let had_leader = leader.node.is_some();
+                leader = self.cluster.newer_leader(&leader).await;
+                // A master that has become leader may still wait for the one that it forwarded to.
+                if had_leader || leader.address != master {
+                    return leader.address.clone();
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            leader = newer => leader,
+            other = self.cluster.overtaken(master, HEDGE_DELAY), if is_avoidable => other,
+            () = sleep(SILENCE_MAX), if is_balanced => master.to_owned(),
+        }
+    }
+
+    /// Completes when `master` is silent while others respond. Later requests then go to one of those.
+    pub async fn silence(&self, master: &str) -> MasterSilent {
+        // A search that passed over the first address has waited for it already.
+        let was_passed_over = self
+            .cluster
+            .addresses()
+            .first()
+            .is_some_and(|it| it == master)
+            && self.preferred().is_some_and(|it| it != master);
+        let patience = if was_passed_over {
+            HEDGE_DELAY
+        } else {
+            SILENCE_MAX
+        };
+        let leader = self.cluster.leader();
+        let deposed = async {
+            sleep(WATCH_DELAY).await;
+            let newer = self.cluster.newer_leader(&leader).await;
+            if !self.cluster.may_be_load_balancer(master)
+                && timeout(WATCH_DELAY, self.cluster.ping(master)).await == Ok(true)
+            {
+                return pending().await;
+            }
+            newer.address
+        };
+        let other = tokio::select! {
+            other = self.cluster.overtaken(master, patience) => other,
+            other = deposed, if leader.address == master => other,
+        };
+        self.prefer(&other);
+        MasterSilent(master.to_owned())
+    }
+
+    /// Runs `work`, which waits for `master`, until [`Self::silence`].
+    pub async fn unless_silent<T>(
+        &self,
+        master: &str,
+        work: impl Future<Output = T>,
+    ) -> Result<T, MasterSilent> {
+        tokio::select! {
+            biased;
+            result = work => Ok(result),
+            silent = Box::pin(self.silence(master)) => Err(silent),
+        }
+    }
+
+    /// Runs `work`, which must not be repeated, until two seconds after the leader that was last seen is replaced.
+    pub async fn unless_replaced<T>(
+        &self,
+        work: impl Future<Output = T>,
+    ) -> Result<T, LeaderReplaced> {
+        let leader = self.cluster.leader();
+        let newer = async {
+            sleep(WATCH_DELAY).await;
+            self.cluster.newer_leader(&leader).await
+        };
+        let mut work = pin!(work);
+        let newer = tokio::select! {
+            biased;
+            result = &mut work => return Ok(result),
+            newer = newer, if leader.node.is_some() => newer,
+        };
+        let result = timeout(RESPONSE_GRACE, work).await;
+        result.map_err(|_elapsed| LeaderReplaced(newer.address))
+    }
+}

@@ -1,0 +1,178 @@
+//! Tests of the client against masters that freeze, are replaced, or belong to another cluster.
+
+use std::future::{pending, ready};
+
+use axum::Router;
+use http::Uri;
+use regency_api::routes;
+use regency_http::Http;
+use serde_json::{Value, json};
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+use crate::client::RETRY_TIMEOUT;
+use crate::{OperatorClient, RequestKind};
+
+/// A master of an earlier release, which holds no request for its status.
+struct MockMaster {
+    address: String,
+    /// `null` while it is frozen.
+    status: watch::Sender<Value>,
+    /// The targets of all requests.
+    requests: watch::Sender<Vec<String>>,
+}
+
+impl MockMaster {
+    async fn start() -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let master = Self {
+            address: listener.local_addr().unwrap().to_string(),
+            status: watch::Sender::new(Value::Null),
+            requests: watch::Sender::new(Vec::new()),
+        };
+        let status = master.status.clone();
+        let requests = master.requests.clone();
+        let handler = move |uri: Uri, _body: String| async move {
+            requests.send_modify(|all| all.push(uri.to_string()));
+            let status = status.borrow().clone();
+            if status.is_null() {
+                pending::<()>().await;
+            }
+            status.to_string()
+        };
+        tokio::spawn(axum::serve(listener, Router::new().fallback(handler)).into_future());
+        master
+    }
+
+    fn freeze(&self) {
+        self.status.send_replace(Value::Null);
+    }
+
+    fn has_write(&self) -> bool {
+        self.requests.borrow().iter().any(|it| it == "/api/v1")
+    }
+}
+
+async fn cluster(id: &str, term: u64) -> [MockMaster; 2] {
+    let masters = [MockMaster::start().await, MockMaster::start().await];
+    elect(&masters, id, term, 0);
+    masters
+}
+
+fn elect(masters: &[MockMaster; 2], cluster: &str, term: u64, leader: usize) {
+    let members = [0, 1].map(|id: usize| json!({"id": id, "http": masters[id].address}));
+    for (id, master) in masters.iter().enumerate() {
+        let role = if id == leader { "leader" } else { "follower" };
+        master.status.send_replace(
+            json!({"node_id": id, "cluster_id": cluster, "term": term, "role": role,
+            "serving": id == leader, "leader": members[leader], "members": members}),
+        );
+    }
+}
+
+fn client(masters: &[&MockMaster]) -> OperatorClient {
+    let addresses = masters.iter().map(|it| it.address.clone());
+    OperatorClient::new(addresses.collect(), Http::default())
+}
+
+/// The master that answers a request which `first` never does.
+async fn second_master(client: &OperatorClient, first: &MockMaster, kind: RequestKind) -> String {
+    let send = |master: String| async move {
+        if master == first.address {
+            pending::<()>().await;
+        }
+    };
+    let hedged = client.hedge(&first.address, kind, send, |()| true);
+    timeout(RETRY_TIMEOUT, hedged).await.unwrap().master
+}
+
+#[tokio::test]
+async fn a_write_goes_neither_to_a_frozen_master_nor_to_another_cluster() {
+    for has_responded in [false, true] {
+        let own = cluster("a", 1).await;
+        let foreign = cluster("b", 9).await;
+        let client = client(&[&own[1], &foreign[0], &own[0]]);
+        if has_responded {
+            client.status().await.unwrap();
+        }
+        own[1].freeze();
+        client.write_call(&json!({})).await.unwrap();
+        assert!(own[0].has_write() && !own[1].has_write() && !foreign[0].has_write());
+    }
+}
+
+#[tokio::test]
+async fn a_read_and_a_stream_leave_a_frozen_follower_that_was_the_only_address() {
+    let own = cluster("a", 1).await;
+    let client = client(&[&own[1]]);
+    client.status().await.unwrap();
+    own[1].freeze();
+    assert_eq!(
+        second_master(&client, &own[1], RequestKind::Read).await,
+        own[0].address
+    );
+    let stream = client.unless_silent(&own[1].address, pending::<()>());
+    timeout(RETRY_TIMEOUT, stream).await.unwrap().unwrap_err();
+}
+
+#[tokio::test]
+async fn a_waiting_write_goes_to_the_newer_leader_of_its_own_cluster() {
+    let own = cluster("a", 1).await;
+    let foreign = cluster("b", 9).await;
+    let client = client(&[&own[0], &foreign[0]]);
+    client.status().await.unwrap();
+    let election = async {
+        let poll = format!("{}?after_term=1", routes::STATUS);
+        let mut requests = own[1].requests.subscribe();
+        let polled = requests.wait_for(|all| all.contains(&poll));
+        drop(timeout(RETRY_TIMEOUT, polled).await.unwrap().unwrap());
+        elect(&own, "a", 2, 1);
+    };
+    let (second, ()) = tokio::join!(
+        second_master(&client, &own[0], RequestKind::Write),
+        election
+    );
+    assert_eq!(second, own[1].address);
+}
+
+#[tokio::test]
+async fn the_refusal_of_a_repetition_does_not_hide_the_success_of_the_original() {
+    let own = cluster("a", 1).await;
+    let client = client(&[&own[0]]);
+    client.status().await.unwrap();
+    elect(&own, "a", 2, 1);
+    let first = &own[0].address;
+    let refused = &tokio::sync::Notify::new();
+    let send = |master: String| async move {
+        match master == *first {
+            true => refused.notified().await,
+            false => refused.notify_one(),
+        }
+        master == *first
+    };
+    let hedged = client.hedge(first, RequestKind::Write, send, |it| *it);
+    assert!(timeout(RETRY_TIMEOUT, hedged).await.unwrap().result);
+}
+
+#[tokio::test]
+async fn an_action_without_a_response_ends_after_a_change_of_leader() {
+    let own = cluster("a", 1).await;
+    let client = client(&[&own[0]]);
+    client.status().await.unwrap();
+    elect(&own, "a", 2, 1);
+    client.unless_replaced(ready(())).await.unwrap();
+    let action = client.unless_replaced(pending::<()>());
+    let error = timeout(RETRY_TIMEOUT, action).await.unwrap().unwrap_err();
+    assert!(error.to_string().contains(&own[1].address), "{error}");
+}
+
+#[tokio::test]
+async fn a_cluster_that_was_restored_at_the_same_addresses_is_followed() {
+    let own = cluster("a", 7).await;
+    let client = client(&[&own[0]]);
+    client.status().await.unwrap();
+    elect(&own, "restored", 1, 1);
+    client.status().await.unwrap();
+    assert_eq!(client.cluster.leader().term, 1);
+}

@@ -1,0 +1,119 @@
+//! The order in which a request tries the masters: only those that respond, and first the one that did so last.
+
+use std::sync::PoisonError;
+use std::time::Duration;
+
+use regency_client::cluster::HEDGE_DELAY;
+use tokio::time::timeout;
+
+use crate::client::{ATTEMPT_TIMEOUT, OperatorClient};
+
+/// The reason for a search without any result.
+pub(crate) const NO_MASTER: &str = "no master of this cluster is at these addresses";
+
+/// The effect of a request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RequestKind {
+    /// None.
+    Read,
+    /// A change. It goes only to a master that has just responded: a frozen one could carry it out much later.
+    Write,
+}
+
+/// One round through the masters.
+#[derive(Debug)]
+pub struct MasterSearch<'a> {
+    client: &'a OperatorClient,
+    kind: RequestKind,
+    remaining: Vec<String>,
+    is_first: bool,
+    /// Timeout for further masters after one was tried.
+    pub(crate) patience: Duration,
+    /// The error of the masters that were left out.
+    pub failure: Option<String>,
+}
+
+impl MasterSearch<'_> {
+    /// The next master to try.
+    pub async fn next_master(&mut self) -> Option<String> {
+        let master = Box::pin(self.find()).await?;
+        self.remaining.retain(|it| *it != master);
+        self.client.prefer(&master);
+        if self.kind == RequestKind::Write {
+            Box::pin(self.client.cluster.await_responsive_leader(&master)).await;
+        }
+        Some(master)
+    }
+
+    async fn find(&mut self) -> Option<String> {
+        let cluster = &self.client.cluster;
+        let is_first = std::mem::take(&mut self.is_first);
+        if is_first && let Some(master) = self.client.preferred() {
+            if self.kind == RequestKind::Read
+                || timeout(HEDGE_DELAY, cluster.ping(&master)).await == Ok(true)
+            {
+                return Some(master);
+            }
+            self.remaining.sort_by_key(|it| *it == master);
+        }
+        let limit = if is_first {
+            ATTEMPT_TIMEOUT
+        } else {
+            self.patience
+        };
+        let probe = cluster.first_response(&self.remaining, limit).await;
+        match probe {
+            Some(probe) if probe.has_response() => return Some(probe.address),
+            Some(probe) => self.failure = probe.result.err().map(|it| it.to_string()),
+            None => self.failure = is_first.then(|| NO_MASTER.to_owned()),
+        }
+        // None served the request, so the next round asks all of them.
+        self.client.set_preferred(None);
+        None
+    }
+}
+
+impl OperatorClient {
+    /// Starts a round through the masters.
+    #[must_use]
+    pub fn search(&self, kind: RequestKind) -> MasterSearch<'_> {
+        MasterSearch {
+            client: self,
+            kind,
+            remaining: self.candidates(),
+            is_first: true,
+            patience: Duration::from_secs(1),
+            failure: None,
+        }
+    }
+
+    /// The addresses to try, the preferred one first.
+    pub(crate) fn candidates(&self) -> Vec<String> {
+        let mut addresses = self.masters.clone();
+        if !self.is_pinned {
+            let members = self.cluster.addresses().into_iter();
+            addresses.extend(members.filter(|it| !self.masters.contains(it)));
+        }
+        let preferred = self.preferred();
+        addresses.sort_by_key(|it| Some(it) != preferred.as_ref());
+        addresses
+    }
+
+    pub(crate) fn preferred(&self) -> Option<String> {
+        self.preferred
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
+    }
+
+    pub(crate) fn prefer(&self, master: &str) {
+        self.set_preferred(Some(master.to_owned()));
+    }
+
+    fn set_preferred(&self, master: Option<String>) {
+        *self
+            .preferred
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner) = master;
+    }
+}
