@@ -76,6 +76,7 @@ pub(crate) struct MasterComponents {
     pub(crate) writes: WriteQueues,
     pub(crate) unreadable_documents: std::sync::Mutex<UnreadableDocuments>,
     pub(crate) backup_age_max: std::time::Duration,
+    pub(crate) term_watches: crate::slots::SlotLimit,
     pub(crate) ui: UiFlags,
     /// For requests to other masters and to agents.
     pub(crate) http: Http,

@@ -179,6 +179,7 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
         credentials: flags.credentials.clone(),
         scaling,
         backup_age_max: flags.limits.backup_age_max,
+        term_watches: crate::slots::SlotLimit::new(flags.events.term_watches_max.into()),
         ui: flags.ui.clone(),
         http: Http::new(&tls),
         tls: tls.clone(),

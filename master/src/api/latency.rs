@@ -30,6 +30,9 @@ impl CallName {
 
 /// Counts a request as in flight until its response begins, and records that time.
 pub(crate) async fn record_latency(request: Request, next: Next) -> Response {
+    if super::term_watch::is_watch(request.uri()) {
+        return next.run(request).await;
+    }
     let _taken = REQUESTS.enter();
     let begun = Instant::now();
     let path = request.extensions().get::<MatchedPath>().cloned();

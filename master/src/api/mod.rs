@@ -43,6 +43,7 @@ mod secrets;
 mod status;
 mod stores;
 mod streamed_body;
+mod term_watch;
 #[cfg(test)]
 pub(crate) mod testing;
 mod tokens;

@@ -1,4 +1,4 @@
-//! Flags of the operator API's event streams (SUBSCRIBE).
+//! Flags of the operator API's event streams (SUBSCRIBE), and of watches for a new leader.
 
 /// Limits of operator event streams.
 #[derive(Debug, Clone, clap::Args)]
@@ -19,4 +19,8 @@ pub struct EventFlags {
     /// Maximum size of the unread events buffered for an operator client; above it, the stream is closed.
     #[arg(long, default_value_t = 16 * 1024 * 1024, value_name = "BYTES")]
     pub operator_event_stream_buffer_bytes: u32,
+
+    /// Maximum number of requests that wait at this master for a new leader; further clients poll twice a second.
+    #[arg(long, default_value_t = 4096, value_name = "N")]
+    pub term_watches_max: u16,
 }

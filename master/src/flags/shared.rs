@@ -182,7 +182,7 @@ mod tests {
         operator_event_stream_buffer_bytes max_service_event_streams service_events_kept_bytes ui ui_live_pages_max
         ui_streams_max ui_search_timeout zk_facade_port zk_facade_max_connections zk_facade_max_watches
         zk_facade_max_request_bytes tls_cert tls_key tls_ca tls_handshake_timeout agent_handshakes_max
-        access_file_bytes_max request_memory_bytes_max insecure";
+        access_file_bytes_max request_memory_bytes_max term_watches_max insecure";
 
     #[derive(Debug, Parser)]
     struct Cli {

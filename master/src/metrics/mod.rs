@@ -121,6 +121,9 @@ regency_telemetry::catalogue! {
     /// time that one was taken from a replaced leader to its successor.
     FORWARDED = "regency_master_http_requests_forwarded_total", Counter, Process,
         [RESULT => ["answered", "unreachable", "unknown", "repeated"]];
+    /// Requests that waited for a new leader, by result: `over_limit` if `--term-watches-max` was reached.
+    TERM_WATCHES = "regency_master_term_watches_total", Counter, Process,
+        [RESULT => ["newer_term", "unchanged", "over_limit"]];
     /// Requests for files of agents through this master, by HTTP status.
     AGENT_FILES = "regency_master_agent_file_requests_total", Counter, Process, [CODE];
     /// Connections of HTTP clients closed by this master after a timeout.

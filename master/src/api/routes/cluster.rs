@@ -26,8 +26,8 @@ use super::table::RouteTable;
 use crate::access::route::RouteAccess::{AgentJoin, Confidential, Operator, Secrets, Workload};
 use crate::api::admin::{self, members};
 use crate::api::{
-    agent_certificates, agent_files, exec, explain, problems, restore, scaling, secrets, status,
-    stores, tokens, usage,
+    agent_certificates, agent_files, exec, explain, problems, restore, scaling, secrets, stores,
+    term_watch, tokens, usage,
 };
 
 const BYTES: &str = "application/octet-stream";
@@ -47,7 +47,11 @@ fn masters(api: &mut RouteTable) {
         "GET /regency/status get_status",
         "Get this master's view of the cluster",
     )
-    .axum_handler(status::status)
+    .handler(term_watch::status_after_term)
+    .query::<u64>(
+        term_watch::AFTER_TERM,
+        "Wait up to 20 s for a leader of a later term.",
+    )
     .returns::<Status<regency_tls::Status>>(200);
     api.add("GET /regency/problems list_problems", "List what is wrong")
         .axum_handler(problems::list)

@@ -173,6 +173,7 @@ impl TestMaster {
             agent_files: crate::files::AgentFileLimits::new(1, 1 << 20, 1),
             services,
             backup_age_max: flags.limits.backup_age_max,
+            term_watches: crate::slots::SlotLimit::new(flags.events.term_watches_max.into()),
             ui: flags.ui.clone(),
             http: regency_http::Http::default(),
             tls: regency_tls::Tls::default(),
