@@ -3,6 +3,7 @@
 //! Its calls are converted, validated and counted like those that come over HTTP. No ACL is checked here: the framework
 //! acts for other principals, and checks their rights itself.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures::StreamExt as _;
@@ -12,7 +13,7 @@ use regency_state::{
     AcceptOffers, ClaimChange, Command, DocumentWrite, LaunchSpec, Operation, Outcome, Refusal,
     State, Transaction,
 };
-use regency_types::FrameworkId;
+use regency_types::{DurationMs, FrameworkId, OfferId};
 use regency_wire::ContentType;
 use regency_wire::v1::FrameworkInfo;
 use regency_wire::v1::scheduler::Call;
@@ -49,6 +50,9 @@ pub(crate) struct BuiltinSession {
     pub(crate) framework: FrameworkId,
     ids: Arc<dyn IdGenerator>,
     leader: Arc<Leader>,
+    /// The offers from before the subscription. An engine declines them if their agents have not attached again yet,
+    /// and a filter would then keep those agents away for seconds.
+    inherited_offers: BTreeSet<OfferId>,
 }
 
 impl BuiltinSession {
@@ -76,10 +80,16 @@ impl BuiltinSession {
         };
         let events = subscribe::open(leader, &framework, stream, ContentType::Protobuf)
             .map_err(|_| SessionError::Closed)?;
+        let applied = leader.state();
+        let known = applied.state.framework(&framework);
+        let inherited_offers = known
+            .map(|it| it.offers.iter().copied().collect())
+            .unwrap_or_default();
         let session = Self {
             framework,
             ids: Arc::clone(ids),
             leader: Arc::clone(leader),
+            inherited_offers,
         };
         Ok((session, events.for_each(|_| async {})))
     }
@@ -90,6 +100,7 @@ impl BuiltinSession {
             framework,
             ids,
             leader,
+            inherited_offers,
         } = self;
         let (applied, call_type) = (leader.state(), call.r#type());
         call_counters::call(framework, &applied.state, &call, call_type);
@@ -106,7 +117,17 @@ impl BuiltinSession {
                 .map_err(|refusal| SessionError::Refused(refusal.to_string()));
         }
         match calls::decide(&applied.state, &**ids, framework, call, call_type) {
-            CallAction::Propose(command) => Ok(calls::propose(leader, framework, command).await?),
+            CallAction::Propose(mut command) => {
+                if let Command::DeclineOffers(decline) = &mut command
+                    && decline
+                        .offers
+                        .iter()
+                        .any(|id| inherited_offers.contains(id))
+                {
+                    decline.refuse = DurationMs(0);
+                }
+                Ok(calls::propose(leader, framework, command).await?)
+            }
             _ => Err(SessionError::Refused(format!(
                 "{} changes nothing",
                 call_type.as_str_name()
@@ -209,4 +230,58 @@ fn parse(
 ) -> Result<ParsedRegistration, SessionError> {
     framework_info::read(said, leader.config.pattern_limits)
         .map_err(|error| SessionError::Refused(error.to_string()))
+}
+
+#[cfg(test)]
+mod tests {
+    use regency_runtime::RandomIds;
+    use regency_state::{IssueOffers, OfferPlan};
+    use regency_workload::framework::JOBS;
+
+    use super::*;
+    use crate::api::testing::TestMaster;
+    use crate::query::fixture::resources;
+
+    #[tokio::test]
+    async fn only_an_offer_of_an_earlier_subscription_is_declined_without_a_filter() {
+        let master = TestMaster::start().await;
+        let leader = &master.leader;
+        let ids: Arc<dyn IdGenerator> = Arc::new(RandomIds);
+        let id = FrameworkId::new(&master.ids.framework).unwrap();
+        let framework = || leader.state().state.framework(&id).unwrap().clone();
+        let mut info: FrameworkInfo =
+            prost::Message::decode(framework().spec.info.clone()).unwrap();
+        info.id = Some((&id).into());
+        let (session, _open) = BuiltinSession::subscribe(&ids, leader, info, Vec::new())
+            .await
+            .unwrap();
+        let send =
+            |call: regency_workload::Call| session.call(call.into_wire(leader.cluster, JOBS, &id));
+        let decline_all = || {
+            assert_eq!(framework().offers.len(), 1);
+            send(regency_workload::Call::Decline(
+                framework().offers.iter().copied().collect(),
+            ))
+        };
+        send(regency_workload::Call::Revive(Vec::new()))
+            .await
+            .unwrap();
+        decline_all().await.unwrap();
+        assert!(framework().filters.is_empty());
+
+        let plan = OfferPlan {
+            framework: id.clone(),
+            role: "eng".into(),
+            agent: regency_types::AgentId::new(&master.ids.agent).unwrap(),
+            resources: resources("cpus:1"),
+            described: 0,
+        };
+        let issue = Command::IssueOffers(IssueOffers {
+            plans: vec![plan],
+            timeout: None,
+        });
+        leader.consensus.propose(issue).await.unwrap().unwrap();
+        decline_all().await.unwrap();
+        assert_eq!(framework().filters.len(), 1);
+    }
 }

@@ -22,6 +22,8 @@ use crate::scheduler::session::{BuiltinSession, SessionError};
 
 /// The pause of an idle engine before it looks at new entries, which are mostly those of other frameworks.
 const IDLE_MIN: Duration = Duration::from_millis(20);
+/// The first pauses of a term have no such minimum: requests that have waited for the failover come next.
+const TAKEOVER_PAUSES: u32 = 12;
 
 /// What an engine supplies to the driver.
 pub(crate) trait Rounds: Send + Sync + 'static {
@@ -177,6 +179,7 @@ async fn run_rounds<E: Rounds>(engine: &E, cx: RoundContext) -> Result<Infallibl
     let mut states = cx.leader.consensus.state();
     let mut memory = E::Memory::default();
     let mut n_idle = 0_u32;
+    let mut n_pauses = 0_u32;
     loop {
         if let Some((framework, _)) = engine.framework()
             && framework.id(&cx.leader.state().state) != cx.session().framework
@@ -189,6 +192,7 @@ async fn run_rounds<E: Rounds>(engine: &E, cx: RoundContext) -> Result<Infallibl
             continue;
         }
         n_idle = n_idle.saturating_add(1);
+        n_pauses = n_pauses.saturating_add(1);
         let request = async {
             match pace.request {
                 Some(request) => request.notified().await,
@@ -197,7 +201,7 @@ async fn run_rounds<E: Rounds>(engine: &E, cx: RoundContext) -> Result<Infallibl
         };
         let entry = async {
             match pace.eager_rounds {
-                Some(eager_rounds) if n_idle <= eager_rounds => {}
+                Some(eager_rounds) if n_idle <= eager_rounds || n_pauses <= TAKEOVER_PAUSES => {}
                 Some(_) => sleep(IDLE_MIN).await,
                 None => pending().await,
             }
