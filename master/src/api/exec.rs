@@ -18,6 +18,7 @@ use regency_wire::v1::TaskStatus;
 use regency_workload::{Error, Rights as _, RunAs};
 use serde_json::{Value, json};
 
+use super::responses::redirect;
 use super::workload::{RequestContext, WorkloadError, commit_audit_record};
 use crate::workload::{WorkloadRights, run_as};
 
@@ -185,7 +186,11 @@ pub(super) async fn start(request: RequestContext) -> Result<Response, WorkloadE
     let program = command
         .first()
         .ok_or_else(|| Error::invalid("/command", "is empty"))?;
-    let leader = request.leader().await?;
+    let leader = match request.leader().await {
+        // Not as that error, with which a follower would repeat the request: the command could run twice.
+        Err(WorkloadError::NotLeader(leader, uri)) => return Ok(redirect(&leader, &uri)),
+        other => other?,
+    };
     let target = SessionContainer::find(&request, &session)?;
     let permit = request
         .cx
