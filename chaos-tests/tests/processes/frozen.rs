@@ -77,6 +77,37 @@ async fn a_frozen_leader_is_replaced_and_does_no_harm_when_it_resumes() {
 }
 
 #[tokio::test]
+async fn an_agent_leaves_a_frozen_leader_at_the_hint_of_another_master() {
+    let mut cluster = Cluster::start(&["--agents", "1", "--master-flag=--timing=lan"]).await;
+    let log = cluster.info(Member::Agent(1)).log.clone();
+    let count = |text: &str| {
+        std::fs::read_to_string(&log)
+            .expect("a log")
+            .matches(text)
+            .count()
+    };
+    // On a busy machine, an election can take longer than the agent's ping timeout.
+    for _ in 0..3 {
+        let old = cluster.agreed_leader().await.node_id;
+        cluster.freeze(Member::Master(old));
+        until("the agent is attached to another master", || async {
+            for id in (1..=3).filter(|id| *id != old) {
+                if cluster.status(id).await?.agents_attached == 1 {
+                    return Some(());
+                }
+            }
+            None
+        })
+        .await;
+        cluster.thaw(Member::Master(old));
+        if count("another master names") > 0 {
+            return;
+        }
+    }
+    panic!("the agent got no hint");
+}
+
+#[tokio::test]
 async fn two_of_five_masters_may_die_the_leader_among_them() {
     let dir = tempfile::tempdir().expect("a directory");
     let ledger = Ledger::new(dir.path());
