@@ -1,0 +1,206 @@
+#!/usr/bin/env python3
+"""Counts the elections of real masters whose packets to each other are delayed and lost. Needs root and iproute2.
+
+Each BINARY runs clusters of three masters, all at the same time. No master fails, so every election is spurious.
+"""
+
+from __future__ import annotations
+
+import argparse
+import fcntl
+import heapq
+import json
+import os
+import random
+import select
+import struct
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from http.client import HTTPConnection, HTTPException
+from pathlib import Path
+from statistics import median
+
+# Masters listen on NEAR and know each other as FAR, which is behind the tun device. RFC 2544 reserves both.
+NEAR = "198.18.0.1"
+FAR = "198.18.0.2"
+DEVICE = "lossy"
+# From linux/if_tun.h.
+TUNSETIFF = 0x400454CA
+IFF_TUN = 0x0001
+IFF_NO_PI = 0x1000
+
+MASTERS = (1, 2, 3)
+FIRST_PORT = 20000
+WRITE_INTERVAL_SECONDS = 0.05
+PATIENCE_SECONDS = 60
+
+
+class LossyLink:
+    """A tun device that returns each packet for FAR as one from FAR, late or never. Kernels may lack netem."""
+
+    def __init__(self, flags: argparse.Namespace) -> None:
+        self.flags = flags
+        self.n_lost = 0
+        self.delays_ms: list[float] = []
+        self.tun = os.open("/dev/net/tun", os.O_RDWR)
+        fcntl.ioctl(self.tun, TUNSETIFF, struct.pack("16sH22x", DEVICE.encode(), IFF_TUN | IFF_NO_PI))
+        subprocess.run(["ip", "address", "add", NEAR, "peer", FAR, "dev", DEVICE], check=True)
+        subprocess.run(["ip", "link", "set", DEVICE, "up"], check=True)
+        threading.Thread(target=self.relay, daemon=True).start()
+
+    def relay(self) -> None:
+        # A wait for a processor would add to the delay. On Linux this affects one thread: setpriority(2).
+        os.setpriority(os.PRIO_PROCESS, threading.get_native_id(), -20)
+        queue: list[tuple[float, float, bytes]] = []
+        while True:
+            while queue and queue[0][0] <= time.monotonic():
+                _, received, packet = heapq.heappop(queue)
+                # Swapping source and destination changes no checksum, since those are sums (RFC 1071).
+                os.write(self.tun, packet[:12] + packet[16:20] + packet[12:16] + packet[20:])
+                self.delays_ms.append((time.monotonic() - received) * 1000)
+            timeout = max(0, queue[0][0] - time.monotonic()) if queue else None
+            if not select.select([self.tun], [], [], timeout)[0]:
+                continue
+            packet = os.read(self.tun, 1 << 16)
+            if packet[0] >> 4 != 4:
+                continue
+            if random.random() < self.flags.loss / 100:
+                self.n_lost += 1
+                continue
+            received = time.monotonic()
+            delay_ms = self.flags.delay + random.uniform(-self.flags.jitter, self.flags.jitter)
+            heapq.heappush(queue, (received + delay_ms / 1000, received, packet))
+
+    def summary(self) -> str:
+        delays = sorted(self.delays_ms)
+        return (
+            f"{len(delays)} packets delivered, {self.n_lost} lost; delay: min {delays[0]:.0f}, "
+            f"p50 {median(delays):.0f}, p99 {delays[len(delays) * 99 // 100]:.0f}, max {delays[-1]:.0f} ms"
+        )
+
+
+class Cluster:
+    def __init__(self, binary: str, timing: str, number: int, host: str) -> None:
+        self.binary = binary
+        self.timing = timing
+        self.host = host
+        self.ports = {node: FIRST_PORT + 10 * number + 3 * node for node in MASTERS}
+        self.processes: dict[Path, subprocess.Popen[bytes]] = {}
+
+    def start(self, directory: Path, peer_host: str, master_flags: list[str]) -> None:
+        peers = ",".join(f"{node}={peer_host}:{port + 1}:{port}:{port + 2}" for node, port in self.ports.items())
+        for node, port in self.ports.items():
+            command = [self.binary, "master", f"--id={node}", f"--data-dir={directory}/{port}", f"--ip={self.host}"]
+            command += [f"--peers={peers}", "--bootstrap", f"--timing={self.timing}", *master_flags]
+            log = directory / f"{port}.log"
+            with log.open("wb") as output:
+                self.processes[log] = subprocess.Popen(command, stdout=output, stderr=output)
+
+    def stop(self) -> None:
+        for process in self.processes.values():
+            process.kill()
+        for process in self.processes.values():
+            process.wait()
+
+    def request(self, node: int, method: str, path: str, body: str | None = None) -> bytes | None:
+        """The body of a successful answer. Others are expected during elections, and show as gaps between writes."""
+        with closing(HTTPConnection(self.host, self.ports[node], timeout=PATIENCE_SECONDS)) as connection:
+            try:
+                connection.request(method, path, body, {"Content-Type": "application/json"})
+                response = connection.getresponse()
+                return response.read() if response.status == 200 else None
+            except (OSError, HTTPException):
+                return None
+
+    def leader_status(self) -> dict:
+        deadline = time.monotonic() + PATIENCE_SECONDS
+        while time.monotonic() < deadline:
+            for log, process in self.processes.items():
+                if process.poll() is not None:
+                    sys.exit(f"error: a master of {self.binary} exited:\n{log.read_text()[-1000:]}")
+            for node in MASTERS:
+                status = json.loads(self.request(node, "GET", "/regency/status") or "{}")
+                if status.get("serving"):
+                    return status
+            time.sleep(WRITE_INTERVAL_SECONDS)
+        sys.exit(f"error: no master of {self.binary} serves after {PATIENCE_SECONDS} s")
+
+    def measure(self, seconds: float) -> str:
+        first = self.leader_status()
+        last = first
+        times = [time.monotonic()]
+        while time.monotonic() < times[0] + seconds:
+            weights = json.dumps([{"role": "bench", "weight": len(times) + 1}])
+            is_written = self.request(last["node_id"], "PUT", "/weights", weights) is not None
+            if is_written:
+                times.append(time.monotonic())
+            if not is_written or len(times) % 20 == 0:
+                last = self.leader_status()
+            time.sleep(WRITE_INTERVAL_SECONDS)
+        gap = max(later - earlier for earlier, later in zip(times, [*times[1:], time.monotonic()]))
+        last = self.leader_status()
+        return (
+            f"{self.binary} {self.timing}: {last['term'] - first['term']} elections in {seconds:.0f} s, "
+            f"{len(times) - 1} writes, longest gap {gap * 1000:.0f} ms, "
+            f"last election timeout {last['timing']['election_timeout_max_ms']} ms"
+        )
+
+
+def parse_flags() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
+    parser.add_argument("binaries", nargs="+", metavar="BINARY")
+    parser.add_argument("--seconds", type=float, default=600, help="duration of the measurement")
+    parser.add_argument("--delay", type=float, default=20, help="mean delay in each direction, in ms")
+    parser.add_argument("--jitter", type=float, default=10, help="greatest deviation from it, in ms")
+    parser.add_argument("--loss", type=float, default=1, help="packets lost in each direction, in percent")
+    parser.add_argument("--loopback", action="store_true", help="no delay and no loss; for a busy machine")
+    parser.add_argument("--timings", default="lan", help="profiles, separated by commas; one cluster for each")
+    parser.add_argument("--master-flag", action="append", default=[], help="extra flag for every master")
+    parser.add_argument("--keep", type=Path, metavar="DIR", help="a new directory for data and logs")
+    flags = parser.parse_args()
+    if not 0 <= flags.jitter <= flags.delay:
+        parser.error(f"--jitter {flags.jitter} must be from 0 to --delay {flags.delay}")
+    if not 0 <= flags.loss < 100:
+        parser.error(f"--loss {flags.loss} must be at least 0 and below 100")
+    return flags
+
+
+def run(flags: argparse.Namespace, directory: Path) -> None:
+    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+    link = None if flags.loopback else LossyLink(flags)
+    host = NEAR if link else "127.0.0.1"
+    variants = [(binary, timing) for timing in flags.timings.split(",") for binary in flags.binaries]
+    clusters = [Cluster(binary, timing, number, host) for number, (binary, timing) in enumerate(variants)]
+    with ThreadPoolExecutor(len(clusters)) as threads:
+        try:
+            for cluster in clusters:
+                cluster.start(directory, FAR if link else host, flags.master_flag)
+            for cluster in clusters:
+                cluster.leader_status()
+            print(*threads.map(lambda cluster: cluster.measure(flags.seconds), clusters), sep="\n")
+        finally:
+            for cluster in clusters:
+                cluster.stop()
+    if link:
+        print(link.summary())
+
+
+def main() -> None:
+    flags = parse_flags()
+    if not os.environ.get("ELECTIONS_UNSHARED"):
+        # No packet leaves these namespaces, and no process outlives them.
+        unshare = ["unshare", "--net", "--pid", "--mount-proc", "--kill-child"]
+        os.execvpe("unshare", [*unshare, sys.executable, *sys.argv], {**os.environ, "ELECTIONS_UNSHARED": "1"})
+    if flags.keep:
+        flags.keep.mkdir()
+    with tempfile.TemporaryDirectory(prefix="regency-elections-") as scratch:
+        run(flags, flags.keep or Path(scratch))
+
+
+if __name__ == "__main__":
+    main()
