@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use anyhow::Context;
-use tokio::time::sleep;
+use regency_api::status::Status;
+use tokio::time::{Instant, sleep};
 
-use super::{FaultEffect, FaultInjector};
+use super::{FaultEffect, FaultInjector, POLL_INTERVAL};
 use crate::disk::DiskFault;
 use crate::driver::{Driver, Kind, Member};
 use crate::history::CorruptionReaction;
@@ -14,6 +15,8 @@ use crate::schedule::Step;
 
 /// Timeout for a master to exit after a disk error.
 const HALTS_WITHIN: Duration = Duration::from_secs(1);
+/// Timeout for a master that an earlier step restarted to finish its start.
+const STARTS_WITHIN: Duration = Duration::from_secs(60);
 
 impl<D: Driver> FaultInjector<'_, D> {
     /// Injects a fault into the disk of a master. A master that exits because of it is restarted; one that
@@ -38,6 +41,12 @@ impl<D: Driver> FaultInjector<'_, D> {
                 (fault, *victim.first().context("no master")?)
             }
         };
+        // A master that cannot write while it starts exits, as it should; that would count as a crash.
+        if !self.wait_until_started(victim).await {
+            return Ok(FaultEffect::none(format!(
+                "{victim} has not finished its start"
+            )));
+        }
         let led = self.wait_for_leader().await.map(|status| status.node_id) == Some(victim.id);
         let before = self.set_disk_fault(victim, fault)?;
         sleep(lasts).await;
@@ -75,11 +84,48 @@ impl<D: Driver> FaultInjector<'_, D> {
         })
     }
 
+    /// Returns `false` on a timeout.
+    async fn wait_until_started(&self, master: Member) -> bool {
+        let deadline = Instant::now() + STARTS_WITHIN;
+        while Instant::now() < deadline {
+            if has_started(&self.statuses().await, master) {
+                return true;
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+        false
+    }
+
     /// Starts or ends a fault; returns the number of affected calls so far.
     fn set_disk_fault(&self, member: Member, fault: DiskFault) -> anyhow::Result<u64> {
         let disk = self.driver.disk(member);
         let disk = disk.with_context(|| format!("cannot inject disk faults for {member}"))?;
         disk.set(fault);
         Ok(disk.affected_calls())
+    }
+}
+
+/// Whether a master responds and knows a leader, which it can only with an open log.
+fn has_started(statuses: &[Status], master: Member) -> bool {
+    statuses
+        .iter()
+        .any(|status| status.node_id == master.id && status.leader.is_some())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_master_has_started_only_when_it_names_a_leader_itself() {
+        let statuses = json!([
+            {"node_id": 1, "term": 1, "role": "leader", "leader": {"id": 1, "http": "m1:5050"}},
+            {"node_id": 2, "term": 1, "role": "follower", "leader": null},
+        ]);
+        let statuses: Vec<Status> = serde_json::from_value(statuses).expect("statuses");
+        let started = [1, 2, 3].map(|id| has_started(&statuses, Member::master(id)));
+        assert_eq!(started, [true, false, false]);
     }
 }
