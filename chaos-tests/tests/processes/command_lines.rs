@@ -105,6 +105,8 @@ fn a_value_that_parses_but_is_invalid_is_refused_at_startup() {
     let dir = tempfile::tempdir().expect("a directory");
     let peers = ["--peers", "2=127.0.0.1:1:2:3"];
     assert_refused(&master(dir.path(), &peers), 1, &["--id 1", "--peers", "2"]);
+    let alone = ["local", "--masters=1", "--freeze-leader-every=1s"];
+    assert_refused(&alone, 1, &["--freeze-leader-every", "--masters is 1"]);
     let own = ["--peers", "1=127.0.0.1:1:2:3"];
     for (flags, parts) in [
         (

@@ -1,4 +1,5 @@
-//! Tests of `regency local`: it leaves no process or directory behind, and loses nothing when it kills leaders.
+//! Tests of `regency local`: it leaves no process or directory behind, and loses nothing when it kills or freezes
+//! leaders.
 
 use nix::sys::signal::{Signal, kill};
 use regency_chaos_tests::cluster::{Cluster, Member};
@@ -93,6 +94,31 @@ async fn leaders_are_killed_and_nothing_is_lost() {
     assert!(demo["launched"].as_u64() > Some(10), "{demo:#}");
     assert_eq!(demo["launched"], demo["finished"], "{demo:#}");
     assert_eq!(demo["run_twice"], 0, "{demo:#}");
+}
+
+#[tokio::test]
+async fn a_frozen_leader_is_replaced_and_thawed_also_when_the_run_ends() {
+    let flags = ["--timing=lan", "--freeze-leader-every", "1s"];
+    let mut cluster = Cluster::start_local_exclusive(&flags).await;
+    let count = |cluster: &Cluster, name: &str| {
+        let events = cluster.events().into_iter();
+        events.filter(|event| event["event"] == name).count()
+    };
+    until_true("a second freeze", || count(&cluster, "frozen") >= 2).await;
+
+    let status = cluster.interrupt().await;
+
+    let summary = read_summary(&cluster).await;
+    assert!(status.success(), "{status}: {summary:#}");
+    let failover = &summary["failovers"][0];
+    assert_eq!(failover["frozen"], true, "{summary:#}");
+    assert_ne!(failover["leader"], failover["killed"], "{failover:#}");
+    for step in ["first_commit_ms", "first_offer_ms", "agents_back_ms"] {
+        assert!(failover[step].is_u64(), "{step} of {failover:#}");
+    }
+    assert!(count(&cluster, "rejoined") > 0);
+    assert_eq!(count(&cluster, "thawed"), count(&cluster, "frozen"));
+    assert_eq!(count(&cluster, "started"), 0);
 }
 
 #[tokio::test]

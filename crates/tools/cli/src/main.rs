@@ -67,7 +67,7 @@ enum Command {
     Master(commands::master::Flags),
     /// Run an agent, which offers the resources of this machine and runs tasks on it.
     Agent(commands::agent::Flags),
-    /// Run a complete cluster on this machine, with a demo framework and optional leader kills.
+    /// Run a complete cluster on this machine, with a demo framework and optional leader kills or freezes.
     ///
     /// Exits with 3 if the machine was too busy to decide whether a task or status update of the demo framework was
     /// lost.

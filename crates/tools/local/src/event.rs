@@ -23,11 +23,15 @@ pub enum Event {
     },
     /// A process was killed by us.
     Killed { kind: MemberKind, id: u16, pid: i32 },
+    /// A master was stopped by us with SIGSTOP.
+    Frozen { id: u16, pid: i32 },
+    /// A frozen master was resumed.
+    Thawed { id: u16, pid: i32 },
     /// A process exited unexpectedly, or was killed from outside.
     Died(MemberExit),
     /// A process was started again.
     Started { kind: MemberKind, id: u16, pid: i32 },
-    /// A restarted master follows, and has applied everything that was committed when it returned.
+    /// A restarted or thawed master follows, and has applied everything that was committed when it returned.
     Rejoined { id: u16, after_ms: u64 },
     /// A failover is over, as far as it was measured.
     Failover(Failover),
@@ -88,6 +92,8 @@ impl fmt::Display for Event {
             Self::Killed { kind, id, pid } => {
                 write!(f, "killed {} {id} (kill -9 {pid})", kind.name())
             }
+            Self::Frozen { id, pid } => write!(f, "froze master {id} (kill -STOP {pid})"),
+            Self::Thawed { id, pid } => write!(f, "thawed master {id} (kill -CONT {pid})"),
             Self::Died(exit) => {
                 write!(
                     f,
@@ -108,7 +114,7 @@ impl fmt::Display for Event {
                 write!(f, "restarted {} {id} (pid {pid})", kind.name())
             }
             Self::Rejoined { id, after_ms } => {
-                write!(f, "master {id} caught up {after_ms} ms after its restart")
+                write!(f, "master {id} caught up in {after_ms} ms")
             }
             Self::Failover(failover) => failover.fmt(f),
             Self::Subscribed {
@@ -143,8 +149,8 @@ impl fmt::Display for Summary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let n_failovers = self.failovers.len();
         write!(f, "\nran {} s with {n_failovers} failovers", self.seconds)?;
-        if !self.failovers.is_empty() {
-            write!(f, "\n\n{}", Failover::HEADER)?;
+        if let Some(first) = self.failovers.first() {
+            write!(f, "\n\n{}", first.header())?;
             for (i, failover) in self.failovers.iter().enumerate() {
                 write!(f, "\n{}", failover.row(i + 1))?;
             }

@@ -15,11 +15,14 @@ use crate::polling::status_timeout;
 /// Polling interval during a failover: the error of detection and election times.
 const PAUSE: Duration = Duration::from_millis(3);
 
-/// One failover, in milliseconds since the leader was killed.
+/// One failover, in milliseconds since the leader was killed or frozen.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Failover {
-    /// Number of the master that was killed.
+    /// Number of the master that was killed or frozen.
     pub killed: u16,
+    /// Whether it was frozen. Releases before 0.4.0 do not print it.
+    #[serde(default)]
+    pub frozen: bool,
     /// The new leader.
     pub leader: Option<u64>,
     /// Its term.
@@ -38,8 +41,13 @@ pub struct Failover {
 
 impl Failover {
     /// Titles of [`Self::row`].
-    pub(crate) const HEADER: &'static str = "failover  killed    leads     term  \
-        detection  election  first commit  first offer  agents back  (ms)";
+    pub(crate) fn header(&self) -> String {
+        let fault = if self.frozen { "frozen" } else { "killed" };
+        format!(
+            "failover  {fault}    leads     term  \
+             detection  election  first commit  first offer  agents back  (ms)"
+        )
+    }
 
     /// One line of a table.
     pub(crate) fn row(&self, number: usize) -> String {
@@ -91,11 +99,12 @@ impl fmt::Display for Failover {
     }
 }
 
-/// A killed leader, and the members to observe.
+/// A killed or frozen leader, and the members to observe.
 pub(crate) struct FailoverMeasurement<'a> {
     pub(crate) http: &'a Http,
     pub(crate) killed: u16,
-    pub(crate) killed_at: Instant,
+    pub(crate) frozen: bool,
+    pub(crate) fault_at: Instant,
     /// The term it led.
     pub(crate) term: u64,
     /// `host:port` of the surviving masters.
@@ -107,10 +116,11 @@ pub(crate) struct FailoverMeasurement<'a> {
 }
 
 impl FailoverMeasurement<'_> {
-    /// Watches until everything is back, or `limit` has passed since the kill.
+    /// Watches until everything is back, or `limit` has passed since the fault.
     pub(crate) async fn run(mut self, limit: Duration) -> Failover {
         let mut failover = Failover {
             killed: self.killed,
+            frozen: self.frozen,
             leader: None,
             term: None,
             detection_ms: None,
@@ -119,12 +129,12 @@ impl FailoverMeasurement<'_> {
             first_offer_ms: None,
             agents_back_ms: None,
         };
-        while self.killed_at.elapsed() < limit {
+        while self.fault_at.elapsed() < limit {
             for address in &self.survivors {
                 if let Ok(status) =
-                    MasterStatus::get(self.http, address, status_timeout(self.killed_at)).await
+                    MasterStatus::get(self.http, address, status_timeout(self.fault_at)).await
                 {
-                    record_status(&mut failover, &self, &status, ms(self.killed_at.elapsed()));
+                    record_status(&mut failover, &self, &status, ms(self.fault_at.elapsed()));
                 }
             }
             self.record_first_offer(&mut failover);
@@ -143,15 +153,15 @@ impl FailoverMeasurement<'_> {
         };
         let times = *times.borrow_and_update();
         if let (Some(subscribed), Some(offers)) = (times.subscribed_at, times.first_offers_at)
-            && subscribed > self.killed_at
+            && subscribed > self.fault_at
         {
-            let after = ms(offers.duration_since(self.killed_at));
+            let after = ms(offers.duration_since(self.fault_at));
             failover.first_offer_ms.get_or_insert(after);
         }
     }
 }
 
-/// Evaluates the status of one master, `now_ms` after the kill.
+/// Evaluates the status of one master, `now_ms` after the fault.
 fn record_status(
     failover: &mut Failover,
     on: &FailoverMeasurement<'_>,
@@ -204,7 +214,8 @@ mod tests {
         let on = FailoverMeasurement {
             http: &http,
             killed: 1,
-            killed_at: Instant::now(),
+            frozen: false,
+            fault_at: Instant::now(),
             term: 5,
             survivors: vec!["a".into(), "b".into()],
             n_agents: 2,
@@ -212,6 +223,7 @@ mod tests {
         };
         let mut failover = Failover {
             killed: 1,
+            frozen: false,
             leader: None,
             term: None,
             detection_ms: None,

@@ -4,8 +4,8 @@
 //! crate uses only their command lines and public APIs, and links neither the master nor the agent.
 //!
 //! - [`Cluster`] lays out, starts and stops the processes of a [`Config`].
-//! - [`run()`] also supervises them: it restarts members, kills leaders, measures each [`Failover`], and runs a demo
-//!   framework that checks that no task is lost. A [`Reporter`] receives its [`Event`]s.
+//! - [`run()`] also supervises them: it restarts members, kills or freezes leaders, measures each [`Failover`], and runs
+//!   a demo framework that checks that no task is lost. A [`Reporter`] receives its [`Event`]s.
 //! - [`LocalProcess`] runs `regency local` of any release as a child process, and reads its JSON output.
 //!
 //! ```no_run
@@ -55,4 +55,4 @@ pub use run::{RunOptions, Verdict, run};
 pub use run_dir::RunDir;
 pub use security_files::quoted_tls_file;
 pub use subprocess::LocalProcess;
-pub use supervisor::Timeout;
+pub use supervisor::{FaultSchedule, LeaderFault, Timeout};

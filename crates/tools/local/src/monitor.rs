@@ -135,6 +135,8 @@ impl RunState {
                 return;
             }
             Event::Leader { .. }
+            | Event::Frozen { .. }
+            | Event::Thawed { .. }
             | Event::Rejoined { .. }
             | Event::Subscribed { .. }
             | Event::Disconnected { .. }

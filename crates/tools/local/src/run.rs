@@ -18,7 +18,7 @@ use crate::demo::{self, Demo};
 use crate::event::{Event, Summary};
 use crate::monitor::{Monitor, Reporter};
 use crate::security_files;
-use crate::supervisor::{self, Supervisor};
+use crate::supervisor::{self, FaultSchedule, Supervisor};
 
 /// Intervals at which the live view is drawn and the totals are reported.
 const REFRESH_INTERVAL: Duration = Duration::from_millis(200);
@@ -32,8 +32,8 @@ const LEDGER: &str = "ledger";
 /// Options of a run.
 #[derive(Debug, Clone, Default)]
 pub struct RunOptions {
-    /// Interval at which the leader is killed and restarted.
-    pub kill_leader_every: Option<Duration>,
+    /// Kills or freezes of the leader; without it, none.
+    pub faults: Option<FaultSchedule>,
     /// Duration of the run; without it, until it is interrupted.
     pub run_for: Option<Duration>,
     /// Do not run the demo framework.
@@ -104,16 +104,19 @@ pub async fn run(
         times: demo.as_ref().map(|demo| demo.times.clone()),
         no_restart: options.no_restart,
         waiting: VecDeque::new(),
+        frozen: None,
     };
 
     let since = Instant::now();
     let supervised = tokio::select! {
-        supervised = supervisor.run(options.kill_leader_every) => supervised.map(|()| RunEnding::Drained),
+        supervised = supervisor.run(options.faults) => supervised.map(|()| RunEnding::Drained),
         ended = wait_for_demo_failure(&mut demo) => ended.map(|()| RunEnding::Drained),
         () = wait_for_run_end(options.run_for) => Ok(RunEnding::Drained),
         () = cancelled => Ok(RunEnding::Interrupted),
         signal = &mut interrupted => signal.map(|_| RunEnding::Interrupted).map_err(Into::into),
     };
+    // The run may end during a freeze, and a stopped process does not act on SIGTERM.
+    supervisor.thaw();
     let seconds = since.elapsed().as_secs();
     monitor.state().ending = true;
     let settled = match (&supervised, demo) {

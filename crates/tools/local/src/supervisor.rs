@@ -1,10 +1,11 @@
-//! Supervision of a running cluster: kills leaders on schedule, restarts members that exit, and measures failovers.
+//! Supervision of a running cluster: kills or freezes leaders, restarts members that exit, and measures failovers.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
+use nix::sys::signal::Signal;
 use regency_client::{Http, MasterStatus, Role};
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, sleep_until, timeout};
@@ -13,7 +14,7 @@ use crate::cluster::Cluster;
 use crate::demo::SubscriptionTimes;
 use crate::event::Event;
 use crate::failover::FailoverMeasurement;
-use crate::member::{MemberExit, MemberKind};
+use crate::member::{Member, MemberExit, MemberKind};
 use crate::monitor::Monitor;
 use crate::polling::{AWAIT_PAUSE, await_leader, poll_statuses, status_timeout};
 
@@ -25,12 +26,30 @@ const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(20);
 const READY_LIMIT: Duration = Duration::from_secs(60);
 /// Maximum time for which a failover is observed.
 const FAILOVER_LIMIT: Duration = Duration::from_secs(15);
-/// Minimum time before a killed process is restarted.
+/// Minimum time before a killed process is restarted, or a frozen one thawed.
 const RESTART_DELAY: Duration = Duration::from_secs(1);
-/// Timeout for a restarted master to catch up.
+/// Timeout for a restarted or thawed master to catch up.
 const REJOIN_LIMIT: Duration = Duration::from_secs(30);
-/// Minimum time between a recovery and the next kill.
-const KILL_PAUSE_MIN: Duration = Duration::from_secs(1);
+/// Minimum time between a recovery and the next fault.
+const FAULT_PAUSE_MIN: Duration = Duration::from_secs(1);
+
+/// A way in which the leader fails.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LeaderFault {
+    /// SIGKILL, and a restart after the failover.
+    Kill,
+    /// SIGSTOP, which leaves its connections open, and SIGCONT after the failover. Needs at least three masters.
+    Freeze,
+}
+
+/// A fault of the leader that is repeated.
+#[derive(Debug, Clone, Copy)]
+pub struct FaultSchedule {
+    /// The fault.
+    pub fault: LeaderFault,
+    /// Time between two faults; longer while the cluster has not recovered.
+    pub interval: Duration,
+}
 
 /// The error when a time limit has passed, which on a busy machine proves nothing.
 #[derive(Debug)]
@@ -53,6 +72,8 @@ pub(crate) struct Supervisor {
     pub(crate) no_restart: bool,
     /// Members that exited while another one was handled.
     pub(crate) waiting: VecDeque<MemberExit>,
+    /// The master that is stopped with SIGSTOP.
+    pub(crate) frozen: Option<u16>,
 }
 
 /// Waits until a leader serves with all agents.
@@ -93,18 +114,17 @@ pub(crate) async fn await_ready(cluster: &mut Cluster, http: &Http) -> anyhow::R
 
 impl Supervisor {
     /// Runs the cluster until the future is dropped.
-    pub(crate) async fn run(&mut self, kill_every: Option<Duration>) -> anyhow::Result<()> {
+    pub(crate) async fn run(&mut self, schedule: Option<FaultSchedule>) -> anyhow::Result<()> {
         let mut exits = interval(EXIT_POLL_INTERVAL);
         exits.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut next_kill = kill_every.map(|every| Instant::now() + every);
+        let mut next_fault =
+            schedule.map(|schedule| (Instant::now() + schedule.interval, schedule));
         loop {
             tokio::select! {
-                () = sleep_until_if_set(next_kill) => {
-                    self.kill_leader().await?;
-                    let calm = Instant::now() + KILL_PAUSE_MIN;
-                    next_kill = next_kill.zip(kill_every).map(|(last, every)| {
-                        (last + every).max(calm)
-                    });
+                (due_at, schedule) = wait_until_due(next_fault) => {
+                    self.inject(schedule.fault).await?;
+                    let calm = Instant::now() + FAULT_PAUSE_MIN;
+                    next_fault = Some(((due_at + schedule.interval).max(calm), schedule));
                 }
                 _ = exits.tick() => {
                     let exit = match self.waiting.pop_front() {
@@ -119,25 +139,51 @@ impl Supervisor {
         }
     }
 
-    /// kill -9, measure, restart, and wait until the cluster can bear the next loss.
-    async fn kill_leader(&mut self) -> anyhow::Result<()> {
+    /// Makes the leader fail, measures the failover, and waits until the cluster can bear the next loss.
+    async fn inject(&mut self, fault: LeaderFault) -> anyhow::Result<()> {
         let leader = self.find_leader().await?;
         let id = u16::try_from(leader.node_id).context("a number of a master")?;
         let master = self
             .cluster
             .member_mut(MemberKind::Master, id)
             .context("an unknown leader")?;
-        let killed_at = Instant::now();
-        let pid = master.send_kill().context("the leader is not running")?;
-        self.monitor.emit(Event::Killed {
-            kind: MemberKind::Master,
-            id,
-            pid,
-        });
-        if let Some(exit) = master.wait_killed().await? {
-            self.monitor.emit(Event::Died(exit));
+        let fault_at = Instant::now();
+        match fault {
+            LeaderFault::Freeze => {
+                let pid = master
+                    .send(Signal::SIGSTOP)
+                    .context("the leader is not running")?;
+                self.frozen = Some(id);
+                self.monitor.emit(Event::Frozen { id, pid });
+            }
+            LeaderFault::Kill => {
+                let pid = master.send_kill().context("the leader is not running")?;
+                self.monitor.emit(Event::Killed {
+                    kind: MemberKind::Master,
+                    id,
+                    pid,
+                });
+                if let Some(exit) = master.wait_killed().await? {
+                    self.monitor.emit(Event::Died(exit));
+                }
+            }
         }
-        self.recover(id, killed_at, leader.term).await
+        self.recover(id, fault_at, leader.term).await
+    }
+
+    /// Resumes the frozen master. Returns its id, unless there is none or it was killed from outside.
+    pub(crate) fn thaw(&mut self) -> Option<u16> {
+        let id = self.frozen.take()?;
+        let master = self.cluster.member_mut(MemberKind::Master, id)?;
+        let pid = master.send(Signal::SIGCONT)?;
+        self.monitor.emit(Event::Thawed { id, pid });
+        Some(id)
+    }
+
+    /// The masters that are neither dead nor frozen.
+    fn live_masters(&self) -> impl Iterator<Item = &Member> {
+        let masters = self.cluster.masters.iter();
+        masters.filter(|master| master.pid().is_some() && self.frozen != Some(master.id))
     }
 
     async fn on_exit(&mut self, exit: MemberExit) -> anyhow::Result<()> {
@@ -158,22 +204,22 @@ impl Supervisor {
         }
     }
 
-    /// After the death of a leader.
-    async fn recover(&mut self, id: u16, killed_at: Instant, term: u64) -> anyhow::Result<()> {
+    /// After the death or freeze of a leader.
+    async fn recover(&mut self, id: u16, fault_at: Instant, term: u64) -> anyhow::Result<()> {
+        let frozen = self.frozen.is_some();
         let mut restarted = self.restart_majority().await?;
         let http = self.http.clone();
-        let alive = self
-            .cluster
-            .masters
-            .iter()
-            .filter(|one| one.pid().is_some());
         let agents = self.cluster.agents.iter().filter(|one| one.pid().is_some());
         let measurement = FailoverMeasurement {
             http: &http,
             killed: id,
-            killed_at,
+            frozen,
+            fault_at,
             term,
-            survivors: alive.map(|master| master.http.clone()).collect(),
+            survivors: self
+                .live_masters()
+                .map(|master| master.http.clone())
+                .collect(),
             n_agents: agents.count() as u64,
             times: self.times.clone(),
         };
@@ -197,10 +243,17 @@ impl Supervisor {
                 ))
             );
         }
+        if frozen {
+            sleep_until(fault_at + RESTART_DELAY).await;
+            return match self.thaw() {
+                Some(id) => self.await_rejoin(id).await,
+                None => Ok(()),
+            };
+        }
         if restarted {
             return Ok(());
         }
-        sleep_until(killed_at + RESTART_DELAY).await;
+        sleep_until(fault_at + RESTART_DELAY).await;
         self.restart(MemberKind::Master, id).await
     }
 
@@ -212,7 +265,7 @@ impl Supervisor {
         let masters = &self.cluster.masters;
         let dead = masters.iter().filter(|one| one.pid().is_none());
         let dead: Vec<u16> = dead.map(|master| master.id).collect();
-        if masters.len() - dead.len() > masters.len() / 2 {
+        if self.live_masters().count() > masters.len() / 2 {
             return Ok(false);
         }
         let (exits, others) = std::mem::take(&mut self.waiting)
@@ -231,11 +284,15 @@ impl Supervisor {
 
     /// Starts a member again; a master is waited for until it has caught up.
     async fn restart(&mut self, kind: MemberKind, id: u16) -> anyhow::Result<()> {
-        let since = Instant::now();
         self.start_again(kind, id)?;
         if kind == MemberKind::Agent {
             return Ok(());
         }
+        self.await_rejoin(id).await
+    }
+
+    async fn await_rejoin(&mut self, id: u16) -> anyhow::Result<()> {
+        let since = Instant::now();
         timeout(REJOIN_LIMIT, self.caught_up(id))
             .await
             .with_context(|| {
@@ -253,6 +310,9 @@ impl Supervisor {
             .member_mut(kind, id)
             .context("an unknown member")?;
         let pid = member.start()?;
+        if kind == MemberKind::Master && self.frozen == Some(id) {
+            self.frozen = None;
+        }
         self.monitor.emit(Event::Started { kind, id, pid });
         Ok(())
     }
@@ -299,11 +359,13 @@ impl Supervisor {
     }
 }
 
-async fn sleep_until_if_set(when: Option<Instant>) {
-    match when {
-        Some(when) => sleep_until(when).await,
-        None => std::future::pending().await,
-    }
+/// Returns the next fault at its time; never if there is none.
+async fn wait_until_due(next: Option<(Instant, FaultSchedule)>) -> (Instant, FaultSchedule) {
+    let Some((due_at, schedule)) = next else {
+        return std::future::pending().await;
+    };
+    sleep_until(due_at).await;
+    (due_at, schedule)
 }
 
 /// Updates the statuses, and reports new leaders. Never returns.

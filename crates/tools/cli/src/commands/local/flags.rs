@@ -3,7 +3,9 @@
 use std::path::Path;
 use std::time::Duration;
 
-use regency_local::{AGENTS_MAX, Config, DEFAULT_AGENT_RESOURCES, RunOptions};
+use regency_local::{
+    AGENTS_MAX, Config, DEFAULT_AGENT_RESOURCES, FaultSchedule, LeaderFault, RunOptions,
+};
 use regency_master::flags::TimingFlags;
 
 use crate::LogFlags;
@@ -22,6 +24,11 @@ pub(crate) struct LocalFlags {
     /// Kill the leader with `kill -9` and restart it at this interval, such as `10s`. Default: never.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub(crate) kill_leader_every: Option<Duration>,
+
+    /// Freeze the leader with `kill -STOP` at this interval, such as `10s`, and resume it after the failover. Its
+    /// connections stay open and silent, as when a machine hangs. Needs 3 or 5 masters. Default: never.
+    #[arg(long, value_name = "DURATION", value_parser = duration, conflicts_with = "kill_leader_every")]
+    pub(crate) freeze_leader_every: Option<Duration>,
 
     /// Stop after this time, such as `2m`, and print a summary. Default: run until Ctrl-C.
     #[arg(long = "for", value_name = "DURATION", value_parser = duration)]
@@ -88,6 +95,10 @@ impl LocalFlags {
     pub(super) fn config(&self, program: &Path, logs: &LogFlags) -> anyhow::Result<Config> {
         // Checked once here, instead of by each master in its own log.
         self.timing.timing()?;
+        anyhow::ensure!(
+            self.freeze_leader_every.is_none() || self.masters > 1,
+            "--freeze-leader-every needs another master to take over, but --masters is 1; use 3 or 5"
+        );
         Ok(Config {
             masters: self.masters,
             agents: self.agents,
@@ -106,9 +117,13 @@ impl LocalFlags {
         })
     }
 
-    pub(super) const fn run_options(&self) -> RunOptions {
+    pub(super) fn run_options(&self) -> RunOptions {
+        let (fault, interval) = match self.freeze_leader_every {
+            Some(interval) => (LeaderFault::Freeze, Some(interval)),
+            None => (LeaderFault::Kill, self.kill_leader_every),
+        };
         RunOptions {
-            kill_leader_every: self.kill_leader_every,
+            faults: interval.map(|interval| FaultSchedule { fault, interval }),
             run_for: self.run_for,
             no_demo: self.no_demo,
             no_restart: self.no_restart,
