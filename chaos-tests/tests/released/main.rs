@@ -3,6 +3,7 @@
 //! `REGENCY_RELEASED=$(chaos-tests/released VERSION) cargo test --workspace --test released -- --ignored`
 //! builds that release and runs them.
 
+mod mixed_masters;
 mod workloads;
 
 use std::collections::BTreeSet;
