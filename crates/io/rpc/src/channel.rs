@@ -7,7 +7,7 @@ use std::time::Duration;
 use http::Uri;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
-use regency_runtime::net::from_tokio;
+use regency_runtime::net::{self, from_tokio};
 use regency_tls::{Connector, Mode, Stream};
 use tokio::net::TcpStream;
 use tonic::transport::{Channel, Endpoint};
@@ -74,7 +74,10 @@ pub fn channel(address: &str, settings: &ChannelSettings) -> Result<Channel, Add
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .tcp_nodelay(true);
-    if settings.connector.mode() != Mode::Off || settings.socket.is_some() {
+    if settings.connector.mode() != Mode::Off
+        || settings.socket.is_some()
+        || regency_runtime::simulated()
+    {
         let settings = settings.clone();
         let connector = tower::service_fn(move |uri| {
             // A channel is polled only while a call waits (`poll_next_msg` in tower's `src/buffer/worker.rs`), and a
@@ -85,10 +88,6 @@ pub fn channel(address: &str, settings: &ChannelSettings) -> Result<Channel, Add
         return Ok(endpoint.connect_with_connector_lazy(connector));
     }
     let endpoint = endpoint.connect_timeout(settings.connect_timeout);
-    #[cfg(feature = "simulation")]
-    if regency_runtime::simulated() {
-        return Ok(endpoint.connect_with_connector_lazy(crate::simulation::connector()));
-    }
     Ok(endpoint.connect_lazy())
 }
 
@@ -105,7 +104,12 @@ pub(crate) async fn connect(uri: Uri, settings: ChannelSettings) -> io::Result<T
     let mut tcp = HttpConnector::new();
     tcp.set_nodelay(true);
     tcp.set_connect_timeout(Some(settings.connect_timeout));
+    let address = uri.authority().map_or("", |authority| authority.as_str());
     let dial = || async {
+        if regency_runtime::simulated() {
+            let connecting = net::TcpStream::connect(address);
+            return tokio::time::timeout(settings.connect_timeout, connecting).await?;
+        }
         if let Some(socket) = settings.socket {
             let connecting =
                 tokio::time::timeout(settings.connect_timeout, TcpStream::connect(socket));
@@ -116,7 +120,6 @@ pub(crate) async fn connect(uri: Uri, settings: ChannelSettings) -> io::Result<T
         let stream = tcp.clone().oneshot(uri.clone()).await;
         Ok(from_tokio(stream.map_err(io::Error::other)?.into_inner()))
     };
-    let address = uri.authority().map_or("", |authority| authority.as_str());
     settings
         .connector
         .connect(address, dial)
@@ -129,11 +132,7 @@ pub(crate) async fn connect(uri: Uri, settings: ChannelSettings) -> io::Result<T
 /// # Errors
 /// When there is none.
 pub async fn probe_port(address: &str) -> io::Result<()> {
-    #[cfg(feature = "simulation")]
-    if regency_runtime::simulated() {
-        return crate::simulation::probe_port(address).await;
-    }
-    TcpStream::connect(address).await.map(drop)
+    net::TcpStream::connect(address).await.map(drop)
 }
 
 fn check_address(address: &str) -> Result<(), AddressError> {

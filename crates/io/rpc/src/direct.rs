@@ -61,9 +61,6 @@ pub fn agent_channel(
     address: &str,
     settings: &ChannelSettings,
 ) -> Result<AgentChannel, AddressError> {
-    if regency_runtime::simulated() {
-        return http2_channel(address, settings);
-    }
     let (uri, address, settings) = (
         channel::endpoint(address)?.uri().clone(),
         address.to_owned(),

@@ -13,8 +13,6 @@ pub mod metrics;
 mod preface;
 pub mod proto;
 pub mod server;
-#[cfg(feature = "simulation")]
-mod simulation;
 pub mod status;
 
 pub use admission::AgentPort;

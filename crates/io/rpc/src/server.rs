@@ -207,14 +207,6 @@ pub async fn serve(
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .layer(bounded)
         .add_routes(routes);
-    #[cfg(feature = "simulation")]
-    if let ListenSocket::Simulated(address) = listener.bound {
-        let incoming = crate::simulation::incoming(address).await;
-        return server
-            .serve_with_incoming_shutdown(incoming.map_err(ServeError::Listener)?, stop)
-            .await
-            .map_err(ServeError::Server);
-    }
     let (acceptor, agent_port) = (listener.acceptor.clone(), listener.agent_port.clone());
     let listener = listener.into_net().await.map_err(ServeError::Listener)?;
     // Each direct call holds a receiver.
