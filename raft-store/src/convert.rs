@@ -238,6 +238,7 @@ pub(crate) fn append_to_proto(
     timing_level: u32,
 ) -> proto::AppendRequest {
     proto::AppendRequest {
+        accepts_receipts: true,
         timing_level,
         envelope,
         vote: Some(vote_to_proto(&request.vote)),
@@ -286,6 +287,7 @@ pub(crate) fn appended_from_proto(
 ) -> Result<AppendResult<TypeConfig>, ConvertError> {
     use proto::append_response::Result as Appended;
     Ok(match required(response.result.as_ref(), "result")? {
+        Appended::Receipt(_) => return Err(ConvertError::Missing("result")),
         Appended::Matched(matched) => Ok(matched.log_id.as_ref().map(log_id_from_proto)),
         Appended::Conflict(at) => Err(AppendError::Conflict {
             log_id: log_id_from_proto(at),

@@ -40,6 +40,7 @@ struct State {
     /// Connections that were made before the last change of this number are reset.
     resets: u64,
     delay: Duration,
+    bytes_per_second: Option<u32>,
 }
 
 /// The proxy. It starts healed; dropping it resets its connections and closes its port.
@@ -65,6 +66,7 @@ impl Proxy {
             mode: Mode::Healed,
             resets: 0,
             delay: Duration::ZERO,
+            bytes_per_second: None,
         });
         let carried_bytes = Arc::<AtomicU64>::default();
         let carried = Arc::clone(&carried_bytes);
@@ -119,6 +121,12 @@ impl Proxy {
     /// Each byte is passed on this much later, in each direction. Zero at first.
     pub fn delay(&self, delay: Duration) {
         self.state.send_modify(|state| state.delay = delay);
+    }
+
+    /// Limits the rate of each connection, in each direction.
+    pub fn throttle(&self, bytes_per_second: u32) {
+        self.state
+            .send_modify(|state| state.bytes_per_second = Some(bytes_per_second));
     }
 
     fn set(&self, mode: Mode) {
@@ -285,6 +293,10 @@ async fn pump(
             let piece = piece?;
             if piece.is_empty() {
                 break;
+            }
+            let rate = state.borrow().bytes_per_second;
+            if let Some(rate) = rate {
+                tokio::time::sleep(Duration::from_secs(piece.len() as u64) / rate).await;
             }
             to.write_all(&piece).await?;
             carried.fetch_add(piece.len() as u64, Ordering::Relaxed);

@@ -1,4 +1,6 @@
 //! The sending side of the append stream to one follower: pipelined entries and heartbeats.
+//!
+//! The timeout counts silence, not whole messages: while a large request arrives, the follower sends receipts.
 
 #![allow(
     clippy::result_large_err,
@@ -12,12 +14,16 @@ use futures::stream::StreamExt as _;
 use openraft::errors::{NetworkError, RPCError};
 use openraft::network::RPCTypes;
 use openraft::raft::AppendEntriesRequest;
+use prost::Message as _;
+use regency_rpc::OPENING_BYTES_MAX;
 use regency_rpc::proto::regency::raft::v1 as proto;
-use tokio::sync::mpsc;
+use regency_rpc::proto::regency::raft::v1::append_response::Result as Answer;
+use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
 use super::client::{AppendOutcome, PeerNetwork, RpcError, rolled_back};
+use super::peers::ChannelPurpose;
 use crate::convert;
 use crate::types::{TypeConfig, Vote};
 
@@ -42,16 +48,23 @@ impl PeerNetwork {
         let vote = first.vote;
         let first = convert::append_to_proto(&first, Some(self.envelope()?), self.timing.level());
         let mut client = self.client(self.purpose)?;
-        // The capacity is one above the in-flight limit: a held request is always sent.
-        let (outgoing, body) = mpsc::channel(APPENDS_IN_FLIGHT_MAX + 1);
+        // The capacity is above the in-flight limit: an opener and a held request are always sent.
+        let (outgoing, body) = mpsc::channel(APPENDS_IN_FLIGHT_MAX + 2);
+        let opener = opener(&first);
+        let is_opening = opener.is_some();
         // There is room: nothing was sent yet.
+        if let Some(opener) = opener {
+            let _ = outgoing.try_send(opener);
+        }
         let _ = outgoing.try_send(first);
         // A heartbeat ends its stream immediately. openraft reads the responses to their end before it counts one,
         // which would otherwise take a second round trip.
         let has_more = input.size_hint().1 != Some(0);
         let outgoing = has_more.then_some(outgoing);
+        let (in_use, abandoned) = oneshot::channel::<()>();
+        let body = ReceiverStream::new(body).take_until(abandoned);
         let timeout = self.append_timeout();
-        let opened = tokio::time::timeout(timeout, client.append(ReceiverStream::new(body)));
+        let opened = tokio::time::timeout(timeout, client.append(body));
         let answers = match opened.await {
             Ok(Ok(response)) => response.into_inner(),
             Ok(Err(status)) => return Err(self.failed(&status)),
@@ -69,9 +82,21 @@ impl PeerNetwork {
             held: None,
             not_before: None,
             in_flight: 1,
+            is_opening,
+            _in_use: in_use,
             progress: Instant::now(),
         }))
     }
+}
+
+/// Returns a request without entries to send ahead of a large first one. A follower sends receipts, and counts bytes as
+/// contact, only once a complete message has named the sender.
+fn opener(first: &proto::AppendRequest) -> Option<proto::AppendRequest> {
+    (first.encoded_len() > OPENING_BYTES_MAX).then(|| proto::AppendRequest {
+        entries: Vec::new(),
+        committed: None,
+        ..first.clone()
+    })
 }
 
 /// A stream of appends in progress.
@@ -90,6 +115,10 @@ pub(super) struct AppendPipeline<'s, S> {
     /// Earliest time for the next request, if the follower is paced (`append_pacing.rs`).
     not_before: Option<tokio::time::Instant>,
     in_flight: usize,
+    /// Whether the response to an [`opener`] is still to come.
+    is_opening: bool,
+    /// Dropping it discards the queued requests, which would compete with their own retry.
+    _in_use: oneshot::Sender<()>,
     /// The last time something was answered, or first sent after everything was answered.
     progress: Instant,
 }
@@ -130,19 +159,49 @@ where
                         }
                     }
                 },
-                answer = self.answers.message() => return self.answered(answer),
+                answer = self.answers.message() => match answer {
+                    Ok(Some(answer)) if self.is_interim(&answer) => self.note_interim(&answer),
+                    answer => return self.answered(answer),
+                },
                 () = sleep_until(held_until), if held_until.is_some() => self.send_held(),
                 () = sleep_until(not_before), if not_before.is_some() => self.not_before = None,
                 () = tokio::time::sleep(self.network.append_timeout() / 6), if is_waiting => {
-                    let network = self.network;
-                    let timeout = network.append_timeout();
+                    let timeout = self.network.patience.timeout(self.network.append_timeout());
                     if self.progress.elapsed() > timeout {
-                        network.timed_out(network.purpose);
-                        return Some(Err(network.timeout(RPCTypes::AppendEntries, timeout)));
+                        return Some(Err(self.stalled(timeout)));
                     }
                 }
             }
         }
+    }
+
+    /// Whether a response shows progress, but answers no request of openraft.
+    fn is_interim(&self, answer: &proto::AppendResponse) -> bool {
+        match answer.result {
+            Some(Answer::Receipt(_)) => true,
+            Some(Answer::Matched(_)) => self.is_opening,
+            Some(Answer::Conflict(_) | Answer::HigherVote(_)) | None => false,
+        }
+    }
+
+    fn note_interim(&mut self, answer: &proto::AppendResponse) {
+        self.progress = Instant::now();
+        if matches!(answer.result, Some(Answer::Matched(_))) {
+            self.is_opening = false;
+        }
+    }
+
+    fn stalled(&self, timeout: Duration) -> RpcError {
+        let network = self.network;
+        if network.purpose == ChannelPurpose::Entries {
+            network.patience.stalled();
+            network
+                .peers
+                .stalled(&network.address, network.target.node, network.purpose);
+        } else {
+            network.timed_out(network.purpose);
+        }
+        network.timeout(RPCTypes::AppendEntries, timeout)
     }
 
     fn send_held(&mut self) {
@@ -170,7 +229,6 @@ where
     /// Records what the member acknowledges. Returns `false` if it lacks entries that it acknowledged before. openraft
     /// assumes that to be impossible, so it must not see the response.
     fn check_high_water(&self, answer: &proto::AppendResponse) -> bool {
-        use proto::append_response::Result as Answer;
         let (known, member) = (&self.network.peers.high_water, self.network.target);
         match &answer.result {
             Some(Answer::Matched(matched)) => {
@@ -180,7 +238,7 @@ where
                 true
             }
             Some(Answer::Conflict(at)) => !known.refuted(member, &self.vote, at.index),
-            Some(Answer::HigherVote(_)) | None => true,
+            Some(Answer::HigherVote(_) | Answer::Receipt(_)) | None => true,
         }
     }
 
@@ -192,6 +250,11 @@ where
         match answer {
             Ok(Some(answer)) => {
                 self.in_flight = self.in_flight.saturating_sub(1);
+                if self.in_flight == 0 {
+                    network
+                        .patience
+                        .caught_up(self.progress.elapsed(), network.append_timeout());
+                }
                 self.progress = Instant::now();
                 network.answered(network.purpose);
                 network

@@ -36,6 +36,7 @@ use tonic::Status;
 use tonic::transport::Channel;
 
 use super::append_pacing::AppendPacer;
+use super::append_patience::AppendPatience;
 use super::gate::PeerGate;
 use super::peers::{ChannelPurpose, Peers};
 use crate::adaptive_timing::AdaptiveTiming;
@@ -86,6 +87,7 @@ impl PeerNetworks {
             pace: Arc::clone(&self.pace),
             transfer: None,
             timeouts: AtomicU32::new(0),
+            patience: AppendPatience::default(),
         }
     }
 }
@@ -122,6 +124,7 @@ pub(crate) struct PeerNetwork {
     pub(super) transfer: Option<SnapshotTransfer>,
     /// Calls in a row that were not answered in time.
     timeouts: AtomicU32,
+    pub(super) patience: AppendPatience,
 }
 
 impl PeerNetwork {

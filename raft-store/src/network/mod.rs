@@ -5,6 +5,7 @@
 
 mod addresses;
 mod append_pacing;
+mod append_patience;
 mod appends;
 mod client;
 mod gate;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard};
 
-use regency_rpc::{AddressError, ChannelSettings, channel};
+use regency_rpc::{AddressError, BULK_KEEPALIVE_TIMEOUT, ChannelSettings, channel};
 use regency_tls::{Expected, Mode, Tls};
 use regency_types::NodeId;
 use tokio::runtime::Handle;
@@ -175,10 +175,13 @@ impl Peers {
             return Ok(kept.channel.clone());
         }
         let expected = node.map_or(Expected::Master, |node| Expected::Node(node.0));
-        let settings = ChannelSettings {
+        let mut settings = ChannelSettings {
             connector: self.tls.connector(expected),
             ..ChannelSettings::default()
         };
+        if matches!(purpose, ChannelPurpose::Entries | ChannelPurpose::Snapshot) {
+            settings.keepalive_timeout = BULK_KEEPALIVE_TIMEOUT;
+        }
         let _on_replication = self.runtime.enter();
         let channel = channel(address, &settings)?;
         channels.insert(
@@ -214,6 +217,11 @@ impl Peers {
                 channels.remove(&key);
             }
         }
+    }
+
+    /// A stream on this channel stalled. The next one gets a new connection, so as not to wait behind its bytes.
+    pub(super) fn stalled(&self, address: &str, node: NodeId, purpose: ChannelPurpose) {
+        self.lock().remove(&self.key(address, Some(node), purpose));
     }
 
     pub(super) fn uses_tls(&self) -> bool {

@@ -6,7 +6,8 @@
 )]
 
 use std::future::Future;
-use std::time::Duration;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::{Duration, Instant};
 
 use futures::FutureExt as _;
 use openraft::errors::{NetworkError, ReplicationClosed, StreamingError, Unreachable};
@@ -29,8 +30,10 @@ use crate::types::{TypeConfig, Vote};
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout of the request for the offset at which to resume.
 const OFFSET_TIMEOUT: Duration = Duration::from_secs(5);
-/// Size of the pieces of a snapshot.
-const CHUNK_BYTES: usize = 1024 * 1024;
+/// Interval at which the receiver is asked for its progress.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
+/// Size of the pieces of a snapshot, and so of the smallest progress that the receiver can report.
+const CHUNK_BYTES: usize = 128 * 1024;
 
 type SendResult = Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>>;
 
@@ -93,13 +96,14 @@ impl PeerNetwork {
         let digest: bytes::Bytes = digest.to_be_bytes().to_vec().into();
         let last_log_id = snapshot.meta.last_log_id.as_ref();
         let last_log_id = last_log_id.map(convert::log_id_to_proto);
+        let question = proto::SnapshotOffsetRequest {
+            envelope: Some(self.envelope()?),
+            last_log_id,
+            file_bytes: file.bytes(),
+            file_digest: digest.clone(),
+        };
         let offset = self
-            .offset(proto::SnapshotOffsetRequest {
-                envelope: Some(self.envelope()?),
-                last_log_id,
-                file_bytes: file.bytes(),
-                file_digest: digest.clone(),
-            })
+            .offset(question.clone(), ChannelPurpose::Snapshot)
             .await?
             .min(file.bytes());
         let head = proto::SnapshotHead {
@@ -124,9 +128,11 @@ impl PeerNetwork {
         *begun = true;
         let mut client = self.client(ChannelPurpose::Snapshot)?;
         let (outgoing, body) = mpsc::channel(2);
-        let send = send(outgoing, head, file, transfer, self.target.node);
+        let queued = AtomicU64::new(offset);
+        let stall = self.wait_for_stall(question, &queued);
+        let send = send(outgoing, head, file, transfer, self.target.node, &queued);
         let call = client.install_snapshot(ReceiverStream::new(body));
-        tokio::pin!(call, send);
+        tokio::pin!(call, send, stall);
         let mut sending = true;
         loop {
             tokio::select! {
@@ -150,10 +156,30 @@ impl PeerNetwork {
                         StreamingError::Network(NetworkError::from_string("the answer has no vote"))
                     });
                 }
-                () = tokio::time::sleep(STALL_TIMEOUT), if !sending => {
-                    self.timed_out(ChannelPurpose::Snapshot);
+                () = &mut stall => {
+                    self.peers.stalled(&self.address, self.target.node, ChannelPurpose::Snapshot);
                     return Err(self.timeout(RPCTypes::InstallSnapshot, STALL_TIMEOUT).into());
                 }
+            }
+        }
+    }
+
+    /// Returns when neither the offset that is `queued` nor the one that the receiver has stored has advanced for
+    /// [`STALL_TIMEOUT`]. Megabytes may lie between the two, which take a slow link longer than that.
+    async fn wait_for_stall(&self, question: proto::SnapshotOffsetRequest, queued: &AtomicU64) {
+        let mut stored = 0;
+        let mut known = (queued.load(Relaxed), stored);
+        let mut progress = Instant::now();
+        while progress.elapsed() < STALL_TIMEOUT {
+            tokio::time::sleep(PROGRESS_INTERVAL).await;
+            // A failure counts as no progress.
+            if let Ok(offset) = self.offset(question.clone(), ChannelPurpose::Control).await {
+                stored = offset.max(stored);
+            }
+            let current = (queued.load(Relaxed), stored);
+            if current != known {
+                known = current;
+                progress = Instant::now();
             }
         }
     }
@@ -185,11 +211,15 @@ impl PeerNetwork {
     }
 
     /// Asks the receiver for the offset at which to resume.
-    async fn offset(&self, question: proto::SnapshotOffsetRequest) -> Result<u64, RpcError> {
-        let mut client = self.client(ChannelPurpose::Snapshot)?;
+    async fn offset(
+        &self,
+        question: proto::SnapshotOffsetRequest,
+        purpose: ChannelPurpose,
+    ) -> Result<u64, RpcError> {
+        let mut client = self.client(purpose)?;
         match tokio::time::timeout(OFFSET_TIMEOUT, client.snapshot_offset(question)).await {
             Ok(Ok(answer)) => {
-                self.answered(ChannelPurpose::Snapshot);
+                self.answered(purpose);
                 Ok(answer.into_inner().offset)
             }
             Ok(Err(status)) if status.code() == Code::Unimplemented => {
@@ -201,7 +231,7 @@ impl PeerNetwork {
             }
             Ok(Err(status)) => Err(self.failed(&status)),
             Err(_) => {
-                self.timed_out(ChannelPurpose::Snapshot);
+                self.timed_out(purpose);
                 Err(self.timeout(RPCTypes::InstallSnapshot, OFFSET_TIMEOUT))
             }
         }
@@ -215,22 +245,19 @@ async fn send(
     file: &SnapshotFile,
     transfer: &SnapshotTransfer,
     peer: regency_types::NodeId,
+    queued: &AtomicU64,
 ) -> std::io::Result<()> {
     use proto::snapshot_message::Message;
     let send = |message: Message| {
         let message = proto::SnapshotMessage {
             message: Some(message),
         };
-        tokio::time::timeout(STALL_TIMEOUT, outgoing.send(message)).map(|sent| match sent {
-            Ok(Ok(())) => Ok(true),
-            // The receiver ended the call; its response has the reason.
-            Ok(Err(_)) => Ok(false),
-            Err(_) => Err(std::io::Error::from(std::io::ErrorKind::TimedOut)),
-        })
+        // If the receiver ended the call, its response has the reason.
+        outgoing.send(message).map(|sent| sent.is_ok())
     };
     let mut offset = head.offset;
     let mut steps = ProgressThrottle::from(transfer.at(offset));
-    if !send(Message::Head(head)).await? {
+    if !send(Message::Head(head)).await {
         return Ok(());
     }
     while offset < file.bytes() {
@@ -243,10 +270,11 @@ async fn send(
             crc32: crc32fast::hash(&data),
             data,
         };
-        if !send(Message::Chunk(chunk)).await? {
+        if !send(Message::Chunk(chunk)).await {
             return Ok(());
         }
         offset += bytes;
+        queued.store(offset, Relaxed);
         metrics::snapshot_sent(bytes);
         if let Some(percent) = steps.next(transfer.at(offset)) {
             tracing::info!(%peer, percent, "sending snapshot");

@@ -1,10 +1,12 @@
 //! The follower's side of the append stream: receives entries and heartbeats, and responds in order.
 
 use std::pin::pin;
+use std::time::{Duration, Instant};
 
 use futures::StreamExt as _;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult};
+use regency_rpc::Arrivals;
 use regency_rpc::proto::regency::raft::v1 as proto;
 use regency_tls::Transport;
 use tokio::sync::mpsc;
@@ -18,17 +20,20 @@ use crate::types::TypeConfig;
 
 /// Appends of one stream that are decoded ahead.
 const APPENDS_AHEAD: usize = 16;
+/// Least time between two receipts; far below the shortest timeout of an append.
+const RECEIPT_INTERVAL: Duration = Duration::from_millis(100);
 
 impl RaftService {
     /// Handles the leader's requests on one stream, and responds in the same order.
     pub(super) fn receive_appends(
         &self,
         from: Transport,
+        arrivals: Arrivals,
         mut incoming: Streaming<proto::AppendRequest>,
     ) -> Result<tonic::Response<ResponseStream<proto::AppendResponse>>, Status> {
         self.raft()?;
         let service = self.clone();
-        // The head of the answer must not wait for the first request: an idle leader has none.
+        // The head of the answer must not wait for the first request, which may be large.
         let answers = async_stream(move |answers| async move {
             let Some(mut message) = incoming.message().await? else {
                 return Ok(());
@@ -36,13 +41,26 @@ impl RaftService {
             let service = &service;
             let raft = service.admit(&from, message.envelope.as_ref()).await?;
             let (requests, decoded) = mpsc::channel(APPENDS_AHEAD);
+            let receipts = message.accepts_receipts.then_some(&answers);
             let decode = async move {
+                let mut last_receipt = Instant::now();
                 loop {
                     let request = service.take(raft, message)?;
+                    let vote = request.vote;
                     if requests.send(request).await.is_err() {
                         return Ok(());
                     }
-                    match incoming.message().await? {
+                    let on_progress = || {
+                        service.note_bytes_from(raft, vote);
+                        if let Some(answers) = receipts
+                            && last_receipt.elapsed() >= RECEIPT_INTERVAL
+                        {
+                            last_receipt = Instant::now();
+                            // If the queue is full, its responses show the progress.
+                            let _ = answers.try_send(Ok(service.receipt()));
+                        }
+                    };
+                    match arrivals.observe(incoming.message(), on_progress).await? {
                         Some(next) => message = next,
                         None => return Ok::<(), Status>(()),
                     }
@@ -100,6 +118,14 @@ impl RaftService {
             }
         }
         convert::append_from_proto(message).map_err(|e| malformed(&e))
+    }
+
+    /// Tells the leader that a request is still arriving, so that a slow link does not time out.
+    fn receipt(&self) -> proto::AppendResponse {
+        proto::AppendResponse {
+            timing_level: self.timing.level(),
+            result: Some(proto::append_response::Result::Receipt(proto::Blank {})),
+        }
     }
 
     /// Sends a response; returns `false` if the receiver is gone.

@@ -1,6 +1,7 @@
 //! RPC handlers that receive a snapshot from the leader and install it.
 
 use openraft::async_runtime::watch::WatchReceiver as _;
+use regency_rpc::Arrivals;
 use regency_rpc::proto::regency::raft::v1 as proto;
 use regency_tls::Transport;
 use tonic::{Response, Status, Streaming};
@@ -36,6 +37,7 @@ impl RaftService {
     pub(super) async fn receive_snapshot(
         &self,
         from: &Transport,
+        arrivals: Arrivals,
         mut incoming: Streaming<proto::SnapshotMessage>,
     ) -> Result<Response<proto::SnapshotResponse>, Status> {
         use proto::snapshot_message::Message;
@@ -85,7 +87,8 @@ impl RaftService {
             offset = head.offset,
             "receiving snapshot"
         );
-        while let Some(message) = incoming.message().await? {
+        let on_progress = || self.note_bytes_from(raft, vote);
+        while let Some(message) = arrivals.observe(incoming.message(), on_progress).await? {
             let Some(Message::Chunk(chunk)) = message.message else {
                 return Err(malformed(&ConvertError::Missing("chunk")));
             };

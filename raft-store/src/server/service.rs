@@ -8,7 +8,7 @@ use openraft::async_runtime::watch::WatchReceiver as _;
 use regency_log_engine::durable::is_full;
 use regency_rpc::proto::regency::raft::v1 as proto;
 use regency_rpc::proto::regency::raft::v1::raft_server::{Raft as RaftRpc, RaftServer};
-use regency_rpc::{MESSAGE_BYTES_MAX, transport};
+use regency_rpc::{Arrivals, MESSAGE_BYTES_MAX, transport};
 use regency_state::model::LeaderChangeReason;
 use regency_tls::Transport;
 use regency_types::NodeId;
@@ -25,7 +25,7 @@ use crate::leadership::{LeaderContact, Leadership};
 use crate::network::{PeerGate, Peers, ProcessReport};
 use crate::snapshot::SnapshotStore;
 use crate::state::{Raft, StateAudit};
-use crate::types::{Member, MemberInfo, Membership, StoredMembership};
+use crate::types::{Member, MemberInfo, Membership, StoredMembership, Vote};
 
 /// Holds the Raft core once it runs. Calls before that are rejected.
 pub(crate) type RaftSlot = Arc<OnceLock<Raft>>;
@@ -84,6 +84,13 @@ impl RaftService {
         let membership: &Membership = membership.membership();
         self.gate.admit(from, envelope, membership).await?;
         Ok(raft)
+    }
+
+    /// Counts bytes from the leader of `vote` as contact, if this master follows it.
+    pub(super) fn note_bytes_from(&self, raft: &Raft, vote: Vote) {
+        if vote.committed && raft.server_metrics().borrow_watched().vote == vote {
+            self.contact.note_contact();
+        }
     }
 
     /// Admits a candidate's request. Its log must also hold the entries that it acknowledged before.
@@ -205,7 +212,11 @@ impl RaftRpc for RaftService {
         &self,
         request: Request<Streaming<proto::AppendRequest>>,
     ) -> Result<Response<Self::AppendStream>, Status> {
-        self.receive_appends(transport(&request), request.into_inner())
+        self.receive_appends(
+            transport(&request),
+            Arrivals::from_request(&request),
+            request.into_inner(),
+        )
     }
 
     async fn vote(
@@ -267,8 +278,12 @@ impl RaftRpc for RaftService {
         &self,
         request: Request<Streaming<proto::SnapshotMessage>>,
     ) -> Result<Response<proto::SnapshotResponse>, Status> {
-        self.receive_snapshot(&transport(&request), request.into_inner())
-            .await
+        self.receive_snapshot(
+            &transport(&request),
+            Arrivals::from_request(&request),
+            request.into_inner(),
+        )
+        .await
     }
 
     async fn snapshot_offset(

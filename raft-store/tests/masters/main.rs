@@ -19,6 +19,7 @@ mod restore;
 mod rolled_back;
 mod saved_snapshots;
 mod segments;
+mod slow_links;
 mod snapshot_transfer;
 mod stored_directories;
 mod takeover;

@@ -13,6 +13,10 @@ use tokio::net::TcpStream;
 use tonic::transport::{Channel, Endpoint};
 use tower::ServiceExt as _;
 
+/// Timeout for a ping on a connection that may carry large messages. The ping or its answer waits behind the socket's
+/// buffer, and other bytes do not extend the wait (`maybe_timeout` in hyper's `src/proto/h2/ping.rs`).
+pub const BULK_KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(30);
+
 /// TLS, connect timeout and keep-alive of a channel.
 #[derive(Debug, Clone)]
 pub struct ChannelSettings {

@@ -3,6 +3,7 @@
 //! Does not interpret the messages. Its timeouts trade quick detection of a dead peer against false alarms under load.
 
 mod admission;
+mod arrivals;
 mod attachment;
 pub mod channel;
 mod codec;
@@ -16,8 +17,9 @@ pub mod server;
 pub mod status;
 
 pub use admission::AgentPort;
+pub use arrivals::{Arrivals, OPENING_BYTES_MAX};
 pub use attachment::{AgentMessages, AttachmentServer, MasterMessages};
-pub use channel::{AddressError, ChannelSettings, channel, probe_port};
+pub use channel::{AddressError, BULK_KEEPALIVE_TIMEOUT, ChannelSettings, channel, probe_port};
 pub use direct::{AgentChannel, agent_channel, http2_channel};
 pub use server::{BindError, HANDSHAKES_MAX, Listener, serve, transport};
 

@@ -18,6 +18,8 @@ use tower::Layer as _;
 use tower::util::MapRequestLayer;
 
 use crate::admission::AgentPort;
+use crate::arrivals::{OPENING_TIMEOUT, with_arrivals};
+use crate::channel::BULK_KEEPALIVE_TIMEOUT;
 use crate::incoming::incoming;
 use crate::metrics::MESSAGE_MEMORY;
 use crate::{direct, message_budget};
@@ -29,9 +31,8 @@ pub const HANDSHAKES_MAX: usize = 1024;
 /// second listen(2) changes the number (`inet_listen` in Linux' `net/ipv4/af_inet.c`).
 const BACKLOG: i32 = 65_535;
 
-/// Interval of HTTP/2 pings to a silent client, and the timeout after which its connection and streams are dropped.
+/// Interval of HTTP/2 pings to a silent client.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
-const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(3);
 const STREAM_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
 const CONNECTION_WINDOW_BYTES: u32 = 8 * 1024 * 1024;
 
@@ -200,11 +201,17 @@ pub async fn serve(
         .agent_port
         .as_ref()
         .map(|_| bounded.layer(routes.clone().prepare()));
+    let is_for_masters = listener.agent_port.is_none();
+    let counted = MapRequestLayer::new(move |request| match is_for_masters {
+        true => with_arrivals(request, OPENING_TIMEOUT),
+        false => request,
+    });
     let server = Server::builder()
-        .http2_keepalive_interval(listener.agent_port.is_none().then_some(KEEPALIVE_INTERVAL))
-        .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
+        .http2_keepalive_interval(is_for_masters.then_some(KEEPALIVE_INTERVAL))
+        .http2_keepalive_timeout(Some(BULK_KEEPALIVE_TIMEOUT))
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+        .layer(counted)
         .layer(bounded)
         .add_routes(routes);
     let (acceptor, agent_port) = (listener.acceptor.clone(), listener.agent_port.clone());

@@ -1,0 +1,153 @@
+//! Progress of the requests on the port for masters: a count of the bytes that arrived, and a deadline for the first
+//! message, which names the caller.
+
+use std::future::poll_fn;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::Request;
+use http_body_util::{BodyExt as _, StreamBody};
+use hyper::body::Frame;
+use tokio::time::{Instant, timeout_at};
+use tonic::Status;
+use tonic::body::Body;
+
+use crate::message_budget::HEADER_BYTES;
+use crate::metrics::MESSAGES_REFUSED;
+
+/// Time for the first message of a call.
+pub(crate) const OPENING_TIMEOUT: Duration = Duration::from_secs(10);
+/// That time covers at most this much of the message. The memory budget has a deadline for larger ones.
+pub const OPENING_BYTES_MAX: usize = 16 << 10;
+
+/// The number of bytes of a request that have been read, including those of an incomplete message.
+#[derive(Debug, Clone, Default)]
+pub struct Arrivals(Arc<AtomicUsize>);
+
+impl Arrivals {
+    /// Returns those of a request on the port for masters.
+    #[must_use]
+    pub fn from_request<T>(request: &tonic::Request<T>) -> Self {
+        request.extensions().get().cloned().unwrap_or_default()
+    }
+
+    /// Awaits `reading`, which reads a message of that request. Calls `on_progress` whenever bytes arrive that do not
+    /// complete it.
+    pub async fn observe<T>(
+        &self,
+        reading: impl Future<Output = T>,
+        mut on_progress: impl FnMut(),
+    ) -> T {
+        let mut reading = pin!(reading);
+        poll_fn(|cx| {
+            let before = self.0.load(Relaxed);
+            let polled = reading.as_mut().poll(cx);
+            if polled.is_pending() && self.0.load(Relaxed) != before {
+                on_progress();
+            }
+            polled
+        })
+        .await
+    }
+}
+
+struct CountedBody {
+    body: Body,
+    arrivals: Arrivals,
+    /// The header of the first message, as far as it has arrived.
+    header: Vec<u8>,
+    deadline: Instant,
+}
+
+/// Adds [`Arrivals`] to a request, and fails its body unless the first message arrives within `timeout`.
+pub(crate) fn with_arrivals(mut request: Request<Body>, timeout: Duration) -> Request<Body> {
+    let arrivals = Arrivals::default();
+    request.extensions_mut().insert(arrivals.clone());
+    request.map(|body| {
+        let counted = CountedBody {
+            body,
+            arrivals,
+            header: Vec::new(),
+            deadline: Instant::now() + timeout,
+        };
+        let frames = futures::stream::try_unfold(counted, |mut counted| async {
+            let frame = counted.next_frame().await?;
+            Ok::<_, Status>(frame.map(|frame| (frame, counted)))
+        });
+        Body::new(StreamBody::new(frames))
+    })
+}
+
+impl CountedBody {
+    fn is_opened(&self) -> bool {
+        let Some([_, length @ ..]) = self.header.first_chunk::<HEADER_BYTES>() else {
+            return false;
+        };
+        let length = u32::from_be_bytes(*length) as usize;
+        self.arrivals.0.load(Relaxed) >= HEADER_BYTES + length.min(OPENING_BYTES_MAX)
+    }
+
+    async fn next_frame(&mut self) -> Result<Option<Frame<Bytes>>, Status> {
+        let frame = if self.is_opened() {
+            self.body.frame().await
+        } else {
+            let in_time = timeout_at(self.deadline, self.body.frame()).await;
+            in_time.map_err(|_| {
+                metrics::counter!(MESSAGES_REFUSED).increment(1);
+                Status::deadline_exceeded("the first message of the call did not arrive in time")
+            })?
+        };
+        let frame = frame.transpose()?;
+        if let Some(data) = frame.as_ref().and_then(Frame::data_ref) {
+            let n_missing = HEADER_BYTES - self.header.len();
+            self.header.extend(data.iter().take(n_missing));
+            self.arrivals.0.fetch_add(data.len(), Relaxed);
+        }
+        Ok(frame)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::{StreamExt as _, stream};
+
+    use super::*;
+
+    /// A request without time for its first message, which stalls after these bytes.
+    fn stalling_request(bytes: &'static [u8]) -> Request<Body> {
+        let frames: Vec<_> = bytes
+            .chunks(2)
+            .map(|it| Ok::<_, Status>(Frame::data(Bytes::from_static(it))))
+            .collect();
+        let frames = stream::iter(frames).chain(stream::pending());
+        with_arrivals(
+            Request::new(Body::new(StreamBody::new(frames))),
+            Duration::ZERO,
+        )
+    }
+
+    #[tokio::test]
+    async fn an_incomplete_first_message_times_out() {
+        for bytes in [&b""[..], b"\0\0\0", b"\0\0\0\0\x02a"] {
+            let read = stalling_request(bytes).into_body().collect().await;
+            assert_eq!(
+                read.err().map(|status| status.code()),
+                Some(tonic::Code::DeadlineExceeded)
+            );
+        }
+    }
+
+    #[tokio::test]
+    async fn a_later_message_has_no_deadline_and_its_bytes_are_progress() {
+        let request = tonic::Request::from_http(stalling_request(b"\0\0\0\0\x02ab\0\0"));
+        let arrivals = Arrivals::from_request(&request);
+        let mut n_reports = 0;
+        let reading = arrivals.observe(request.into_inner().collect(), || n_reports += 1);
+        let ended = tokio::time::timeout(Duration::from_millis(20), reading).await;
+        assert!(ended.is_err());
+        assert_eq!(n_reports, 1);
+    }
+}

@@ -1,0 +1,51 @@
+//! The timeout of an open append stream, which doubles after each stall.
+//!
+//! Releases up to 0.3 send no receipts, and on a very slow link even receipts are rare. A request may then need longer
+//! than the timeout, and would fail again on each retry.
+
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::time::Duration;
+
+const DOUBLINGS_MAX: u32 = 6;
+
+/// The number of times that the timeout for one follower is doubled.
+#[derive(Debug, Default)]
+pub(super) struct AppendPatience(AtomicU32);
+
+impl AppendPatience {
+    pub(super) fn timeout(&self, base: Duration) -> Duration {
+        base * 2_u32.pow(self.0.load(Relaxed))
+    }
+
+    pub(super) fn stalled(&self) {
+        let doublings = self.0.load(Relaxed) + 1;
+        self.0.store(doublings.min(DOUBLINGS_MAX), Relaxed);
+    }
+
+    /// The follower has answered all requests, the last one after `silence`. Halves the timeout if that leaves room.
+    pub(super) fn caught_up(&self, silence: Duration, base: Duration) {
+        if silence * 4 < self.timeout(base) {
+            let doublings = self.0.load(Relaxed).saturating_sub(1);
+            self.0.store(doublings, Relaxed);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_timeout_grows_with_stalls_and_shrinks_only_after_quick_responses() {
+        let base = Duration::from_secs(1);
+        let patience = AppendPatience::default();
+        patience.stalled();
+        patience.stalled();
+        patience.caught_up(base * 3, base);
+        assert_eq!(patience.timeout(base), base * 4);
+        (0..100).for_each(|_| patience.stalled());
+        assert_eq!(patience.timeout(base), base * 64);
+        (0..100).for_each(|_| patience.caught_up(Duration::ZERO, base));
+        assert_eq!(patience.timeout(base), base);
+    }
+}
