@@ -16,7 +16,7 @@ pub enum Suite {
     Model,
     /// The model test with jobs: the job engine, its requests and its transactions.
     JobModel,
-    /// The model test, for defects in its own models of the log and of an agent's disk.
+    /// The model test, for defects in its own models of the log, of a leader's runtime and of an agent's disk.
     ModelItself,
     /// The simulator, `chaos-tests/sim`: replication and its disks.
     Simulator,
@@ -163,6 +163,8 @@ mutants! {
         SuspicionUnderOverload,
         /// An agent that responds again stays suspected.
         SuspectForever,
+        /// Silence counts only in terms that last a third of the agent timeout.
+        IgnoreShortTerms,
         /// An unreachable agent that responds again stays unreachable.
         LeaveGivenUp,
         /// An agent that knows a higher term is accepted.
@@ -239,6 +241,8 @@ mutants! {
         LoseCommitted,
         /// A deposed leader can still commit.
         CommitAfterDeposition,
+        /// A leader takes the start of its term for a contact with every agent.
+        ElectionClearsSuspicion,
     }
     Simulator {
         // The log and its writer.

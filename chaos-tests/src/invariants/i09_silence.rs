@@ -2,10 +2,12 @@
 //! overload.
 //!
 //! It takes the whole timeout without contact with any serving leader, a third of it under the leader that marks the
-//! agent. The time in which that leader turned agents away does not count.
+//! agent. That leader may wait a second less for every three by which the agent is overdue. The time in which it turned
+//! agents away does not count.
 
 use std::collections::BTreeMap;
 
+use regency_leader_core::liveness::RETURN_WAIT_MIN;
 use regency_state::Command;
 use regency_types::AgentId;
 
@@ -36,7 +38,11 @@ pub(super) fn check(entry: &Entry<'_>) -> CheckResult {
         return Err(Violation::new("I9", "an agent is given up by nobody"));
     };
     let timeout_ms = AGENT_TIMEOUT.as_millis() as u64;
-    if evidence.silent_ms < timeout_ms / 3 {
+    let overdue_ms = evidence
+        .unheard_ms
+        .saturating_sub(timeout_ms + evidence.overloaded_ms);
+    let own_wait_ms = timeout_ms.saturating_sub(overdue_ms) / 3;
+    if evidence.silent_ms < own_wait_ms.max(RETURN_WAIT_MIN.as_millis() as u64) {
         let what = format!(
             "{} is given up by a leader that heard nothing of it for {} ms only",
             evidence.agent, evidence.silent_ms

@@ -79,6 +79,8 @@ faults! {
     AgentSuspected,
     /// An agent was given up.
     AgentUnreachable,
+    /// An agent was marked unreachable although no term lasted a third of its timeout.
+    UnreachableInShortTerms,
     /// An agent that was marked unreachable sent a message on its existing connection.
     HeardAfterGivenUp,
     /// An agent that was given up came back.

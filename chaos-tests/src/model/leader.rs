@@ -13,6 +13,7 @@ use regency_leader_core::liveness::{Presence, judge, silence};
 use regency_leader_core::resumption::Resumption;
 use regency_leader_core::retries::{Retries, Subject};
 use regency_leader_core::{allocation, expiry};
+use regency_mutants::{Mutant, on};
 use regency_state::model::{LeaderChangeReason, LeaderChangeStages};
 use regency_state::{Command, ExpireFilters, State};
 use regency_types::{
@@ -135,6 +136,7 @@ impl Leader {
         let missed = |since_ms| self.listening.missed_ms(since_ms, now_ms);
         Presence {
             left: heard_ms.is_some() && !self.attached.contains_key(agent),
+            was_heard: heard_ms.is_some() || on(Mutant::ElectionClearsSuspicion),
             ..silence(heard_ms, self.began_ms, now_ms, missed)
         }
     }

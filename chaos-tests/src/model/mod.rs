@@ -24,6 +24,7 @@ pub mod framework;
 mod heal;
 pub mod jobs;
 pub mod leader;
+mod leader_churn;
 pub mod log;
 mod machine_maintenance;
 pub mod mutants;

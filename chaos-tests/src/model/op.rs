@@ -35,6 +35,8 @@ kinds! {
     OldLeaderNotices 14,
     /// A leader is elected, if there is none.
     Elect 130,
+    /// Leaders die one after the other for minutes, while one agent is dead.
+    LeaderChurn 1,
 
     /// A message from the leader arrives at an agent.
     ToAgent 45,

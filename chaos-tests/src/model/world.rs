@@ -373,7 +373,7 @@ impl World {
         Ok(())
     }
 
-    fn leader_dies(&mut self, choice: u32) -> CheckResult {
+    pub(super) fn leader_dies(&mut self, choice: u32) -> CheckResult {
         let Some(leader) = self.leader.take() else {
             return Ok(());
         };
@@ -381,6 +381,7 @@ impl World {
         self.count_fault(Fault::LeaderDied);
         note!(self, "         the leader of {} dies", leader.term);
         self.resolve_in_flight(choice)?;
+        self.lose_uncommitted_contacts(&leader);
         self.hang_up(&leader)
     }
 
@@ -397,6 +398,7 @@ impl World {
             leader.term
         );
         self.resolve_in_flight(choice)?;
+        self.lose_uncommitted_contacts(&leader);
         leader.deposed = true;
         self.old = Some(leader);
         Ok(())
@@ -552,6 +554,7 @@ impl World {
             Kind::LeaderDeposed => self.leader_is_deposed(b)?,
             Kind::OldLeaderNotices => self.old_leader_notices()?,
             Kind::Elect => self.elect()?,
+            Kind::LeaderChurn => self.churn_leaders(a, b)?,
 
             Kind::ToAgent => {
                 let open: Vec<u64> = self.connections.keys().copied().collect();

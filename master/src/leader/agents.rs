@@ -8,7 +8,7 @@ use regency_leader_core::agent_conflict::ContactHistory;
 use regency_leader_core::last_contact::LastContact;
 use regency_state::model::ExecutorKey;
 use regency_types::AgentId;
-use tokio::sync::mpsc;
+use tokio::sync::{Notify, mpsc};
 
 use crate::metrics;
 use crate::metrics::mesos::{Count, count_either};
@@ -78,6 +78,8 @@ impl Inner {
 #[derive(Debug, Default)]
 pub(crate) struct Attachments {
     inner: Mutex<Inner>,
+    /// Notified after each attachment.
+    pub(super) arrivals: Notify,
 }
 
 impl Attachments {
@@ -113,6 +115,7 @@ impl Attachments {
             old.signal(AttachmentSignal::Superseded);
         }
         inner.changed();
+        self.arrivals.notify_one();
         Some(generation)
     }
 

@@ -5,18 +5,63 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use regency_leader_core::liveness::judge;
+use regency_leader_core::liveness::{RETURN_WAIT_MIN, clear_suspicions, judge};
+use regency_state::Command;
 use regency_workload::restore;
 
 use super::Leader;
 
 const PERIOD: Duration = Duration::from_secs(1);
+/// Agents that attach within this time share the entry that clears their suspicion.
+const CLEARING_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Until the term ends.
 pub(crate) async fn run(leader: Arc<Leader>) {
-    let mut period = tokio::time::interval(PERIOD);
+    tokio::join!(biased; judge_periodically(&leader), clear_on_attachment(&leader));
+}
+
+/// Commits a contact without waiting for the period: the next leader knows of it only from the log.
+async fn clear_on_attachment(leader: &Leader) {
+    loop {
+        leader.attachments.arrivals.notified().await;
+        let now_ms = leader.clock.monotonic_ms();
+        let commands = clear_suspicions(&leader.state().state, |agent| {
+            let presence = leader.presence(agent, now_ms);
+            presence.was_heard && presence.silent < PERIOD
+        });
+        commit(leader, commands).await;
+        tokio::time::sleep(CLEARING_INTERVAL).await;
+    }
+}
+
+async fn commit(leader: &Leader, commands: Vec<Command>) {
+    let frees_resources = commands
+        .iter()
+        .any(|it| matches!(it, Command::ClearSuspicion(_)));
+    // Together, so that none is proposed long after it was judged. Without a verdict the next period tries again.
+    let proposals = commands.into_iter();
+    join_all(proposals.map(|command| leader.consensus.propose(command))).await;
+    if frees_resources {
+        leader.allocate.notify_one();
+    }
+}
+
+async fn judge_periodically(leader: &Leader) {
+    // The first round is early, since the term may be short.
+    let first = tokio::time::Instant::now() + RETURN_WAIT_MIN;
+    let mut period = tokio::time::interval_at(first, PERIOD);
     period.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut expected_since_ms = leader.began_ms;
+    // The suspicions in a backup are outdated.
+    while restore::is_idle(&leader.state().state) {
+        let commands = clear_suspicions(&leader.state().state, |_| true);
+        if commands.is_empty() {
+            break;
+        }
+        commit(leader, commands).await;
+        period.tick().await;
+        expected_since_ms = leader.clock.monotonic_ms();
+    }
     loop {
         period.tick().await;
         let now_ms = leader.clock.monotonic_ms();
@@ -34,9 +79,7 @@ pub(crate) async fn run(leader: Arc<Leader>) {
             leader.config.agent_timeout,
             |agent| leader.presence(agent, now_ms).within(expected_for),
         );
-        // Together, so that none is proposed long after it was judged. Without a verdict the next period tries again.
-        let proposals = commands.into_iter();
-        join_all(proposals.map(|command| leader.consensus.propose(command))).await;
+        commit(leader, commands).await;
     }
 }
 
@@ -47,9 +90,9 @@ mod tests {
     use regency_leader_core::liveness::{Presence, marked_max, silence};
     use regency_state::model::Capabilities;
     use regency_state::{
-        ClearSuspicion, Command, MarkAgentUnreachable, RescindOffers, SuspectAgents,
+        BeginTerm, ClearSuspicion, MarkAgentUnreachable, RescindOffers, SuspectAgents,
     };
-    use regency_types::{AgentId, ClusterTime};
+    use regency_types::{AgentId, ClusterTime, Term};
 
     const TIMEOUT: Duration = Duration::from_secs(75);
 
@@ -96,8 +139,13 @@ mod tests {
         }));
         let late = ClusterTime(90_000);
         // A new leader has not listened for long enough itself.
+        assert_eq!(judge(&cluster.state, late, TIMEOUT, |_| silent(24)), []);
+        let heard = Presence {
+            was_heard: true,
+            ..silent(1)
+        };
         assert_eq!(
-            judge(&cluster.state, late, TIMEOUT, |_| silent(1)),
+            judge(&cluster.state, late, TIMEOUT, |_| heard),
             [Command::ClearSuspicion(ClearSuspicion {
                 agents: vec![agent.clone()]
             })]
@@ -141,7 +189,9 @@ mod tests {
             judge(&cluster.state, ClusterTime(seconds * 1000), TIMEOUT, |_| {
                 presence
             })
-            .len()
+            .iter()
+            .filter(|it| matches!(it, Command::MarkAgentUnreachable(_)))
+            .count()
         };
         assert_eq!([100, 134, 135].map(n_marked), [0, 0, 1]);
     }
@@ -185,5 +235,68 @@ mod tests {
         });
         assert_eq!(commands.len(), 20);
         assert_eq!(marked_max(40_000), 400);
+    }
+
+    /// One more term of an idle cluster, with the rounds of [`judge_periodically`].
+    fn run_term(cluster: &mut Cluster, term_ms: u64, presence: impl Fn(&AgentId, u64) -> Presence) {
+        let last = cluster.state.term().expect("it has begun").clone();
+        let id = cluster.state.cluster().expect("it has begun");
+        cluster.at = cluster.state.now().0;
+        cluster.ok(Command::BeginTerm(BeginTerm {
+            cluster: id,
+            term: Term(last.term.0 + 1),
+            master: last.master,
+        }));
+        let began_ms = cluster.at;
+        for served_ms in (500..=term_ms).step_by(1000) {
+            cluster.at = began_ms + served_ms;
+            let now = ClusterTime(cluster.at);
+            for command in judge(&cluster.state, now, TIMEOUT, |it| presence(it, served_ms)) {
+                cluster.ok(command);
+            }
+        }
+    }
+
+    fn is_registered(cluster: &Cluster, agent: &AgentId) -> bool {
+        cluster
+            .state
+            .agent(agent)
+            .is_some_and(|it| it.is_registered())
+    }
+
+    #[test]
+    fn a_dead_agent_is_marked_with_terms_of_any_length_and_one_that_is_always_late_is_not() {
+        for term_ms in [500, 1_500, 4_500, 20_500, 30_500, 60_500] {
+            let mut cluster = Cluster::new();
+            let dead = cluster.agent(1, "cpus:1");
+            let late = cluster.agent_at(2, "10.0.1.2:5051", "cpus:1");
+            for n_terms in 1..=150_000 / term_ms + 3 {
+                run_term(&mut cluster, term_ms, |agent, now_ms| {
+                    let is_heard = *agent == late && now_ms == term_ms;
+                    silence(is_heard.then_some(now_ms), 0, now_ms, |_| 0)
+                });
+                assert!(
+                    n_terms * term_ms >= 75_000 || is_registered(&cluster, &dead),
+                    "{term_ms}"
+                );
+            }
+            assert!(!is_registered(&cluster, &dead), "{term_ms}");
+            assert!(is_registered(&cluster, &late), "{term_ms}");
+        }
+    }
+
+    #[test]
+    fn the_next_leader_does_not_take_a_long_overload_for_silence() {
+        let mut cluster = Cluster::new();
+        let agent = cluster.agent(1, "cpus:1");
+        run_term(&mut cluster, 600_000, |_, now_ms| {
+            silence(None, 0, now_ms, |_| now_ms.saturating_sub(26_000))
+        });
+        // Other entries have advanced cluster time.
+        cluster.subscribe("eng", Capabilities::default());
+        run_term(&mut cluster, 20_000, |_, now_ms| {
+            silence(None, 0, now_ms, |_| 0)
+        });
+        assert!(is_registered(&cluster, &agent));
     }
 }

@@ -88,6 +88,9 @@ impl World {
             }
         };
         let mut commands = liveness::judge(state, *now, AGENT_TIMEOUT, presence);
+        if restore::is_idle(state) {
+            commands.extend(liveness::clear_suspicions(state, |_| true));
+        }
         commands.extend(expiry::due(
             state,
             &leader.held_offers.overdue(state, *now),

@@ -1,16 +1,19 @@
 //! Failure detection for agents: decides which to suspect, to clear, and to mark unreachable.
 //!
-//! Silence is measured on this leader's own clock, from its last contact or from the start of its leadership, so no
-//! agent is marked unreachable because an earlier leader missed its messages. An agent's earlier silence is kept in the
-//! state, so leaders that fail every half minute cannot keep a dead agent registered forever. Time in which the leader
-//! could not receive does not count; see [`listening`](crate::listening).
+//! Silence is measured on this leader's own clock, from its last contact or from the start of its leadership. An agent's
+//! earlier silence is kept in the state as a suspicion, which a change of leader does not clear. The leader that marks an
+//! agent has always waited for it too: for a third of the timeout, or, if terms keep ending sooner, for less the longer
+//! the agent is overdue. Time in which the leader could not receive does not count; see [`listening`](crate::listening).
 
 use std::time::Duration;
 
+use regency_state::model::Agent;
 use regency_state::{
     ClearSuspicion, Command, MarkAgentUnreachable, RescindOffers, State, SuspectAgents,
 };
 use regency_types::{AgentId, BatchLimit, ClusterTime, split_into_batches};
+
+use crate::pacing::retry_after;
 
 /// How long an agent whose stream broke may take to come back before its offers are rescinded.
 const OFFER_GRACE: Duration = Duration::from_secs(5);
@@ -18,6 +21,10 @@ const OFFER_GRACE: Duration = Duration::from_secs(5);
 const ENTRY_MAX: BatchLimit = BatchLimit::for_items(10_000);
 /// Upper estimate of the bytes that an id takes in an entry beside its text.
 const ID_REST_BYTES: usize = 32;
+/// The least time that a leader waits for an agent before it suspects or marks it.
+pub const RETURN_WAIT_MIN: Duration = Duration::from_millis(500);
+/// Leadership is unsteady after this many terms in a row that ended without all agents back.
+const INCOMPLETE_TERMS_MIN: u64 = 2;
 
 /// The number of agents that may be marked unreachable per period: a hundredth of the cluster, and at least 20. A slow
 /// leader must not mark a whole cluster at once.
@@ -50,6 +57,123 @@ impl Presence {
     }
 }
 
+/// The conclusion from one agent's silence.
+enum Judgement {
+    Unchanged,
+    Suspect,
+    Clear,
+    /// The suspicion includes much time in which this leader did not listen, which the next one could not know.
+    Restart,
+    /// The agent is suspected, and this term may end too early to mark it.
+    Await,
+    /// With the start of its silence.
+    Mark(ClusterTime),
+}
+
+/// The thresholds of silence for one round.
+struct Thresholds {
+    timeout: Duration,
+    /// Silence at this leader after which an agent is suspected, and a suspected one may be marked.
+    grace: Duration,
+    /// The least that `grace` shrinks to for an agent that this leader has not heard.
+    grace_min: Duration,
+}
+
+impl Thresholds {
+    fn new(state: &State, timeout: Duration, n_unheard: usize) -> Self {
+        let grace = timeout / 3;
+        let grace_min = match is_leadership_unsteady(state) {
+            // Many agents need longer to return.
+            true => (retry_after(n_unheard) - retry_after(0) + RETURN_WAIT_MIN).min(grace),
+            false => grace,
+        };
+        Self {
+            timeout,
+            grace,
+            grace_min,
+        }
+    }
+
+    fn judge(&self, agent: &Agent, presence: Presence, now: ClusterTime) -> Judgement {
+        let Presence {
+            silent,
+            missed,
+            was_heard,
+            ..
+        } = presence;
+        let grace_min = if was_heard {
+            self.grace
+        } else {
+            self.grace_min
+        };
+        let Some(since) = agent.suspect_since else {
+            return if silent >= grace_min {
+                Judgement::Suspect
+            } else {
+                Judgement::Unchanged
+            };
+        };
+        if was_heard && silent < self.grace {
+            return Judgement::Clear;
+        }
+        let suspected_for = now.since(since).to_std();
+        let is_silent_throughout = silent >= self.timeout;
+        let excused = match is_silent_throughout {
+            true => Duration::ZERO,
+            false => missed,
+        };
+        // A suspicion outlives a contact until its clearing is committed.
+        if (is_silent_throughout || !was_heard)
+            && let Some(overdue) = suspected_for.checked_sub(self.timeout + excused)
+            && silent >= self.grace.saturating_sub(overdue / 3).max(grace_min)
+        {
+            return Judgement::Mark(since);
+        }
+        if missed >= self.grace && suspected_for >= silent + self.grace {
+            return if silent >= grace_min {
+                Judgement::Restart
+            } else {
+                Judgement::Clear
+            };
+        }
+        if (grace_min..self.grace).contains(&silent) {
+            Judgement::Await
+        } else {
+            Judgement::Unchanged
+        }
+    }
+}
+
+/// Whether the last terms all ended before their leader had recorded that its agents were back.
+fn is_leadership_unsteady(state: &State) -> bool {
+    let term = state.term().map_or(0, |it| it.term.0);
+    let last_complete = state
+        .leader_changes()
+        .filter(|it| it.term.0 <= term && !it.timed_out())
+        .map(|it| it.term.0)
+        .max();
+    term - last_complete.unwrap_or(0) > INCOMPLETE_TERMS_MIN
+}
+
+/// The commands that clear the suspicion of each suspected agent for which `is_cleared` holds.
+#[must_use]
+pub fn clear_suspicions(state: &State, is_cleared: impl Fn(&AgentId) -> bool) -> Vec<Command> {
+    let cleared = state
+        .agents()
+        .filter(|it| it.is_registered() && it.suspect_since.is_some() && is_cleared(&it.id));
+    clear_commands(cleared.map(|it| it.id.clone()).collect())
+}
+
+fn clear_commands(agents: Vec<AgentId>) -> Vec<Command> {
+    let batches = split_into_batches(agents, ENTRY_MAX, |agent| {
+        ID_REST_BYTES + agent.as_str().len()
+    });
+    batches
+        .into_iter()
+        .map(|agents| Command::ClearSuspicion(ClearSuspicion { agents }))
+        .collect()
+}
+
 /// The commands to propose about silent agents.
 #[must_use]
 pub fn judge(
@@ -58,50 +182,46 @@ pub fn judge(
     timeout: Duration,
     presence: impl Fn(&AgentId) -> Presence,
 ) -> Vec<Command> {
-    let grace = timeout / 3;
-    let (mut suspect, mut clear, mut marked) = (Vec::new(), Vec::new(), Vec::new());
+    let registered = state.agents().filter(|it| it.is_registered());
+    let agents: Vec<_> = registered.map(|it| (it, presence(&it.id))).collect();
+    let n_unheard = agents.iter().filter(|(_, it)| !it.was_heard).count();
+    let thresholds = Thresholds::new(state, timeout, n_unheard);
+    let mut suspect = Vec::new();
+    let mut clear = Vec::new();
+    let mut marked = Vec::new();
     let mut offers = Vec::new();
-    for agent in state.agents().filter(|a| a.is_registered()) {
-        let Presence {
-            silent,
-            missed,
-            left,
-            was_heard,
-        } = presence(&agent.id);
-        // A suspicion outlives a contact until its clearing is committed.
-        let is_heard_in_time = was_heard && silent < timeout;
-        let timeout = if silent < timeout {
-            timeout + missed
-        } else {
-            timeout
+    let mut awaited = None;
+    for (agent, presence) in agents {
+        let silent_ms = u64::try_from(presence.silent.as_millis()).unwrap_or(u64::MAX);
+        let suspicion = || {
+            (
+                agent.id.clone(),
+                ClusterTime(now.0.saturating_sub(silent_ms)),
+            )
         };
-        match agent.suspect_since {
-            None if silent >= grace => {
-                let ms = u64::try_from(silent.as_millis()).unwrap_or(u64::MAX);
-                suspect.push((agent.id.clone(), ClusterTime(now.0.saturating_sub(ms))));
+        match thresholds.judge(agent, presence, now) {
+            Judgement::Unchanged => {}
+            Judgement::Suspect => suspect.push(suspicion()),
+            Judgement::Clear => clear.push(agent.id.clone()),
+            Judgement::Restart => {
+                clear.push(agent.id.clone());
+                suspect.push(suspicion());
             }
-            Some(_) if silent >= grace && is_heard_in_time => {}
-            Some(since) if silent >= grace && now.since(since).to_std() >= timeout => {
-                marked.push((since, agent.id.clone()));
-            }
-            Some(_) if silent < grace => clear.push(agent.id.clone()),
-            Some(_) | None => {}
+            Judgement::Await => awaited = Some(suspicion()),
+            Judgement::Mark(since) => marked.push((since, agent.id.clone())),
         }
-        if left && silent >= OFFER_GRACE {
+        if presence.left && presence.silent >= OFFER_GRACE {
             offers.extend(agent.offers.iter().chain(&agent.inverse_offers).copied());
         }
     }
-    let mut commands = Vec::new();
+    // Repeating a suspicion changes nothing but cluster time, which the next leader continues from the newest entry.
+    suspect.extend(awaited);
+    let mut commands = clear_commands(clear);
     let suspect = split_into_batches(suspect, ENTRY_MAX, |(agent, _)| {
         ID_REST_BYTES + agent.as_str().len()
     });
     let suspect = suspect.into_iter().map(|agents| SuspectAgents { agents });
     commands.extend(suspect.map(Command::SuspectAgents));
-    let clear = split_into_batches(clear, ENTRY_MAX, |agent| {
-        ID_REST_BYTES + agent.as_str().len()
-    });
-    let clear = clear.into_iter().map(|agents| ClearSuspicion { agents });
-    commands.extend(clear.map(Command::ClearSuspicion));
     let offers = split_into_batches(offers, ENTRY_MAX, |_| ID_REST_BYTES).into_iter();
     let offers = offers.map(|offers| RescindOffers { offers });
     commands.extend(offers.map(Command::RescindOffers));
