@@ -1,12 +1,13 @@
 //! A FIFO semaphore that counts its waiters; it limits concurrent attachments and reports of agents.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 #[derive(Debug)]
 pub(crate) struct AdmissionQueue {
-    turns: Semaphore,
+    turns: Arc<Semaphore>,
     n_waiting: AtomicUsize,
 }
 
@@ -22,19 +23,22 @@ impl Drop for Waiter<'_> {
 impl AdmissionQueue {
     pub(crate) fn new(turns_max: u32) -> Self {
         Self {
-            turns: Semaphore::new(turns_max as usize),
+            turns: Arc::new(Semaphore::new(turns_max as usize)),
             n_waiting: AtomicUsize::new(0),
         }
     }
 
     /// Waits for a permit, in the order of arrival.
-    pub(crate) async fn acquire(&self) -> SemaphorePermit<'_> {
-        if let Ok(turn) = self.turns.try_acquire() {
+    pub(crate) async fn acquire(&self) -> OwnedSemaphorePermit {
+        if let Ok(turn) = Arc::clone(&self.turns).try_acquire_owned() {
             return turn;
         }
         self.n_waiting.fetch_add(1, Relaxed);
         let _waiter = Waiter(&self.n_waiting);
-        self.turns.acquire().await.expect("it is never closed")
+        Arc::clone(&self.turns)
+            .acquire_owned()
+            .await
+            .expect("it is never closed")
     }
 
     pub(crate) fn n_waiting(&self) -> usize {

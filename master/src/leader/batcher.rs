@@ -12,8 +12,9 @@ use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use regency_leader_core::batching::BatchRoom;
 use regency_raft_store::{Consensus, ProposeError};
+use regency_runtime::run_to_completion;
 use regency_state::{Batch, BatchedCommand, Command, FEATURE_LEVEL_SCALE, Outcome, Verdict};
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::{Notify, OwnedSemaphorePermit, oneshot};
 
 use super::Leader;
 
@@ -22,7 +23,7 @@ const ENTRIES_IN_FLIGHT_MAX: usize = 2;
 
 type Reply = oneshot::Sender<Result<Verdict, ProposeError>>;
 
-/// The commands that wait for an entry. Each has a caller that waits too, so callers' limits bound their number.
+/// The commands that wait for an entry. Each holds the turn of a report, or the place of a framework's call.
 #[derive(Debug, Default)]
 pub(super) struct Batcher {
     waiting: Mutex<VecDeque<(BatchedCommand, Reply)>>,
@@ -32,9 +33,9 @@ pub(super) struct Batcher {
 }
 
 /// One of the entries in flight.
-struct Slot<'a>(&'a Batcher);
+struct Slot(Arc<Batcher>);
 
-impl Drop for Slot<'_> {
+impl Drop for Slot {
     fn drop(&mut self) {
         self.0.n_in_flight.fetch_sub(1, Relaxed);
         if self.0.n_waiting() > 0 {
@@ -44,8 +45,8 @@ impl Drop for Slot<'_> {
 }
 
 /// The way of a command into the log.
-enum Admission<'a> {
-    Alone(BatchedCommand, Slot<'a>),
+enum Admission {
+    Alone(BatchedCommand, Slot),
     Queued(oneshot::Receiver<Result<Verdict, ProposeError>>),
 }
 
@@ -58,14 +59,14 @@ impl Batcher {
         self.waiting().len()
     }
 
-    fn take_slot(&self) -> Option<Slot<'_>> {
+    fn take_slot(self: &Arc<Self>) -> Option<Slot> {
         (self.n_in_flight.load(Relaxed) < ENTRIES_IN_FLIGHT_MAX).then(|| {
             self.n_in_flight.fetch_add(1, Relaxed);
-            Slot(self)
+            Slot(Arc::clone(self))
         })
     }
 
-    fn admit(&self, command: BatchedCommand) -> Admission<'_> {
+    fn admit(self: &Arc<Self>, command: BatchedCommand) -> Admission {
         let mut waiting = self.waiting();
         if waiting.is_empty()
             && let Some(slot) = self.take_slot()
@@ -78,7 +79,10 @@ impl Batcher {
     }
 
     /// The commands of the next entry, if any wait and it may be proposed now.
-    fn next_entry(&self, mut room: BatchRoom) -> Option<(Vec<(BatchedCommand, Reply)>, Slot<'_>)> {
+    fn next_entry(
+        self: &Arc<Self>,
+        mut room: BatchRoom,
+    ) -> Option<(Vec<(BatchedCommand, Reply)>, Slot)> {
         let mut waiting = self.waiting();
         waiting.front()?;
         let slot = self.take_slot()?;
@@ -92,23 +96,37 @@ impl Batcher {
 
 impl Leader {
     /// As [`Consensus::propose`], but the command may share its entry with others.
-    pub(crate) async fn propose_batched(&self, command: Command) -> Result<Verdict, ProposeError> {
-        if self.state().state.feature_level() < FEATURE_LEVEL_SCALE {
-            return self.consensus.propose(command).await;
-        }
-        let (command, _slot) =
-            match BatchedCommand::try_from(command).map(|it| self.batcher.admit(it)) {
-                Err(command) => (*command, None),
-                Ok(Admission::Alone(command, slot)) => (command.into(), Some(slot)),
-                Ok(Admission::Queued(verdict)) => {
-                    return tokio::select! {
-                        biased;
-                        verdict = verdict => verdict.unwrap_or(Err(ProposeError::Unknown)),
-                        () = self.term_ended() => Err(ProposeError::Unknown),
-                    };
-                }
-            };
-        self.consensus.propose(command).await
+    /// `turn` is held until the verdict, also if the caller stops waiting.
+    pub(crate) async fn propose_batched(
+        &self,
+        command: Command,
+        turn: Option<OwnedSemaphorePermit>,
+    ) -> Result<Verdict, ProposeError> {
+        let batchable = match self.state().state.feature_level() >= FEATURE_LEVEL_SCALE {
+            true => BatchedCommand::try_from(command),
+            false => Err(Box::new(command)),
+        };
+        let (command, slot) = match batchable.map(|it| self.batcher.admit(it)) {
+            Err(command) => (*command, None),
+            Ok(Admission::Alone(command, slot)) => (command.into(), Some(slot)),
+            Ok(Admission::Queued(verdict)) => {
+                let verdict = run_to_completion(async move {
+                    let _turn = turn;
+                    verdict.await.unwrap_or(Err(ProposeError::Unknown))
+                });
+                return tokio::select! {
+                    biased;
+                    verdict = verdict => verdict,
+                    () = self.term_ended() => Err(ProposeError::Unknown),
+                };
+            }
+        };
+        let consensus = self.consensus.clone();
+        let verdict = run_to_completion(async move {
+            let _guards = (turn, slot);
+            consensus.propose(command).await
+        });
+        verdict.await
     }
 }
 
@@ -127,7 +145,7 @@ pub(super) async fn run(leader: Arc<Leader>) {
     }
 }
 
-async fn commit(consensus: &Consensus, commands: Vec<(BatchedCommand, Reply)>, _slot: Slot<'_>) {
+async fn commit(consensus: &Consensus, commands: Vec<(BatchedCommand, Reply)>, _slot: Slot) {
     let (commands, replies): (Vec<_>, Vec<_>) = commands.into_iter().unzip();
     for (reply, result) in replies
         .into_iter()
@@ -174,7 +192,8 @@ mod tests {
 
     #[test]
     fn commands_wait_only_for_entries_in_flight_and_keep_their_order() {
-        let (batcher, room) = (Batcher::default(), BatchRoom::new(1 << 20));
+        let batcher = Arc::new(Batcher::default());
+        let room = BatchRoom::new(1 << 20);
         let next = || {
             let (commands, _) = batcher.next_entry(room)?;
             Some(
@@ -195,7 +214,6 @@ mod tests {
         }
         assert_eq!(next(), None);
 
-        // Also what happens when their callers go away.
         drop(in_flight);
         assert_eq!(batcher.changed.notified().now_or_never(), Some(()));
         assert!(matches!(batcher.admit(decline(5)), Admission::Queued(_)));
@@ -204,5 +222,34 @@ mod tests {
         assert_eq!(next(), Some(vec![decline(5)]));
         assert_eq!(next(), None);
         assert!(matches!(batcher.admit(decline(6)), Admission::Alone(..)));
+    }
+
+    #[tokio::test]
+    async fn an_abandoned_proposal_holds_its_guards_until_its_verdict() {
+        let master = crate::api::testing::TestMaster::start().await;
+        let leader = &master.leader;
+        let n_proposals = || leader.consensus.backlog().proposals;
+        let n_before = n_proposals();
+        // Replication has its own thread, and may rarely have the verdict within the first poll.
+        while leader
+            .consensus
+            .propose(decline(0).into())
+            .now_or_never()
+            .is_some()
+        {}
+        assert_eq!(n_proposals(), n_before + 1);
+
+        let turns = Arc::new(tokio::sync::Semaphore::new(1));
+        let turn = || Arc::clone(&turns).try_acquire_owned().ok();
+        while leader
+            .propose_batched(decline(0).into(), turn())
+            .now_or_never()
+            .is_some()
+        {}
+        assert_eq!(turns.available_permits(), 0);
+        assert_eq!(leader.batcher.n_in_flight.load(Relaxed), 1);
+        let freed = tokio::time::timeout(regency_testkit::wait::PATIENCE, turns.acquire()).await;
+        assert!(freed.is_ok());
+        assert_eq!(leader.batcher.n_in_flight.load(Relaxed), 0);
     }
 }

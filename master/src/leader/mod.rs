@@ -181,7 +181,7 @@ pub(crate) struct Leader {
     /// A master that agents reach, while none reaches this one.
     pub(crate) reached_instead: watch::Sender<Option<NodeId>>,
     pub(crate) load: load::LeaderLoad,
-    batcher: batcher::Batcher,
+    batcher: Arc<batcher::Batcher>,
     /// Frameworks that held offers for too long while others waited.
     pub(crate) held_offers: Mutex<HeldOffers>,
     /// Recent declines, which determine the order of frameworks.

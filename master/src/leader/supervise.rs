@@ -106,7 +106,7 @@ async fn lead(
         refused_agents: Mutex::default(),
         reached_instead: watch::Sender::new(None),
         load: LeaderLoad::new(config.admission, state.state.n_agents(), began_ms),
-        batcher: batcher::Batcher::default(),
+        batcher: Arc::default(),
         held_offers: Mutex::default(),
         turns: Mutex::new(DeclineHistory::new(config.remembered_declines_max)),
         allocate: AllocationRequests::default(),

@@ -246,7 +246,7 @@ impl AttachService {
         name: Option<&'a str>,
         attach: Option<Box<wire::Attach>>,
         outbox: &Outbox,
-    ) -> Option<(Box<Admission<'a>>, BoxFuture<'a, ()>)> {
+    ) -> Option<(Box<Admission>, BoxFuture<'a, ()>)> {
         let Some(attach) = attach else {
             let refused = AttachRefusal::new(Reason::BadInfo, "the first message must be Attach");
             outbox.refuse(refused).await;

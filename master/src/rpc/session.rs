@@ -22,7 +22,7 @@ use regency_telemetry::ClusterEvent;
 use regency_types::{AgentId, BatchLimit, DurationMs, split_into_batches};
 use regency_wire::v1::scheduler::Event;
 use regency_workload::framework::is_reserved;
-use tokio::sync::{SemaphorePermit, mpsc};
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::time::sleep_until;
 
 use super::attach::{Outbox, SessionEnded};
@@ -45,11 +45,11 @@ const COMMANDS_MAX: BatchLimit = BatchLimit::for_items(256);
 const PART_BYTES: usize = 4 << 20;
 
 /// The request of an agent that may attach now.
-pub(super) struct Admission<'a> {
+pub(super) struct Admission {
     pub(super) attach: AttachRequest,
     pub(super) pings: Pinger,
     /// It ends when the agent has its answer.
-    pub(super) turn: SemaphorePermit<'a>,
+    pub(super) turn: OwnedSemaphorePermit,
 }
 
 /// A session with one leader, and the handles to carry out its actions.
@@ -102,7 +102,7 @@ impl<'a> SessionDriver<'a> {
         leader: &'a Leader,
         outbox: &'a Outbox,
         name: Option<&'a str>,
-        admission: Box<Admission<'_>>,
+        admission: Box<Admission>,
         incoming: &mut AgentMessages,
     ) -> Result<(), SessionEnded> {
         let host = LeaderContext {
@@ -257,7 +257,9 @@ impl<'a> SessionDriver<'a> {
                 Action::Propose(command) if self.registered.is_some() => {
                     Input::Verdict(self.report(command).await?)
                 }
-                Action::Propose(command) => Input::Verdict(propose(self.leader, command).await),
+                Action::Propose(command) => {
+                    Input::Verdict(propose(self.leader, command, None).await)
+                }
                 Action::Join(agent) => {
                     self.claim(&agent).await?;
                     self.join(agent)?;
@@ -282,8 +284,8 @@ impl<'a> SessionDriver<'a> {
     ) -> Result<Result<Verdict, ProposalFailure>, SessionEnded> {
         let leader = self.leader;
         let mut committed = Box::pin(async {
-            let _turn = leader.load.reporting.acquire().await;
-            propose(leader, command).await
+            let turn = leader.load.reporting.acquire().await;
+            propose(leader, command, Some(turn)).await
         });
         loop {
             tokio::select! {
@@ -302,7 +304,7 @@ impl<'a> SessionDriver<'a> {
             .name
             .and_then(|name| authorize::claim(&self.leader.state().state, agent, name));
         let Some(claim) = claim else { return Ok(()) };
-        let why = match propose(self.leader, claim).await {
+        let why = match propose(self.leader, claim, None).await {
             Ok(Ok(_)) => return Ok(()),
             Ok(Err(_)) => {
                 format!("agent {agent} was removed, or belongs to another certificate name")
@@ -516,8 +518,12 @@ impl<'a> SessionDriver<'a> {
     }
 }
 
-async fn propose(leader: &Leader, command: Command) -> Result<Verdict, ProposalFailure> {
-    let proposed = leader.propose_batched(command).await;
+async fn propose(
+    leader: &Leader,
+    command: Command,
+    turn: Option<OwnedSemaphorePermit>,
+) -> Result<Verdict, ProposalFailure> {
+    let proposed = leader.propose_batched(command, turn).await;
     proposed.map_err(|error| ProposalFailure {
         message: error.to_string(),
         cause: match error {

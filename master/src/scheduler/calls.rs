@@ -144,7 +144,7 @@ pub(super) async fn propose(
         _ => None,
     };
     let about = call_counters::CountedCommand::from_command(&command);
-    let verdict = leader.propose_batched(command).await?;
+    let verdict = leader.propose_batched(command, None).await?;
     about.count_verdict(framework, &leader.state().state, &verdict);
     match verdict {
         Ok(Outcome::TaskUnknown) => {

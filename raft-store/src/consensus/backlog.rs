@@ -1,5 +1,6 @@
 //! Queue depths and storage size of this master, for monitoring.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
@@ -20,16 +21,16 @@ pub struct Backlog {
 }
 
 /// A guard that counts a proposal as pending until it is dropped.
-pub(super) struct PendingProposal<'a>(&'a AtomicUsize);
+pub(super) struct PendingProposal(Arc<AtomicUsize>);
 
-impl<'a> PendingProposal<'a> {
-    pub(super) fn begin(count: &'a AtomicUsize) -> Self {
+impl PendingProposal {
+    pub(super) fn begin(count: &Arc<AtomicUsize>) -> Self {
         count.fetch_add(1, Ordering::Relaxed);
-        Self(count)
+        Self(Arc::clone(count))
     }
 }
 
-impl Drop for PendingProposal<'_> {
+impl Drop for PendingProposal {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::Relaxed);
     }

@@ -46,7 +46,7 @@ pub(crate) struct ConsensusInner {
     pub(crate) limits: Limits,
     pub(crate) in_flight: Arc<Semaphore>,
     /// Number of proposals without a verdict yet.
-    pub(crate) proposals: AtomicUsize,
+    pub(crate) proposals: Arc<AtomicUsize>,
     pub(crate) log: LogGauge,
     /// Time taken to read the log and the newest snapshot.
     pub(crate) read_in: Duration,

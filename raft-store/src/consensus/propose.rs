@@ -1,10 +1,13 @@
 //! The write path: proposing a command and waiting for its verdict.
 
+use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 use bytes::Bytes;
 use openraft::async_runtime::watch::WatchReceiver as _;
+use regency_runtime::run_to_completion;
 use regency_state::{Command, Proposal, Verdict};
+use tokio::sync::OwnedSemaphorePermit;
 
 use super::backlog::PendingProposal;
 use super::handle::Consensus;
@@ -14,6 +17,12 @@ use crate::metrics;
 
 /// Bytes per permit of the in-flight limit.
 pub(crate) const PERMIT_BYTES: usize = 256;
+
+/// The share of the limits that a proposal holds while its caller waits, and while its entry has no outcome.
+struct ProposalGuards {
+    _pending: PendingProposal,
+    permits: OnceLock<OwnedSemaphorePermit>,
+}
 
 impl Consensus {
     /// Bytes that one proposal may have.
@@ -25,14 +34,13 @@ impl Consensus {
     /// Proposes a command and waits for its verdict. Only a serving leader accepts proposals; a newly elected master is
     /// given a moment to start serving.
     ///
-    /// Dropping the future does not withdraw the proposal.
+    /// Dropping the future does not withdraw an appended proposal, which counts as in flight until its outcome.
     ///
     /// # Errors
     /// See [`ProposeError`]; every variant but [`ProposeError::Unknown`] means that the command was not and will not be
     /// applied.
     pub async fn propose(&self, command: Command) -> Result<Verdict, ProposeError> {
         let begun = Instant::now();
-        let _proposing = PendingProposal::begin(&self.inner.proposals);
         let result = self.propose_unmeasured(command).await;
         let outcome = match &result {
             Ok(Ok(_)) => "accepted",
@@ -47,7 +55,10 @@ impl Consensus {
         let inner = &*self.inner;
         let begun = tokio::time::Instant::now();
         let patience = begun + inner.limits.lease_wait;
-        let mut permits = None;
+        let guards = Arc::new(ProposalGuards {
+            _pending: PendingProposal::begin(&inner.proposals),
+            permits: OnceLock::new(),
+        });
         let mut command = command;
         loop {
             let session = self.serving(patience).await?;
@@ -68,8 +79,9 @@ impl Consensus {
                     bytes_max,
                 });
             }
-            if permits.is_none() {
-                permits = Some(self.acquire(bytes.len()).await?);
+            if guards.permits.get().is_none() {
+                let permits = self.acquire(bytes.len()).await?;
+                guards.permits.get_or_init(|| permits);
             }
             if inner.gate.is_in_doubt() {
                 // It appends nothing, and stamps the proposal again afterwards.
@@ -77,7 +89,7 @@ impl Consensus {
                 continue;
             }
             inner.gate.note_send("a proposal");
-            match self.write(bytes, &session).await {
+            match self.write(bytes, &session, Arc::clone(&guards)).await {
                 Ok(verdict) => return Ok(verdict),
                 Err(WriteError::NoLease) if begun.elapsed() < inner.limits.propose_timeout => {
                     // Not appended: it is safe to try again, for as long as the session lasts.
@@ -103,14 +115,11 @@ impl Consensus {
         }
     }
 
-    async fn acquire(
-        &self,
-        bytes: usize,
-    ) -> Result<tokio::sync::SemaphorePermit<'_>, ProposeError> {
+    async fn acquire(&self, bytes: usize) -> Result<OwnedSemaphorePermit, ProposeError> {
         let all = self.inner.limits.in_flight_bytes_max / PERMIT_BYTES;
         let permits = (bytes / PERMIT_BYTES + 1).min(all.max(1));
         let permits = u32::try_from(permits).unwrap_or(u32::MAX);
-        let waiting = self.inner.in_flight.acquire_many(permits);
+        let waiting = Arc::clone(&self.inner.in_flight).acquire_many_owned(permits);
         match tokio::time::timeout(self.inner.limits.lease_wait, waiting).await {
             Ok(Ok(permit)) => Ok(permit),
             Ok(Err(_)) | Err(_) => Err(ProposeError::Busy),
@@ -194,28 +203,38 @@ impl Consensus {
         }
     }
 
-    async fn write(&self, bytes: Bytes, session: &Session) -> Result<Verdict, WriteError> {
+    async fn write(
+        &self,
+        bytes: Bytes,
+        session: &Session,
+        guards: Arc<ProposalGuards>,
+    ) -> Result<Verdict, WriteError> {
         let inner = &*self.inner;
         let mut written = write(&inner.raft, bytes, session.term).await?;
         let mut sessions = inner.session.clone();
         let number = session.number;
         // The result is dropped immediately: a guard must not be held across an await.
-        let over = async {
+        let over = async move {
             sessions
                 .wait_for(|now| now.is_none_or(|now| now.number != number))
                 .await
                 .map(drop)
         };
-        tokio::select! {
-            biased;
-            result = &mut written => outcome(result),
-            _ = over => {
-                // The entry may still be committed, or be discarded for all to see: both soon.
-                let last_chance = tokio::time::timeout(self.vote_timing().outcome_timeout(), written);
-                last_chance.await.map_or(Err(WriteError::Unknown), outcome)
+        let timing = Arc::clone(&inner.timing);
+        let decided = run_to_completion(async move {
+            let _guards = guards;
+            tokio::select! {
+                biased;
+                result = &mut written => outcome(result),
+                _ = over => {
+                    // The entry may still be committed, or be discarded for all to see: both soon.
+                    let last_chance = tokio::time::timeout(timing.in_force().outcome_timeout(), written);
+                    last_chance.await.map_or(Err(WriteError::Unknown), outcome)
+                }
             }
-            () = tokio::time::sleep(inner.limits.propose_timeout) => Err(WriteError::Unknown),
-        }
+        });
+        let in_time = tokio::time::timeout(inner.limits.propose_timeout, decided).await;
+        in_time.unwrap_or(Err(WriteError::Unknown))
     }
 
     fn not_leader(&self) -> ProposeError {

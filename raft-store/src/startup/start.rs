@@ -1,6 +1,5 @@
 //! The startup sequence of [`Consensus`], from the configuration to a running Raft node.
 
-use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Mutex};
 
 use regency_runtime::{Clock, IdGenerator, RandomIds};
@@ -190,7 +189,7 @@ impl Consensus {
             timing,
             limits: config.limits,
             in_flight,
-            proposals: AtomicUsize::new(0),
+            proposals: Arc::default(),
             log,
             read_in,
             leadership,

@@ -7,6 +7,7 @@
 pub mod address;
 pub mod backoff;
 pub mod clock;
+pub mod completion;
 pub mod files;
 pub mod huge_pages;
 pub mod ids;
@@ -21,6 +22,7 @@ pub use backoff::Backoff;
 #[cfg(any(test, feature = "test-util"))]
 pub use clock::FakeClock;
 pub use clock::{Clock, SystemClock};
+pub use completion::run_to_completion;
 #[cfg(any(test, feature = "test-util"))]
 pub use ids::CountingIds;
 pub use ids::{IdGenerator, RandomIds};
