@@ -175,6 +175,8 @@ mutants! {
         AwaitNobody,
         /// Updates are not retried.
         NoRetries,
+        /// A call does not wait for earlier ones that would undo it.
+        CallsOvertake,
 
         // The allocator.
         /// Resources of unattached agents are offered.
@@ -243,6 +245,8 @@ mutants! {
         CommitAfterDeposition,
         /// A leader takes the start of its term for a contact with every agent.
         ElectionClearsSuspicion,
+        /// A call counts as done when its caller stops waiting.
+        AbandonedCallLosesPlace,
     }
     Simulator {
         // The log and its writer.

@@ -129,6 +129,8 @@ faults! {
     OfferDeclined,
     /// A call was repeated, and known again.
     CallRepeated,
+    /// A framework stopped waiting for a call in progress.
+    CallAbandoned,
     /// A task was killed while it ran.
     KilledWhileRunning,
     /// A task was killed before it ran.

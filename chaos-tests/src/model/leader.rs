@@ -20,6 +20,7 @@ use regency_types::{
     AgentId, ClusterTime, DurationMs, FrameworkId, OfferId, StreamId, TaskKey, Term,
 };
 
+use super::ordered_calls::OrderedCalls;
 use super::{AGENT_TIMEOUT, FRAMEWORK_GRACE, OFFER_GRACE};
 
 /// A framework's stream at its leader.
@@ -52,6 +53,7 @@ pub struct Leader {
     pub last_heard: LastContact,
     /// The streams open here.
     pub streams: BTreeMap<FrameworkId, OpenStream>,
+    pub(super) calls: OrderedCalls,
     /// Frameworks that are missing.
     pub awaited: AwaitedFrameworks,
     /// The schedule for resending updates.
@@ -87,6 +89,7 @@ impl Leader {
             attached: BTreeMap::new(),
             last_heard: LastContact::default(),
             streams: BTreeMap::new(),
+            calls: OrderedCalls::default(),
             awaited: AwaitedFrameworks::default(),
             retries: Retries::default(),
             held_offers: HeldOffers::default(),

@@ -30,6 +30,7 @@ mod machine_maintenance;
 pub mod mutants;
 mod op;
 mod operator;
+mod ordered_calls;
 mod run;
 mod scheduler_api;
 pub mod services;

@@ -113,6 +113,8 @@ kinds! {
     Revive 8,
     /// A framework wants no offers.
     Suppress 4,
+    /// A framework stops waiting for its calls, and sends the opposite of the last one.
+    Abandon 4,
     /// A framework ends an executor.
     ShutdownExecutor 5,
     /// A framework ends.

@@ -379,14 +379,7 @@ impl World {
         framework.n_calls += 1;
         let call = framework.n_calls;
         framework.calls.insert(call, command.clone());
-        self.propose(
-            term,
-            command,
-            Caller::Call {
-                framework: at,
-                call,
-            },
-        )
+        self.begin_call(term, at, call, command)
     }
 
     /// The answer to a call; `None`: it certainly was not proposed.
@@ -432,7 +425,7 @@ impl World {
         }
     }
 
-    fn forget_calls(&mut self, at: usize) {
+    pub(super) fn forget_calls(&mut self, at: usize) {
         let framework = &mut self.frameworks[at];
         let calls = std::mem::take(&mut framework.calls);
         framework.unknown.extend(calls.into_values());

@@ -279,6 +279,7 @@ impl World {
             let effects = applied.effects.clone();
             self.carry_out(entry.term, &effects)?;
         }
+        self.end_call(entry.term, &entry.caller, true)?;
         let may_be_lost = matches!(entry.caller, Caller::Call { .. } | Caller::Subscribe { .. });
         if answered || !may_be_lost {
             self.answer(entry.term, entry.caller, Some(verdict))
@@ -536,6 +537,7 @@ impl World {
                 if let Some(at) = pick(self.log.in_flight.len()) {
                     let entry = self.log.in_flight.remove(at);
                     self.count_fault(Fault::ProposalRefused);
+                    self.end_call(entry.term, &entry.caller, false)?;
                     self.answer(entry.term, entry.caller, None)?;
                 }
             }
@@ -707,6 +709,11 @@ impl World {
             | Kind::Teardown => {
                 if let Some(at) = pick(self.frameworks.len()) {
                     self.framework_calls(at, kind, b)?;
+                }
+            }
+            Kind::Abandon => {
+                if let Some(at) = pick(self.frameworks.len()) {
+                    self.abandon_calls(at, b)?;
                 }
             }
             Kind::StreamBreaks => {

@@ -1,6 +1,8 @@
 //! Tests of behaviour that third-party clients rely on and the Mesos captures do not cover: the master's address, calls
-//! without effect, extra slashes, unknown operations.
+//! without effect, extra slashes, unknown operations, abandoned calls.
 
+use futures::FutureExt as _;
+use regency_leader_core::call_order::CallKind;
 use regency_testkit::malformed::Request;
 use regency_types::FrameworkId;
 use serde_json::Value;
@@ -86,4 +88,28 @@ async fn an_unknown_operation_does_not_fail_the_others() {
     };
     assert_eq!(status["operation_id"]["value"], "later");
     assert_eq!(status["state"], "OPERATION_ERROR");
+}
+
+#[tokio::test]
+async fn abandoned_calls_are_applied_in_their_order() {
+    let master = TestMaster::start().await;
+    let id = FrameworkId::new(&master.ids.framework).expect("an id");
+    let calls = &master.leader.calls;
+    for names in [["SUPPRESS", "REVIVE"], ["REVIVE", "SUPPRESS"]] {
+        master.call("REVIVE", "").await;
+        let stalled = calls.enter(&id, CallKind::Update).await.expect("its turn");
+        for name in names {
+            assert_eq!(master.call(name, "").now_or_never(), None, "{name}");
+        }
+        stalled.end_with_verdict();
+        let behind = calls.enter(&id, CallKind::Update).await.expect("its turn");
+        behind.end_with_verdict();
+        let applied = master.consensus.state().get();
+        let framework = applied.state.framework(&id).expect("it subscribed");
+        assert_eq!(
+            framework.suppressed.is_empty(),
+            names[1] == "REVIVE",
+            "{names:?}"
+        );
+    }
 }

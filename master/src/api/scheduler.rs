@@ -10,6 +10,8 @@ use axum::extract::State;
 use axum::http::header::{ACCEPT, CONTENT_TYPE};
 use axum::http::{HeaderMap, HeaderValue, Method, Response, StatusCode, Uri};
 use regency_auth::Caller;
+use regency_raft_store::ProposeError;
+use regency_runtime::run_to_completion;
 use regency_types::{FrameworkId, StreamId};
 use regency_wire::content::ContentTypeError;
 use regency_wire::v1::scheduler::call::Type;
@@ -21,7 +23,7 @@ use super::{error, responses};
 use crate::context::{CurrentLeader, MasterContext};
 use crate::leader::Leader;
 use crate::metrics;
-use crate::scheduler::{self, CallContext, SubscribeError, authorize};
+use crate::scheduler::{self, CallContext, CallError, SubscribeError, authorize};
 
 const STREAM_ID: &str = "mesos-stream-id";
 
@@ -74,6 +76,7 @@ async fn handle(
         Err(response) => return ("invalid", *response),
     };
     let mut response = tokio::select! {
+        biased;
         // What became of the call is for the next leader to know.
         () = leader.term_ended() => {
             responses::text(StatusCode::SERVICE_UNAVAILABLE, "Leadership was lost; try again")
@@ -110,6 +113,19 @@ fn read(
     Ok((call, call_type))
 }
 
+fn call_context<'a>(
+    cx: &'a MasterContext,
+    caller: &'a Caller,
+    leader: &'a Arc<Leader>,
+) -> CallContext<'a> {
+    CallContext {
+        leader,
+        ids: &*cx.ids,
+        access: &cx.access,
+        caller,
+    }
+}
+
 async fn dispatch(
     cx: &MasterContext,
     caller: &Caller,
@@ -119,12 +135,6 @@ async fn dispatch(
     call: Call,
     call_type: Type,
 ) -> Response<Body> {
-    let call_cx = CallContext {
-        leader,
-        ids: &*cx.ids,
-        access: &cx.access,
-        caller,
-    };
     if call_type == Type::Subscribe {
         let accept = headers
             .get_all(ACCEPT)
@@ -141,20 +151,30 @@ async fn dispatch(
             );
         }
         let stream = cx.ids.stream_id();
-        return match scheduler::subscribe(call_cx, stream, content, call).await {
+        return match scheduler::subscribe(call_context(cx, caller, leader), stream, content, call)
+            .await
+        {
             Ok(events) => streaming(content, stream, Body::from_stream(events)),
             Err(SubscribeError::Refused(reason)) => error_stream(content, stream, &reason),
             Err(SubscribeError::Failed(error)) => error::call_failed(&error, uri),
         };
     }
-    if call_type == Type::Accept {
-        leader.delay_accept().await;
-    }
     let framework = match framework_of(caller, leader, headers, &call).await {
         Ok(framework) => framework,
         Err(response) => return *response,
     };
-    match scheduler::call(call_cx, framework, call, call_type).await {
+    let cx = cx.clone();
+    let caller = caller.clone();
+    let leader = Arc::clone(leader);
+    // A scheduler that stops waiting cannot know how far its call got, and relies on the order of its next one.
+    let result = run_to_completion(async move {
+        tokio::select! {
+            biased;
+            () = leader.term_ended() => Err(CallError::Proposal(ProposeError::Unknown)),
+            result = scheduler::call(call_context(&cx, &caller, &leader), framework, call, call_type) => result,
+        }
+    });
+    match result.await {
         Ok(()) if call_type == Type::UpdateFramework => Response::new(Body::empty()),
         Ok(()) => responses::accepted(),
         Err(error) => error::call_failed(&error, uri),

@@ -3,6 +3,7 @@
 //! A client that kept a connection to a deposed leader would continue to use the wrong master, so idle connections are
 //! closed too.
 
+mod doubt;
 mod router;
 
 use axum::Router;

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::body::Body;
-use axum::extract::{DefaultBodyLimit, Request, State};
-use axum::middleware::{from_fn, from_fn_with_state, map_request, map_request_with_state};
-use regency_raft_store::ServingGate;
+use axum::extract::{DefaultBodyLimit, Request};
+use axum::middleware::{from_fn, from_fn_with_state, map_request};
 use regency_wire::path;
 
+use super::doubt::{HeldRequests, hold_in_doubt};
 use crate::access::route::RouteAccess;
 use crate::access::{body, realm};
 use crate::api::operator::{self, EventHub};
@@ -33,7 +33,7 @@ pub(crate) fn router(cx: MasterContext, events: Arc<EventHub>) -> Router {
         .layer(DefaultBodyLimit::disable())
         .layer(from_fn_with_state(cx, api::record_log_level))
         .layer(from_fn(api::routes::check_query))
-        .layer(map_request_with_state(gate, hold_in_doubt))
+        .layer(from_fn_with_state(HeldRequests::new(gate), hold_in_doubt))
         .layer(from_fn(api::record_latency));
     // Around all routes, so that it comes before one is chosen.
     let mut all = Router::new().fallback_service(routes);
@@ -53,14 +53,6 @@ async fn drop_agent_stream(request: Request) -> Request {
         true => request.map(|_| Body::empty()),
         false => request,
     }
-}
-
-/// A leader in doubt holds calls until it serves again or steps down. Status, health and metrics are answered.
-async fn hold_in_doubt(State(gate): State<ServingGate>, request: Request) -> Request {
-    if !request.method().is_safe() {
-        gate.confirmed().await;
-    }
-    request
 }
 
 /// Attaches the class of a request's route, for the layers of access control.

@@ -9,6 +9,7 @@ mod agents;
 mod allocation;
 mod allocation_requests;
 mod batcher;
+mod call_queue;
 mod duty;
 mod effects;
 mod exclusions;
@@ -182,6 +183,7 @@ pub(crate) struct Leader {
     pub(crate) reached_instead: watch::Sender<Option<NodeId>>,
     pub(crate) load: load::LeaderLoad,
     batcher: Arc<batcher::Batcher>,
+    pub(crate) calls: call_queue::CallQueue,
     /// Frameworks that held offers for too long while others waited.
     pub(crate) held_offers: Mutex<HeldOffers>,
     /// Recent declines, which determine the order of frameworks.

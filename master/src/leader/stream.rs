@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeSet, VecDeque};
 use std::pin::Pin;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
 
@@ -53,7 +52,6 @@ pub(crate) struct FrameworkStream {
     cluster: ClusterId,
     bytes_max: usize,
     counts: Arc<FrameworkCounters>,
-    n_calls_in_progress: AtomicUsize,
     inner: Mutex<Inner>,
 }
 
@@ -76,19 +74,6 @@ impl Inner {
         self.events
             .as_ref()
             .map_or(0, |it| it.unread_bytes() + self.owed_bytes)
-    }
-}
-
-/// A call of the framework that has no answer yet.
-pub(crate) struct CallInProgress {
-    stream: Arc<FrameworkStream>,
-    /// Whether no other one was in progress when it began.
-    pub(crate) is_alone: bool,
-}
-
-impl Drop for CallInProgress {
-    fn drop(&mut self) {
-        self.stream.n_calls_in_progress.fetch_sub(1, Relaxed);
     }
 }
 
@@ -116,7 +101,6 @@ impl FrameworkStream {
             cluster,
             bytes_max,
             counts,
-            n_calls_in_progress: AtomicUsize::new(0),
             inner: Mutex::new(Inner {
                 events: Some(events),
                 offers: BTreeSet::new(),
@@ -193,14 +177,6 @@ impl FrameworkStream {
     /// Size of the events that the framework has not read, with the answers that wait for it to do so.
     pub(crate) fn unread_bytes(&self) -> usize {
         self.lock().unread_bytes()
-    }
-
-    pub(crate) fn begin_call(self: Arc<Self>) -> CallInProgress {
-        let is_alone = self.n_calls_in_progress.fetch_add(1, Relaxed) == 0;
-        CallInProgress {
-            stream: self,
-            is_alone,
-        }
     }
 
     /// Queues a call whose answers take at least `bytes`, or ends the stream if too much is unread. One call alone is

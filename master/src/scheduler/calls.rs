@@ -24,7 +24,7 @@ use regency_wire::v1::{self, Filters, KillPolicy};
 use super::launch_target::LaunchTarget;
 use super::{CallContext, CallError};
 use super::{authorize, call_counters, launch, same_executor};
-use crate::leader::{FrameworkMessage, FrameworkStream, Leader, Reconciliation};
+use crate::leader::{FrameworkMessage, Leader, Reconciliation};
 use crate::query::{operation, reconcile};
 
 /// The action that a call translates to.
@@ -52,10 +52,6 @@ pub(super) async fn carry_out(
     call_type: Type,
 ) -> Result<(), CallError> {
     let leader = cx.leader;
-    let in_progress = leader
-        .streams
-        .get(&framework)
-        .map(FrameworkStream::begin_call);
     let state = leader.state().state.clone();
     let mut decision = decide(&state, cx.ids, &framework, call, call_type);
     if let CallAction::Propose(Command::AcceptOffers(accept)) = &mut decision {
@@ -78,26 +74,22 @@ pub(super) async fn carry_out(
         CallAction::ReconcileOperations(items) => {
             reconcile_operations(leader, &framework, &items).await
         }
-        CallAction::Propose(Command::ReviveOffers(call)) => {
-            let is_alone = in_progress.as_ref().is_some_and(|it| it.is_alone);
-            Ok(revive(leader, &state, call, is_alone).await?)
-        }
+        CallAction::Propose(Command::ReviveOffers(call)) => Ok(revive(leader, call).await?),
         CallAction::Propose(command) => Ok(propose(leader, &framework, command).await?),
     }
 }
 
-/// `is_alone`: no other call of the framework is in progress, which might add a filter that this one is meant to lift.
-async fn revive(
-    leader: &Leader,
-    state: &State,
-    call: ReviveOffers,
-    is_alone: bool,
-) -> Result<(), ProposeError> {
+/// Needs no entry if there is nothing to lift. The earlier calls that could add something have ended.
+async fn revive(leader: &Leader, call: ReviveOffers) -> Result<(), ProposeError> {
     let framework = call.framework.clone();
+    // Before the state is read, which then has everything that was settled.
+    let is_settled = leader.calls.is_settled();
+    let applied = leader.state();
+    let state = &applied.state;
     let has_roles = state
         .framework(&framework)
         .is_some_and(|it| call.roles.iter().all(|role| it.spec.roles.contains(role)));
-    if is_alone && has_roles && state.has_nothing_to_revive(&framework) {
+    if is_settled && has_roles && state.has_nothing_to_revive(&framework) {
         leader.allocate.notify_one();
         return Ok(());
     }

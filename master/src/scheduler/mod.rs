@@ -20,6 +20,7 @@ mod update_framework;
 use std::sync::Arc;
 
 use regency_auth::{Access, Caller};
+use regency_leader_core::call_order::CallKind;
 use regency_raft_store::ProposeError;
 use regency_runtime::IdGenerator;
 use regency_types::FrameworkId;
@@ -57,7 +58,8 @@ pub(crate) enum CallError {
     Internal(&'static str),
 }
 
-/// Carries out any call but SUBSCRIBE, for a subscribed framework.
+/// Carries out any call but SUBSCRIBE, for a subscribed framework. It takes its place among the framework's calls when
+/// it is first polled, and keeps it only if it is polled to its end.
 pub(crate) async fn call(
     cx: CallContext<'_>,
     framework: FrameworkId,
@@ -65,9 +67,45 @@ pub(crate) async fn call(
     call_type: Type,
 ) -> Result<(), CallError> {
     call_counters::call(&framework, &cx.leader.state().state, &call, call_type);
+    let kind = call_kind(call_type);
+    let place = match kind {
+        Some(kind) => Some(cx.leader.calls.enter(&framework, kind).await?),
+        None => None,
+    };
+    if call_type == Type::Accept {
+        cx.leader.delay_accept().await;
+    }
     if call_type == Type::UpdateFramework {
         let call = call.update_framework.unwrap_or_default();
-        return update_framework::update(cx, framework, &call).await;
+        update_framework::update(cx, framework, &call).await?;
+    } else {
+        calls::carry_out(cx, framework, call, call_type).await?;
     }
-    calls::carry_out(cx, framework, call, call_type).await
+    // A lookup may succeed without an entry.
+    if let Some(place) = place.filter(|_| kind != Some(CallKind::Lookup)) {
+        place.end_with_verdict();
+    }
+    Ok(())
+}
+
+/// `None` for a call that needs no order.
+const fn call_kind(call_type: Type) -> Option<CallKind> {
+    match call_type {
+        Type::Accept => Some(CallKind::Accept),
+        Type::Decline | Type::AcceptInverseOffers | Type::DeclineInverseOffers => {
+            Some(CallKind::Decline)
+        }
+        Type::Suppress => Some(CallKind::Suppress),
+        Type::Revive => Some(CallKind::Revive),
+        Type::Subscribe | Type::UpdateFramework => Some(CallKind::Update),
+        Type::Kill | Type::Shutdown | Type::Reconcile | Type::ReconcileOperations => {
+            Some(CallKind::Lookup)
+        }
+        Type::Acknowledge
+        | Type::AcknowledgeOperationStatus
+        | Type::Message
+        | Type::Request
+        | Type::Teardown
+        | Type::Unknown => None,
+    }
 }

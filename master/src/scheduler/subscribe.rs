@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
+use regency_leader_core::call_order::CallKind;
 use regency_raft_store::ProposeError;
+use regency_runtime::run_to_completion;
 use regency_state::{Command, Outcome, SubscribeFramework, Verdict};
 use regency_types::{FrameworkId, StreamId};
 use regency_wire::ContentType;
@@ -71,11 +73,22 @@ pub(crate) async fn subscribe(
         }
         authorize::check_owner(&leader.state().state, id, caller).map_err(refused)
     };
+    let mut place = None;
     if let Some(id) = &parsed.framework {
         claim(id).await?;
+        place = Some(
+            leader
+                .calls
+                .enter(id, CallKind::Update)
+                .await
+                .map_err(failed)?,
+        );
     }
     let command = command(leader, parsed, subscribe.suppressed_roles, stream);
     let verdict = propose(leader, command).await.map_err(failed)?;
+    if let Some(place) = place {
+        place.end_with_verdict();
+    }
     let framework = match verdict.map_err(refused)? {
         Outcome::Subscribed { framework } => framework,
         other => {
@@ -103,13 +116,19 @@ pub(crate) async fn subscribe(
 }
 
 /// The first offers of a new framework follow its subscription into the log.
-async fn propose(leader: &Leader, command: Command) -> Result<Verdict, ProposeError> {
+async fn propose(leader: &Arc<Leader>, command: Command) -> Result<Verdict, ProposeError> {
     let call = match &command {
         Command::SubscribeFramework(call) if call.framework.is_none() => Arc::new(call.clone()),
         _ => return leader.consensus.propose(command).await,
     };
     leader.allocate.expect_subscription(&call);
-    tokio::join!(biased; leader.consensus.propose(command), async { leader.allocate_for_subscription() }).0
+    let leader = Arc::clone(leader);
+    let verdict = run_to_completion(async move {
+        // Even without a caller it takes a framework id, so the next one cannot be foreseen until its verdict.
+        let _expected = call;
+        tokio::join!(biased; leader.consensus.propose(command), async { leader.allocate_for_subscription() }).0
+    });
+    verdict.await
 }
 
 pub(super) fn command(

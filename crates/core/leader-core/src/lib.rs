@@ -17,6 +17,7 @@
 //! * [`pacing`]: ping intervals, and limits under overload.
 //! * [`liveness`]: failure detection for agents.
 //! * [`awaited_frameworks`]: frameworks that have not resubscribed after a leader change.
+//! * [`call_order`]: the calls of a framework that must wait for earlier ones.
 //! * [`expiry`]: deadlines in cluster time.
 //! * [`held_offers`]: offers that expire because another framework waits for resources.
 //! * [`decline_history`]: the offer order, by earlier offers and declines.
@@ -31,6 +32,7 @@ pub mod agent_conflict;
 pub mod allocation;
 pub mod awaited_frameworks;
 pub mod batching;
+pub mod call_order;
 pub mod decline_history;
 pub mod expiry;
 pub mod held_offers;

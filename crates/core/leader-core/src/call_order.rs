@@ -1,0 +1,140 @@
+//! The order among the calls of a framework that are in progress together.
+//!
+//! A scheduler that stops waiting for one call sends the next, and proposals can overtake each other on their way into the
+//! log. So a call waits for the earlier ones that would undo it or falsify its answer. ACCEPT and DECLINE never wait.
+
+use std::collections::BTreeSet;
+
+use regency_types::FrameworkId;
+
+/// The class of a call, as far as its order matters.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum CallKind {
+    /// ACCEPT, which launches tasks and adds filters.
+    Accept,
+    /// DECLINE and the answers to inverse offers, which add filters.
+    Decline,
+    /// SUPPRESS.
+    Suppress,
+    /// REVIVE.
+    Revive,
+    /// UPDATE_FRAMEWORK and SUBSCRIBE, which replace roles and their suppression.
+    Update,
+    /// KILL, SHUTDOWN and reconciliations, which look for what an ACCEPT has launched.
+    Lookup,
+}
+
+impl CallKind {
+    /// The kinds of earlier calls that it waits for.
+    const fn predecessors(self) -> &'static [Self] {
+        match self {
+            Self::Accept | Self::Decline => &[],
+            Self::Suppress => &[Self::Revive, Self::Update],
+            Self::Revive => &[Self::Accept, Self::Decline, Self::Suppress, Self::Update],
+            Self::Update => &[Self::Suppress, Self::Revive, Self::Update],
+            Self::Lookup => &[Self::Accept],
+        }
+    }
+}
+
+/// The place of a call in the order.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct CallTicket {
+    framework: FrameworkId,
+    kind: CallKind,
+    number: u64,
+}
+
+/// The calls in progress at one leader.
+#[derive(Debug, Default)]
+pub struct CallOrder {
+    in_progress: BTreeSet<CallTicket>,
+    n_begun: u64,
+    /// `n_begun` when a call that withholds offers last ended without a verdict. Its entry may still be applied, until a
+    /// call that began afterwards has a verdict.
+    unknown_outcome_at: Option<u64>,
+}
+
+impl CallOrder {
+    /// Puts a call behind all that have begun.
+    pub fn begin(&mut self, framework: FrameworkId, kind: CallKind) -> CallTicket {
+        self.n_begun += 1;
+        let ticket = CallTicket {
+            framework,
+            kind,
+            number: self.n_begun,
+        };
+        self.in_progress.insert(ticket.clone());
+        ticket
+    }
+
+    /// Whether an earlier call that this one must follow is in progress.
+    #[must_use]
+    pub fn must_wait(&self, ticket: &CallTicket) -> bool {
+        ticket.kind.predecessors().iter().any(|&kind| {
+            let bound = |number| CallTicket {
+                framework: ticket.framework.clone(),
+                kind,
+                number,
+            };
+            self.in_progress
+                .range(bound(0)..bound(ticket.number))
+                .next()
+                .is_some()
+        })
+    }
+
+    /// Ends a call when its proposal has ended, not when its caller has left.
+    pub fn end(&mut self, ticket: &CallTicket, has_verdict: bool) {
+        self.in_progress.remove(ticket);
+        if has_verdict {
+            self.unknown_outcome_at.take_if(|at| *at < ticket.number);
+        } else if CallKind::Revive.predecessors().contains(&ticket.kind) {
+            self.unknown_outcome_at = Some(self.n_begun);
+        }
+    }
+
+    /// Whether the applied state shows all filters and suppressions of the calls that have ended.
+    #[must_use]
+    pub const fn is_settled(&self) -> bool {
+        self.unknown_outcome_at.is_none()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use regency_types::ClusterId;
+
+    use super::CallKind::{Accept, Lookup, Revive, Suppress};
+    use super::*;
+
+    #[test]
+    fn a_call_waits_only_for_earlier_calls_of_its_framework_that_would_undo_it() {
+        let mut order = CallOrder::default();
+        order.begin(ClusterId(1).framework_id(2), Suppress);
+        let tickets = [Suppress, Revive, Suppress, Accept, Lookup]
+            .map(|kind| order.begin(ClusterId(1).framework_id(1), kind));
+        assert_eq!(
+            tickets.each_ref().map(|it| order.must_wait(it)),
+            [false, true, true, false, true]
+        );
+        for ticket in &tickets {
+            assert!(!order.must_wait(ticket), "{ticket:?}");
+            order.end(ticket, true);
+        }
+    }
+
+    #[test]
+    fn an_unknown_outcome_is_settled_only_by_the_verdict_of_a_later_call() {
+        let mut order = CallOrder::default();
+        let framework = ClusterId(1).framework_id(1);
+        let unknown = order.begin(framework.clone(), Suppress);
+        let concurrent = order.begin(framework.clone(), Accept);
+        order.end(&unknown, false);
+        order.end(&concurrent, true);
+        assert!(!order.is_settled());
+        let later = order.begin(framework, Revive);
+        order.end(&later, true);
+        assert!(order.is_settled());
+    }
+}

@@ -1,0 +1,47 @@
+//! Middleware that holds calls while the leader is in doubt, and lets them go on in the order of their arrival.
+
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::task::Poll;
+
+use axum::extract::{Request, State};
+use axum::middleware::Next;
+use axum::response::Response;
+use regency_raft_store::ServingGate;
+use tokio::sync::Mutex;
+
+pub(super) struct HeldRequests {
+    gate: ServingGate,
+    /// First in, first out (tokio's documentation of `Mutex`).
+    queue: Mutex<()>,
+}
+
+impl HeldRequests {
+    pub(super) fn new(gate: ServingGate) -> Arc<Self> {
+        Arc::new(Self {
+            gate,
+            queue: Mutex::new(()),
+        })
+    }
+}
+
+/// A leader in doubt holds calls until it serves again or steps down. Status, health and metrics are answered.
+pub(super) async fn hold_in_doubt(
+    State(held): State<Arc<HeldRequests>>,
+    request: Request,
+    next: Next,
+) -> Response {
+    if request.method().is_safe() || !held.gate.is_in_doubt() {
+        return next.run(request).await;
+    }
+    let turn = held.queue.lock().await;
+    held.gate.confirmed().await;
+    // Its body has been read, so a scheduler's call takes its place in the first poll.
+    let mut response = Box::pin(next.run(request));
+    let first = poll_fn(|cx| Poll::Ready(response.as_mut().poll(cx))).await;
+    drop(turn);
+    match first {
+        Poll::Ready(response) => response,
+        Poll::Pending => response.await,
+    }
+}

@@ -1,0 +1,78 @@
+//! The calls of frameworks that wait for earlier ones; the decisions are made in [`regency_leader_core::call_order`].
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use regency_leader_core::call_order::{CallKind, CallOrder, CallTicket};
+use regency_raft_store::ProposeError;
+use regency_types::FrameworkId;
+use tokio::sync::Notify;
+
+/// Longer than a delayed ACCEPT and its proposal may take. It keeps calls without a caller from piling up.
+const TURN_WAIT_MAX: Duration = Duration::from_secs(15);
+
+#[derive(Debug, Default)]
+pub(crate) struct CallQueue {
+    order: Mutex<CallOrder>,
+    ended: Notify,
+}
+
+/// A call that holds its place until it is dropped.
+pub(crate) struct CallInProgress<'a> {
+    queue: &'a CallQueue,
+    ticket: CallTicket,
+    has_verdict: bool,
+}
+
+impl CallQueue {
+    fn order(&self) -> MutexGuard<'_, CallOrder> {
+        self.order.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Takes the next place, and waits for the calls that this one must follow.
+    pub(crate) async fn enter(
+        &self,
+        framework: &FrameworkId,
+        kind: CallKind,
+    ) -> Result<CallInProgress<'_>, ProposeError> {
+        let ticket = self.order().begin(framework.clone(), kind);
+        let call = CallInProgress {
+            queue: self,
+            ticket,
+            has_verdict: false,
+        };
+        let turn = async {
+            loop {
+                // It receives `notify_waiters` from its creation on (tokio's documentation of `Notify::notified`).
+                let ended = self.ended.notified();
+                if !self.order().must_wait(&call.ticket) {
+                    return;
+                }
+                ended.await;
+            }
+        };
+        tokio::time::timeout(TURN_WAIT_MAX, turn)
+            .await
+            .map_err(|_| ProposeError::Busy)?;
+        Ok(call)
+    }
+
+    /// See [`CallOrder::is_settled`].
+    pub(crate) fn is_settled(&self) -> bool {
+        self.order().is_settled()
+    }
+}
+
+impl CallInProgress<'_> {
+    /// Ends a call whose entry was applied.
+    pub(crate) fn end_with_verdict(mut self) {
+        self.has_verdict = true;
+    }
+}
+
+impl Drop for CallInProgress<'_> {
+    fn drop(&mut self) {
+        self.queue.order().end(&self.ticket, self.has_verdict);
+        self.queue.ended.notify_waiters();
+    }
+}
