@@ -10,6 +10,7 @@ use axum::extract::State;
 use axum::http::header::{ACCEPT, CONTENT_TYPE};
 use axum::http::{HeaderMap, HeaderValue, Method, Response, StatusCode, Uri};
 use regency_auth::Caller;
+use regency_http::server::BudgetExemption;
 use regency_raft_store::ProposeError;
 use regency_runtime::run_to_completion;
 use regency_types::{FrameworkId, StreamId};
@@ -275,6 +276,8 @@ fn error_stream(content: ContentType, stream: StreamId, message: &str) -> Respon
 
 fn streaming(content: ContentType, stream: StreamId, body: Body) -> Response<Body> {
     let mut response = Response::new(body);
+    // `--max-stream-buffer-bytes` bounds it, and a framework that is disconnected may lose its tasks.
+    response.extensions_mut().insert(BudgetExemption);
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static(content.media_type()));
     let id = HeaderValue::from_str(&stream.to_string()).expect("a uuid is a valid header value");

@@ -2,6 +2,7 @@
 //!
 //! serde cannot suspend, so a writer that waits for its client holds a thread of the pool. It therefore waits only while
 //! no other response needs one. After that it writes the rest into memory, and a slow client delays nobody else.
+//! That memory counts towards the port's budget for unread responses.
 
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -10,7 +11,9 @@ use std::thread::{self, Thread};
 use std::time::Duration;
 
 use axum::body::{Body, Bytes};
+use axum::http::Extensions;
 use futures::{StreamExt as _, stream};
+use regency_http::server::{ResponseAccount, ResponseCharge};
 use tokio::sync::mpsc;
 
 use super::read_pool::{has_waiting_work, spawn_on_read_pool};
@@ -26,11 +29,15 @@ struct Chunk {
     bytes: Bytes,
     is_last: bool,
     writer: Thread,
+    /// Until the server takes the bytes, and counts them itself.
+    _charge: Option<ResponseCharge>,
 }
 
 /// The writing end of a streamed body.
 pub(crate) struct BodyWriter {
     buffer: Vec<u8>,
+    /// Absent if the request came from within this process.
+    account: Option<Arc<ResponseAccount>>,
     chunks: mpsc::UnboundedSender<Chunk>,
     n_unread: Arc<AtomicUsize>,
 }
@@ -38,6 +45,7 @@ pub(crate) struct BodyWriter {
 impl BodyWriter {
     fn send(&mut self, is_last: bool) -> io::Result<()> {
         let chunk = Chunk {
+            _charge: self.account.as_ref().map(|it| it.charge(self.buffer.len())),
             bytes: std::mem::take(&mut self.buffer).into(),
             is_last,
             writer: thread::current(),
@@ -85,12 +93,14 @@ impl Write for BodyWriter {
 /// Returns the body that `write` makes, once its beginning is there; `None` if `write` failed before. After a later
 /// failure the body breaks off with an error.
 pub(crate) async fn streamed_body(
+    request: &Extensions,
     write: impl FnOnce(&mut BodyWriter) -> io::Result<()> + Send + 'static,
 ) -> Option<Body> {
     let (sender, mut chunks) = mpsc::unbounded_channel();
     let n_unread = Arc::new(AtomicUsize::new(0));
     let mut writer = BodyWriter {
         buffer: Vec::new(),
+        account: request.get().cloned(),
         chunks: sender,
         n_unread: Arc::clone(&n_unread),
     };
@@ -135,7 +145,10 @@ mod tests {
     const LINE: [u8; 1000] = [b'x'; 1000];
 
     async fn lines(n: usize, end: io::Result<()>) -> Option<Body> {
-        streamed_body(move |out| (0..n).try_for_each(|_| out.write_all(&LINE)).and(end)).await
+        streamed_body(&Extensions::new(), move |out| {
+            (0..n).try_for_each(|_| out.write_all(&LINE)).and(end)
+        })
+        .await
     }
 
     #[tokio::test]

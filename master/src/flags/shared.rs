@@ -177,6 +177,7 @@ mod tests {
         max_append_bytes snapshot_every_entries snapshots_kept log_keep_entries log_max_bytes feature_level_max
         max_effect_batches weights max_attaching_agents max_reporting_agents max_stream_buffer_bytes
         http_request_timeout http_idle_timeout http_unread_timeout http_connections_max http_header_bytes_max
+        http_unread_bytes_max
         agent_file_requests_max agent_file_bytes_max exec_sessions_max external_log_file
         max_operator_event_stream_subscribers operator_events_kept operator_events_kept_bytes
         operator_event_stream_buffer_bytes max_service_event_streams service_events_kept_bytes ui ui_live_pages_max

@@ -3,12 +3,14 @@
 //! - A response arrives whole, even if the handler did not read the request's body: see `request` and `stream`.
 //! - A stalled connection is closed: see `progress`. A quiet event stream is not stalled, and vanished peers are
 //!   detected by TCP keep-alives.
+//! - Unread responses share one memory budget: see `response_budget`.
 //! - Responses of unknown length get a header that disables buffering in proxies.
 //! - A byte-order mark at the start of a text body is removed: see `request`.
 
 mod listener;
 mod progress;
 mod request;
+mod response_budget;
 mod stream;
 
 use std::future::poll_fn;
@@ -33,10 +35,12 @@ use tokio::time::{Instant, interval_at, timeout};
 use tower::{Service, ServiceExt as _};
 
 use self::progress::{Progress, TimeoutKind};
+use self::response_budget::ResponseBudget;
 use self::stream::TrackedStream;
 use crate::metrics::OVER_LIMIT;
 pub use listener::{HttpCapacity, Listener};
 pub use request::{BodyError, InputStream, RequestBody};
+pub use response_budget::{BudgetExemption, ResponseAccount, ResponseCharge};
 
 /// Grace period for a connection to finish its response in progress.
 const CLOSE_GRACE: Duration = Duration::from_secs(1);
@@ -106,6 +110,8 @@ pub async fn serve<S, B, O>(
     O: Future<Output = ()> + Send + 'static,
 {
     let mut listener = listener.into();
+    let unread_bytes_max = listener.capacity.http_unread_bytes_max;
+    let budget = ResponseBudget::new(usize::try_from(unread_bytes_max).unwrap_or(usize::MAX));
     tokio::pin!(stop);
     loop {
         let (tcp, peer, slot) = tokio::select! {
@@ -119,13 +125,14 @@ pub async fn serve<S, B, O>(
         }
         let (acceptor, capacity) = (listener.acceptor.clone(), listener.capacity);
         let (service, over, full) = (service.clone(), over(), Arc::clone(&listener.full));
+        let budget = Arc::clone(&budget);
         tokio::spawn(async move {
             // Only a connection that is gone has no address.
             if let Ok(local) = tcp.local_addr()
                 && let Some(stream) = handshake(&acceptor, tcp, peer, &limits).await
             {
-                let ends = (PeerAddr(peer), LocalAddr(local));
-                serve_connection(stream, ends, service, limits, capacity, &full, over).await;
+                let extensions = (PeerAddr(peer), LocalAddr(local), budget.open_account(peer));
+                serve_connection(stream, extensions, service, limits, capacity, &full, over).await;
             }
             drop(slot);
         });
@@ -180,7 +187,7 @@ fn poll_twice<F: Future>(mut connection: Pin<&mut F>, cx: &mut Context<'_>) -> P
 
 async fn serve_connection<S, B>(
     stream: Stream,
-    (peer, local): (PeerAddr, LocalAddr),
+    (peer, local, account): (PeerAddr, LocalAddr, Arc<ResponseAccount>),
     service: S,
     limits: ConnectionTimeouts,
     capacity: HttpCapacity,
@@ -193,16 +200,19 @@ async fn serve_connection<S, B>(
     B: Body<Data = Bytes> + Send + Unpin + 'static,
     B::Error: Into<BoxError>,
 {
-    let progress = Arc::new(Progress::new());
+    let progress = account.progress();
     let transport = stream.transport();
     let watched = TrackedStream::new(stream, Arc::clone(&progress));
     let begun = Arc::clone(&progress);
+    let charged = Arc::clone(&account);
     let answer = service_fn(move |request: Request<Incoming>| {
         let in_progress = begun.request(request.version());
         let mut request = request::prepare(request, limits);
         request.extensions_mut().insert(peer);
         request.extensions_mut().insert(local);
         request.extensions_mut().insert(transport.clone());
+        let account = Arc::clone(&charged);
+        request.extensions_mut().insert(Arc::clone(&account));
         let answer = service.clone().oneshot(request);
         async move {
             let mut response = answer.await?;
@@ -213,7 +223,11 @@ async fn serve_connection<S, B>(
                     .headers_mut()
                     .insert(ACCEL_BUFFERING, HeaderValue::from_static("no"));
             }
-            Ok::<_, S::Error>(response.map(|body| progress::TrackedBody::new(body, in_progress)))
+            let is_counted = response.extensions().get::<BudgetExemption>().is_none();
+            let account = is_counted.then_some(account);
+            Ok::<_, S::Error>(
+                response.map(|body| progress::TrackedBody::new(body, account, in_progress)),
+            )
         }
     });
     // `Mesos-Stream-Id`, as Mesos writes it: not every client finds it in another case.
@@ -236,6 +250,7 @@ async fn serve_connection<S, B>(
                 return;
             }
             () = &mut over => break,
+            () = account.eviction.notified() => return,
             _ = look.tick() => limits,
             () = full.notified() => limits.when_full(),
         };

@@ -10,7 +10,7 @@ use http::{Request, Response, StatusCode};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt as _, Full, StreamBody};
 use hyper::body::Frame;
-use regency_http::server::{ConnectionTimeouts, RequestBody, serve};
+use regency_http::server::{ConnectionTimeouts, HttpCapacity, Listener, RequestBody, serve};
 use regency_runtime::net::TcpListener;
 use regency_testkit::wait::PATIENCE;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -69,6 +69,11 @@ async fn server(limits: ConnectionTimeouts) -> (SocketAddr, mpsc::UnboundedRecei
     let listener = TcpListener::bind(SocketAddr::from(([127, 0, 0, 1], 0))).await;
     let listener = listener.expect("a free port");
     let address = listener.local_addr().expect("bound");
+    let capacity = HttpCapacity {
+        http_unread_bytes_max: LARGE as u64,
+        ..HttpCapacity::default()
+    };
+    let listener = Listener::new(listener, regency_tls::Acceptor::default(), capacity);
     let (events, opened) = mpsc::unbounded_channel();
     let service = tower::service_fn(move |request| answer(request, events.clone()));
     let never = std::future::pending;
@@ -249,4 +254,22 @@ async fn a_byte_order_mark_is_stripped_from_text_bodies() {
     }
     let refused = post(json, b"\xff\xfe{\0}\0").await;
     assert!(String::from_utf8_lossy(&refused).contains("UTF-16"));
+}
+
+#[tokio::test]
+async fn a_stalled_reader_is_cut_when_unread_responses_exceed_the_budget() {
+    let (address, _) = server(LIMITS).await;
+    let get = "GET /large HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n";
+    let mut readers = Vec::new();
+    for _ in 0..3 {
+        let mut stream = connect(address, get).await;
+        stream.read_u8().await.expect("an answer");
+        readers.push(stream);
+    }
+    let mut is_whole = Vec::new();
+    for stream in readers {
+        is_whole.push(read_until_closed(stream).await.len() > LARGE);
+    }
+    // Which of the first two sockets took bytes last is up to the kernel.
+    assert!(is_whole[0] != is_whole[1] && is_whole[2], "{is_whole:?}");
 }

@@ -296,6 +296,7 @@ async fn connections_and_heads_are_limited() {
     let capacity = HttpCapacity {
         http_connections_max: 1,
         http_header_bytes_max: 8192,
+        ..HttpCapacity::default()
     };
     let address = server_with(&Tls::default(), capacity).await;
     let first = Http::default();

@@ -154,7 +154,9 @@ async fn read<C: OperatorContext>(
     if !is_long {
         return Ok(head.map(|_| encode(accepted, &v1::answer(&view.view(), what)).into()));
     }
-    let written = streamed_body(move |out| v1::write_answer(&view.view(), what, accepted, out));
+    let written = streamed_body(&parts.extensions, move |out| {
+        v1::write_answer(&view.view(), what, accepted, out)
+    });
     Ok(match written.await {
         Some(written) => head.map(|_| written),
         None => not_encoded(),

@@ -117,8 +117,9 @@ async fn read<C: OperatorContext>(
     };
     let view = view(cx, parts, &parameters).await?;
     let head = with_age(body(callback.media_type(), Body::empty()), &view);
-    let written =
-        streamed_body(move |out| write(listing, &view.view(), &parameters, &callback, out));
+    let written = streamed_body(&parts.extensions, move |out| {
+        write(listing, &view.view(), &parameters, &callback, out)
+    });
     Ok(match written.await {
         Some(written) => head.map(|_| written),
         None => not_encoded(),

@@ -34,6 +34,11 @@ pub struct HttpCapacity {
     // hyper panics below 8192 (`MINIMUM_MAX_BUFFER_SIZE` in `src/proto/h1/io.rs`).
     #[arg(long, default_value_t = Self::default().http_header_bytes_max, value_name = "BYTES", value_parser = clap::value_parser!(u32).range(8192..))]
     pub http_header_bytes_max: u32,
+
+    /// Maximum memory of all responses that clients have not read yet, besides the largest. Above it, the connection
+    /// whose client has read nothing for longest is closed.
+    #[arg(long, default_value_t = Self::default().http_unread_bytes_max, value_name = "BYTES", value_parser = clap::value_parser!(u64).range(1024 * 1024..))]
+    pub http_unread_bytes_max: u64,
 }
 
 impl Default for HttpCapacity {
@@ -41,6 +46,7 @@ impl Default for HttpCapacity {
         Self {
             http_connections_max: 16_384,
             http_header_bytes_max: 128 * 1024,
+            http_unread_bytes_max: 256 << 20,
         }
     }
 }

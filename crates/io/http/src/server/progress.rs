@@ -9,7 +9,7 @@ use http::Version;
 use hyper::body::{Body, Frame, SizeHint};
 use tokio::time::Instant;
 
-use super::ConnectionTimeouts;
+use super::{ConnectionTimeouts, ResponseAccount};
 
 /// The timeout that a connection exceeded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -46,6 +46,8 @@ struct State {
     since: Instant,
     /// Since when the client takes nothing of what waits to be sent.
     blocked: Option<Instant>,
+    /// The time at which the socket last took output.
+    last_sent: Instant,
     /// Then clients send more than requests on a connection that is at rest.
     http2: bool,
 }
@@ -66,6 +68,7 @@ impl Progress {
             awaited: AwaitedInput::Head,
             since: Instant::now(),
             blocked: None,
+            last_sent: Instant::now(),
             http2: false,
         }))
     }
@@ -102,6 +105,15 @@ impl Progress {
         }
     }
 
+    /// Records that the socket took output.
+    pub(super) fn wrote(&self) {
+        self.lock().last_sent = Instant::now();
+    }
+
+    pub(super) fn last_sent(&self) -> Instant {
+        self.lock().last_sent
+    }
+
     /// The timeout that is exceeded, if any.
     pub(super) fn overdue(&self, limits: &ConnectionTimeouts) -> Option<TimeoutKind> {
         let state = self.lock();
@@ -132,17 +144,23 @@ impl Drop for InFlightGuard {
     }
 }
 
-/// A response body that keeps its request in flight until the body is dropped.
+/// A response body that keeps its request in flight until the body is dropped, and charges its data to an account.
 #[derive(Debug)]
 pub(super) struct TrackedBody<B> {
     body: B,
+    account: Option<Arc<ResponseAccount>>,
     _in_progress: InFlightGuard,
 }
 
 impl<B> TrackedBody<B> {
-    pub(super) fn new(body: B, in_progress: InFlightGuard) -> Self {
+    pub(super) fn new(
+        body: B,
+        account: Option<Arc<ResponseAccount>>,
+        in_progress: InFlightGuard,
+    ) -> Self {
         Self {
             body,
+            account,
             _in_progress: in_progress,
         }
     }
@@ -156,7 +174,11 @@ impl<B: Body<Data = Bytes> + Unpin> Body for TrackedBody<B> {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, B::Error>>> {
-        Pin::new(&mut self.body).poll_frame(cx)
+        let polled = Pin::new(&mut self.body).poll_frame(cx);
+        match &self.account {
+            Some(account) => polled.map_ok(|frame| frame.map_data(|data| account.track(data))),
+            None => polled,
+        }
     }
 
     fn is_end_stream(&self) -> bool {

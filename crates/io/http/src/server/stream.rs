@@ -47,6 +47,9 @@ impl TrackedStream {
 
     fn sent(&self, polled: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
         self.progress.sent(polled.is_ready());
+        if polled.is_ready() {
+            self.progress.wrote();
+        }
         polled
     }
 }
