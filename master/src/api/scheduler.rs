@@ -3,15 +3,17 @@
 //! Checks come in the same order as in Mesos, since clients were written against its responses. A 202 means that the
 //! call was applied; errors beyond the form of a call are reported by events.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::http::header::{ACCEPT, CONTENT_TYPE};
-use axum::http::{HeaderMap, HeaderValue, Method, Response, StatusCode, Uri};
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, HeaderValue, Method, Response, StatusCode};
 use regency_auth::Caller;
 use regency_http::server::BudgetExemption;
 use regency_raft_store::ProposeError;
+use regency_runtime::memory::Reservation;
 use regency_runtime::run_to_completion;
 use regency_types::{FrameworkId, StreamId};
 use regency_wire::content::ContentTypeError;
@@ -32,12 +34,10 @@ const STREAM_ID: &str = "mesos-stream-id";
 pub(crate) async fn call(
     State(cx): State<MasterContext>,
     caller: Caller,
-    method: Method,
-    uri: Uri,
-    headers: HeaderMap,
+    head: Parts,
     body: Bytes,
 ) -> Response<Body> {
-    let (name, response) = handle(&cx, &caller, &method, &uri, &headers, body).await;
+    let (name, response) = handle(&cx, &caller, &head, body).await;
     let code = response.status().as_str().to_owned();
     ::metrics::counter!(metrics::SCHEDULER_CALLS, metrics::CALL => name, metrics::CODE => code)
         .increment(1);
@@ -47,11 +47,15 @@ pub(crate) async fn call(
 async fn handle(
     cx: &MasterContext,
     caller: &Caller,
-    method: &Method,
-    uri: &Uri,
-    headers: &HeaderMap,
+    head: &Parts,
     body: Bytes,
 ) -> (&'static str, Response<Body>) {
+    let Parts {
+        method,
+        uri,
+        headers,
+        ..
+    } = head;
     let leader = match cx.leader() {
         CurrentLeader::Here(leader) => leader,
         CurrentLeader::There(leader) => return ("none", responses::redirect(&leader.http, uri)),
@@ -82,7 +86,7 @@ async fn handle(
         () = leader.term_ended() => {
             responses::text(StatusCode::SERVICE_UNAVAILABLE, "Leadership was lost; try again")
         }
-        response = dispatch(cx, caller, &leader, uri, headers, call, call_type) => response,
+        response = dispatch(cx, caller, &leader, head, call, call_type) => response,
     };
     let name = label(call_type);
     CallName::attach(&mut response, name);
@@ -131,11 +135,11 @@ async fn dispatch(
     cx: &MasterContext,
     caller: &Caller,
     leader: &Arc<Leader>,
-    uri: &Uri,
-    headers: &HeaderMap,
+    head: &Parts,
     call: Call,
     call_type: Type,
 ) -> Response<Body> {
+    let Parts { uri, headers, .. } = head;
     if call_type == Type::Subscribe {
         let accept = headers
             .get_all(ACCEPT)
@@ -164,11 +168,16 @@ async fn dispatch(
         Ok(framework) => framework,
         Err(response) => return *response,
     };
+    let memory = head
+        .extensions
+        .get::<Weak<Reservation>>()
+        .and_then(Weak::upgrade);
     let cx = cx.clone();
     let caller = caller.clone();
     let leader = Arc::clone(leader);
     // A scheduler that stops waiting cannot know how far its call got, and relies on the order of its next one.
     let result = run_to_completion(async move {
+        let _memory = memory;
         tokio::select! {
             biased;
             () = leader.term_ended() => Err(CallError::Proposal(ProposeError::Unknown)),

@@ -72,10 +72,12 @@ impl IntoResponse for BodyRefusal {
 
 impl Access {
     /// Reads the body, reserves the memory that decoding it takes, and passes the request on.
+    ///
+    /// A handler whose work outlives the request keeps its memory reserved through the extension `Weak<Reservation>`.
     pub async fn run_with_body(
         &self,
         rule: BodyRule<'_>,
-        head: Parts,
+        mut head: Parts,
         body: Body,
         next: Next,
     ) -> Response {
@@ -95,6 +97,8 @@ impl Access {
             Ok(body) => Body::from(body),
             Err(refusal) => return refusal.into_response(),
         };
+        let reservation = Arc::new(reservation);
+        head.extensions.insert(Arc::downgrade(&reservation));
         let response = next.run(Request::from_parts(head, body)).await;
         match reservation.is_large() {
             true => response.map(|body| hold_reservation(body, reservation)),
@@ -159,7 +163,7 @@ async fn reserve_capacity(
 /// A piece of a response, and the memory of its request.
 struct ReservedBody {
     data: Bytes,
-    _reservation: Reservation,
+    _reservation: Arc<Reservation>,
 }
 
 impl AsRef<[u8]> for ReservedBody {
@@ -169,7 +173,7 @@ impl AsRef<[u8]> for ReservedBody {
 }
 
 /// Keeps the memory until the first piece of the response is sent: an error may quote all of the request.
-fn hold_reservation(body: Body, reservation: Reservation) -> Body {
+fn hold_reservation(body: Body, reservation: Arc<Reservation>) -> Body {
     let mut reservation = Some(reservation);
     Body::new(body.map_frame(move |frame| {
         frame.map_data(|data| match reservation.take() {
