@@ -222,6 +222,13 @@ fn learner_hint(id: u64, members: &Membership) -> String {
     if n_voters % 2 == 0 {
         return format!("master {id} is a learner; promote it with 'regency members promote {id}'");
     }
+    let mut learners = members.members.iter().filter(|member| !member.voter);
+    if let Some(other) = learners.find(|member| member.id != id) {
+        return format!(
+            "master {id} is a learner, like master {0}; 'regency members promote {0} {id}' gives both a vote",
+            other.id
+        );
+    }
     format!(
         "master {id} is a learner. Add one more, ID, and 'regency members promote {id} ID' gives both a \
          vote; or 'regency members replace' puts it in the place of a voter"
@@ -326,4 +333,32 @@ fn show_health(common: &QueryFlags, health: &Parsed<Health>) -> anyhow::Result<E
     } else {
         ExitCode::FAILURE
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use regency_api::members::Member;
+
+    use super::*;
+
+    #[test]
+    fn the_hint_for_a_learner_leads_to_an_odd_number_of_voters() {
+        for (n_voters, added, command) in [
+            (1, 2, "promote 2 ID'"),
+            (1, 3, "promote 2 3'"),
+            (2, 3, "promote 3'"),
+        ] {
+            let member = |id| Member {
+                id,
+                voter: id <= n_voters,
+                ..Member::default()
+            };
+            let members = Membership {
+                members: (1..=added).map(member).collect(),
+                ..Membership::default()
+            };
+            let hint = learner_hint(added, &members);
+            assert!(hint.contains(command), "{hint}");
+        }
+    }
 }
