@@ -24,6 +24,19 @@ module.exports = async (test, cluster) => {
     await tab.locator('a[href*="#term-"]').waitFor();
   });
 
+  await test('a page leaves a frozen master', async (tab) => {
+    const [frozen] = await cluster.followers();
+    await open(tab, frozen, '/ui/agents');
+    await isLive(tab);
+    process.kill(frozen.pid, 'SIGSTOP');
+    try {
+      await tab.waitForURL((url) => url.origin !== frozen.origin && url.pathname === '/ui/agents');
+    } finally {
+      process.kill(frozen.pid, 'SIGCONT');
+    }
+    await isLive(tab);
+  });
+
   await test('the leader is killed, and pages name the new one by themselves', async (tab) => {
     const [follower] = await cluster.followers();
     const old = await cluster.leader();

@@ -3,7 +3,7 @@
 //! | event | data | when |
 //! |---|---|---|
 //! | without a name | `page`, and as HTML its `news` and the `state` of the cluster | the page changed |
-//! | `pulse` | `state`, and the `age_ms` of this master's data | each second, so that a frozen master is noticed |
+//! | `pulse` | `state`, and the `age_ms` of this master's data | five times a second, so that a frozen master is noticed |
 //! | `still` | `page` | no updates follow: it is beyond `--ui-live-pages-max`, or cannot be rendered |
 
 use std::convert::Infallible;
@@ -28,7 +28,7 @@ use crate::context::MasterContext;
 use crate::metrics::web;
 use crate::slots::Slot;
 
-const PULSE_EVERY: Duration = Duration::from_secs(1);
+const PULSE_EVERY: Duration = Duration::from_millis(200);
 /// Maximum number of pages per stream; `stream.js` requests no more.
 const PAGES_MAX: usize = 32;
 

@@ -1,6 +1,9 @@
 // Keeps a page up to date with what stream.js passes on, says how old it is, and goes to another master when this one is gone.
 
 const PATIENCE_MS = 3000;
+// The master sends a pulse every 200 ms. After this silence it is asked, and after a head start the others too.
+const SILENCE_MS = 350;
+const HEAD_START_MS = 200;
 const STALE_MS = 5000;
 // Rows stay where they are for so long after the pointer moved over them.
 const AIM_MS = 1000;
@@ -17,6 +20,7 @@ let pending = null; // An update that is not shown yet.
 let trueAt = Date.now() - age.dataset.ms; // When what is shown was current; NaN if the master does not know.
 let heardAt = Date.now();
 let aimedAt = 0;
+let hasInput = false;
 
 function span(ms) {
   const [size, unit] = [[864e5, 'd'], [36e5, 'h'], [6e4, 'min']].find(([size]) => ms >= 2 * size) ?? [1000, 's'];
@@ -69,22 +73,25 @@ function receive({ data }) {
   showAge();
 }
 
-async function answers(origin) {
-  const options = { mode: 'no-cors', cache: 'no-store', signal: AbortSignal.timeout(PATIENCE_MS) };
-  return fetch(`${origin}/health`, options).then(() => true, () => false);
+const delay = (ms) => new Promise((resolve) => { setTimeout(resolve, ms); });
+
+function ping(origin) {
+  return fetch(`${origin}/health`, { mode: 'no-cors', cache: 'no-store', signal: AbortSignal.timeout(PATIENCE_MS) }).then(() => origin);
 }
 
-// Every master shows the same pages.
+// Every master shows the same pages. But leaving loses a form, a shell or what was typed, so those wait longer.
 async function leaveIfLost() {
-  const silent = () => !document.hidden && !paused && Date.now() - heardAt > PATIENCE_MS;
-  if (silent()) lost.hidden = await answers(location.origin) || !silent();
-  for (const { origin } of document.querySelectorAll('#others a')) {
-    if (!lost.hidden && silent() && await answers(origin) && silent()) {
-      location.replace(origin + location.pathname + location.search + location.hash);
-      return;
-    }
+  const isPatient = hasInput || !(page || follows);
+  const silent = () => !document.hidden && !paused && Date.now() - heardAt > (isPatient ? PATIENCE_MS : SILENCE_MS);
+  if (!silent()) return void setTimeout(leaveIfLost, 50);
+  const own = ping(location.origin);
+  const settled = own.then(() => true, () => false).then((responds) => (lost.hidden = responds || !silent()));
+  if (!await Promise.race([settled, delay(isPatient ? PATIENCE_MS : HEAD_START_MS)])) {
+    const others = [...document.querySelectorAll('#others a')].map(({ origin }) => ping(origin));
+    const first = await Promise.any([own, ...others]).catch(() => location.origin);
+    if (first !== location.origin && silent()) return location.replace(first + location.pathname + location.search + location.hash);
   }
-  setTimeout(leaveIfLost, 1000);
+  setTimeout(leaveIfLost, silent() ? 1000 : 0);
 }
 
 let port = null;
@@ -97,6 +104,7 @@ function connect() {
   watch();
 }
 
+addEventListener('input', () => { hasInput = true; });
 addEventListener('pageshow', connect);
 addEventListener('pagehide', () => { port?.postMessage(null); port = null; });
 document.addEventListener('visibilitychange', () => { heardAt = Date.now(); watch(); });

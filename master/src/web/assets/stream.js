@@ -4,19 +4,39 @@
 
 // As in live.rs.
 const PAGES_MAX = 32;
-// Tabs and the master both say something each second. After this silence a tab has crashed, or the connection is dead.
+// Tabs report each second. After this silence a tab has crashed, or the connection is dead.
 const SILENCE_MS = 10000;
 const RETRY_MS = 1000;
+// After three missed pulses the stream is opened again, which a load balancer passes to another master.
+const STALL_MS = 700;
+const STALL_MEMORY_MS = 60000;
 
 const tabs = new Map(); // By port: its page, and when it was last heard.
 const latest = new Map(); // By page: its last event, for tabs that join.
 let stream = null;
 let target = null;
 let reopenAt = 0;
+let stallTimer = null;
+let stallMs = STALL_MS;
+let stalledAt = 0;
+
+// Each stall doubles the patience: on a slow link, one update of a page may take that long.
+function watchForStall() {
+  clearTimeout(stallTimer);
+  if (Date.now() - stalledAt > STALL_MEMORY_MS) stallMs = STALL_MS;
+  stallTimer = setTimeout(() => {
+    if (!stream || stream.readyState === EventSource.CLOSED) return;
+    stallMs = Math.min(2 * stallMs, SILENCE_MS);
+    stalledAt = Date.now();
+    reopenAt = 0;
+    adjust();
+  }, stallMs);
+}
 
 function pass({ type, data }) {
   const event = { type, ...JSON.parse(data) };
   reopenAt = Date.now() + SILENCE_MS;
+  watchForStall();
   if (event.page) latest.set(event.page, event);
   for (const [port, { page }] of tabs) if (!event.page || event.page === page) port.postMessage(event);
 }
@@ -33,6 +53,7 @@ function adjust() {
   reopenAt = Date.now() + SILENCE_MS;
   stream = target && new EventSource(target);
   if (!stream) return;
+  watchForStall();
   for (const type of ['message', 'pulse', 'still']) stream.addEventListener(type, pass);
   stream.onerror = () => {
     // A stream that ended is opened again soon; one that was refused, when the silence is over.
