@@ -144,7 +144,9 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
     let (stop, stopped) = watch::channel(false);
     let reachability = Arc::new(AgentReachability::default());
     regency_runtime::spawn(monitor_isolation(leader.clone(), Arc::clone(&reachability)));
+    let handshake_timeout = flags.admission.agent_handshake_timeout;
     let service = AttachService {
+        handshake_timeout,
         reachability: Arc::clone(&reachability),
         leader: leader.clone(),
         consensus: consensus.clone(),
@@ -153,7 +155,11 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
             needs_certificate: flags.security.authenticate_agents,
         },
     };
-    let port = AgentPort::new(flags.security.agent_handshakes_max, files.agents);
+    let port = AgentPort::new(
+        flags.security.agent_handshakes_max,
+        files.agents,
+        handshake_timeout,
+    );
     rpc::serve(agents, port, service, stopped.clone())?;
     let services = Services::new(&flags.services);
     let jobs = Jobs::new(&flags, &consensus, &clock, &access, secret_keys.clone());

@@ -1,6 +1,10 @@
-//! Flags that limit how many agents attach or report to the leader concurrently.
+//! Flags that limit how many agents attach or report to the leader concurrently, and how long they may take.
 
-/// Concurrency limits for agents. The defaults suit nearly all clusters.
+use std::time::Duration;
+
+use super::duration::positive;
+
+/// Limits for agents. The defaults suit nearly all clusters.
 #[derive(Debug, Clone, Copy, clap::Args)]
 pub struct AdmissionFlags {
     /// Maximum number of agents that attach concurrently; further ones wait for a second, and are then sent a retry
@@ -12,4 +16,8 @@ pub struct AdmissionFlags {
     /// `--max-in-flight-bytes` limits the size of the reports.
     #[arg(long, default_value_t = 256, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     pub max_reporting_agents: u32,
+
+    /// Time that a connection to the agent port has, after TLS and its preface, to send a whole request to attach.
+    #[arg(long, default_value = "10s", value_name = "TIME", value_parser = positive)]
+    pub agent_handshake_timeout: Duration,
 }

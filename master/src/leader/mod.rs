@@ -148,6 +148,7 @@ impl LeaderConfig {
             admission: AdmissionFlags {
                 max_attaching_agents: 1,
                 max_reporting_agents: 1,
+                agent_handshake_timeout: Duration::from_secs(10),
             },
             registry_gc_interval: Duration::from_secs(900),
             adopt_agents_of: Vec::new(),

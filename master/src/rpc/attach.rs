@@ -39,6 +39,7 @@ pub(crate) struct AttachService {
     pub(crate) consensus: Consensus,
     pub(crate) access: AgentAuthorizer,
     pub(crate) reachability: Arc<AgentReachability>,
+    pub(crate) handshake_timeout: Duration,
 }
 
 /// The sender side of one attachment's stream.
@@ -116,11 +117,16 @@ enum FirstMessage {
     Attach(Box<wire::Attach>),
     WatchLeader,
     Invalid,
+    TimedOut,
 }
 
-async fn first_message(incoming: &mut AgentMessages) -> FirstMessage {
-    let Ok(Some(first)) = incoming.message().await else {
-        return FirstMessage::Invalid;
+async fn first_message(incoming: &mut AgentMessages, timeout: Duration) -> FirstMessage {
+    let first = match incoming.first_message(timeout).await {
+        Ok(Some(first)) => first,
+        Err(status) if status.code() == tonic::Code::DeadlineExceeded => {
+            return FirstMessage::TimedOut;
+        }
+        Ok(None) | Err(_) => return FirstMessage::Invalid,
     };
     match first.message {
         Some(FromAgent::Attach(attach)) => FirstMessage::Attach(Box::new(attach)),
@@ -181,12 +187,21 @@ impl AttachService {
         mut incoming: AgentMessages,
         messages: mpsc::Sender<Box<wire::MasterMessage>>,
     ) {
-        let attach = match Box::pin(first_message(&mut incoming)).await {
+        let attach = match Box::pin(first_message(&mut incoming, self.handshake_timeout)).await {
             FirstMessage::Attach(attach) => Some(attach),
             FirstMessage::WatchLeader if name.is_some() || !self.access.needs_certificate => {
                 return leader_hints::serve(&self.consensus, &messages).await;
             }
             FirstMessage::WatchLeader | FirstMessage::Invalid => None,
+            FirstMessage::TimedOut => {
+                // Not `BadInfo`, which would stop an agent that is only slow.
+                let why = format!(
+                    "no request within {:?} (--agent-handshake-timeout)",
+                    self.handshake_timeout
+                );
+                let outbox = Box::new(self.outbox(None, messages));
+                return Box::pin(outbox.refuse(AttachRefusal::new(Reason::Retry, why))).await;
+            }
         };
         let leader = Box::pin(self.leader()).await;
         let outbox = self.outbox(leader.as_deref(), messages);

@@ -27,6 +27,7 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 #[derive(Debug)]
 pub struct AgentPort {
     pub(crate) handshakes_max: usize,
+    handshake_timeout: Duration,
     connections_max: usize,
     n_open: AtomicUsize,
     /// Since when the oldest connection in the queue waits.
@@ -36,12 +37,18 @@ pub struct AgentPort {
 }
 
 impl AgentPort {
-    /// At most `handshakes_max` TLS handshakes run at the same time, and `connections_max` connections are open.
+    /// At most `handshakes_max` TLS handshakes run at the same time, and `connections_max` connections are open. An
+    /// HTTP/2 connection is closed after `handshake_timeout` without an attachment.
     #[must_use]
-    pub fn new(handshakes_max: usize, connections_max: usize) -> Arc<Self> {
+    pub fn new(
+        handshakes_max: usize,
+        connections_max: usize,
+        handshake_timeout: Duration,
+    ) -> Arc<Self> {
         gauge!(CONNECTIONS_LIMIT).set(connections_max as f64);
         Arc::new(Self {
             handshakes_max: handshakes_max.max(1),
+            handshake_timeout,
             connections_max,
             n_open: AtomicUsize::new(0),
             oldest: Mutex::default(),
@@ -69,6 +76,12 @@ impl AgentPort {
 /// Counts a connection until it is dropped.
 #[derive(Debug)]
 pub(crate) struct Slot(Arc<AgentPort>);
+
+impl Slot {
+    pub(crate) fn handshake_timeout(&self) -> Duration {
+        self.0.handshake_timeout
+    }
+}
 
 impl Drop for Slot {
     fn drop(&mut self) {
@@ -196,7 +209,7 @@ mod tests {
 
     #[tokio::test]
     async fn the_newest_connection_comes_first_and_abandoned_ones_are_dropped() {
-        let port = AgentPort::new(1, 10);
+        let port = AgentPort::new(1, 10, Duration::MAX);
         let mut queue = ConnectionQueue::new(Some(Arc::clone(&port)));
         let patient = connect(&mut queue).await;
         let gone = connect(&mut queue).await;
@@ -217,7 +230,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_full_port_closes_new_connections_until_one_ends() {
-        let port = AgentPort::new(1, 1);
+        let port = AgentPort::new(1, 1, Duration::MAX);
         let mut queue = ConnectionQueue::new(Some(Arc::clone(&port)));
         let _first = connect(&mut queue).await;
         let served = queue.pop();

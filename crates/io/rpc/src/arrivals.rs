@@ -1,4 +1,4 @@
-//! Progress of the requests on the port for masters: a count of the bytes that arrived, and a deadline for the first
+//! Progress of calls: a count of the bytes that arrived, and on the port for masters a deadline for the first
 //! message, which names the caller.
 
 use std::future::poll_fn;
@@ -8,13 +8,15 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::Request;
+use http::{Request, Response};
 use http_body_util::{BodyExt as _, StreamBody};
 use hyper::body::Frame;
 use tokio::time::{Instant, timeout_at};
 use tonic::Status;
 use tonic::body::Body;
+use tower::ServiceExt as _;
 
+use crate::AgentChannel;
 use crate::message_budget::HEADER_BYTES;
 use crate::metrics::MESSAGES_REFUSED;
 
@@ -23,7 +25,7 @@ pub(crate) const OPENING_TIMEOUT: Duration = Duration::from_secs(10);
 /// That time covers at most this much of the message. The memory budget has a deadline for larger ones.
 pub const OPENING_BYTES_MAX: usize = 16 << 10;
 
-/// The number of bytes of a request that have been read, including those of an incomplete message.
+/// The number of bytes of a request or response that have been read, including those of an incomplete message.
 #[derive(Debug, Clone, Default)]
 pub struct Arrivals(Arc<AtomicUsize>);
 
@@ -34,7 +36,30 @@ impl Arrivals {
         request.extensions().get().cloned().unwrap_or_default()
     }
 
-    /// Awaits `reading`, which reads a message of that request. Calls `on_progress` whenever bytes arrive that do not
+    /// Wraps a channel so that the bytes of its responses count.
+    #[must_use]
+    pub fn count_responses(&self, channel: AgentChannel) -> AgentChannel {
+        let arrivals = self.clone();
+        AgentChannel::new(channel.map_response(move |response: Response<Body>| {
+            response.map(|body| arrivals.count_body(body))
+        }))
+    }
+
+    /// Wraps a request so that its bytes count, and becomes its extension.
+    pub(crate) fn count_request(self, mut request: Request<Body>) -> Request<Body> {
+        request.extensions_mut().insert(self.clone());
+        request.map(|body| self.count_body(body))
+    }
+
+    fn count_body(self, body: Body) -> Body {
+        Body::new(body.map_frame(move |frame: Frame<Bytes>| {
+            self.0
+                .fetch_add(frame.data_ref().map_or(0, Bytes::len), Relaxed);
+            frame
+        }))
+    }
+
+    /// Awaits `reading`, which reads a message of that call. Calls `on_progress` whenever bytes arrive that do not
     /// complete it.
     pub async fn observe<T>(
         &self,
@@ -63,10 +88,9 @@ struct CountedBody {
 }
 
 /// Adds [`Arrivals`] to a request, and fails its body unless the first message arrives within `timeout`.
-pub(crate) fn with_arrivals(mut request: Request<Body>, timeout: Duration) -> Request<Body> {
+pub(crate) fn with_arrivals(request: Request<Body>, timeout: Duration) -> Request<Body> {
     let arrivals = Arrivals::default();
-    request.extensions_mut().insert(arrivals.clone());
-    request.map(|body| {
+    arrivals.clone().count_request(request).map(|body| {
         let counted = CountedBody {
             body,
             arrivals,
@@ -104,7 +128,6 @@ impl CountedBody {
         if let Some(data) = frame.as_ref().and_then(Frame::data_ref) {
             let n_missing = HEADER_BYTES - self.header.len();
             self.header.extend(data.iter().take(n_missing));
-            self.arrivals.0.fetch_add(data.len(), Relaxed);
         }
         Ok(frame)
     }

@@ -6,6 +6,7 @@
 use std::convert::Infallible;
 use std::future::{Ready, ready};
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use bytes::{BufMut as _, Bytes};
 use futures::{Stream, StreamExt as _, stream};
@@ -20,9 +21,11 @@ use tonic::Status;
 use tonic::body::Body;
 use tonic::server::NamedService;
 
-use crate::MESSAGE_BYTES_MAX;
+use crate::call_deadline::{CallGuard, OpenCalls};
 use crate::message_budget::HEADER_BYTES;
+use crate::metrics::HANDSHAKE_TIMEOUTS;
 use crate::proto::regency::agent::v1::{AgentMessage, MasterMessage, agent_attachment_server};
+use crate::{Arrivals, MESSAGE_BYTES_MAX};
 
 pub(crate) const METHOD: &str = "/regency.agent.v1.AgentAttachment/Attach";
 /// Messages that wait are written together until they have this size.
@@ -37,9 +40,47 @@ pub type MasterMessages = mpsc::Receiver<Box<MasterMessage>>;
 pub struct AgentMessages {
     body: Body,
     unread: Bytes,
+    arrivals: Arrivals,
+    /// The calls of its HTTP/2 connection, until it counts among them.
+    calls: Option<OpenCalls>,
+    _call: Option<CallGuard>,
 }
 
 impl AgentMessages {
+    fn new(mut request: Request<Body>) -> Self {
+        Self {
+            arrivals: request.extensions_mut().remove().unwrap_or_default(),
+            calls: request.extensions_mut().remove(),
+            _call: None,
+            body: request.into_body(),
+            unread: Bytes::new(),
+        }
+    }
+
+    /// The bytes of the call. Later messages have no deadline: the caller ends a call that is silent.
+    #[must_use]
+    pub fn arrivals(&self) -> Arrivals {
+        self.arrivals.clone()
+    }
+
+    /// The message that ends the handshake. From then on the connection stays open for this call.
+    ///
+    /// # Errors
+    /// Those of [`Self::message`], and `DeadlineExceeded` if it is not complete within `timeout`.
+    pub async fn first_message(
+        &mut self,
+        timeout: Duration,
+    ) -> Result<Option<AgentMessage>, Status> {
+        let Ok(message) = tokio::time::timeout(timeout, self.message()).await else {
+            metrics::counter!(HANDSHAKE_TIMEOUTS).increment(1);
+            return Err(Status::deadline_exceeded("the first message is late"));
+        };
+        if matches!(message, Ok(Some(_))) {
+            self._call = self.calls.take().map(OpenCalls::enter);
+        }
+        message
+    }
+
     /// The next message, or `None` at the end. Cancelling it loses nothing.
     ///
     /// # Errors
@@ -108,10 +149,7 @@ impl<F: Fn(Transport, AgentMessages) -> MasterMessages> tower::Service<Request<B
             return ready(Ok(Status::unimplemented("no such method").into_http()));
         }
         let transport = request.extensions_mut().remove().unwrap_or_default();
-        let incoming = AgentMessages {
-            body: request.into_body(),
-            unread: Bytes::new(),
-        };
+        let incoming = AgentMessages::new(request);
         let mut outgoing = self.0(transport, incoming);
         let chunks = stream::poll_fn(move |cx| {
             outgoing
@@ -173,13 +211,8 @@ mod tests {
     async fn read(bytes: &'static [u8]) -> (usize, Option<tonic::Code>) {
         let body = response(stream::iter(bytes.chunks(1)).map(|it| Ok(Bytes::from_static(it))))
             .into_body();
-        let (mut messages, mut n_read) = (
-            AgentMessages {
-                body,
-                unread: Bytes::new(),
-            },
-            0,
-        );
+        let mut messages = AgentMessages::new(Request::new(body));
+        let mut n_read = 0;
         loop {
             match messages.message().await {
                 Ok(Some(_)) => n_read += 1,

@@ -5,6 +5,7 @@
 mod admission;
 mod arrivals;
 mod attachment;
+mod call_deadline;
 pub mod channel;
 mod codec;
 mod direct;
@@ -15,6 +16,9 @@ mod preface;
 pub mod proto;
 pub mod server;
 pub mod status;
+
+#[cfg(test)]
+mod timeout_tests;
 
 pub use admission::AgentPort;
 pub use arrivals::{Arrivals, OPENING_BYTES_MAX};

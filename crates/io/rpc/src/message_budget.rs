@@ -17,6 +17,7 @@ use tonic::Status;
 use tonic::body::Body;
 
 use crate::MESSAGE_BYTES_MAX;
+use crate::attachment::METHOD;
 use crate::metrics::MESSAGES_REFUSED;
 use crate::proto::request_layout;
 
@@ -38,6 +39,8 @@ struct BudgetedBody {
     unsent: Bytes,
     /// Number of upcoming bytes that belong to small messages.
     n_passing: usize,
+    /// The service of an attachment times the call itself, by the bytes that arrive.
+    is_attachment: bool,
 }
 
 /// Wraps a request so that its messages count against `budget`.
@@ -51,6 +54,7 @@ pub(crate) fn with_memory_budget(
     };
     let identity = request.extensions().get().and_then(Transport::identity);
     let caller = identity.map(ToString::to_string).unwrap_or_default();
+    let is_attachment = request.uri().path() == METHOD;
     request.map(|body| {
         let messages = BudgetedBody {
             body,
@@ -58,6 +62,7 @@ pub(crate) fn with_memory_budget(
             reservation: budget.reservation(caller.into()),
             unsent: Bytes::new(),
             n_passing: 0,
+            is_attachment,
         };
         let frames = futures::stream::try_unfold(messages, |mut messages| async {
             let data = messages.next().await?;
@@ -116,8 +121,10 @@ impl BudgetedBody {
         let no_memory = |error: MemoryError| refusal(&error.to_string());
         let grown = self.reservation.grow_to(2 * length, MEMORY_WAIT).await;
         grown.map_err(no_memory)?;
-        let patience =
-            ARRIVAL_TIMEOUT + Duration::from_secs((length / BYTES_PER_SECOND_MIN) as u64);
+        let patience = match self.is_attachment {
+            true => Duration::MAX,
+            false => ARRIVAL_TIMEOUT + Duration::from_secs((length / BYTES_PER_SECOND_MIN) as u64),
+        };
         let message = tokio::time::timeout(patience, self.collect(HEADER_BYTES + length)).await;
         let message =
             message.map_err(|_| refusal(&format!("it did not arrive within {patience:?}")))??;

@@ -17,6 +17,8 @@ regency_telemetry::catalogue! {
         [REASON => ["abandoned", "open_files"]];
     /// Connections to the port for agents that have not finished their TLS handshake.
     HANDSHAKES = "regency_master_agent_handshakes", FromZero, Process;
+    /// Calls and connections at the port for agents that were closed after `--agent-handshake-timeout`.
+    HANDSHAKE_TIMEOUTS = "regency_master_agent_handshake_timeouts_total", Counter, Process;
     /// Memory of the large messages that are in progress at the ports for agents and for masters; each port may take
     /// `--request-memory-bytes-max`.
     MESSAGE_MEMORY = "regency_master_message_memory_bytes", FromZero, Process, ["port" => ["agent", "raft"]];

@@ -14,6 +14,8 @@ use tokio::time::{Sleep, sleep};
 use tonic::transport::server::Connected;
 
 use crate::admission::Slot;
+use crate::call_deadline::{CallDeadline, OpenCalls};
+use crate::metrics::HANDSHAKE_TIMEOUTS;
 
 /// Timeout for a client's HTTP/2 preface.
 const PREFACE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -27,7 +29,8 @@ pub(crate) struct PrefaceStream<S> {
     awaited: Option<PendingPreface>,
     /// A byte that the next read returns again.
     peeked: Option<u8>,
-    _slot: Option<Slot>,
+    slot: Option<Slot>,
+    call_deadline: Option<CallDeadline>,
 }
 
 #[derive(Debug)]
@@ -39,9 +42,16 @@ struct PendingPreface {
 impl<S> PrefaceStream<S> {
     pub(crate) fn new(stream: S, slot: Option<Slot>) -> Self {
         Self {
-            _slot: slot,
+            slot,
             ..Self::with_timeout(PREFACE_TIMEOUT, stream)
         }
+    }
+
+    /// At the agent port, lets reads also fail when the connection carries no attachment.
+    pub(crate) fn with_call_deadline(mut self) -> Self {
+        let timeout = self.slot.as_ref().map(Slot::handshake_timeout);
+        self.call_deadline = timeout.map(CallDeadline::new);
+        self
     }
 
     fn with_timeout(timeout: Duration, stream: S) -> Self {
@@ -52,7 +62,8 @@ impl<S> PrefaceStream<S> {
         Self {
             stream,
             awaited,
-            _slot: None,
+            slot: None,
+            call_deadline: None,
             peeked: None,
         }
     }
@@ -66,11 +77,35 @@ impl<S: AsyncRead + Unpin> PrefaceStream<S> {
     }
 }
 
-impl Connected for PrefaceStream<Stream> {
-    type ConnectInfo = Transport;
+/// The extension that tonic gives each request of a connection.
+#[derive(Debug, Clone)]
+pub(crate) struct ConnectionInfo {
+    pub(crate) transport: Transport,
+    calls: Option<OpenCalls>,
+}
 
-    fn connect_info(&self) -> Transport {
-        self.stream.transport()
+impl ConnectionInfo {
+    /// Replaces this extension by its fields.
+    pub(crate) fn unpack<B>(mut request: http::Request<B>) -> http::Request<B> {
+        let extensions = request.extensions_mut();
+        if let Some(info) = extensions.remove::<Self>() {
+            extensions.insert(info.transport);
+            if let Some(calls) = info.calls {
+                extensions.insert(calls);
+            }
+        }
+        request
+    }
+}
+
+impl Connected for PrefaceStream<Stream> {
+    type ConnectInfo = ConnectionInfo;
+
+    fn connect_info(&self) -> ConnectionInfo {
+        ConnectionInfo {
+            transport: self.stream.transport(),
+            calls: self.call_deadline.as_ref().map(|it| it.calls.clone()),
+        }
     }
 }
 
@@ -84,6 +119,12 @@ impl<S: AsyncRead + Unpin> AsyncRead for PrefaceStream<S> {
         if let Some(byte) = this.peeked.take_if(|_| buf.remaining() > 0) {
             buf.put_slice(&[byte]);
             return Poll::Ready(Ok(()));
+        }
+        if let Some(deadline) = &mut this.call_deadline
+            && deadline.poll_expired(cx).is_ready()
+        {
+            metrics::counter!(HANDSHAKE_TIMEOUTS).increment(1);
+            return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
         }
         let before = buf.filled().len();
         let polled = Pin::new(&mut this.stream).poll_read(cx, buf);

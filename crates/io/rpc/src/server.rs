@@ -18,10 +18,11 @@ use tower::Layer as _;
 use tower::util::MapRequestLayer;
 
 use crate::admission::AgentPort;
-use crate::arrivals::{OPENING_TIMEOUT, with_arrivals};
+use crate::arrivals::{Arrivals, OPENING_TIMEOUT, with_arrivals};
 use crate::channel::BULK_KEEPALIVE_TIMEOUT;
 use crate::incoming::incoming;
 use crate::metrics::MESSAGE_MEMORY;
+use crate::preface::ConnectionInfo;
 use crate::{direct, message_budget};
 
 /// The default for the handshakes of an [`AgentPort`].
@@ -195,23 +196,24 @@ pub async fn serve(
         None => |bytes| gauge!(MESSAGE_MEMORY, "port" => "raft").set(bytes as f64),
     };
     let budget = MemoryBudget::new(listener.memory_bytes_max, report);
-    let bounded =
-        MapRequestLayer::new(move |request| message_budget::with_memory_budget(request, &budget));
+    let is_for_masters = listener.agent_port.is_none();
+    let bounded = MapRequestLayer::new(move |request| {
+        let request = ConnectionInfo::unpack(request);
+        let counted = match is_for_masters {
+            true => with_arrivals(request, OPENING_TIMEOUT),
+            false => Arrivals::default().count_request(request),
+        };
+        message_budget::with_memory_budget(counted, &budget)
+    });
     let direct_service = listener
         .agent_port
         .as_ref()
         .map(|_| bounded.layer(routes.clone().prepare()));
-    let is_for_masters = listener.agent_port.is_none();
-    let counted = MapRequestLayer::new(move |request| match is_for_masters {
-        true => with_arrivals(request, OPENING_TIMEOUT),
-        false => request,
-    });
     let server = Server::builder()
         .http2_keepalive_interval(is_for_masters.then_some(KEEPALIVE_INTERVAL))
         .http2_keepalive_timeout(Some(BULK_KEEPALIVE_TIMEOUT))
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-        .layer(counted)
         .layer(bounded)
         .add_routes(routes);
     let (acceptor, agent_port) = (listener.acceptor.clone(), listener.agent_port.clone());
@@ -223,7 +225,7 @@ pub async fn serve(
         async move {
             match service {
                 Some(service) if stream.peek().await? == direct::PREFACE[0] => {
-                    let (transport, stream) = (stream.connect_info(), Box::new(stream));
+                    let (transport, stream) = (stream.connect_info().transport, Box::new(stream));
                     tokio::spawn(async move {
                         if let Err(error) = direct::serve(stream, transport, service).await {
                             tracing::debug!(%error, "connection of agent failed");
@@ -232,7 +234,7 @@ pub async fn serve(
                     });
                     Ok(None)
                 }
-                _ => Ok(Some(stream)),
+                _ => Ok(Some(stream.with_call_deadline())),
             }
         }
     });

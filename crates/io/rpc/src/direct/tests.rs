@@ -36,7 +36,7 @@ async fn attach(
 ) {
     let mut listener = Listener::bind(([127, 0, 0, 1], 0).into()).expect("a port");
     if is_agent_port {
-        listener = listener.for_agents(AgentPort::new(4, 4));
+        listener = listener.for_agents(AgentPort::new(4, 4, Duration::MAX));
     }
     let (address, (sender, mut calls)) = (
         listener.local_addr().expect("bound").to_string(),
