@@ -48,6 +48,8 @@ regency_telemetry::catalogue! {
     ATTACHMENTS_TOTAL = "regency_agent_attachments_total", Counter, Process;
     /// 1 while attached to a leading master.
     ATTACHED = "regency_agent_attached", FromZero, Process;
+    /// Pongs and messages of executors that were dropped because 256 messages waited to be sent to the leader.
+    MESSAGES_SHED_TOTAL = "regency_agent_messages_shed_total", Counter, Process;
     /// Launches received, those that never start included.
     LAUNCHES_TOTAL = "regency_agent_launches_total", Counter, Process;
     /// CPU time that containers of a role used, where control groups count it.

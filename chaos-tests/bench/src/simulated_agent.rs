@@ -148,6 +148,10 @@ impl SimulatedAgent {
                 return self.receive(message).await;
             }
             Event::Received(..) => {}
+            Event::Receiving(_) => {
+                self.pings = self.pings.map(|(timeout, _)| (timeout, Instant::now()));
+                self.send(self.tasks.pong()).await;
+            }
             Event::Closed(_) => drop(self.close()),
         }
         Ok(None)

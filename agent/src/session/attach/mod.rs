@@ -10,8 +10,10 @@
 
 mod leader_watch;
 mod masters;
+mod outbound;
 mod search;
 mod timeouts;
+mod transfer;
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -22,7 +24,7 @@ use regency_rpc::proto::regency::agent::v1 as rpc;
 use regency_rpc::proto::regency::agent::v1::agent_attachment_client::AgentAttachmentClient;
 use regency_rpc::proto::regency::agent::v1::master_message::Message;
 use regency_rpc::proto::regency::agent::v1::refused::Reason;
-use regency_rpc::{AddressError, AgentChannel, ChannelSettings};
+use regency_rpc::{AddressError, AgentChannel, Arrivals, ChannelSettings};
 use regency_runtime::Backoff;
 use regency_runtime::backoff::jitter;
 use regency_tls::Connector;
@@ -33,15 +35,16 @@ use tokio_stream::wrappers::ReceiverStream;
 use leader_watch::{LeaderHint, WatchScope};
 pub use masters::MasterList;
 use masters::Target;
+use outbound::OUTBOUND_MAX;
+pub(crate) use outbound::must_shed;
 use search::{Failure, LeaderSearch};
 use timeouts::AnswerTimeouts;
+use transfer::TransferMonitor;
 
 /// Shortest wait between two rounds over the masters.
 const BACKOFF_FIRST: Duration = Duration::from_millis(50);
 /// The longest wait that a master can ask for.
 const DELAY_MAX: Duration = Duration::from_secs(30);
-/// Messages to the master that may wait; more of them means that it does not read.
-const OUTBOUND_MAX: usize = 256;
 /// Redirects followed before waiting: right after an election masters may name each other in a circle.
 const REDIRECTS_MAX: usize = 3;
 
@@ -52,6 +55,8 @@ pub enum Event {
     Opened(StreamNo, mpsc::Sender<rpc::AgentMessage>),
     /// A message from the master.
     Received(StreamNo, rpc::MasterMessage),
+    /// Bytes arrive, and a ping is overdue because it waits behind them.
+    Receiving(StreamNo),
     /// The stream ended.
     Closed(StreamNo),
 }
@@ -318,7 +323,8 @@ async fn exchange_messages(
     search: &mut LeaderSearch,
 ) -> Result<(), String> {
     let channel = master.channel.map_err(|error| error.to_string())?;
-    let mut client = AgentAttachmentClient::new(channel)
+    let arrivals = Arrivals::default();
+    let mut client = AgentAttachmentClient::new(arrivals.count_responses(channel))
         .max_decoding_message_size(regency_rpc::MESSAGE_BYTES_MAX)
         .max_encoding_message_size(regency_rpc::MESSAGE_BYTES_MAX);
     let is_learnt = master.target.is_learnt;
@@ -370,6 +376,7 @@ async fn exchange_messages(
             return Err("this master is not of the agent's cluster; to join its cluster, name it in --master".to_owned());
         }
     }
+    let mut transfer = TransferMonitor::default();
     while let Some(said) = message {
         if let Some(Message::Ping(ping)) = &said.message {
             master.list.learn(&ping.member_addresses);
@@ -377,6 +384,7 @@ async fn exchange_messages(
         let stands = matches!(said.message, Some(Message::Attached(_)));
         if let Some(message) = &said.message {
             attempt.note(message);
+            transfer.note(message, tokio::time::Instant::now());
         }
         if changes_watches(&said) {
             let scope = Some(WatchScope {
@@ -398,6 +406,13 @@ async fn exchange_messages(
             attempt.stood = true;
             search.attached(master.address);
         }
+        let mut report_bytes = || {
+            if transfer.take_report(tokio::time::Instant::now()) {
+                // A driver whose queue is full has messages of this stream to read.
+                let _ = events.try_send(Event::Receiving(stream));
+            }
+        };
+        report_bytes();
         tokio::select! {
             // Once the agent leaves the stream, the master's pending messages no longer matter.
             biased;
@@ -405,7 +420,7 @@ async fn exchange_messages(
                 attempt.leave(leave);
                 return Ok(());
             }
-            next = inbound.message() => {
+            next = arrivals.observe(inbound.message(), report_bytes) => {
                 message = next.map_err(|status| search::explain(&status))?;
             }
         }

@@ -10,7 +10,7 @@ use super::Driver;
 use super::batch::Batch;
 use crate::containerizer::docker;
 use crate::metrics::counters;
-use crate::session::attach::{Event, Leave};
+use crate::session::attach::{Event, Leave, must_shed};
 use crate::session::convert;
 use crate::session::host::Host;
 use crate::session::resync;
@@ -55,6 +55,7 @@ impl<H: Host> Driver<H> {
                     }
                 }
             }
+            Event::Receiving(stream) => batch.inputs.push(Input::Receiving(stream)),
             Event::Closed(stream) => {
                 self.stream.take_if(|(open, _)| *open == stream);
                 batch.inputs.push(Input::StreamClosed(stream));
@@ -72,6 +73,10 @@ impl<H: Host> Driver<H> {
         }
         let agent_id = self.core.durable().agent_id.as_ref();
         let mut message = convert::to_master(message, &self.constants, agent_id);
+        if must_shed(&message, outbound) {
+            ::metrics::counter!(crate::metrics::MESSAGES_SHED_TOTAL).increment(1);
+            return;
+        }
         self.complete_inventory(&mut message);
         if self.outage.is_some()
             && let Some(rpc::agent_message::Message::Attach(attach)) = &mut message.message

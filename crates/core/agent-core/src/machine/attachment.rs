@@ -30,6 +30,17 @@ pub(super) fn on_stream_closed(core: &mut Core, stream: StreamNo) {
     }
 }
 
+/// Bytes show that the leader is alive. The pong shows it that they arrive.
+pub(super) fn on_receiving(core: &mut Core, stream: StreamNo, cx: &mut Cx<'_>) {
+    let command_seq = core.durable.command_seq;
+    if let Some(attached) = core.connection.attached_mut()
+        && attached.stream == stream
+    {
+        attached.heard_ms = cx.now_ms;
+        cx.act(Action::Send(stream, AgentMessage::Pong { command_seq }));
+    }
+}
+
 pub(super) fn on_master_message(
     core: &mut Core,
     stream: StreamNo,

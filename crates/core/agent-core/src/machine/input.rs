@@ -19,6 +19,8 @@ pub enum Input {
     StreamOpened(StreamNo),
     /// A message from a master.
     Received(StreamNo, Fence, MasterMessage),
+    /// Bytes arrive on the stream, and a ping is overdue because it waits behind them.
+    Receiving(StreamNo),
     /// The stream ended.
     StreamClosed(StreamNo),
     /// The shim that will run the command is ready and waits.

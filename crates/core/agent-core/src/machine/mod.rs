@@ -68,6 +68,7 @@ impl Core {
             Input::Received(stream, fence, message) => {
                 attachment::on_master_message(self, stream, fence, message, cx);
             }
+            Input::Receiving(stream) => attachment::on_receiving(self, stream, cx),
             Input::StreamClosed(stream) => attachment::on_stream_closed(self, stream),
             Input::Prepared(id, process) => processes::on_prepared(self, &id, process, cx),
             Input::LaunchFailed(id, message) => processes::on_launch_failed(self, &id, message, cx),

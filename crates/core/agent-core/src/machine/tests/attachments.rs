@@ -103,6 +103,21 @@ fn the_agent_leaves_a_silent_leader_and_one_without_quorum() {
 }
 
 #[test]
+fn bytes_of_its_stream_keep_the_agent_attached_and_are_answered() {
+    let mut bench = Fixture::attached();
+    for _ in 0..3 {
+        bench.wait(5_999);
+        assert!(!has_disconnected(&mut bench));
+        bench.input(Input::Receiving(STREAM));
+        assert_eq!(bench.take_sent(), [AgentMessage::Pong { command_seq: 0 }]);
+    }
+    bench.wait(5_999);
+    bench.input(Input::Receiving(crate::StreamNo(STREAM.0 + 1)));
+    bench.wait(1);
+    assert!(has_disconnected(&mut bench));
+}
+
+#[test]
 fn reports_above_the_applied_one_are_sent_again_and_no_others() {
     let mut bench = Fixture::attached();
     let first = bench.running("a");
