@@ -46,8 +46,8 @@ pub(crate) mod armed {
 
     use nix::sys::signal::{Signal, kill};
     use nix::unistd::Pid;
-    use regency_rpc::proto::regency::agent::v1::Command;
     use regency_rpc::proto::regency::agent::v1::command::Command as Kind;
+    use regency_rpc::proto::regency::agent::v1::master_message::Message;
 
     static FILE: OnceLock<PathBuf> = OnceLock::new();
 
@@ -66,9 +66,12 @@ pub(crate) mod armed {
         }
     }
 
-    /// Committed commands are about to be sent to an agent.
-    pub(crate) fn before_commands(commands: &[Command]) {
-        for command in commands {
+    /// A message that may hold committed commands is about to be sent to an agent.
+    pub(crate) fn before_commands(message: &Message) {
+        let Message::Commands(batch) = message else {
+            return;
+        };
+        for command in &batch.commands {
             match command.command {
                 Some(Kind::Launch(_) | Kind::LaunchGroup(_)) => before("launch"),
                 Some(Kind::Kill(_)) => before("kill"),

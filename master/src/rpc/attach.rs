@@ -25,8 +25,10 @@ use crate::metrics;
 
 /// Maximum number of unread messages queued for an agent.
 const OUTGOING_MAX: usize = 64;
-/// An agent that reads none of them for this long is stuck.
-const UNREAD_TIMEOUT: Duration = Duration::from_secs(10);
+/// Free places that a ping needs: for itself, for a new schedule, and for a refusal after them.
+pub(super) const PING_ROOM: usize = 3;
+/// Free places that other messages need, so that they leave room for a ping.
+pub(super) const MESSAGE_ROOM: usize = PING_ROOM + 1;
 /// Maximum times that an attachment waits for an election to end, and then for its turn. Waiting is cheaper than a new
 /// connection; the sum is below the agents' timeout of 2 s.
 const LEADER_WAIT: Duration = Duration::from_millis(500);
@@ -73,10 +75,21 @@ impl Outbox {
             message: Some(message),
             ..self.header.clone()
         };
-        match tokio::time::timeout(UNREAD_TIMEOUT, self.messages.send(Box::new(message))).await {
-            Ok(Ok(())) => Ok(()),
-            Ok(Err(_)) | Err(_) => Err(SessionEnded),
-        }
+        self.messages
+            .send(Box::new(message))
+            .await
+            .map_err(|_| SessionEnded)
+    }
+
+    /// Whether so many messages can be sent without waiting for the agent.
+    pub(super) fn has_room(&self, n_messages: usize) -> bool {
+        self.messages.capacity() >= n_messages
+    }
+
+    /// Waits until there is [`MESSAGE_ROOM`].
+    pub(super) async fn wait_for_room(&self) -> Result<(), SessionEnded> {
+        let permits = self.messages.reserve_many(MESSAGE_ROOM).await;
+        permits.map(drop).map_err(|_| SessionEnded)
     }
 
     pub(super) async fn refuse(&self, refused: AttachRefusal) {

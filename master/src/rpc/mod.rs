@@ -14,6 +14,7 @@ mod outgoing;
 mod pending_attach;
 mod pings;
 mod resync;
+mod send_queue;
 mod server;
 mod session;
 

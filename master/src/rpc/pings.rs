@@ -2,13 +2,15 @@
 
 use std::time::Duration;
 
+use regency_leader_core::outboxes::transfer_time;
 use regency_leader_core::pacing::PingSchedule;
 use regency_rpc::proto::regency::agent::v1 as wire;
 use regency_rpc::proto::regency::agent::v1::master_message::Message as ToAgent;
+use regency_types::AgentId;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::attach::{Outbox, SessionEnded};
+use super::attach::{Outbox, PING_ROOM, SessionEnded};
 use crate::leader::Leader;
 
 /// Agents that attach together are pinged at this many different moments of the interval.
@@ -22,6 +24,8 @@ pub(super) struct Pinger {
     follows_schedule: bool,
     member_addresses: watch::Receiver<Vec<String>>,
     next: Instant,
+    /// The agent, while its timeout is extended for a large command that is sent again.
+    retrying: Option<AgentId>,
 }
 
 impl Pinger {
@@ -33,13 +37,39 @@ impl Pinger {
             member_addresses,
             follows_schedule,
             next: Instant::now(),
+            retrying: None,
         }
     }
 
-    /// Sets the time of the first ping, by the number of the attachment.
-    pub(super) fn begin(&mut self, generation: u64) {
+    /// Sets the time of the first ping, by the number of the attachment, and the first schedule.
+    pub(super) fn begin(&mut self, leader: &Leader, agent: &AgentId, generation: u64) {
+        self.retrying = Some(agent.clone());
+        self.schedule = self.current_schedule(leader);
         let phase = (generation % u64::from(PHASES)) as u32;
         self.next = Instant::now() + self.schedule.interval * phase / PHASES;
+    }
+
+    /// Agents up to 0.3.0 time whole messages. So an attachment that begins with a large command gets the time for it.
+    fn current_schedule(&mut self, leader: &Leader) -> PingSchedule {
+        let mut schedule = leader.ping_schedule();
+        if let Some(id) = self.retrying.take() {
+            let applied = leader.state();
+            let needed = applied
+                .state
+                .agent(&id)
+                .map(|agent| transfer_time(&applied.state, agent));
+            let timeout = needed.unwrap_or_default().min(leader.config.agent_timeout);
+            if timeout > schedule.timeout {
+                schedule.timeout = timeout;
+                self.retrying = Some(id);
+            }
+        }
+        schedule
+    }
+
+    /// The silence after which the leader gives the stream up.
+    pub(super) fn timeout(&mut self, leader: &Leader) -> Duration {
+        self.current_schedule(leader).timeout
     }
 
     pub(super) fn next(&self) -> Instant {
@@ -67,7 +97,12 @@ impl Pinger {
         leader: &Leader,
         outbox: &Outbox,
     ) -> Result<(), SessionEnded> {
-        let schedule = leader.ping_schedule();
+        if !outbox.has_room(PING_ROOM) {
+            // The bytes ahead of it serve the same purpose.
+            self.next = Instant::now() + self.schedule.interval;
+            return Ok(());
+        }
+        let schedule = self.current_schedule(leader);
         if self.follows_schedule && schedule != self.schedule {
             self.schedule = schedule;
             outbox.send(ToAgent::PingSchedule(self.schedule())).await?;

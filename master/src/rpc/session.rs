@@ -3,7 +3,6 @@
 use std::collections::VecDeque;
 
 use futures::FutureExt as _;
-use prost::Message as _;
 use regency_leader_core::reports;
 use regency_leader_core::session::message::{
     AttachRefusal, InboundMessage, Instruction, NumberedInstruction, OutboundMessage, Reason,
@@ -19,15 +18,16 @@ use regency_rpc::proto::regency::agent::v1::agent_message::Message as FromAgent;
 use regency_rpc::proto::regency::agent::v1::master_message::Message as ToAgent;
 use regency_state::{Command, Verdict};
 use regency_telemetry::ClusterEvent;
-use regency_types::{AgentId, BatchLimit, DurationMs, split_into_batches};
+use regency_types::{AgentId, DurationMs};
 use regency_wire::v1::scheduler::Event;
 use regency_workload::framework::is_reserved;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::time::sleep_until;
 
-use super::attach::{Outbox, SessionEnded};
+use super::attach::{MESSAGE_ROOM, Outbox, SessionEnded};
 use super::pings::{Pinger, ms};
 use super::resync::ResyncParts;
+use super::send_queue::SendQueue;
 use super::{authorize, convert, executor, incoming, notices, outgoing};
 use crate::failpoint::failpoint;
 use crate::leader::{AttachmentSignal, FrameworkMessage, Leader};
@@ -39,10 +39,6 @@ use crate::secrets::delivery;
 const SIGNALS_MAX: usize = 4;
 /// Messages of frameworks to executors that may wait; more of them are dropped.
 const MESSAGES_MAX: usize = 64;
-/// Commands in one message.
-const COMMANDS_MAX: BatchLimit = BatchLimit::for_items(256);
-/// Commands are encoded until they have this size, and then sent.
-const PART_BYTES: usize = 4 << 20;
 
 /// The request of an agent that may attach now.
 pub(super) struct Admission {
@@ -67,6 +63,7 @@ pub(super) struct SessionDriver<'a> {
     )>,
     registered: Option<RegistrationGuard<'a>>,
     parts: ResyncParts,
+    unsent: SendQueue,
 }
 
 /// Removes the session from the leader's attachments however it ends.
@@ -133,17 +130,23 @@ impl<'a> SessionDriver<'a> {
                 senders: Some((signals, messages)),
                 registered: None,
                 parts: ResyncParts::default(),
+                unsent: SendQueue::default(),
             });
             driver.carry_out(actions).await?;
             drop(turn);
             Ok(driver)
         });
         let mut driver = beginning.await?;
+        let arrivals = incoming.arrivals();
         loop {
             let step = tokio::select! {
-                message = incoming.message() => {
+                message = arrivals.observe(incoming.message(), || driver.record_contact()) => {
                     let Ok(Some(message)) = message else { return Ok(()) };
                     driver.read(message).boxed()
+                }
+                room = outbox.wait_for_room(), if !driver.unsent.is_empty() => {
+                    room?;
+                    driver.flush().boxed()
                 }
                 signal = signalled.recv() => {
                     let input = match signal {
@@ -154,13 +157,14 @@ impl<'a> SessionDriver<'a> {
                     };
                     driver.input(input).boxed()
                 }
-                Some(message) = spoken.recv() => {
+                Some(message) = spoken.recv(), if driver.unsent.is_empty() => {
                     let message = wire::ExecutorMessage {
                         framework_id: message.executor.framework.to_string(),
                         executor_id: message.executor.executor.to_string(),
                         data: message.data,
                     };
-                    outbox.send(ToAgent::ExecutorMessage(message)).boxed()
+                    driver.unsent.push(ToAgent::ExecutorMessage(message));
+                    driver.flush().boxed()
                 }
                 () = sleep_until(driver.pings.next()) => {
                     if driver.is_silent() {
@@ -209,11 +213,11 @@ impl<'a> SessionDriver<'a> {
         Ok(())
     }
 
-    /// Whether the agent left its pings unanswered for the whole timeout, while this leader listened.
-    fn is_silent(&self) -> bool {
+    /// Whether the agent sent no byte for the whole timeout, while this leader listened.
+    fn is_silent(&mut self) -> bool {
         let (leader, now_ms) = (self.leader, self.leader.clock.monotonic_ms());
         let presence = self.session.agent().map(|id| leader.presence(id, now_ms));
-        presence.is_some_and(|presence| presence.silent >= leader.ping_schedule().timeout)
+        presence.is_some_and(|presence| presence.silent >= self.pings.timeout(leader))
     }
 
     /// Hands an input in with the newest state.
@@ -341,7 +345,7 @@ impl<'a> SessionDriver<'a> {
             .log();
         }
         let generation = generation.ok_or(SessionEnded)?;
-        self.pings.begin(generation);
+        self.pings.begin(self.leader, &agent, generation);
         self.registered = Some(RegistrationGuard {
             leader: self.leader,
             agent,
@@ -365,14 +369,14 @@ impl<'a> SessionDriver<'a> {
     }
 
     /// Only apps and jobs get stored secrets: no other task was checked against `use_secrets`.
-    fn with_secrets(&self, mut command: NumberedInstruction) -> NumberedInstruction {
+    fn with_secrets(leader: &Leader, mut command: NumberedInstruction) -> NumberedInstruction {
         if let Instruction::Launch {
             launch, task_info, ..
         } = &mut command.instruction
             && is_reserved(launch.task.framework.as_str())
             && let Err(error) = delivery::resolve(
-                &self.leader.state().state,
-                &self.leader.config.secret_keys.keyring(),
+                &leader.state().state,
+                &leader.config.secret_keys.keyring(),
                 task_info,
             )
         {
@@ -381,31 +385,30 @@ impl<'a> SessionDriver<'a> {
         command
     }
 
-    /// A part at a time, because secrets can make commands much larger than they are in the state.
-    async fn send_commands(&self, commands: Vec<NumberedInstruction>) -> Result<(), SessionEnded> {
-        let mut waiting = commands.into_iter();
-        while waiting.len() > 0 {
-            let (mut part, mut n_bytes) = (Vec::new(), 0);
-            while n_bytes < PART_BYTES
-                && let Some(next) = waiting.next()
-            {
-                let command = outgoing::command(self.with_secrets(next));
-                n_bytes += command.encoded_len();
-                part.push(command);
-            }
-            for commands in split_into_batches(part, COMMANDS_MAX, wire::Command::encoded_len) {
-                failpoint!(before_commands(&commands));
-                self.outbox
-                    .send(ToAgent::Commands(wire::Commands { commands }))
-                    .await?;
-            }
+    /// Sends as much of the queue as the stream has room for.
+    async fn flush(&mut self) -> Result<(), SessionEnded> {
+        let leader = self.leader;
+        while self.outbox.has_room(MESSAGE_ROOM) {
+            let next = self
+                .unsent
+                .pop(|it| outgoing::command(Self::with_secrets(leader, it)));
+            let Some(message) = next else { break };
+            failpoint!(before_commands(&message));
+            self.outbox.send(message).await?;
+        }
+        if self.unsent.is_overfull() {
+            tracing::warn!(agent_id = ?self.session.agent(), "agent does not read its messages; closing its stream");
+            return Err(SessionEnded);
         }
         Ok(())
     }
 
-    async fn send(&self, message: OutboundMessage) -> Result<(), SessionEnded> {
+    async fn send(&mut self, message: OutboundMessage) -> Result<(), SessionEnded> {
         let message = match message {
-            OutboundMessage::Commands(commands) => return self.send_commands(commands).await,
+            OutboundMessage::Commands(commands) => {
+                self.unsent.push_commands(commands);
+                return self.flush().await;
+            }
             OutboundMessage::ReportsCommitted(report_seq) => {
                 failpoint!(before("reports-committed"));
                 ToAgent::ReportsCommitted(wire::ReportsCommitted { report_seq })
@@ -443,7 +446,8 @@ impl<'a> SessionDriver<'a> {
             }),
             OutboundMessage::Shutdown(reason) => ToAgent::Shutdown(wire::Shutdown { reason }),
         };
-        self.outbox.send(message).await
+        self.unsent.push(message);
+        self.flush().await
     }
 
     fn known_volumes(&self) -> Vec<bytes::Bytes> {

@@ -13,6 +13,7 @@
 //! * [`allocation`]: the allocator's view of the cluster, and offer plans split into entries.
 //! * [`view_tracker`]: the same view, maintained incrementally.
 //! * [`listening`]: periods in which the leader could not receive from its agents.
+//! * [`outboxes`]: commands that agents are slow to confirm.
 //! * [`overload`]: detection of leader overload.
 //! * [`pacing`]: ping intervals, and limits under overload.
 //! * [`liveness`]: failure detection for agents.
@@ -41,6 +42,7 @@ pub mod last_contact;
 pub mod listening;
 pub mod liveness;
 pub mod maintenance;
+pub mod outboxes;
 pub mod overload;
 pub mod pacing;
 pub mod refused_agents;

@@ -1,0 +1,98 @@
+//! The progress of agents' outboxes: which of them are stalled, and how long a large command may take.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use regency_state::State;
+use regency_state::model::Agent;
+use regency_types::AgentId;
+
+use crate::session::message::Instruction;
+use crate::session::outstanding;
+
+/// The slowest link for which [`transfer_time`] suffices: 64 kbit/s.
+const BYTES_PER_SECOND_MIN: usize = 8_000;
+
+/// The time that the largest unconfirmed command of an agent takes on a slow link, in whole seconds.
+#[must_use]
+pub fn transfer_time(state: &State, agent: &Agent) -> Duration {
+    let (commands, _) = outstanding(state, agent, agent.confirmed_seq);
+    let sizes = commands.iter().map(|it| payload_bytes(&it.instruction));
+    Duration::from_secs((sizes.max().unwrap_or(0) / BYTES_PER_SECOND_MIN) as u64)
+}
+
+fn payload_bytes(instruction: &Instruction) -> usize {
+    match instruction {
+        Instruction::Launch {
+            framework,
+            task_info: info,
+            ..
+        }
+        | Instruction::LaunchExecutor {
+            framework,
+            executor_info: info,
+            ..
+        } => framework.info.len() + info.len(),
+        Instruction::LaunchGroup {
+            framework, tasks, ..
+        } => framework.info.len() + tasks.iter().map(|(_, info)| info.len()).sum::<usize>(),
+        _ => 0,
+    }
+}
+
+/// The oldest unconfirmed command of each registered agent that has one. It outlasts attachments, but not the term.
+#[derive(Debug, Default)]
+pub struct OutboxProgress(BTreeMap<AgentId, OutboxHead>);
+
+#[derive(Debug, Clone, Copy)]
+struct OutboxHead {
+    command_seq: u64,
+    since_ms: u64,
+}
+
+fn first_seq(agent: &Agent) -> Option<u64> {
+    agent
+        .outbox
+        .keys()
+        .next()
+        .copied()
+        .filter(|_| agent.is_registered())
+}
+
+impl OutboxProgress {
+    /// Records the heads of all outboxes.
+    pub fn observe(&mut self, state: &State, now_ms: u64) {
+        let heads = state.agents().filter_map(|agent| {
+            let command_seq = first_seq(agent)?;
+            let unchanged = self
+                .0
+                .get(&agent.id)
+                .filter(|it| it.command_seq == command_seq);
+            let since_ms = unchanged.map_or(now_ms, |it| it.since_ms);
+            Some((
+                agent.id.clone(),
+                OutboxHead {
+                    command_seq,
+                    since_ms,
+                },
+            ))
+        });
+        self.0 = heads.collect();
+    }
+
+    /// The agents that have confirmed no command for `timeout` or longer, with that time.
+    #[must_use]
+    pub fn stalled(
+        &self,
+        state: &State,
+        now_ms: u64,
+        timeout: Duration,
+    ) -> BTreeMap<AgentId, Duration> {
+        let stalled = self.0.iter().filter_map(|(id, head)| {
+            let age = Duration::from_millis(now_ms.saturating_sub(head.since_ms));
+            let is_stalled = age >= timeout && first_seq(state.agent(id)?)? == head.command_seq;
+            is_stalled.then(|| (id.clone(), age))
+        });
+        stalled.collect()
+    }
+}

@@ -1,0 +1,136 @@
+//! The messages of a session that its stream has no room for yet. They wait here, in order, so that the session keeps
+//! reading from an agent behind a slow link.
+
+use std::collections::VecDeque;
+
+use prost::Message as _;
+use regency_leader_core::session::message::NumberedInstruction;
+use regency_rpc::proto::regency::agent::v1 as wire;
+use regency_rpc::proto::regency::agent::v1::master_message::Message as ToAgent;
+
+/// Commands in one message.
+const BATCH_COMMANDS_MAX: usize = 256;
+/// Their size, unless one alone is larger. An agent acts only on whole messages, and keeps those over a broken stream.
+const BATCH_BYTES_MAX: usize = 32 << 10;
+/// Messages other than commands that may wait. Commands are bounded by the outbox in the state.
+const MESSAGES_MAX: usize = 1024;
+
+#[derive(Debug)]
+enum Entry {
+    /// Encoded late, because secrets can make a command much larger than it is in the state.
+    Instruction(NumberedInstruction),
+    /// It did not fit into the previous batch.
+    Command(wire::Command),
+    Message(ToAgent),
+}
+
+#[derive(Debug, Default)]
+pub(super) struct SendQueue {
+    entries: VecDeque<Entry>,
+    n_messages: usize,
+}
+
+impl SendQueue {
+    pub(super) fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
+    pub(super) fn is_overfull(&self) -> bool {
+        self.n_messages > MESSAGES_MAX
+    }
+
+    pub(super) fn push_commands(&mut self, commands: Vec<NumberedInstruction>) {
+        self.entries
+            .extend(commands.into_iter().map(Entry::Instruction));
+    }
+
+    pub(super) fn push(&mut self, message: ToAgent) {
+        self.n_messages += 1;
+        self.entries.push_back(Entry::Message(message));
+    }
+
+    /// The next message to send.
+    pub(super) fn pop(
+        &mut self,
+        encode: impl Fn(NumberedInstruction) -> wire::Command,
+    ) -> Option<ToAgent> {
+        let mut commands = Vec::new();
+        let mut n_bytes = 0;
+        while commands.len() < BATCH_COMMANDS_MAX
+            && let Some(entry) = self.pop_entry()
+        {
+            let command = match entry {
+                Entry::Instruction(instruction) => encode(instruction),
+                Entry::Command(command) => command,
+                Entry::Message(message) if commands.is_empty() => {
+                    self.n_messages -= 1;
+                    return Some(message);
+                }
+                message @ Entry::Message(_) => {
+                    self.entries.push_front(message);
+                    break;
+                }
+            };
+            n_bytes += command.encoded_len();
+            if n_bytes > BATCH_BYTES_MAX && !commands.is_empty() {
+                self.entries.push_front(Entry::Command(command));
+                break;
+            }
+            commands.push(command);
+        }
+        (!commands.is_empty()).then_some(ToAgent::Commands(wire::Commands { commands }))
+    }
+
+    fn pop_entry(&mut self) -> Option<Entry> {
+        let entry = self.entries.pop_front();
+        if self.entries.is_empty() {
+            // A leader has one queue for every agent.
+            self.entries.shrink_to_fit();
+        }
+        entry
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use regency_leader_core::session::message::Instruction;
+
+    use super::*;
+
+    /// Command 5 is large, and three of the others fit into a batch.
+    fn encode(instruction: NumberedInstruction) -> wire::Command {
+        let command_seq = instruction.command_seq;
+        let n_bytes = if command_seq == 5 { 500_000 } else { 10_000 };
+        let launch = wire::Launch {
+            task_info: vec![0_u8; n_bytes].into(),
+            ..wire::Launch::default()
+        };
+        wire::Command {
+            command_seq,
+            command: Some(wire::command::Command::Launch(launch)),
+        }
+    }
+
+    #[test]
+    fn batches_are_small_and_all_messages_keep_their_order() {
+        let command = |command_seq| NumberedInstruction {
+            command_seq,
+            instruction: Instruction::DropGroup(Vec::new()),
+        };
+        let mut queue = SendQueue::default();
+        queue.push_commands((1..=6).map(command).collect());
+        queue.push(ToAgent::Reservations(wire::Reservations::default()));
+        queue.push_commands(vec![command(7)]);
+        let sent: Vec<Vec<u64>> = std::iter::from_fn(|| queue.pop(encode))
+            .map(|message| match message {
+                ToAgent::Commands(batch) => {
+                    batch.commands.iter().map(|it| it.command_seq).collect()
+                }
+                _ => Vec::new(),
+            })
+            .collect();
+        let expected: [&[u64]; 6] = [&[1, 2, 3], &[4], &[5], &[6], &[], &[7]];
+        assert_eq!(sent, expected);
+        assert_eq!((queue.entries.capacity(), queue.n_messages), (0, 0));
+    }
+}
