@@ -577,6 +577,17 @@ groups:
           description: No task can be started or killed there. See `regency status`.
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/agent-refused.md'
 
+      - alert: RegencyAgentOutboxStalled
+        expr: >-
+          max by (subject) (regency:problem:present{problem="agent-outbox-stalled"})
+          unless on() regency:page:firing
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'An agent confirms no commands ({{ $labels.subject }})'
+          description: Launches and kills wait there. See `regency status`.
+          runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/agent-outbox-stalled.md'
+
       - alert: RegencyLeaderIsolated
         expr: >-
           max by (subject) (regency:problem:present{problem="leader-isolated"})

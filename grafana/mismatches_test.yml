@@ -58,6 +58,24 @@ tests:
               description: No task can be started or killed there. See `regency status`.
               runbook_url: deploy/runbooks/agent-refused.md
       - { alertname: RegencyAgentRefused, eval_time: 22m }
+  - name: agent-outbox-stalled
+    interval: 1m
+    input_series:
+      - { series: 'up{job="regency-master", instance="m1"}', values: 1x20 }
+      - { series: 'regency_raft_is_leader{instance="m1"}', values: 1x20 }
+      - series: 'regency_master_problem{instance="m1", problem="agent-outbox-stalled", subject="a1"}'
+        values: _x5 1x12 stale
+    alert_rule_test:
+      - { alertname: RegencyAgentOutboxStalled, eval_time: 9m }
+      - alertname: RegencyAgentOutboxStalled
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: { severity: warning, subject: a1 }
+            exp_annotations:
+              summary: An agent confirms no commands (a1)
+              description: Launches and kills wait there. See `regency status`.
+              runbook_url: deploy/runbooks/agent-outbox-stalled.md
+      - { alertname: RegencyAgentOutboxStalled, eval_time: 22m }
   - name: leader-isolated
     interval: 1m
     input_series:

@@ -376,6 +376,13 @@ PROBLEMS = [
     Problem(TICKET, "Masters have different flags", subjects("flags-differ"), "flags-differ", where=SUBJECT),
     Problem(TICKET, "A peer belongs to another cluster", subjects("foreign-peer"), "foreign-peer", where=SUBJECT),
     Problem(TICKET, "The leader refuses an agent", subjects("agent-refused"), "agent-refused", where=SUBJECT),
+    Problem(
+        TICKET,
+        "An agent confirms no commands",
+        subjects("agent-outbox-stalled"),
+        "agent-outbox-stalled",
+        where=SUBJECT,
+    ),
     Problem(TICKET, "No agent reaches the leader", subjects("leader-isolated"), "leader-isolated", where=SUBJECT),
     Problem(TICKET, "No recent backup", subjects("backup-old"), "backup-old"),
     Problem(TICKET, "A secret cannot be read", subjects("secret-unreadable"), "secret-unreadable", where=SUBJECT),

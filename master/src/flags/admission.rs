@@ -20,4 +20,8 @@ pub struct AdmissionFlags {
     /// Time that a connection to the agent port has, after TLS and its preface, to send a whole request to attach.
     #[arg(long, default_value = "10s", value_name = "TIME", value_parser = positive)]
     pub agent_handshake_timeout: Duration,
+
+    /// Time for which an agent may confirm none of its pending commands before that is listed as a problem.
+    #[arg(long, default_value = "30s", value_name = "TIME", value_parser = positive)]
+    pub agent_outbox_stall_timeout: Duration,
 }

@@ -176,7 +176,7 @@ mod tests {
         disk_reserve_bytes max_in_flight_bytes propose_timeout lease_wait read_timeout log_cache_bytes
         max_append_bytes snapshot_every_entries snapshots_kept log_keep_entries log_max_bytes feature_level_max
         max_effect_batches weights max_attaching_agents max_reporting_agents max_stream_buffer_bytes
-        agent_handshake_timeout
+        agent_handshake_timeout agent_outbox_stall_timeout
         http_request_timeout http_idle_timeout http_unread_timeout http_connections_max http_header_bytes_max
         http_unread_bytes_max
         agent_file_requests_max agent_file_bytes_max exec_sessions_max external_log_file

@@ -23,6 +23,7 @@ mod load;
 mod maintenance;
 mod member_addresses;
 mod notices;
+mod outboxes;
 mod reconciliation;
 mod registry_gc;
 mod restore;
@@ -45,6 +46,7 @@ use std::time::Duration;
 use regency_allocator::constraints::PatternLimits;
 use regency_leader_core::decline_history::DeclineHistory;
 use regency_leader_core::held_offers::HeldOffers;
+use regency_leader_core::outboxes::OutboxProgress;
 use regency_leader_core::refused_agents::RefusedAgents;
 use regency_leader_core::registry::RegistryLimits;
 use regency_raft_store::{AppliedState, Consensus};
@@ -148,6 +150,7 @@ impl LeaderConfig {
             admission: AdmissionFlags {
                 max_attaching_agents: 1,
                 max_reporting_agents: 1,
+                agent_outbox_stall_timeout: Duration::from_secs(30),
                 agent_handshake_timeout: Duration::from_secs(10),
             },
             registry_gc_interval: Duration::from_secs(900),
@@ -180,6 +183,7 @@ pub(crate) struct Leader {
     /// The agent ports of all members.
     pub(crate) member_addresses: watch::Sender<Vec<String>>,
     refused_agents: Mutex<RefusedAgents>,
+    outboxes: Mutex<OutboxProgress>,
     /// A master that agents reach, while none reaches this one.
     pub(crate) reached_instead: watch::Sender<Option<NodeId>>,
     pub(crate) load: load::LeaderLoad,

@@ -12,8 +12,8 @@ use super::load::LeaderLoad;
 use super::{AllocationRequests, Attachments, Duty, FrameworkStreams, Leader, LeaderConfig};
 use super::{
     allocation, batcher, effects, expiry, feature_level, frameworks, liveness, maintenance,
-    member_addresses, registry_gc, restore, secrets, state_hashes, takeover, update_retries,
-    weights, write_probe,
+    member_addresses, outboxes, registry_gc, restore, secrets, state_hashes, takeover,
+    update_retries, weights, write_probe,
 };
 use crate::metrics;
 
@@ -30,6 +30,7 @@ fn core_duties() -> Vec<Duty> {
         Duty::essential("liveness", liveness::run),
         Duty::essential("maintenance", maintenance::run),
         Duty::essential("member-addresses", member_addresses::run),
+        Duty::essential("outboxes", outboxes::run),
         Duty::essential("registry", registry_gc::run),
         Duty::essential("restore", restore::run),
         Duty::essential("audit", state_hashes::run),
@@ -104,6 +105,7 @@ async fn lead(
         attachments: Attachments::default(),
         member_addresses: watch::Sender::new(member_addresses::current(consensus)),
         refused_agents: Mutex::default(),
+        outboxes: Mutex::default(),
         reached_instead: watch::Sender::new(None),
         load: LeaderLoad::new(config.admission, state.state.n_agents(), began_ms),
         batcher: Arc::default(),

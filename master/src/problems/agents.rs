@@ -1,4 +1,4 @@
-//! Problems of agents for the problem list: unreachable, disconnected or refused agents, faults, and open files.
+//! Problems of agents for the problem list: unreachable, disconnected or refused agents, faults, outboxes, open files.
 
 use regency_api::problems::{Problem, ProblemArea};
 use regency_state::model::{Agent, AgentPhase};
@@ -79,6 +79,19 @@ fn add_agent_problems(seen: &Observations<'_>, agent: &Agent, all: &mut Vec<Prob
                 add(
                     runbook,
                     format!("agent {host} takes no new tasks because of {fault}"),
+                );
+            }
+            // An agent with a disk fault confirms nothing, and is listed above.
+            if let Some(age) = seen.stalled_outboxes.get(&agent.id)
+                && !agent.spec.faults().any(|it| it.starts_with("disk"))
+            {
+                let age = short_duration(*age);
+                let n_pending = agent.outbox.len();
+                add(
+                    "agent-outbox-stalled",
+                    format!(
+                        "agent {host} has confirmed no command for {age} ({n_pending} pending); check its link and its disk"
+                    ),
                 );
             }
             for (kind, text) in seen.agent_notices.get(&agent.id).into_iter().flatten() {

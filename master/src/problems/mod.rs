@@ -83,6 +83,8 @@ struct Observations<'a> {
     masters: MasterObservations,
     refused_agents: Vec<RefusedAgent>,
     agent_notices: BTreeMap<AgentId, Notices>,
+    /// The time for which each of these agents has confirmed no command.
+    stalled_outboxes: BTreeMap<AgentId, Duration>,
     /// Attached agents, as a share of those that the leader's limit of open files allows.
     agent_files_used: f64,
     catalog: &'a Catalog,

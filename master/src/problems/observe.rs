@@ -58,6 +58,7 @@ pub(crate) fn current(
         },
         refused_agents,
         agent_notices: leader.attachments.notices(),
+        stalled_outboxes: leader.stalled_outboxes(),
         agent_files_used: leader.attachments.n_attached() as f64
             / FileBudget::current().agents as f64,
         catalog: &cx.services.catalog(consensus),

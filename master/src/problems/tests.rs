@@ -20,6 +20,7 @@ fn problems_with(masters: MasterObservations) -> Vec<Problem> {
         masters,
         refused_agents: Vec::new(),
         agent_notices: BTreeMap::new(),
+        stalled_outboxes: BTreeMap::new(),
         agent_files_used: 0.0,
         catalog: &Catalog::from_state(state),
         set_aside: (0..25).map(|n| format!("/app{n}")).collect(),
