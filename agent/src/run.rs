@@ -195,7 +195,7 @@ impl Startup {
         let isolation = Isolation::new(choice, &flags.isolation, epoch, cpus)
             .context("cannot make control groups (--isolation)")?;
         let context = Arc::new(LaunchContext {
-            fork_server: ForkServer::default(),
+            fork_server: ForkServer::new(flags.fork_server_timeout),
             paths: directory.paths(),
             work_dir_id: mountinfo::location(directory.root())
                 .context("cannot find the mount of --work-dir")?,

@@ -106,6 +106,11 @@ pub struct AgentFlags {
     )]
     pub executor_shutdown_grace_period: Duration,
 
+    /// Time that the fork server gets to fork the shim of a task. After that it is replaced, and the shim is started
+    /// without it.
+    #[arg(long, default_value = "1s", value_name = "TIME", value_parser = interval)]
+    pub fork_server_timeout: Duration,
+
     /// Time that an executor gets from its start to subscribe before it is killed.
     #[arg(
         long,

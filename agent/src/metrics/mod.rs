@@ -63,6 +63,8 @@ regency_telemetry::catalogue! {
         [LIMIT => ["memory", "disk", "other"]];
     /// Processes of tasks and executors that could not be started.
     LAUNCH_FAILURES_TOTAL = "regency_agent_launch_failures_total", Counter, Process;
+    /// Shims that were started without the fork server after `--fork-server-timeout`.
+    FORK_SERVER_TIMEOUTS_TOTAL = "regency_agent_fork_server_timeouts_total", Counter, Process;
     /// Executors that ended, command tasks included.
     EXECUTORS_ENDED_TOTAL = "regency_agent_executors_ended_total", Counter, Process;
     /// Updates of executors that were refused.

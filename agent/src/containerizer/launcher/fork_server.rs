@@ -1,4 +1,4 @@
-//! The agent's handle of its fork server (`crate::shim`), which is started with the first task and again if it ends.
+//! The agent's handle of its fork server (`crate::shim`), which is started with the first task and again if it fails.
 
 use std::ffi::{OsStr, OsString};
 use std::fs::File;
@@ -8,17 +8,22 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::UnixStream;
 use std::process::{Command, Stdio};
 use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
 
 use rustix::net::{AddressFamily, SocketFlags, SocketType, socketpair};
 
 use super::program::ShimProgram;
+use crate::metrics::FORK_SERVER_TIMEOUTS_TOTAL;
 use crate::os::process::has_same_layout;
 use crate::shim::protocol::constants::{FORK_SERVER_FLAG, LOG_FORMAT};
 use crate::shim::protocol::fork_request;
 
 /// The fork server of an agent, if one runs.
-#[derive(Debug, Default)]
-pub(crate) struct ForkServer(Mutex<Option<ServerProcess>>);
+#[derive(Debug)]
+pub(crate) struct ForkServer {
+    process: Mutex<Option<ServerProcess>>,
+    reply_timeout: Duration,
+}
 
 #[derive(Debug)]
 struct ServerProcess {
@@ -30,9 +35,16 @@ struct ServerProcess {
 }
 
 impl ForkServer {
+    pub(crate) fn new(reply_timeout: Duration) -> Self {
+        Self {
+            process: Mutex::default(),
+            reply_timeout,
+        }
+    }
+
     /// Forks the shim that `command` would start, with `theirs` as its socket, and returns its pid and start time.
-    /// `command` has the shim's folder as its only argument after the subcommand. Blocks for as long as a read from
-    /// `ours` does.
+    /// `command` has the shim's folder as its only argument after the subcommand. Blocks for up to the reply timeout,
+    /// after which the server is killed.
     ///
     /// # Errors
     /// When there is no such shim, or it will end without running anything once `ours` is closed.
@@ -43,7 +55,7 @@ impl ForkServer {
         (ours, theirs): (&UnixStream, UnixStream),
         log: &File,
     ) -> io::Result<(u32, u64)> {
-        let server = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let server = || self.process.lock().unwrap_or_else(PoisonError::into_inner);
         let title = title(program, command);
         {
             let mut server = server();
@@ -58,7 +70,23 @@ impl ForkServer {
             *server = Some(running);
         }
         drop(theirs);
-        fork_request::read_reply(ours).inspect_err(|_| *server() = None)
+        self.read_reply(ours).inspect_err(|_| *server() = None)
+    }
+
+    fn read_reply(&self, socket: &UnixStream) -> io::Result<(u32, u64)> {
+        socket.set_read_timeout(Some(self.reply_timeout))?;
+        fork_request::read_reply(socket).map_err(|error| {
+            // A read that times out fails with EAGAIN (`UnixStream::set_read_timeout` sets `SO_RCVTIMEO`, socket(7)).
+            if error.kind() != io::ErrorKind::WouldBlock {
+                return error;
+            }
+            metrics::counter!(FORK_SERVER_TIMEOUTS_TOTAL).increment(1);
+            let message = format!(
+                "fork server did not reply within {:?} (--fork-server-timeout) and is replaced",
+                self.reply_timeout
+            );
+            io::Error::new(io::ErrorKind::TimedOut, message)
+        })
     }
 }
 
@@ -125,6 +153,17 @@ fn title(program: &ShimProgram, command: &Command) -> Vec<u8> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_server_that_does_not_reply_times_out_with_the_name_of_the_flag() {
+        let (ours, _theirs) = UnixStream::pair().expect("sockets");
+        let server = ForkServer::new(Duration::from_millis(1));
+        let error = server.read_reply(&ours).expect_err("no reply");
+        assert!(
+            error.to_string().contains("1ms (--fork-server-timeout)"),
+            "{error}"
+        );
+    }
 
     #[test]
     fn the_server_has_the_layout_of_a_shim_and_none_of_its_markers() {

@@ -140,7 +140,6 @@ pub(crate) fn start<S: ShimSpec>(
 fn socket_pair() -> io::Result<(UnixStream, UnixStream)> {
     let (ours, theirs) = UnixStream::pair()?;
     ours.set_write_timeout(Some(START_TIMEOUT))?;
-    ours.set_read_timeout(Some(START_TIMEOUT))?;
     Ok((ours, theirs))
 }
 

@@ -141,7 +141,7 @@ pub(crate) mod tests {
             faults: Arc::default(),
             requires_tokens: false,
             paths: directory.paths(),
-            fork_server: ForkServer::default(),
+            fork_server: ForkServer::new(std::time::Duration::from_secs(1)),
             shim: ShimProgram::at("/nowhere".into()),
             epoch: AgentEpoch(1),
             boot: BootId(2),
