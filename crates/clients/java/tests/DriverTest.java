@@ -35,6 +35,7 @@ public final class DriverTest {
         test("whoever acknowledges itself is not helped", DriverTest::explicitAcknowledgements);
         test("a call that is refused is the end of its tasks, and gives the offers back", DriverTest::refusedCall);
         test("a follower redirects, and what breaks does not matter", DriverTest::redirect);
+        test("frozen masters are left for a newer leader of the same cluster", DriverTest::frozenMasters);
         test("a framework that is refused is told why", DriverTest::refusedFramework);
         test("an exception in a callback aborts the driver", DriverTest::exception);
         test("masters that cannot be are an error", DriverTest::invalidMasters);
@@ -196,6 +197,38 @@ public final class DriverTest {
         check(decline.call.getDecline().getOfferIds(0).getValue(), "o-1");
         decline.accepted();
         begun.end();
+    }
+
+    private static String status(String cluster, int node, int term, boolean serving, FakeMaster... members) {
+        String[] entries = Arrays.stream(members).map(it -> "{'http':'" + it.address + "'}").toArray(String[]::new);
+        return String.format("{'node_id':%d,'cluster_id':'%s','term':%d,'serving':%b,'members':%s}",
+                node, cluster, term, serving, Arrays.toString(entries)).replace('\'', '"');
+    }
+
+    private static void frozenMasters() throws Exception {
+        FakeMaster frozen = new FakeMaster();
+        FakeMaster foreign = new FakeMaster();
+        FakeMaster leader = new FakeMaster();
+        FakeMaster unlisted = new FakeMaster();
+        frozen.status = null;
+        foreign.status = null;
+        leader.status = status("a", 1, 1, true, frozen, leader, unlisted);
+        unlisted.status = status("a", 2, 1, false, frozen, leader, unlisted);
+        String masters = String.join(",", frozen.address, foreign.address, leader.address);
+        SchedulerDriver driver = new MesosSchedulerDriver(new Recorder(), INFO, masters);
+        driver.start();
+        FakeMaster.Request first = leader.next(Call.Type.SUBSCRIBE);
+        foreign.status = status("b", 3, 9, true, foreign);
+        // So that missing heartbeats cannot end it.
+        Event.Builder subscribed = subscribed("one").toBuilder();
+        subscribed.getSubscribedBuilder().setHeartbeatIntervalSeconds(3600);
+        first.stream("s-1", subscribed.build());
+        driver.reviveOffers();
+        leader.next(Call.Type.REVIVE);
+        unlisted.status = status("a", 2, 2, true, frozen, leader, unlisted);
+        unlisted.next(Call.Type.SUBSCRIBE).stream("s-2", subscribed("two"));
+        unlisted.next(Call.Type.REVIVE).accepted();
+        driver.stop(true);
     }
 
     private static void redirect() throws Exception {

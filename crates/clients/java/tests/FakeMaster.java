@@ -26,6 +26,8 @@ final class FakeMaster {
     private final BlockingQueue<Request> requests = new LinkedBlockingQueue<>();
     /** Calls on these get no answer: the driver may not know yet that they are lost. */
     final Set<String> lostStreams = ConcurrentHashMap.newKeySet();
+    /** The body of /regency/status; empty as a master of Mesos, and null while it is frozen. */
+    volatile String status = "";
 
     FakeMaster() throws IOException {
         listener = new ServerSocket(0, 50, InetAddress.getLoopbackAddress());
@@ -71,7 +73,10 @@ final class FakeMaster {
             } else if (requestLine[0].equals("POST")) {
                 requests.add(request);
             } else {
-                request.answer("404 Not Found", "");
+                String json = status;
+                if (json != null) {
+                    request.answer(json.isEmpty() ? "404 Not Found" : "200 OK", json);
+                }
             }
         }
     }

@@ -42,12 +42,12 @@ public final class Framework {
 
     /** Subscribes, and goes on until {@link #stop}. */
     public void start() {
-        start("events", subscriber);
-        start("callbacks", callbacks);
-        start("calls", caller);
+        startThread("events", subscriber);
+        startThread("callbacks", callbacks);
+        startThread("calls", caller);
     }
 
-    private static void start(String name, Runnable work) {
+    static void startThread(String name, Runnable work) {
         Thread thread = new Thread(work, "mesos-driver-" + name);
         thread.setDaemon(true);
         thread.start();

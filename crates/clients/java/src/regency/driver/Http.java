@@ -49,34 +49,35 @@ final class Http implements Closeable {
     private final String address;
     private final Connector connector;
     /** Below TLS, if there is any: closing that would wait for a master that is frozen. */
-    private final Socket socket = new Socket();
+    private final Socket socket;
     private final InputStream in;
     private final OutputStream out;
 
     /** Connects to a {@code host:port}. */
-    Http(String address, Connector connector, Patience patience) throws IOException {
+    Http(String address, Connector connector, Patience patience, Socket unconnected) throws IOException {
+        socket = unconnected;
         this.address = address;
         this.connector = connector;
-        InetSocketAddress target = Addresses.resolve(address);
-        if (target.isUnresolved()) {
-            throw new UnknownHostException("unknown host");
-        }
         try {
+            InetSocketAddress target = Addresses.resolve(address);
+            if (target.isUnresolved()) {
+                throw new UnknownHostException("unknown host");
+            }
             socket.connect(target, CONNECT_TIMEOUT_MS);
             socket.setTcpNoDelay(true);
             Socket opened = connector.open(socket, target.getHostString());
             opened.setSoTimeout(SILENCE_TICK_MS);
             in = new BufferedInputStream(new PatientStream(opened.getInputStream(), patience));
             out = opened.getOutputStream();
-        } catch (IOException e) {
+        } catch (IOException | IllegalArgumentException e) {
             socket.close();
             throw e;
         }
     }
 
     /** Another connection to the same master. */
-    Http another(Patience patience) throws IOException {
-        return new Http(address, connector, patience);
+    Http another(Patience patience, Socket unconnected) throws IOException {
+        return new Http(address, connector, patience, unconnected);
     }
 
     boolean isClosed() {

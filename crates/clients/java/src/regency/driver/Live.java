@@ -15,8 +15,9 @@ final class Live implements Closeable {
     final long callsBefore;
 
     private final Http events;
+    private final SocketGroup sockets = new SocketGroup();
+    /** Used only by the thread that sends calls. */
     private Http calls;
-    private boolean closed;
 
     Live(String address, String streamId, byte[] frameworkId, long callsBefore, Http events) {
         this.address = address;
@@ -28,29 +29,16 @@ final class Live implements Closeable {
 
     /** The connection for calls; opened when there is none. */
     Http calls(Http.Patience patience) throws IOException {
-        synchronized (this) {
-            if (calls != null && !calls.isClosed()) {
-                return calls;
-            }
+        if (calls == null || calls.isClosed()) {
+            calls = events.another(patience, sockets.create());
         }
-        Http opened = events.another(patience);
-        synchronized (this) {
-            if (closed) {
-                opened.close();
-                throw new IOException("the subscription was lost");
-            }
-            calls = opened;
-            return opened;
-        }
+        return calls;
     }
 
     /** Ends what is read and sent; whoever does it gets an {@link IOException}. */
     @Override
-    public synchronized void close() {
-        closed = true;
+    public void close() {
         events.close();
-        if (calls != null) {
-            calls.close();
-        }
+        sockets.close();
     }
 }

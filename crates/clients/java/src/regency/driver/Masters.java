@@ -9,18 +9,6 @@ import org.apache.mesos.Protos.Credential;
 
 /** Where the masters are, as given to the driver. */
 public abstract class Masters {
-    /** A leader as somebody names it. */
-    static final class Leader {
-        final String address;
-        /** Grows with every change of leader. */
-        final long term;
-
-        Leader(String address, long term) {
-            this.address = address;
-            this.term = term;
-        }
-    }
-
     final Connector connector;
 
     Masters(Connector connector) {
@@ -52,15 +40,10 @@ public abstract class Masters {
     }
 
     /** Whom to ask for a subscription; a master that does not lead redirects. */
-    abstract List<String> addresses() throws IOException;
+    abstract List<String> addresses() throws IOException, InterruptedException;
 
-    /** The term that a master is in; 0 if it does not say. */
-    abstract long term(String address);
-
-    /**
-     * The leader as one of the masters sees it, another one at each turn.
-     *
-     * @throws IOException if that one does not know
-     */
-    abstract Leader leader(int turn) throws IOException;
+    /** Whether the leader at an address is known to be replaced. Called each silent second if it has no status. */
+    boolean isReplaced(String address, int turn) {
+        return false;
+    }
 }

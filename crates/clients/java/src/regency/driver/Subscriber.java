@@ -3,7 +3,6 @@ package regency.driver;
 import java.io.DataInputStream;
 import java.io.EOFException;
 import java.io.IOException;
-import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.TimeUnit;
@@ -12,6 +11,8 @@ import java.util.concurrent.TimeUnit;
 final class Subscriber implements Runnable {
     /** Masters that have no leader keep a subscription waiting for five seconds at most. */
     private static final long SUBSCRIBE_TIMEOUT_MS = 6_000;
+    /** Wait for further masters after one has responded: the rest may be frozen. */
+    private static final long NEXT_MASTER_TIMEOUT_MS = 500;
     private static final int REDIRECTS_MAX = 3;
     /** When the master does not say how often it sends a heartbeat. */
     private static final double HEARTBEAT_SECONDS = 15;
@@ -26,8 +27,9 @@ final class Subscriber implements Runnable {
     private final Description description;
     private final Backoff backoff = new Backoff(10, 500);
     private final Failures failures = new Failures();
-    /** Whom another master named as the next leader; asked first. */
-    private String successor;
+    private final ClusterView cluster;
+    /** The leader that ended the last attempt or subscription; null if none did. */
+    private MasterStatus successor;
 
     Subscriber(
             Masters masters,
@@ -36,6 +38,7 @@ final class Subscriber implements Runnable {
             Map<String, String> headers,
             Description description) {
         this.masters = masters;
+        this.cluster = new ClusterView(masters.connector);
         this.session = session;
         this.callbacks = callbacks;
         this.headers = headers;
@@ -70,38 +73,49 @@ final class Subscriber implements Runnable {
     }
 
     /** Tries masters until one gives a subscription, and returns whether there was one when that is over. */
-    private boolean askAll() throws RefusedException {
-        List<String> candidates = new ArrayList<>();
+    private boolean askAll() throws RefusedException, InterruptedException {
         if (successor != null) {
-            candidates.add(successor);
-            successor = null;
+            return trySubscribe(cluster.observe(successor));
         }
         try {
-            candidates.addAll(masters.addresses());
+            cluster.configure(masters.addresses());
         } catch (IOException e) {
             failures.add(e.getMessage());
         }
-        for (String candidate : candidates) {
-            if (session.isOver()) {
-                return false;
-            }
-            try {
-                if (subscribe(candidate)) {
+        List<String> candidates = cluster.addresses();
+        long timeoutMs = SUBSCRIBE_TIMEOUT_MS;
+        try {
+            while (!candidates.isEmpty() && successor == null && !session.isOver()) {
+                MasterStatus status = cluster.firstResponse(candidates, timeoutMs);
+                if (trySubscribe(status)) {
                     return true;
                 }
-            } catch (IOException | IllegalArgumentException e) { // The latter from an address that is none.
-                failures.add(candidate + " (" + Failures.reason(e) + ")");
+                candidates.remove(status.address);
+                timeoutMs = NEXT_MASTER_TIMEOUT_MS;
             }
+        } catch (IOException e) {
+            failures.add(e.getMessage());
         }
         return false;
     }
 
+    private boolean trySubscribe(MasterStatus candidate) throws RefusedException {
+        try {
+            return subscribe(candidate);
+        } catch (IOException | IllegalArgumentException e) { // The latter from an address that is none.
+            failures.add(candidate.address + " (" + Failures.reason(e) + ")");
+            return false;
+        }
+    }
+
     /** Subscribes at a master or where it redirects to; returns whether there was a subscription, when it is over. */
-    private boolean subscribe(String candidate) throws IOException, RefusedException {
-        String address = candidate;
+    private boolean subscribe(MasterStatus candidate) throws IOException, RefusedException {
+        String address = candidate.address;
         for (int redirects = 0; redirects <= REDIRECTS_MAX; redirects++) {
-            Stream stream = new Stream(address);
-            try (Http http = new Http(address, masters.connector, stream)) {
+            TermWatch watch = new TermWatch(masters.connector, candidate, address);
+            watch.watch(cluster.addresses());
+            Stream stream = new Stream(address, watch, !candidate.cluster.isEmpty());
+            try (Http http = new Http(address, masters.connector, stream, watch.socket())) {
                 if (!session.open(http)) {
                     return false;
                 }
@@ -118,10 +132,13 @@ final class Subscriber implements Runnable {
                 }
                 address = redirected(answer.header("location"));
             } catch (IOException e) {
-                if (address.equals(candidate)) {
+                if (address.equals(candidate.address)) {
                     throw e;
                 }
                 throw new IOException("redirects to " + address + ": " + Failures.reason(e), e);
+            } finally {
+                watch.close();
+                successor = watch.successor();
             }
         }
         throw new IOException("too many redirects");
@@ -144,16 +161,16 @@ final class Subscriber implements Runnable {
     /** The events of one subscription. */
     private final class Stream implements Http.Patience {
         private final String address;
+        private final TermWatch watch;
+        private final boolean hasStatus;
         private Live live;
         private long silenceMaxMs = SUBSCRIBE_TIMEOUT_MS;
         private int turn;
-        /** The newest term in which somebody named our master as the leader, or it was asked; 0 if unknown. */
-        private long term;
 
-        Stream(String address) {
+        Stream(String address, TermWatch watch, boolean hasStatus) {
             this.address = address;
-            // Before the subscription: it may freeze right after that.
-            this.term = masters.term(address);
+            this.watch = watch;
+            this.hasStatus = hasStatus;
         }
 
         /** Reads until the stream breaks; returns whether it ever began. */
@@ -181,7 +198,9 @@ final class Subscriber implements Runnable {
                     throw e instanceof IOException ? (IOException) e : new IOException(e.getMessage(), e);
                 }
                 if (!session.isStopping()) {
-                    Log.LOG.info("subscription at " + address + " lost: " + e.getMessage());
+                    MasterStatus newer = watch.successor();
+                    String reason = newer == null ? e.getMessage() : newer.address + " is the leader now";
+                    Log.LOG.info("subscription at " + address + " lost: " + reason);
                     callbacks.add(Event.of(Event.DISCONNECTED, live));
                 }
                 return true;
@@ -222,29 +241,14 @@ final class Subscriber implements Runnable {
             return record;
         }
 
-        /**
-         * Leaves a master that is silent for too long, or that another one has replaced: a leader that is frozen, or
-         * cut off from the others, keeps its connections.
-         */
+        /** Leaves a master that is silent for too long, or that ZooKeeper no longer names. */
         @Override
         public void silentFor(long ms) throws IOException {
             if (ms >= silenceMaxMs) {
                 throw new IOException("nothing received for " + TimeUnit.MILLISECONDS.toSeconds(ms) + " s");
             }
-            if (live == null) {
-                return;
-            }
-            Masters.Leader leader;
-            try {
-                leader = masters.leader(turn++);
-            } catch (IOException e) {
-                return; // That one does not know; another is asked next.
-            }
-            if (leader.address.equals(address)) {
-                term = Math.max(term, leader.term);
-            } else if (term > 0 && leader.term > term) {
-                successor = leader.address;
-                throw new IOException(leader.address + " is the leader now");
+            if (live != null && !hasStatus && masters.isReplaced(address, turn++)) {
+                throw new IOException("another master is the leader now");
             }
         }
     }

@@ -35,6 +35,17 @@ final class ZooKeeper extends Masters {
     private static final int CLOSE = -11;
     private static final int NO_NODE = -101;
 
+    private static final class Leader {
+        final String address;
+        /** The number of its node, which grows with every change of leader. */
+        final long term;
+
+        Leader(String address, long term) {
+            this.address = address;
+            this.term = term;
+        }
+    }
+
     private final List<String> servers;
     private final String path;
     /** Whom to ask for a subscription. */
@@ -52,36 +63,33 @@ final class ZooKeeper extends Masters {
     }
 
     @Override
-    List<String> addresses() throws IOException {
-        StringBuilder failures = new StringBuilder();
-        for (String server : servers) {
-            try {
-                found = look(server);
-                return Collections.singletonList(found.address);
-            } catch (IOException e) {
-                failures.append(failures.length() == 0 ? "" : ", ")
-                        .append("ZooKeeper at ").append(server).append(" (").append(Failures.reason(e)).append(')');
-            }
+    List<String> addresses() throws IOException, InterruptedException {
+        try {
+            found = new HedgedRead<Leader>(this::look, any -> true).first(servers, SESSION_TIMEOUT_MS);
+            return Collections.singletonList(found.address);
+        } catch (IOException e) {
+            throw new IOException("ZooKeeper at " + e.getMessage(), e);
         }
-        throw new IOException(failures.toString());
-    }
-
-    /** The number of its node. */
-    @Override
-    long term(String address) {
-        return found.address.equals(address) ? found.term : 0;
     }
 
     @Override
-    Leader leader(int turn) throws IOException {
+    boolean isReplaced(String address, int turn) {
         if (turn % TURNS_PER_LOOK != 0) {
-            throw new IOException("not asked this time");
+            return false;
         }
-        return look(servers.get(turn / TURNS_PER_LOOK % servers.size()));
+        try {
+            Leader leader = look(servers.get(turn / TURNS_PER_LOOK % servers.size()), new Socket());
+            if (leader.address.equals(address)) {
+                found = leader;
+            }
+            return found.address.equals(address) && leader.term > found.term;
+        } catch (IOException e) {
+            return false; // That server does not know; another is asked next.
+        }
     }
 
-    private Leader look(String server) throws IOException {
-        try (Socket socket = new Socket()) {
+    private Leader look(String server, Socket unconnected) throws IOException {
+        try (Socket socket = unconnected) {
             socket.connect(Addresses.resolve(server), CONNECT_TIMEOUT_MS);
             socket.setSoTimeout(ANSWER_TIMEOUT_MS);
             DataInputStream in = new DataInputStream(socket.getInputStream());
