@@ -36,6 +36,7 @@ mod released_data;
 mod restore;
 mod run;
 mod sandboxes;
+mod slow_links;
 mod snapshots;
 mod special_resources;
 mod stalled;
