@@ -4,7 +4,7 @@
 use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -27,7 +27,13 @@ pub const OPENING_BYTES_MAX: usize = 16 << 10;
 
 /// The number of bytes of a request or response that have been read, including those of an incomplete message.
 #[derive(Debug, Clone, Default)]
-pub struct Arrivals(Arc<AtomicUsize>);
+pub struct Arrivals(Arc<ArrivalCount>);
+
+#[derive(Debug, Default)]
+struct ArrivalCount {
+    bytes: AtomicUsize,
+    is_observed: AtomicBool,
+}
 
 impl Arrivals {
     /// Returns those of a request on the port for masters.
@@ -51,26 +57,32 @@ impl Arrivals {
         request.map(|body| self.count_body(body))
     }
 
+    pub(crate) fn is_observed(&self) -> bool {
+        self.0.is_observed.load(Relaxed)
+    }
+
     fn count_body(self, body: Body) -> Body {
         Body::new(body.map_frame(move |frame: Frame<Bytes>| {
             self.0
+                .bytes
                 .fetch_add(frame.data_ref().map_or(0, Bytes::len), Relaxed);
             frame
         }))
     }
 
     /// Awaits `reading`, which reads a message of that call. Calls `on_progress` whenever bytes arrive that do not
-    /// complete it.
+    /// complete it. Only for an admitted peer: from now on its messages have no deadline.
     pub async fn observe<T>(
         &self,
         reading: impl Future<Output = T>,
         mut on_progress: impl FnMut(),
     ) -> T {
+        self.0.is_observed.store(true, Relaxed);
         let mut reading = pin!(reading);
         poll_fn(|cx| {
-            let before = self.0.load(Relaxed);
+            let before = self.0.bytes.load(Relaxed);
             let polled = reading.as_mut().poll(cx);
-            if polled.is_pending() && self.0.load(Relaxed) != before {
+            if polled.is_pending() && self.0.bytes.load(Relaxed) != before {
                 on_progress();
             }
             polled
@@ -111,7 +123,7 @@ impl CountedBody {
             return false;
         };
         let length = u32::from_be_bytes(*length) as usize;
-        self.arrivals.0.load(Relaxed) >= HEADER_BYTES + length.min(OPENING_BYTES_MAX)
+        self.arrivals.0.bytes.load(Relaxed) >= HEADER_BYTES + length.min(OPENING_BYTES_MAX)
     }
 
     async fn next_frame(&mut self) -> Result<Option<Frame<Bytes>>, Status> {
@@ -167,10 +179,12 @@ mod tests {
     async fn a_later_message_has_no_deadline_and_its_bytes_are_progress() {
         let request = tonic::Request::from_http(stalling_request(b"\0\0\0\0\x02ab\0\0"));
         let arrivals = Arrivals::from_request(&request);
+        assert!(!arrivals.is_observed());
         let mut n_reports = 0;
         let reading = arrivals.observe(request.into_inner().collect(), || n_reports += 1);
         let ended = tokio::time::timeout(Duration::from_millis(20), reading).await;
         assert!(ended.is_err());
         assert_eq!(n_reports, 1);
+        assert!(arrivals.is_observed());
     }
 }

@@ -17,6 +17,7 @@ use tonic::Status;
 use tonic::body::Body;
 
 use crate::MESSAGE_BYTES_MAX;
+use crate::arrivals::Arrivals;
 use crate::attachment::METHOD;
 use crate::metrics::MESSAGES_REFUSED;
 use crate::proto::request_layout;
@@ -41,6 +42,7 @@ struct BudgetedBody {
     n_passing: usize,
     /// The service of an attachment times the call itself, by the bytes that arrive.
     is_attachment: bool,
+    arrivals: Arrivals,
 }
 
 /// Wraps a request so that its messages count against `budget`.
@@ -55,6 +57,7 @@ pub(crate) fn with_memory_budget(
     let identity = request.extensions().get().and_then(Transport::identity);
     let caller = identity.map(ToString::to_string).unwrap_or_default();
     let is_attachment = request.uri().path() == METHOD;
+    let arrivals: Arrivals = request.extensions().get().cloned().unwrap_or_default();
     request.map(|body| {
         let messages = BudgetedBody {
             body,
@@ -63,6 +66,7 @@ pub(crate) fn with_memory_budget(
             unsent: Bytes::new(),
             n_passing: 0,
             is_attachment,
+            arrivals,
         };
         let frames = futures::stream::try_unfold(messages, |mut messages| async {
             let data = messages.next().await?;
@@ -121,7 +125,7 @@ impl BudgetedBody {
         let no_memory = |error: MemoryError| refusal(&error.to_string());
         let grown = self.reservation.grow_to(2 * length, MEMORY_WAIT).await;
         grown.map_err(no_memory)?;
-        let patience = match self.is_attachment {
+        let patience = match self.is_attachment || self.arrivals.is_observed() {
             true => Duration::MAX,
             false => ARRIVAL_TIMEOUT + Duration::from_secs((length / BYTES_PER_SECOND_MIN) as u64),
         };
