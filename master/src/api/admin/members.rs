@@ -73,7 +73,7 @@ pub(in crate::api) async fn health(State(cx): State<MasterContext>, uri: Uri) ->
     let others: Vec<(u64, String)> = others
         .map(|(member, _)| (member.node.0, member.http.clone()))
         .collect();
-    for found in readiness::probe_all(&cx.http, &others).await {
+    for found in readiness::probe_all(&cx, &others).await {
         match found {
             Readiness::Ready => {}
             Readiness::NotReady(why) => problems.push(why),

@@ -7,6 +7,9 @@ use std::time::Duration;
 use futures::future::join_all;
 use regency_http::{Http, RequestError};
 
+use crate::context::MasterContext;
+
+const SILENCE_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// Longer than the connect timeout, to distinguish a failed connection from a missing response.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -20,13 +23,34 @@ pub(super) enum Readiness {
 }
 
 /// Probes masters concurrently, each given by its id and HTTP address.
-pub(super) async fn probe_all(http: &Http, masters: &[(u64, String)]) -> Vec<Readiness> {
-    join_all(
-        masters
-            .iter()
-            .map(|(id, address)| probe(http, *id, address)),
-    )
-    .await
+pub(super) async fn probe_all(cx: &MasterContext, masters: &[(u64, String)]) -> Vec<Readiness> {
+    let mut probes = Vec::new();
+    for (id, address) in masters {
+        probes.push(async move {
+            tokio::select! {
+                biased;
+                readiness = probe(&cx.http, *id, address) => readiness,
+                () = missed_heartbeats(cx, *id) => Readiness::NotReady(format!("node {id} does not answer clients or heartbeats")),
+            }
+        });
+    }
+    join_all(probes).await
+}
+
+/// Completes when a master has been silent for an election timeout, so that one that just froze delays no report.
+async fn missed_heartbeats(cx: &MasterContext, id: u64) {
+    loop {
+        tokio::time::sleep(SILENCE_CHECK_INTERVAL).await;
+        let limit = cx.consensus.timing_in_force().election_max;
+        let (now, _) = cx.consensus.health();
+        let member = now.members.iter().find(|it| it.node.0 == id);
+        if member
+            .and_then(|it| it.last_contact)
+            .is_none_or(|age| age > limit)
+        {
+            return;
+        }
+    }
 }
 
 async fn probe(http: &Http, id: u64, address: &str) -> Readiness {
