@@ -54,7 +54,7 @@ set_up() {
         dpkg -i regency.deb >/dev/null
         {
             regency tls ca --cluster test --dir /root/tls
-            regency tls cert --dir /root/tls --master 1 --host 10.0.0.1
+            regency tls cert --dir /root/tls --master 1 --host 10.0.0.1 --host m1.example
             regency tls cert --dir /root/tls --agent a1 --host 10.0.0.1
             regency tls cert --dir /root/tls --client admin
         } >/dev/null
