@@ -239,7 +239,7 @@ impl Pools {
     }
 
     /// The task's agent reports the state that is due, if any.
-    pub fn report(&mut self, task: &Task) {
+    fn report(&mut self, task: &Task) {
         let has_lasted = |since: ClusterTime, seconds: u64| {
             self.now().since(since) >= DurationMs::from_secs(seconds)
         };
@@ -268,7 +268,7 @@ impl Pools {
     }
 
     /// One round of the allocator and of each framework. Returns whether any of them did something.
-    pub fn round(&mut self) -> bool {
+    fn round(&mut self) -> bool {
         let offers = self.offers();
         let mut has_work = self.commit_all(offers);
         let answer = self.external_answer();

@@ -9,7 +9,7 @@ use std::process::ExitCode;
 use std::time::Instant;
 
 use clap::Parser;
-use regency_scripted::simulation::{Campaign, trace};
+use regency_scripted::simulation::{Campaign, Profile, trace};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -17,6 +17,9 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 /// Runs random histories of apps, jobs, pools, agent groups, faults and restores.
 #[derive(Parser)]
 struct Flags {
+    /// Family of the histories.
+    #[arg(long, default_value_t = Profile::Mixed)]
+    profile: Profile,
     /// First seed.
     #[arg(long, default_value_t = 0)]
     from: u64,
@@ -34,11 +37,14 @@ struct Flags {
 fn main() -> ExitCode {
     let flags = Flags::parse();
     if flags.trace {
-        println!("{}", trace(flags.from));
+        println!("{}", trace(flags.profile, flags.from));
         return ExitCode::SUCCESS;
     }
     let began = Instant::now();
-    let campaign = Campaign::run(flags.from..flags.from.saturating_add(flags.count));
+    let campaign = Campaign::run(
+        flags.profile,
+        flags.from..flags.from.saturating_add(flags.count),
+    );
     let seconds = began.elapsed().as_secs_f64();
     print!("{}", campaign.coverage());
     let failures = campaign.failures(flags.examples);

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use super::coverage::Coverage;
+use super::profile::Profile;
 use super::step::Step;
 use super::{generator, history};
 use crate::shrink::minimize;
@@ -12,8 +13,9 @@ use crate::shrink::minimize;
 const SEEDS_LISTED_MAX: usize = 10;
 
 /// The results of the histories of some seeds.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Campaign {
+    profile: Profile,
     n_histories: u64,
     coverage: Coverage,
     failing_seeds: BTreeMap<&'static str, Vec<u64>>,
@@ -22,10 +24,15 @@ pub struct Campaign {
 impl Campaign {
     /// Runs one history for each seed.
     #[must_use]
-    pub fn run(seeds: Range<u64>) -> Self {
-        let mut campaign = Self::default();
+    pub fn run(profile: Profile, seeds: Range<u64>) -> Self {
+        let mut campaign = Self {
+            profile,
+            n_histories: 0,
+            coverage: Coverage::default(),
+            failing_seeds: BTreeMap::new(),
+        };
         for seed in seeds {
-            let outcome = history::run(seed, &generator::steps(seed), false);
+            let outcome = history::run(profile, seed, &generator::steps(profile, seed), false);
             campaign.n_histories += 1;
             campaign.coverage.add(&outcome.coverage);
             for violation in outcome.violations {
@@ -59,39 +66,50 @@ impl Campaign {
                 seeds
                     .iter()
                     .take(n_examples)
-                    .map(|seed| explain(*seed, rule)),
+                    .map(|seed| explain(self.profile, *seed, rule)),
             );
         }
-        all.extend(self.coverage.shortfalls(self.n_histories));
+        all.extend(self.coverage.shortfalls(self.profile, self.n_histories));
         all
     }
 }
 
 /// The whole history of a seed, in words.
 #[must_use]
-pub fn trace(seed: u64) -> String {
-    trace_lines(seed, &generator::steps(seed)).join("\n")
+pub fn trace(profile: Profile, seed: u64) -> String {
+    trace_lines(profile, seed, &generator::steps(profile, seed)).join("\n")
 }
 
-fn trace_lines(seed: u64, steps: &[Step]) -> Vec<String> {
-    history::run(seed, steps, true).trace.unwrap_or_default()
+fn trace_lines(profile: Profile, seed: u64, steps: &[Step]) -> Vec<String> {
+    history::run(profile, seed, steps, true)
+        .trace
+        .unwrap_or_default()
 }
 
-fn explain(seed: u64, rule: &str) -> String {
-    let steps = generator::steps(seed);
-    let needed = minimize(&steps, |steps| {
-        history::run(seed, steps, false)
+fn explain(profile: Profile, seed: u64, rule: &str) -> String {
+    let steps = generator::steps(profile, seed);
+    let n_fixed = match profile.has_faults() {
+        true => 0,
+        false => steps
+            .iter()
+            .take_while(|it| !matches!(it, Step::Wait(_)))
+            .count(),
+    };
+    let (fixed, removable) = steps.split_at(n_fixed);
+    let kept = minimize(removable, |steps| {
+        history::run(profile, seed, &[fixed, steps].concat(), false)
             .violations
             .iter()
             .any(|it| it.invariant == rule)
     });
-    let mut lines = trace_lines(seed, &needed);
+    let needed = [fixed, &kept].concat();
+    let mut lines = trace_lines(profile, seed, &needed);
     let marker = format!("!!! {rule}");
     if let Some(last) = lines.iter().position(|it| it.contains(&marker)) {
         lines.truncate(last + 1);
     }
     format!(
-        "again: cargo run -p regency-scripted -- --from {seed} --count 1\n{} of its {} steps are enough:\n{}",
+        "again: cargo run -p regency-scripted -- --profile {profile} --from {seed} --count 1\n{} of its {} steps are enough:\n{}",
         needed.len(),
         steps.len(),
         lines.join("\n")
@@ -106,13 +124,45 @@ mod tests {
     use crate::simulation::definitions::{AppName, AppSpec, Program};
     use crate::simulation::step::{AppStep, ClusterStep, MachineStep};
 
-    const N_HISTORIES: u64 = 600;
+    fn assert_holds(profile: Profile, n_histories: u64) {
+        let from = setting::<u64>("REGENCY_MODEL_FROM", 0);
+        let failures = Campaign::run(profile, from..from + n_histories).failures(1);
+        assert!(failures.is_empty(), "{}", failures.join("\n\n"));
+    }
 
     #[test]
     fn all_rules_hold_in_histories_that_reach_every_situation() {
-        let from = setting::<u64>("REGENCY_MODEL_FROM", 0);
-        let failures = Campaign::run(from..from + N_HISTORIES).failures(1);
-        assert!(failures.is_empty(), "{}", failures.join("\n\n"));
+        assert_holds(Profile::Mixed, 600);
+    }
+
+    #[test]
+    fn no_restore_destroys_a_database_that_was_created_again() {
+        assert_holds(Profile::Databases, 100);
+    }
+
+    #[test]
+    fn limits_hold_every_preemption_lets_its_run_start_and_preemption_comes_to_rest() {
+        assert_holds(Profile::Preemption, 12);
+    }
+
+    #[test]
+    fn guarantees_are_met_within_the_minimum_run_time_and_the_grace() {
+        assert_holds(Profile::Guarantees, 12);
+    }
+
+    #[test]
+    fn a_higher_bid_never_starts_later() {
+        assert_holds(Profile::Bids, 12);
+    }
+
+    #[test]
+    fn every_bidder_runs_and_charges_balance_whatever_the_failovers_are() {
+        assert_holds(Profile::Charges, 12);
+    }
+
+    #[test]
+    fn a_damaged_app_is_refused_or_can_be_stored_and_scheduled() {
+        assert_holds(Profile::DamagedApps, 1500);
     }
 
     #[test]
@@ -144,14 +194,18 @@ mod tests {
             .into_iter()
             .flat_map(|it| [it, Step::Wait(60)])
             .collect();
-        assert_eq!(history::run(0, &steps, false).violations, []);
+        assert_eq!(
+            history::run(Profile::Mixed, 0, &steps, false).violations,
+            []
+        );
     }
 
     #[test]
     fn the_rules_hold_in_rare_histories() {
+        let profile = Profile::Mixed;
         for seed in [1_682, 32_124, 60_064, 78_765] {
             assert_eq!(
-                history::run(seed, &generator::steps(seed), false).violations,
+                history::run(profile, seed, &generator::steps(profile, seed), false).violations,
                 [],
                 "seed {seed}"
             );
@@ -160,6 +214,7 @@ mod tests {
 
     #[test]
     fn the_same_seed_gives_the_same_history() {
-        (0..5).for_each(|seed| assert_eq!(trace(seed), trace(seed)));
+        let profile = Profile::Mixed;
+        (0..5).for_each(|seed| assert_eq!(trace(profile, seed), trace(profile, seed)));
     }
 }

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// Fewer histories than this are not judged.
-const HISTORIES_MIN: u64 = 400;
+use super::profile::Profile;
 
 /// Each situation, with the least number of histories in a thousand that must have it: about a third of the usual.
-const FLOORS: &[(&str, u64)] = &[
+type Floors = &'static [(&'static str, u64)];
+
+const MIXED_FLOORS: Floors = &[
     ("1,000 other instances end, and the masters restart", 22),
     ("W1: a volume is destroyed", 18),
     ("W1: an instance returns to its data", 81),
@@ -64,6 +65,47 @@ const FLOORS: &[(&str, u64)] = &[
     ("the leader dies; the next has just restarted", 71),
 ];
 
+const fn floors(profile: Profile) -> Floors {
+    match profile {
+        Profile::Mixed => MIXED_FLOORS,
+        Profile::Databases => &[
+            ("W1: a restore meets a database that was created again", 86),
+            ("W1: a volume is destroyed", 278),
+        ],
+        Profile::Preemption => &[
+            ("a new leader finds a claim", 260),
+            ("a pool is at its limit", 130),
+            ("a run is preempted", 260),
+        ],
+        Profile::Guarantees => &[
+            ("a pool waits for its guarantee", 260),
+            ("a run is preempted", 320),
+            ("the leader hands over", 320),
+        ],
+        Profile::Bids => &[
+            ("a bidder pays more than the floor", 330),
+            ("a higher bid starts earlier", 230),
+        ],
+        Profile::Charges => &[
+            ("a bidder pays more than the floor", 330),
+            ("a new leader finds a claim", 330),
+        ],
+        Profile::DamagedApps => &[
+            ("a damaged app is refused", 290),
+            ("a damaged app starts", 34),
+        ],
+    }
+}
+
+/// Fewer histories than this are not judged.
+const fn histories_min(profile: Profile) -> u64 {
+    match profile {
+        Profile::Mixed | Profile::DamagedApps => 400,
+        Profile::Databases => 100,
+        Profile::Preemption | Profile::Guarantees | Profile::Bids | Profile::Charges => 12,
+    }
+}
+
 /// The number of histories in which each situation occurred.
 #[derive(Debug, Clone, Default)]
 pub struct Coverage(BTreeMap<&'static str, u64>);
@@ -81,11 +123,15 @@ impl Coverage {
     }
 
     /// The situations that were too rare, in words.
-    pub(super) fn shortfalls(&self, n_histories: u64) -> impl Iterator<Item = String> {
-        FLOORS.iter().filter_map(move |(situation, per_mille)| {
+    pub(super) fn shortfalls(
+        &self,
+        profile: Profile,
+        n_histories: u64,
+    ) -> impl Iterator<Item = String> {
+        floors(profile).iter().filter_map(move |(situation, per_mille)| {
             let n = self.0.get(situation).copied().unwrap_or(0);
             let floor = n_histories * per_mille / 1000;
-            (n_histories >= HISTORIES_MIN && n < floor).then(|| format!("'{situation}' occurred in {n} histories, expected at least {floor}; widen the generator"))
+            (n_histories >= histories_min(profile) && n < floor).then(|| format!("'{situation}' occurred in {n} histories, expected at least {floor}; widen the generator"))
         })
     }
 }

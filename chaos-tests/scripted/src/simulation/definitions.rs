@@ -1,4 +1,4 @@
-//! The apps and jobs that simulated users define. Checkers read these, not the product's reading of their JSON.
+//! The apps, jobs and pools that simulated users define. Checkers read these, not the product's reading of their JSON.
 
 use std::fmt;
 
@@ -9,8 +9,15 @@ pub(super) const APP_GROUP: &str = "/shop";
 /// The query of apps with `autoscale`. One instance carries a load of 1.
 pub(super) const LOAD_QUERY: &str = "load";
 pub(super) const AUTOSCALE_MAX: usize = 3;
-pub(super) const MIN_RUN_SECONDS: u64 = 10;
+const MIN_RUN_SECONDS: u64 = 10;
+/// For histories that pass second by second.
+pub(super) const SHORT_MIN_RUN_SECONDS: u64 = 5;
+pub(super) const PRICE_FLOOR: f64 = 1.0;
+/// A limit that no history reaches.
+pub(super) const AMPLE_CPUS: u64 = 1000;
+/// The pools of histories with faults.
 pub(super) const POOLS: [&str; 2] = ["research", "reports"];
+pub(super) const ALL_POOLS: [&str; 3] = [POOLS[0], POOLS[1], "tests"];
 
 /// An app. Its name decides the properties that no version changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -183,25 +190,40 @@ pub(super) struct JobSpec {
     pub(super) kind: JobKind,
     /// Its command, which is unique in a history.
     pub(super) release: u64,
+    /// Whether it is a further job, and replaces no other of its kind.
+    pub(super) has_own_id: bool,
     pub(super) cpus: u64,
     pub(super) n_tasks: u64,
     pub(super) seconds: u64,
     pub(super) retries: u64,
     pub(super) priority: u64,
     pub(super) pool: Option<&'static str>,
+    pub(super) second_pool: Option<&'static str>,
+    pub(super) bid: Option<Bid>,
     pub(super) is_preemptible: bool,
     /// Whether its owner has set `retryLostAfterSeconds`.
     pub(super) replaces_unreachable: bool,
 }
 
 impl JobSpec {
+    pub(super) fn id(&self) -> String {
+        match self.has_own_id {
+            true => format!("{}-{:02}", self.kind.id(), self.release),
+            false => self.kind.id().to_owned(),
+        }
+    }
+
     pub(super) fn json(&self) -> Value {
-        let mut job = json!({"id": self.kind.id(), "run": {
+        let mut job = json!({"id": self.id(), "run": {
             "args": [self.release.to_string()], "cpus": self.cpus, "mem": 32, "priority": self.priority,
             "retries": {"count": self.retries}, "preemptible": self.is_preemptible,
         }});
         if let Some(pool) = self.pool {
-            job["run"]["pools"] = json!([pool]);
+            job["run"]["pools"] = [pool].into_iter().chain(self.second_pool).collect();
+        }
+        if let Some(bid) = self.bid {
+            job["run"]["bid"] = json!(self.cpus * bid.per_cpu());
+            job["run"]["timeoutSeconds"] = json!(3600);
         }
         if self.replaces_unreachable {
             job["run"]["retryLostAfterSeconds"] = json!(20);
@@ -214,10 +236,66 @@ impl JobSpec {
                     json!([{"id": "often", "cron": "*/2 * * * *", "concurrencyPolicy": "FORBID"}]);
             }
             JobKind::Workflow => {
-                let child = json!({"id": WORKFLOW_CHILD, "run": job["run"], "dependencies": [{"id": self.kind.id()}]});
+                let child = json!({"id": WORKFLOW_CHILD, "run": job["run"], "dependencies": [{"id": self.id()}]});
                 return json!([job, child]);
             }
         }
         job
+    }
+}
+
+/// Credits for one cpu and one hour.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Bid {
+    pub(super) base: u64,
+    /// The part that the control of the history lacks.
+    pub(super) raise: u64,
+}
+
+impl Bid {
+    pub(super) const fn per_cpu(self) -> u64 {
+        self.base + self.raise
+    }
+}
+
+/// The settings of a pool. Amounts are cpus.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct PoolSpec {
+    pub(super) name: &'static str,
+    pub(super) guarantee: u64,
+    pub(super) limit: Option<u64>,
+    pub(super) priority: u64,
+    pub(super) lends: bool,
+    pub(super) min_run_seconds: u64,
+    pub(super) has_price: bool,
+}
+
+impl PoolSpec {
+    /// A pool that holds nobody back.
+    pub(super) const fn new(name: &'static str) -> Self {
+        Self {
+            name,
+            guarantee: 0,
+            limit: Some(AMPLE_CPUS),
+            priority: 50,
+            lends: false,
+            min_run_seconds: MIN_RUN_SECONDS,
+            has_price: false,
+        }
+    }
+
+    pub(super) fn json(&self) -> Value {
+        let mut pool = json!({
+            "guarantee": {"cpus": self.guarantee}, "limit": {}, "priority": self.priority, "lend": self.lends,
+            "minRunTimeSeconds": self.min_run_seconds,
+        });
+        if let Some(limit) = self.limit {
+            pool["limit"]["cpus"] = json!(limit);
+        }
+        if self.has_price {
+            pool["priceFloor"] = json!(PRICE_FLOOR);
+            pool["priceCap"] = json!(50);
+        }
+        pool
     }
 }

@@ -2,32 +2,41 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+use regency_jobs::request::Request;
 use regency_state::model::Evacuation;
 use regency_state::{Command, MarkAgentGone};
 use regency_types::TaskState;
 use regency_workload::restore::DrainRelease;
 
 use super::checkers::{Event, recovery, silence};
-use super::definitions::{AppName, AppSpec, JobKind, POOLS, Program};
-use super::machine::{Process, Workload};
+use super::comparison;
+use super::definitions::{ALL_POOLS, AppName, AppSpec, JobKind, POOLS, PoolSpec, Program};
+use super::machine::{Process, WHOLE_CPUS, Workload};
+use super::profile::Profile;
 use super::step::{AppStep, ClusterStep, JobStep, MachineStep, Step};
 use super::world::{Outcome, World};
 use crate::Violation;
+use crate::job_engine::job_id;
 
 /// Longer than any delay after which the product lists a problem.
 const REST_SECONDS: u64 = 3_700;
+/// Enough for all tasks of all bidders, one after another.
+const BIDDING_TICKS_MAX: usize = 100;
 const REPAIRS_MAX: usize = 60;
 /// Added to the release of an app that is repaired.
 const REPAIRED_RELEASE: u64 = 1000;
 
-pub(super) fn run(seed: u64, steps: &[Step], is_traced: bool) -> Outcome {
-    let mut world = World::new(seed, is_traced);
+pub(super) fn run(profile: Profile, seed: u64, steps: &[Step], is_traced: bool) -> Outcome {
+    let mut world = World::new(profile, seed, is_traced);
     let result = catch_unwind(AssertUnwindSafe(|| {
-        for step in steps {
-            world.perform(step);
+        world.perform_all(steps);
+        if let Err(violation) = comparison::check(&world, seed, steps) {
+            world.report(violation);
         }
-        world.rest();
-        world.recover();
+        if profile.has_known_apps() {
+            world.rest();
+            world.recover();
+        }
     }));
     if let Err(panic) = result {
         let message = panic.downcast_ref::<String>().map(String::as_str);
@@ -40,6 +49,30 @@ pub(super) fn run(seed: u64, steps: &[Step], is_traced: bool) -> Outcome {
 }
 
 impl World {
+    /// Performs the steps, and lets the history settle in the ticks that the rules of its profile assume.
+    pub(super) fn perform_all(&mut self, steps: &[Step]) {
+        for step in steps {
+            self.perform(step);
+        }
+        match self.profile {
+            Profile::Mixed | Profile::Databases | Profile::Guarantees => {}
+            Profile::Preemption => {
+                self.finish_work();
+                (0..6).for_each(|_| self.tick(20));
+            }
+            Profile::Bids | Profile::Charges => {
+                for _ in 0..BIDDING_TICKS_MAX {
+                    if self.runs().iter().all(|it| it.finished_ms.is_some()) {
+                        break;
+                    }
+                    self.tick(10);
+                }
+            }
+            Profile::DamagedApps => self.tick(1),
+        }
+        self.emit(Event::Settled);
+    }
+
     /// `None` if the step has no object, or is refused.
     fn perform(&mut self, step: &Step) -> Option<()> {
         let wall = self.wall;
@@ -79,6 +112,21 @@ impl World {
             }
         }
         Some(())
+    }
+
+    /// At least 250 s pass, and more while tasks succeed, each of which can lead to a further preemption.
+    fn finish_work(&mut self) {
+        let n_succeeded =
+            |world: &Self| -> u32 { world.runs().iter().map(|it| it.indexes.succeeded).sum() };
+        (0..17).for_each(|_| self.tick(10));
+        loop {
+            let before = n_succeeded(self);
+            (0..8).for_each(|_| self.tick(10));
+            if n_succeeded(self) <= before {
+                break;
+            }
+        }
+        self.emit(Event::WorkEnded);
     }
 
     fn process_mut(&mut self, n: usize) -> Option<&mut Process> {
@@ -122,14 +170,21 @@ impl World {
             });
         }
         if self.masters.state.role_configs().next().is_some() {
-            for name in POOLS {
-                self.change_cluster(ClusterStep::SetPool {
-                    name,
-                    guarantee: 0,
-                    limit: None,
-                    lends: false,
-                });
+            let names = match self.profile.has_faults() {
+                true => &POOLS[..],
+                false => &ALL_POOLS,
+            };
+            for name in names {
+                self.change_cluster(ClusterStep::SetPool(PoolSpec::new(name)));
             }
+        }
+        let too_large: Vec<_> = self.job_specs().filter(|it| it.cpus > WHOLE_CPUS).collect();
+        for job in too_large {
+            self.job_request(
+                "ann",
+                &Request::StopAll(job_id(&job.id())),
+                "a job is stopped",
+            );
         }
         if self.has_machine_program {
             self.change_cluster(ClusterStep::SetGroup { min: 0, max: 20 });

@@ -18,14 +18,18 @@ use super::definitions::{AppName, AppSpec, JobSpec, Program};
 use crate::cluster::agent_info;
 
 pub(super) const RESOURCES: &str = "cpus:4.5;mem:1000;disk:1000;ports:[8000-8009]";
+const WHOLE_RESOURCES: &str = "cpus:4;mem:1000;disk:1000;ports:[8000-8099]";
+/// The cpus of an agent that jobs can use.
+pub(super) const WHOLE_CPUS: u64 = 4;
 /// The time from SIGTERM to the end of a process.
-const GRACE_MS: u64 = 2_000;
+pub(super) const GRACE_MS: u64 = 2_000;
 
 /// The program of a process.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Workload {
     App(AppSpec),
     Job(JobSpec),
+    /// One without a spec: a task of the outside framework, or of a damaged app.
     Outside,
 }
 
@@ -181,6 +185,11 @@ impl Machine {
             volumes: BTreeSet::new(),
             reservations: None,
         }
+    }
+
+    /// Takes away the half cpu that no job can use. Guarantees are kept as sums, in which two halves count as one.
+    pub(super) fn keep_whole_cpus(&mut self) {
+        self.checkpoint.spec.total = parse::resources(WHOLE_RESOURCES, "*").unwrap();
     }
 
     pub(super) fn alive(&self) -> impl Iterator<Item = &Process> {

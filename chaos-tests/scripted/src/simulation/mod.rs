@@ -3,16 +3,17 @@
 //!
 //! | module | holds |
 //! |---|---|
-//! | `definitions`, `step`, `generator` | the apps and jobs of users, the steps of a history, and their random choice |
+//! | `definitions`, `step`, `profile`, `generator` | the apps and jobs of users, the steps of a history, and their random choice |
 //! | `requests`, `operations`, `restores` | the effect of users' steps, and of operators' steps and faults |
 //! | `machine`, `agent` | the ledger of processes and data, and the agent's side of a session |
 //! | `masters`, `duties`, `provider`, `outside` | the state with the leader's memory, its rounds, the machine program, another framework |
 //! | `world`, `history` | the clock and the order of all these, and the phases of one history |
-//! | `checkers`, `coverage`, `campaign` | the rules, the situations that must occur, and many histories |
+//! | `checkers`, `comparison`, `coverage`, `campaign` | the rules, the situations that must occur, and many histories |
 
 mod agent;
 mod campaign;
 mod checkers;
+mod comparison;
 mod coverage;
 mod definitions;
 mod duties;
@@ -22,6 +23,7 @@ mod machine;
 mod masters;
 mod operations;
 mod outside;
+mod profile;
 mod provider;
 mod requests;
 mod restores;
@@ -30,3 +32,4 @@ mod world;
 
 pub use campaign::{Campaign, trace};
 pub use coverage::Coverage;
+pub use profile::Profile;

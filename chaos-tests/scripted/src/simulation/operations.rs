@@ -11,7 +11,6 @@ use regency_workload::framework::SERVICES;
 use serde_json::json;
 
 use super::checkers::{Event, Order};
-use super::definitions::MIN_RUN_SECONDS;
 use super::machine::{Machine, RESOURCES};
 use super::masters::{Masters, Proposer};
 use super::provider::AGENT_GROUP;
@@ -133,7 +132,11 @@ impl World {
                 let name = format!("host{}", self.machines.len() - self.rented().count() + 1);
                 self.log(format_args!("{name} is installed"));
                 let epoch = AgentEpoch(self.new_id());
-                self.machines.push(Machine::new(name, "rack:a", epoch));
+                let mut machine = Machine::new(name, "rack:a", epoch);
+                if !self.profile.has_faults() {
+                    machine.keep_whole_cpus();
+                }
+                self.machines.push(machine);
             }
             ClusterStep::SetGroup { min, max } => {
                 self.log(format_args!(
@@ -151,16 +154,9 @@ impl World {
                 self.has_machine_program = true;
                 self.emit(Event::Ordered(Order::GroupMaximum(max)));
             }
-            ClusterStep::SetPool {
-                name,
-                guarantee,
-                limit,
-                lends,
-            } => {
-                let settings = json!({
-                    "guarantee": {"cpus": guarantee}, "limit": {"cpus": limit.unwrap_or(1000)}, "lend": lends,
-                    "minRunTimeSeconds": MIN_RUN_SECONDS,
-                });
+            ClusterStep::SetPool(pool) => {
+                let name = pool.name;
+                let settings = pool.json();
                 self.log(format_args!("pool {name} is set to {settings}"));
                 let command = pools::update(
                     &self.masters.state,
@@ -169,6 +165,7 @@ impl World {
                     true,
                 );
                 self.operate(Command::UpdatePool(command.unwrap()), "a pool is set")?;
+                self.emit(Event::PoolSet(pool));
             }
             ClusterStep::Outside {
                 n_tasks,
@@ -190,6 +187,8 @@ impl World {
             }
             ClusterStep::Heal => self.heal(),
             ClusterStep::Failover { from_snapshot } => self.fail_over(from_snapshot),
+            ClusterStep::Handover => self.hand_over(),
+            ClusterStep::HandoversBetweenRounds(percent) => self.handover_percent = Some(percent),
             ClusterStep::SlowLog(seconds) => {
                 self.log(format_args!("for {seconds} s proposals are late or lost"));
                 self.log_is_slow_until = WallTime(self.wall.0 + seconds * 1000);
@@ -271,6 +270,18 @@ impl World {
             self.log_situation("the leader dies");
         }
         self.elect();
+    }
+
+    pub(super) fn hand_over(&mut self) {
+        self.log_situation("the leader hands over");
+        if self.masters.state.claims().next().is_some() {
+            self.count("a new leader finds a claim");
+        }
+        self.elect();
+        for at in 0..self.machines.len() {
+            self.machines[at].attaches_at = self.wall;
+            self.exchange(at);
+        }
     }
 
     fn forget_ended_instances(&mut self) {

@@ -7,7 +7,7 @@ use regency_workload::Unrestricted;
 use serde_json::{Value, json};
 
 use super::checkers::{Event, Order};
-use super::definitions::{APP_GROUP, AppName, AppSpec, JobKind, WORKFLOW_CHILD};
+use super::definitions::{APP_GROUP, AppName, AppSpec, JobKind, JobSpec, WORKFLOW_CHILD};
 use super::machine::{Process, Workload};
 use super::masters::Proposer;
 use super::step::{AppStep, JobStep};
@@ -51,6 +51,17 @@ impl World {
                 changed
                     .into_iter()
                     .for_each(|it| self.emit(Event::Ordered(Order::Define(it))));
+            }
+            AppStep::CreateDamaged(body) => {
+                self.log(format_args!("{user} creates the app {body}"));
+                let command = body["cmd"].as_str().unwrap_or_default();
+                self.releases.insert(command.to_owned(), Workload::Outside);
+                self.request(
+                    user,
+                    &Request::CreateApp(body.clone()),
+                    "a damaged app is accepted",
+                )?;
+                self.emit(Event::Ordered(Order::Define(AppName::Web)));
             }
             AppStep::Scale(name, n) => {
                 self.log(format_args!("{user}: regency service scale {name} {n}"));
@@ -163,7 +174,10 @@ impl World {
             };
             request.plan(&self.masters.apps, context)
         };
-        let plan = self.accepted(plan(false).or_else(|_| plan(true)), situation)?;
+        let result = plan(false)
+            .or_else(|_| plan(true))
+            .inspect_err(|it| self.emit(Event::AppRefused(it)));
+        let plan = self.accepted(result, situation)?;
         self.write(plan.writes);
         let is_changed = |name: &AppName| {
             plan.deployment
@@ -201,8 +215,18 @@ impl World {
                     .insert(spec.release.to_string(), Workload::Job(spec));
                 self.job_request(user, &JobRequest::Apply(file), "a job is applied")?;
                 if spec.kind != JobKind::Scheduled {
-                    self.job_request(user, &submission(spec.kind.id()), "a run is submitted")?;
+                    self.job_request(user, &submission(&spec.id()), "a run is submitted")?;
                 }
+            }
+            JobStep::SetBudget(credits) => {
+                self.log(format_args!("{user} gets a budget of {credits}"));
+                let settings = serde_json::from_value(json!({"refill": 0, "balance": credits}));
+                self.job_request(
+                    user,
+                    &JobRequest::SetBudget(user.to_owned(), settings.unwrap()),
+                    "a budget is set",
+                )?;
+                self.emit(Event::BudgetSet(credits));
             }
             JobStep::Stop(kind) => {
                 self.log(format_args!("{user}: regency job stop {}", kind.id()));
@@ -262,6 +286,19 @@ impl World {
         let plan = self.accepted(request.plan(&self.masters.jobs, context), situation)?;
         self.write(plan.writes);
         Some(())
+    }
+
+    /// All versions of all jobs.
+    pub(super) fn job_specs(&self) -> impl Iterator<Item = JobSpec> {
+        self.releases.values().filter_map(|it| match it {
+            Workload::Job(job) => Some(*job),
+            _ => None,
+        })
+    }
+
+    /// The definition of a run whose job has its own id.
+    pub(super) fn job_spec(&self, run: &Run) -> JobSpec {
+        self.job_specs().find(|it| it.id() == run.job).unwrap()
     }
 
     /// The runs that users see; of each job the newest first.

@@ -2,8 +2,9 @@
 //! volumes are chosen by a number, modulo those that exist.
 
 use regency_workload::restore::DrainRelease;
+use serde_json::Value;
 
-use super::definitions::{AppName, AppSpec, JobKind, JobSpec};
+use super::definitions::{AppName, AppSpec, JobKind, JobSpec, PoolSpec};
 
 #[derive(Debug, Clone)]
 pub(super) enum Step {
@@ -26,6 +27,8 @@ pub(super) enum AppStep {
     Apply(Vec<AppSpec>),
     /// The apps that it omits are deleted.
     ApplyGroup(Vec<AppSpec>),
+    /// Any JSON, as the app `Web`.
+    CreateDamaged(Value),
     Scale(AppName, usize),
     Restart(AppName),
     UndoDeployment(AppName),
@@ -43,6 +46,8 @@ pub(super) enum JobStep {
     Stop(JobKind),
     Retry(JobKind),
     Remove(JobKind),
+    /// The principal gets so many credits, and no refills.
+    SetBudget(u64),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -69,12 +74,7 @@ pub(super) enum ClusterStep {
         min: usize,
         max: usize,
     },
-    SetPool {
-        name: &'static str,
-        guarantee: u64,
-        limit: Option<u64>,
-        lends: bool,
-    },
+    SetPool(PoolSpec),
     /// The outside framework wants so many further tasks.
     Outside {
         n_tasks: usize,
@@ -87,6 +87,10 @@ pub(super) enum ClusterStep {
     Failover {
         from_snapshot: bool,
     },
+    /// The leader changes, and the agents follow immediately.
+    Handover,
+    /// So many percent of the rounds end with a handover, also between a claim and its launch.
+    HandoversBetweenRounds(u64),
     /// For so many seconds, proposals are committed late or refused.
     SlowLog(u64),
     /// For so many seconds, the machine program fails.

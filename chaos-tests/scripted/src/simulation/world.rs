@@ -16,6 +16,7 @@ use super::definitions::{AppName, AppSpec};
 use super::machine::{Machine, Process, Workload};
 use super::masters::{Masters, Proposer};
 use super::outside::OutsideFramework;
+use super::profile::Profile;
 use crate::Violation;
 
 const START: WallTime = WallTime(1_800_000_000_000);
@@ -26,6 +27,7 @@ const SHORT_TICKS_MAX: u32 = 10;
 const ROUNDS_MAX: usize = 100;
 
 pub(super) struct World {
+    pub(super) profile: Profile,
     pub(super) rng: Rng,
     pub(super) wall: WallTime,
     pub(super) masters: Masters,
@@ -39,6 +41,7 @@ pub(super) struct World {
     pub(super) provider_fails_until: WallTime,
     pub(super) log_is_slow_until: WallTime,
     pub(super) is_leader_dying: bool,
+    pub(super) handover_percent: Option<u64>,
     pub(super) n_processes: u64,
     n_ids: u64,
     n_entries: u64,
@@ -58,8 +61,9 @@ pub(super) struct Outcome {
 }
 
 impl World {
-    pub(super) fn new(seed: u64, is_traced: bool) -> Self {
+    pub(super) fn new(profile: Profile, seed: u64, is_traced: bool) -> Self {
         let mut world = Self {
+            profile,
             rng: Rng::new(seed),
             wall: START,
             masters: Masters::default(),
@@ -72,11 +76,12 @@ impl World {
             provider_fails_until: START,
             log_is_slow_until: START,
             is_leader_dying: false,
+            handover_percent: None,
             n_processes: 0,
             n_ids: 0,
             n_entries: 0,
             has_activity: Cell::new(false),
-            checkers: RefCell::new(checkers::all()),
+            checkers: RefCell::new(checkers::all(profile)),
             outcome: RefCell::new(Outcome {
                 trace: is_traced.then(Vec::new),
                 ..Outcome::default()
@@ -144,6 +149,9 @@ impl World {
         self.run_jobs();
         if self.n_entries == before {
             return false;
+        }
+        if self.handover_percent.is_some_and(|it| self.rng.chance(it)) {
+            self.hand_over();
         }
         (0..self.machines.len()).for_each(|at| self.exchange(at));
         true
@@ -224,7 +232,14 @@ impl World {
             wall: self.wall,
             command,
         };
-        self.masters.state.apply(&proposal).verdict
+        let verdict = self.masters.state.apply(&proposal).verdict;
+        if matches!(
+            verdict,
+            Err(_) | Ok(regency_state::Outcome::Accepted { n_refused: 1.., .. })
+        ) {
+            self.emit(Event::EntryRefused(proposal.command.name()));
+        }
+        verdict
     }
 
     /// Commits writes that were planned on the newest state.

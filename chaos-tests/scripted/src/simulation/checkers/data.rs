@@ -24,12 +24,17 @@ pub(super) struct DataChecker {
     last_write: BTreeMap<String, WallTime>,
     /// The count of the app when the launch of each task was decided.
     wanted_at_launch: BTreeMap<String, usize>,
+    /// Whether a backup was restored, and no order has followed.
+    is_just_restored: bool,
+    has_removal_since_backup: bool,
 }
 
 impl Checker for DataChecker {
     fn observe(&mut self, world: &World, event: Event<'_>) -> CheckResult {
+        self.is_just_restored &= !matches!(event, Event::Ordered(_));
         match event {
             Event::Ordered(Order::Remove(AppName::Db)) => {
+                self.has_removal_since_backup = true;
                 let visible = world
                     .masters
                     .state
@@ -42,7 +47,12 @@ impl Checker for DataChecker {
             Event::VolumeDestroyed(id) => {
                 world.count("W1: a volume is destroyed");
                 self.last_use.remove(id);
-                require(self.named.contains(id), "W1 volume destroyed", || {
+                // Examples are shrunk for each rule, and requests are the more frequent cause.
+                let rule = match self.is_just_restored {
+                    true => "W1 volume destroyed by a restore",
+                    false => "W1 volume destroyed",
+                };
+                require(self.named.contains(id), rule, || {
                     format!("no order named {id}")
                 })?;
             }
@@ -69,8 +79,21 @@ impl Checker for DataChecker {
                 }
             }
             Event::Starting(process) => self.check_start(world, process)?,
-            Event::BackedUp => self.backups.push(self.last_use.clone()),
-            Event::Restored(n) => self.last_use = self.backups[n].clone(),
+            Event::BackedUp => {
+                self.backups.push(self.last_use.clone());
+                self.has_removal_since_backup = false;
+            }
+            Event::Restored(n) => {
+                self.last_use = self.backups[n].clone();
+                self.is_just_restored = true;
+                if self.has_removal_since_backup
+                    && world
+                        .instances(AppName::Db)
+                        .any(|(_, it)| world.task(it).is_none())
+                {
+                    world.count("W1: a restore meets a database that was created again");
+                }
+            }
             Event::Tick => self.record_use(world),
             _ => {}
         }

@@ -3,17 +3,23 @@
 
 mod availability;
 mod bounds;
+mod budget;
 mod data;
 mod exclusivity;
+mod faultless;
+mod guarantees;
+mod preemption;
 pub(super) mod recovery;
 mod restore;
 pub(super) mod silence;
+mod validation;
 
 use regency_wire::v1::TaskInfo;
-use regency_workload::Call;
+use regency_workload::{Call, Error};
 
-use super::definitions::{AppName, JobKind};
+use super::definitions::{AppName, JobKind, PoolSpec};
 use super::machine::{Machine, Process};
+use super::profile::Profile;
 use super::step::MachineStep;
 use super::world::World;
 use crate::{CheckResult, Violation};
@@ -22,7 +28,23 @@ pub(super) trait Checker {
     fn observe(&mut self, world: &World, event: Event<'_>) -> CheckResult;
 }
 
-pub(super) fn all() -> Vec<Box<dyn Checker>> {
+pub(super) fn all(profile: Profile) -> Vec<Box<dyn Checker>> {
+    let of_profile: Box<dyn Checker> = match profile {
+        Profile::Mixed | Profile::Databases => return common(),
+        Profile::Preemption => Box::<preemption::PreemptionChecker>::default(),
+        Profile::Guarantees => Box::<guarantees::GuaranteeChecker>::default(),
+        Profile::Bids | Profile::Charges => Box::<budget::BudgetChecker>::default(),
+        Profile::DamagedApps => Box::<validation::ValidationChecker>::default(),
+    };
+    let mut all: Vec<Box<dyn Checker>> =
+        vec![Box::new(faultless::FaultlessChecker(Some(of_profile)))];
+    if profile.has_known_apps() {
+        all.extend(common());
+    }
+    all
+}
+
+fn common() -> Vec<Box<dyn Checker>> {
     vec![
         Box::<data::DataChecker>::default(),
         Box::<availability::AvailabilityChecker>::default(),
@@ -38,6 +60,13 @@ pub(super) fn all() -> Vec<Box<dyn Checker>> {
 #[derive(Clone, Copy)]
 pub(super) enum Event<'a> {
     Ordered(Order<'a>),
+    PoolSet(PoolSpec),
+    BudgetSet(u64),
+    /// No task has succeeded for a while, so the runs that wait have taken what room there is.
+    WorkEnded,
+    AppRefused(&'a Error),
+    /// The state has refused a command of this name, or a part of it.
+    EntryRefused(&'static str),
     /// The calls of a round of an engine, before any is committed.
     Decided(&'a [Call]),
     Starting(&'a Process),
@@ -50,6 +79,8 @@ pub(super) enum Event<'a> {
     /// With the number of the backup, from 0.
     Restored(usize),
     Tick,
+    /// The steps are over, and so is the time that the profile gives their effects.
+    Settled,
     RestBegins,
     RestEnds,
     Repaired,
@@ -80,7 +111,11 @@ pub(super) enum SignalCause {
     AgentShutdown,
 }
 
-fn require(holds: bool, rule: &'static str, what: impl FnOnce() -> String) -> CheckResult {
+pub(super) fn require(
+    holds: bool,
+    rule: &'static str,
+    what: impl FnOnce() -> String,
+) -> CheckResult {
     match holds {
         true => Ok(()),
         false => Err(Violation::new(rule, what())),

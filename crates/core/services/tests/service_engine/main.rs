@@ -8,7 +8,6 @@ mod deployments;
 mod evacuation;
 mod partitions;
 mod placement;
-mod random;
 mod requests;
 mod restores;
 mod store;

@@ -2,12 +2,12 @@
 
 use super::*;
 
-pub(super) fn bidder(cpus: u64, bid: u64) -> Value {
+fn bidder(cpus: u64, bid: u64) -> Value {
     json!({"pools": ["p"], "cpus": cpus, "bid": bid, "timeoutSeconds": 3600})
 }
 
 /// A pool `p` with the floor 1 on all agents, and a budget for `ann`, who submits.
-pub(super) fn market(n_agents: usize, balance: u64) -> Pools {
+fn market(n_agents: usize, balance: u64) -> Pools {
     let mut it = Pools::new(
         n_agents,
         json!({"p": {"priceFloor": 1, "priceCap": 50, "minRunTimeSeconds": 0}}),

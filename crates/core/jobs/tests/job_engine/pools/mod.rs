@@ -4,7 +4,6 @@ mod bids;
 mod day;
 mod gangs;
 mod preemption;
-mod properties;
 
 use regency_jobs::request::pools;
 use regency_resources::role;

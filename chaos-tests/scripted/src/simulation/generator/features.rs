@@ -1,10 +1,12 @@
-//! The random choice of a history. Each history uses a random subset of the features, so that those meet often.
+//! Histories with faults. Each uses a random subset of the features, so that those meet often.
 
 use regency_testkit::Rng;
 use regency_workload::restore::DrainRelease;
 
-use super::definitions::{AppName, AppSpec, JobKind, JobSpec, POOLS, Program};
-use super::step::{AppStep, ClusterStep, JobStep, MachineStep, Step};
+use crate::simulation::definitions::{
+    AMPLE_CPUS, AppName, AppSpec, JobKind, JobSpec, POOLS, PoolSpec, Program,
+};
+use crate::simulation::step::{AppStep, ClusterStep, JobStep, MachineStep, Step};
 
 /// A family of steps.
 struct Feature {
@@ -53,6 +55,15 @@ const FEATURES: [Feature; 15] = [
     feature(10, 15, Generator::retries),
 ];
 
+const DATABASE_FEATURES: [Feature; 6] = [
+    setup(100, 5, Generator::app_file),
+    feature(100, 3, Generator::app_removal),
+    feature(100, 5, Generator::disaster),
+    feature(50, 2, Generator::app_change),
+    feature(30, 1, Generator::machine_fault),
+    feature(30, 1, Generator::master_fault),
+];
+
 struct Generator {
     rng: Rng,
     apps: Vec<AppName>,
@@ -63,14 +74,21 @@ struct Generator {
     n_releases: u64,
 }
 
-pub(super) fn steps(seed: u64) -> Vec<Step> {
-    let mut rng = Rng::new(seed);
-    let features: Vec<_> = FEATURES
+pub(super) fn mixed(rng: Rng) -> Vec<Step> {
+    draw_steps(rng, &FEATURES, &AppName::ALL)
+}
+
+pub(super) fn databases(rng: Rng) -> Vec<Step> {
+    draw_steps(rng, &DATABASE_FEATURES, &[AppName::Db])
+}
+
+fn draw_steps(mut rng: Rng, features: &[Feature], apps: &[AppName]) -> Vec<Step> {
+    let features: Vec<_> = features
         .iter()
         .filter(|it| rng.chance(it.percent))
         .collect();
     let mut generator = Generator {
-        apps: subset(&mut rng, &AppName::ALL, 30),
+        apps: subset(&mut rng, apps, 30),
         jobs: subset(&mut rng, &JobKind::ALL, 30),
         has_pools: false,
         has_backup: false,
@@ -185,6 +203,11 @@ impl Generator {
         Step::App(self.principal(), step)
     }
 
+    fn app_removal(&mut self) -> Step {
+        let name = self.choose(&self.apps.clone());
+        Step::App(self.principal(), AppStep::Remove(name))
+    }
+
     fn app_change(&mut self) -> Step {
         let name = self.choose(&self.apps.clone());
         let step = match self.rng.below(13) {
@@ -226,6 +249,9 @@ impl Generator {
             retries: self.rng.below(2),
             priority: self.choose(&[10, 50, 90]),
             pool: self.has_pools.then(|| self.choose(&POOLS)),
+            has_own_id: false,
+            second_pool: None,
+            bid: None,
             is_preemptible: self.has_pools && self.rng.chance(70),
             replaces_unreachable: self.rng.chance(20),
         }
@@ -288,12 +314,14 @@ impl Generator {
     fn pool(&mut self) -> Step {
         self.has_pools = true;
         let guarantee = self.rng.below(5);
-        Step::Cluster(ClusterStep::SetPool {
-            name: self.choose(&POOLS),
+        let name = self.choose(&POOLS);
+        let limit = self.rng.maybe(|rng| guarantee + 1 + rng.below(4));
+        Step::Cluster(ClusterStep::SetPool(PoolSpec {
             guarantee,
-            limit: self.rng.maybe(|rng| guarantee + 1 + rng.below(4)),
+            limit: limit.or(Some(AMPLE_CPUS)),
             lends: guarantee > 0 && self.rng.chance(70),
-        })
+            ..PoolSpec::new(name)
+        }))
     }
 
     fn outside(&mut self) -> Step {

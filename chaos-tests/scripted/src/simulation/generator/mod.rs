@@ -1,0 +1,23 @@
+//! The random choice of a history.
+
+mod damaged_apps;
+mod features;
+mod pools;
+
+use regency_testkit::Rng;
+
+use super::profile::Profile;
+use super::step::Step;
+
+pub(super) fn steps(profile: Profile, seed: u64) -> Vec<Step> {
+    let mut rng = Rng::new(seed);
+    match profile {
+        Profile::Mixed => features::mixed(rng),
+        Profile::Databases => features::databases(rng),
+        Profile::Preemption => pools::preemption(&mut rng),
+        Profile::Guarantees => pools::guarantees(&mut rng),
+        Profile::Bids => pools::bids(&mut rng),
+        Profile::Charges => pools::charges(&mut rng),
+        Profile::DamagedApps => damaged_apps::steps(&mut rng),
+    }
+}

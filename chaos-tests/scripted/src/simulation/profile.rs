@@ -1,0 +1,43 @@
+//! The profiles of the generator. Each has its own seeds, so a new one changes no other history.
+
+use std::fmt;
+
+use clap::ValueEnum;
+
+/// A family of histories.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum Profile {
+    /// All features and faults together.
+    Mixed,
+    /// An app with volumes that is removed and created again between backups and restores.
+    Databases,
+    /// Arrays and gangs of all sizes in three pools.
+    Preemption,
+    /// Tasks of one cpu in three pools, second by second.
+    Guarantees,
+    /// Bidders of which one raises its bid.
+    Bids,
+    /// Bidders under leaders that change between any two rounds.
+    Charges,
+    /// An app with one damaged field.
+    DamagedApps,
+}
+
+impl Profile {
+    /// Whether machines, processes and the log fail. Otherwise the steps before the first wait build the cluster that
+    /// the rules of the profile assume.
+    pub(super) const fn has_faults(self) -> bool {
+        matches!(self, Self::Mixed | Self::Databases)
+    }
+
+    /// Whether each of its apps has an `AppSpec`, which the common checkers and the repairs need.
+    pub(super) const fn has_known_apps(self) -> bool {
+        !matches!(self, Self::DamagedApps)
+    }
+}
+
+impl fmt::Display for Profile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.to_possible_value().unwrap().get_name())
+    }
+}
