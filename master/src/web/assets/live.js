@@ -2,7 +2,8 @@
 
 const PATIENCE_MS = 3000;
 // The master sends a pulse every 200 ms. After this silence it is asked, and after a head start the others too.
-const SILENCE_MS = 350;
+// A page that loaded slowly waits as long as that took, or it would wander between overloaded masters.
+const SILENCE_MS = Math.min(Math.max(350, performance.now()), PATIENCE_MS);
 const HEAD_START_MS = 200;
 const STALE_MS = 5000;
 // Rows stay where they are for so long after the pointer moved over them.
