@@ -10,4 +10,6 @@ systemd-run --quiet --unit delegated -p Type=notify -p User=regency -p Delegate=
 # shellcheck disable=SC2016 # for the task's shell
 limit=$(regency run --user regency --mem 64 -- sh -c 'cat /sys/fs/cgroup$(cut -d: -f3 /proc/self/cgroup)/memory.max')
 systemctl stop delegated
+# Later cases expect no absent agent.
+regency agents gone --yes "$(get 5050/slaves | jq -r '.slaves[] | select(.port == 5052) | .id')"
 equal $((64 << 20)) "$limit"
