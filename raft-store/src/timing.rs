@@ -17,7 +17,9 @@ const HAND_OVER_TIMEOUT_MIN: Duration = Duration::from_secs(5);
 const HEARTBEATS_MIN: u32 = 2;
 /// Each stretch level multiplies the silence timeout by this, so that it catches up with the election timer.
 const SILENCE_GROWTH: u32 = 3;
-/// Addition to the silence timeout for each agent, and its limit: a needless failover makes all agents reconnect.
+/// A needless failover makes all agents reconnect. This many do so within 200 ms, and add nothing to the silence timeout.
+const SMALL_CLUSTER_AGENTS: usize = 1000;
+/// Addition to the silence timeout for each further agent, and its limit.
 const SILENCE_PER_AGENT: Duration = Duration::from_micros(50);
 const SILENCE_FOR_AGENTS_MAX: Duration = Duration::from_secs(1);
 
@@ -241,7 +243,8 @@ impl Timing {
             stretched.election_min < wan.election_min && stretched.election_max < wan.election_max;
         let base = self.election_min.max(self.election_max / 2) + self.heartbeat;
         let grown = base.saturating_mul(SILENCE_GROWTH.saturating_pow(level));
-        let for_agents = SILENCE_PER_AGENT * u32::try_from(n_agents).unwrap_or(u32::MAX);
+        let n_further = n_agents.saturating_sub(SMALL_CLUSTER_AGENTS);
+        let for_agents = SILENCE_PER_AGENT * u32::try_from(n_further).unwrap_or(u32::MAX);
         (self.fast_election && is_below_wan)
             .then(|| grown.min(stretched.support_max()) + for_agents.min(SILENCE_FOR_AGENTS_MAX))
     }
@@ -424,7 +427,7 @@ mod tests {
         );
         assert_eq!(
             [10_000, usize::MAX].map(|n_agents| silence_ms(Profile::Lan, 0, n_agents)),
-            [Some(700), Some(1200)]
+            [Some(650), Some(1200)]
         );
         let switched_off = Timing {
             fast_election: false,

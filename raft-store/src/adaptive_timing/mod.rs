@@ -135,9 +135,13 @@ impl AdaptiveTiming {
         (level > 0 && delay <= self.configured.ceiling().support_max()).then_some(level)
     }
 
+    /// Returns the longest median round trip that leaves the probe of a silent leader room for a longer one.
+    pub(crate) fn tolerated_round_trip(&self) -> Duration {
+        self.tolerated_delay() / 2
+    }
+
     pub(crate) fn note_round_trip(&self, peer: NodeId, round_trip: Duration) {
-        // The probe of a silent leader needs room for a round trip above the median.
-        let tolerated = self.tolerated_delay() / 2;
+        let tolerated = self.tolerated_round_trip();
         self.change(|levels, now| {
             levels.round_trips.record(peer, round_trip, now);
             let median = levels.round_trips.to_majority().unwrap_or_default();

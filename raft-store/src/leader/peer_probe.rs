@@ -10,7 +10,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver as _;
@@ -233,13 +233,28 @@ impl PeerProbe {
         member: Member,
         address: &str,
     ) -> Result<proto::IdentifyResponse, String> {
-        let sent = std::time::Instant::now();
+        let sent = Instant::now();
         let answer = identify(&self.networks.peers, self.own, address, PROBE_TIMEOUT).await?;
         verify_responder(member, &answer)?;
-        self.networks
-            .timing
-            .note_round_trip(member.node, sent.elapsed());
+        self.record_round_trip(member.node, address, sent.elapsed());
         Ok(answer)
+    }
+
+    /// A long round trip may include an outage or a new connection, so it is measured again now that the peer responds.
+    fn record_round_trip(&self, peer: NodeId, address: &str, round_trip: Duration) {
+        if round_trip <= self.networks.timing.tolerated_round_trip() {
+            self.networks.timing.note_round_trip(peer, round_trip);
+            return;
+        }
+        let networks = self.networks.clone();
+        let own = self.own;
+        let address = address.to_owned();
+        regency_runtime::spawn(async move {
+            let sent = Instant::now();
+            if identify(&networks.peers, own, &address, PROBE_TIMEOUT).await.is_ok() {
+                networks.timing.note_round_trip(peer, sent.elapsed());
+            }
+        });
     }
 
     /// Probes a member at an unverified address.
