@@ -228,7 +228,7 @@ impl Consensus {
                 result = &mut written => outcome(result),
                 _ = over => {
                     // The entry may still be committed, or be discarded for all to see: both soon.
-                    let last_chance = tokio::time::timeout(timing.in_force().outcome_timeout(), written);
+                    let last_chance = tokio::time::timeout(timing.for_votes().outcome_timeout(), written);
                     last_chance.await.map_or(Err(WriteError::Unknown), outcome)
                 }
             }
