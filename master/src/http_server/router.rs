@@ -42,13 +42,17 @@ pub(crate) fn router(cx: MasterContext, events: Arc<EventHub>) -> Router {
     }
     all.layer(from_fn_with_state((access.clone(), body_max), body::read))
         .layer(from_fn_with_state(access, realm::authenticate))
-        .layer(map_request(classify))
-        .layer(map_request(normalize_path))
-        .layer(map_request(drop_agent_stream))
+        .layer(map_request(prepare))
+}
+
+/// One layer for three steps: each layer clones all those inside it for every request (`Route` in axum's
+/// `src/routing/route.rs`).
+async fn prepare(request: Request) -> Request {
+    classify(normalize_path(drop_agent_stream(request)))
 }
 
 /// The request of an agent at the wrong port never ends. Without its body it gets the 404 by which it knows this port.
-async fn drop_agent_stream(request: Request) -> Request {
+fn drop_agent_stream(request: Request) -> Request {
     match request.uri().path().starts_with("/regency.agent.") {
         true => request.map(|_| Body::empty()),
         false => request,
@@ -56,7 +60,7 @@ async fn drop_agent_stream(request: Request) -> Request {
 }
 
 /// Attaches the class of a request's route, for the layers of access control.
-async fn classify(mut request: Request) -> Request {
+fn classify(mut request: Request) -> Request {
     let path = request.uri().path();
     let access = match api::routes::find(request.method(), path) {
         Ok(found) => found.route.access,
@@ -68,7 +72,7 @@ async fn classify(mut request: Request) -> Request {
 }
 
 /// Reads the path as Mesos does.
-async fn normalize_path(mut request: Request) -> Request {
+fn normalize_path(mut request: Request) -> Request {
     let target = request.uri().path_and_query();
     let plain = target.and_then(|target| path::normalize_target(target.as_str()));
     if let Some(uri) = plain.and_then(|plain| plain.parse().ok()) {
