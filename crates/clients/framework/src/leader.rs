@@ -65,9 +65,13 @@ impl LeaderFinder {
             tokio::time::sleep(WATCH_DELAY).await;
             cluster.newer_leader(&Leader::default()).await
         };
+        // A successor that is being elected responds to a watch sooner than to the next round.
+        let previous = cluster.leader();
+        let has_failed = self.failed.as_ref() == Some(&previous.address);
         tokio::select! {
             biased;
             found = self.query_until_named(persist) => found,
+            leader = cluster.newer_leader(&previous), if has_failed => Ok(leader),
             leader = elected => Ok(leader),
         }
     }
