@@ -251,7 +251,10 @@ impl PeerProbe {
         let address = address.to_owned();
         regency_runtime::spawn(async move {
             let sent = Instant::now();
-            if identify(&networks.peers, own, &address, PROBE_TIMEOUT).await.is_ok() {
+            if identify(&networks.peers, own, &address, PROBE_TIMEOUT)
+                .await
+                .is_ok()
+            {
                 networks.timing.note_round_trip(peer, sent.elapsed());
             }
         });
