@@ -33,8 +33,8 @@ use crate::metrics;
 
 /// Header of a forwarded request: the node id of the forwarding master. Such a request is not forwarded again.
 const FORWARDED_BY: HeaderName = HeaderName::from_static("regency-forwarded-by");
-/// Header of a write, set by the first master that receives it, so that the leader can distinguish
-/// a retry from a second request.
+/// Header of a write, set by the client or else by the first master that receives it, so that the leader can
+/// distinguish a retry from a second request.
 pub(super) const REQUEST_ID: HeaderName = HeaderName::from_static("regency-request-id");
 /// Timeout for the start of the leader's response. Membership changes take longest.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
@@ -67,7 +67,7 @@ pub(crate) async fn to_leader(
         return next.run(request).await;
     }
     let (mut head, body) = request.into_parts();
-    if !head.method.is_safe() {
+    if !head.method.is_safe() && !head.headers.get(REQUEST_ID).is_some_and(is_request_id) {
         let id = HeaderValue::from_str(&format!("{:032x}", forwarder.ids.uuid()));
         head.headers
             .insert(REQUEST_ID, id.expect("digits are ASCII"));
@@ -135,6 +135,10 @@ pub(crate) async fn to_leader(
             () = successor.replaced(&leader), if is_repeatable => {}
         }
     }
+}
+
+fn is_request_id(value: &HeaderValue) -> bool {
+    value.len() == 32 && value.as_bytes().iter().all(u8::is_ascii_hexdigit)
 }
 
 fn unknown_outcome(leader: &str, why: &str) -> Response<Body> {

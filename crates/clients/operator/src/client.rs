@@ -179,10 +179,13 @@ impl OperatorClient {
         path: &str,
         body: Option<&Value>,
     ) -> Result<(String, Bytes), CallError> {
+        // Unlike the key, it identifies a copy even after other changes to the same app.
+        let request_id = format!("{:032x}", rand::random::<u128>());
         let request = &Request::new(method.clone(), path, ATTEMPT_TIMEOUT)
             .json(body)
             .header("accept", JSON)
             .header("idempotency-key", &self.idempotency_key)
+            .header("regency-request-id", &request_id)
             .wait_for_rate_limit();
         let begun = Instant::now();
         let mut timeout = NO_RESPONSE_TIMEOUT;

@@ -125,3 +125,20 @@ async fn neither_a_campaign_nor_a_reelection_replaces_a_leader() {
         );
     }
 }
+
+#[tokio::test]
+async fn a_write_keeps_a_valid_request_id_of_its_client() {
+    let (_publish, leadership) = watch::channel(following(1, None));
+    let forwarder = Forwarder::new(Http::default(), 1, Arc::new(RandomIds), leadership);
+    let echo = |headers: axum::http::HeaderMap| std::future::ready(headers);
+    let router: Router = Router::new()
+        .route("/", any(echo))
+        .layer(from_fn_with_state(forwarder, to_leader));
+    for (id, is_kept) in [("a".repeat(32), true), ("a".repeat(33), false)] {
+        let request = Request::post("/")
+            .header(REQUEST_ID, &id)
+            .body(Body::empty());
+        let response = router.clone().oneshot(request.unwrap()).await.unwrap();
+        assert_eq!(response.headers()[REQUEST_ID] == id, is_kept);
+    }
+}
