@@ -155,7 +155,13 @@ async fn run_action(mut action: Action) -> anyhow::Result<()> {
                 call["drain_agent"]["max_grace_period"] =
                     json!({"seconds": grace.as_secs(), "nanos": grace.subsec_nanos()});
             }
-            operator.write_call(&call).await?;
+            match operator.write_call(&call).await {
+                // An attempt whose answer was lost has drained and removed the agent.
+                Err(CallError::Refused {
+                    may_be_done: true, ..
+                }) if mark_gone && one.is_removed(&operator).await? => {}
+                other => other?,
+            }
             if wait {
                 one.wait_until_drained(&operator).await?;
                 one.print_result(&operator, "is drained").await
@@ -283,6 +289,11 @@ impl AgentArgs {
             body: answer.body.swap_remove(index),
             json: answer.json["get_agents"]["agents"][index].take(),
         }))
+    }
+
+    async fn is_removed(&self, operator: &OperatorClient) -> anyhow::Result<bool> {
+        let has_id = |target: &Target| target.labels.agent_id.as_ref() == Some(&self.agent);
+        Ok(self.fetch(operator).await?.is_none() && !targets(operator).await?.iter().any(has_id))
     }
 
     async fn is_in_use(&self, operator: &OperatorClient) -> anyhow::Result<bool> {
