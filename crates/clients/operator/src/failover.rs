@@ -84,7 +84,7 @@ impl OperatorClient {
         // Others would forward a write to the same leader, and double its load.
         let is_avoidable = kind == RequestKind::Read || leader.address != master;
         // Pings say nothing about the master that a load balancer chose for the request.
-        let is_balanced = kind == RequestKind::Read && self.cluster.may_be_load_balancer(master);
+        let is_balanced = self.cluster.may_be_load_balancer(master);
         sleep(WATCH_DELAY).await;
         let newer = async {
             loop {
@@ -100,7 +100,8 @@ impl OperatorClient {
             biased;
             leader = newer => leader,
             other = self.cluster.overtaken(master, HEDGE_DELAY), if is_avoidable => other,
-            () = sleep(SILENCE_MAX), if is_balanced => master.to_owned(),
+            leader = self.cluster.bypass(master), if is_balanced => leader,
+            () = sleep(SILENCE_MAX), if is_balanced && kind == RequestKind::Read => master.to_owned(),
         }
     }
 

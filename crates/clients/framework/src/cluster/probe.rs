@@ -1,5 +1,6 @@
 //! The search for a master that responds, and the detection of one that does not while others do.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use regency_api::routes::STATUS;
@@ -156,6 +157,31 @@ impl ClusterView {
             }
             sleep(HEDGE_DELAY).await;
         }
+    }
+
+    /// Waits until the load balancer at `address` passes some requests to a silent master and others to several that
+    /// respond. Returns the leader's address, if that responds too. Never completes for the alias of one master.
+    pub async fn bypass(&self, address: &str) -> String {
+        let mut has_timed_out = false;
+        let mut responders = BTreeSet::new();
+        for _ in 0..2 * self.addresses().len() {
+            let probe = self
+                .clone()
+                .probe(address.to_owned(), STATUS.to_owned(), PING_TIMEOUT);
+            let Ok(probe) = timeout(HEDGE_DELAY, probe).await else {
+                has_timed_out = true;
+                continue;
+            };
+            responders.extend(self.observe(&probe).map(|status| status.node_id));
+            if responders.len() > 1 && has_timed_out {
+                let leader = self.leader().address;
+                if timeout(HEDGE_DELAY, self.ping(&leader)).await == Ok(true) {
+                    return leader;
+                }
+            }
+            sleep(HEDGE_DELAY / 4).await;
+        }
+        std::future::pending().await
     }
 
     /// Waits while `master` would forward to a leader that responds neither to it nor to this client.
