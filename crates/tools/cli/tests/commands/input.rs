@@ -60,7 +60,7 @@ fn the_address_of_a_master_may_come_from_a_browser() {
     let address = free.local_addr().expect("bound").to_string();
     drop(free);
     let pasted = format!("http://{address}/, ");
-    let tried = format!("({address}: ");
+    let tried = format!("(cannot connect to {address})");
     assert_refused(
         &["snapshot", "save", "--masters", &pasted, file],
         &[],
