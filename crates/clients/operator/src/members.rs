@@ -212,6 +212,10 @@ impl OperatorClient {
                 Err(error) if unknown.is_some() && error.has_code(code::UNKNOWN_MEMBER) => {
                     return Ok(self.members().await?.json);
                 }
+                // That may be this change: a leader that hands over forwards its copy.
+                Err(error) if unknown.is_some() && error.has_code(code::IN_PROGRESS) => {
+                    error.to_string()
+                }
                 Err(error) => return Err(error),
                 Ok(Attempt::Redirected(address)) => {
                     format!("leadership is moving to {}", redirect.insert(address))

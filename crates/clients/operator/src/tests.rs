@@ -20,6 +20,7 @@ const LEADER: &str = r#"{"node_id": 1, "term": 2, "role": "leader", "serving": t
 const MEMBERS: &str = r#"{"node_id": 1, "leader": 1, "joint": false, "members": [], "newer": 7}"#;
 const OUTCOME_UNKNOWN: &str = r#"{"error": "outcome_unknown", "message": "leadership was lost"}"#;
 const UNKNOWN_MEMBER: &str = r#"{"error": "unknown_member", "message": "node 3 is no member"}"#;
+const IN_PROGRESS: &str = r#"{"error": "in_progress", "message": "another change"}"#;
 /// Timeout of requests that are expected to get a response.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -242,17 +243,19 @@ async fn a_server_that_is_no_master_is_named() {
 }
 
 #[tokio::test]
-async fn an_unknown_member_counts_as_removed_only_after_an_unknown_outcome() {
-    let script = [
-        Reply::Status(503, OUTCOME_UNKNOWN),
-        Reply::Status(409, UNKNOWN_MEMBER),
-        Reply::Status(200, MEMBERS),
-    ];
-    let master = MockMaster::leader(&script).await;
-    master.client().change_members(&removal()).await.unwrap();
-    let master = MockMaster::leader(&script[1..]).await;
-    let result = master.client().change_members(&removal()).await;
-    assert!(matches!(result, Err(MembersError::Refused(_))));
+async fn refusals_that_an_earlier_copy_explains_are_passed_over_only_after_an_unknown_outcome() {
+    for refusal in [UNKNOWN_MEMBER, IN_PROGRESS] {
+        let script = [
+            Reply::Status(503, OUTCOME_UNKNOWN),
+            Reply::Status(409, refusal),
+            Reply::Status(200, MEMBERS),
+        ];
+        let master = MockMaster::leader(&script).await;
+        master.client().change_members(&removal()).await.unwrap();
+        let master = MockMaster::leader(&script[1..]).await;
+        let result = master.client().change_members(&removal()).await;
+        assert!(matches!(result, Err(MembersError::Refused(_))));
+    }
 }
 
 #[tokio::test]

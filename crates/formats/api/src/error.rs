@@ -25,6 +25,8 @@ pub mod code {
     pub const SILENT: &str = "silent";
     /// 409: too few of the voters that would remain respond.
     pub const WOULD_LOSE_QUORUM: &str = "would_lose_quorum";
+    /// 409: another change of the membership has not ended.
+    pub const IN_PROGRESS: &str = "in_progress";
     /// 409: an id is not that of a member.
     pub const UNKNOWN_MEMBER: &str = "unknown_member";
     /// 503: no leader is known, and nothing was changed.
