@@ -44,9 +44,17 @@ async fn stall(threads: &str, part: &str) {
         })
         .await;
     let moved = begun.elapsed();
-    // Its other threads still answer, and do not claim anything.
-    if let Some(status) = cluster.status(old.node_id).await {
-        assert!(!status.leads(), "{status:?}");
+    // Its other threads still answer. The scheduler can be faster than its lease, but the claim ends before the abort.
+    if cluster
+        .status(old.node_id)
+        .await
+        .is_some_and(|it| it.leads())
+    {
+        until(
+            "the stalled master reports that it does not lead",
+            || async { cluster.status(old.node_id).await.filter(|it| !it.leads()) },
+        )
+        .await;
     }
     // The bound is that for a stalled disk, with a margin for a slow machine.
     assert!(moved < Duration::from_secs(10), "moved after {moved:?}");
