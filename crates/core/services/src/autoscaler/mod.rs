@@ -92,7 +92,10 @@ impl std::fmt::Display for ScalingHold {
                 f,
                 "it does not shrink until all instances serve and are measured"
             ),
-            Self::Deployment => write!(f, "it does not shrink during a deployment"),
+            Self::Deployment => write!(
+                f,
+                "it does not shrink during a deployment, while all its instances run"
+            ),
             Self::Delay(seconds) => write!(f, "it shrinks in {seconds} s if the load stays low"),
         }
     }
@@ -111,13 +114,13 @@ pub struct AppHistory {
 }
 
 impl AppHistory {
-    /// The next count.
+    /// The next count. During a deployment it does not fall below `deployment_floor`.
     fn decide(
         &mut self,
         app: &App,
         policy: &Autoscale,
         load: Load,
-        is_deploying: bool,
+        deployment_floor: u32,
         now: ClusterTime,
     ) -> u32 {
         let count = app.instances;
@@ -144,15 +147,23 @@ impl AppHistory {
             }
             Some(_) => gap,
             None if wanted >= count => None,
-            None if is_deploying => Some(ScalingHold::Deployment),
+            None if deployment_floor >= count => Some(ScalingHold::Deployment),
             None => {
                 last_needed.map(|at| ScalingHold::Delay((at + delay).since(now).0.div_ceil(1000)))
             }
         };
         match wanted >= count || self.hold.is_some() {
             true => wanted.max(count),
-            false => self.needed.keys().copied().fold(wanted, u32::max),
+            false => self.needed.keys().copied().fold(deployment_floor, u32::max),
         }
+    }
+}
+
+/// A deployment keeps the instances that run. It must not keep the others: it may be waiting for room that they never get.
+fn deployment_floor(service: &Service) -> u32 {
+    match service.deployment {
+        Some(_) => service.counts().running as u32,
+        None => 0,
     }
 }
 
@@ -230,7 +241,7 @@ impl Autoscaler {
                 load: load.total,
                 count: app.instances,
             };
-            let count = history.decide(app, policy, load, service.deployment.is_some(), now);
+            let count = history.decide(app, policy, load, deployment_floor(service), now);
             history.samples.push_back(sample);
             history
                 .samples

@@ -149,6 +149,21 @@ fn no_deployment_rollback_failover_or_missing_sample_lowers_the_count() {
 }
 
 #[test]
+fn instances_without_room_leave_the_count_so_that_a_deployment_can_end() {
+    let mut web = AutoscaledApp::by_query(1);
+    assert_eq!(web.query(1, Ok(50.0)), 5);
+    web.cluster.put(
+        "web",
+        json!({"cmd": "v2", "constraints": [["hostname", "UNIQUE"]], "upgradeStrategy": {"minimumHealthCapacity": 0}}),
+    );
+    web.cluster.settle();
+    assert_eq!(web.cluster.tasks("web").len(), 2);
+    assert_eq!([19, 1, 40].map(|n| web.query(n, Ok(10.0))), [5, 2, 2]);
+    web.cluster.settle();
+    assert_eq!(web.query(1, Ok(10.0)), 1);
+}
+
+#[test]
 fn cpu_is_measured_within_a_minute_and_extra_instances_of_an_update_raise_nothing() {
     let mut web = AutoscaledApp::new(json!({"min": 2, "max": 20, "cpuPercent": 50}));
     assert_eq!(web.busy(3, 1.0), 4);
