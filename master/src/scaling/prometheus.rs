@@ -4,9 +4,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, ensure};
-use regency_services::autoscaler::query_result;
+use regency_services::autoscaler::{QueryLoad, query_result};
 use reqwest::header::AUTHORIZATION;
-use reqwest::{Client, Url};
+use reqwest::{Client, StatusCode, Url};
 
 use crate::flags::ScalingFlags;
 
@@ -52,16 +52,15 @@ impl Prometheus {
     }
 
     /// The number that a query yields now.
-    pub(super) async fn query(&self, query: &str) -> Result<f64, String> {
-        query_result(
-            &self
-                .fetch(query)
-                .await
-                .map_err(|error| format!("{error:#}"))?,
-        )
+    pub(super) async fn query(&self, query: &str) -> Result<QueryLoad, String> {
+        let (status, body) = self
+            .fetch(query)
+            .await
+            .map_err(|error| format!("{error:#}"))?;
+        query_result(status.as_u16(), &body)
     }
 
-    async fn fetch(&self, query: &str) -> anyhow::Result<serde_json::Value> {
+    async fn fetch(&self, query: &str) -> anyhow::Result<(StatusCode, Vec<u8>)> {
         let mut request = self.client.get(self.url.clone()).query(&[("query", query)]);
         if let Some(path) = &self.authorization_file {
             let value = tokio::fs::read_to_string(path)
@@ -83,7 +82,6 @@ impl Prometheus {
                 "the result of the query has more than {RESPONSE_BYTES_MAX} bytes; put it in sum()"
             );
         }
-        serde_json::from_slice(&body)
-            .map_err(|_| anyhow!("Prometheus answers {}, without JSON", response.status()))
+        Ok((response.status(), body))
     }
 }

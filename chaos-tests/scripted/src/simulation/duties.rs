@@ -215,7 +215,7 @@ impl World {
         }
         let load = self
             .load
-            .map(f64::from)
+            .map(|total| f64::from(total).into())
             .ok_or_else(|| "Prometheus is down".to_owned());
         let measured = Measurements {
             queries: [(LOAD_QUERY.to_owned(), load)].into(),

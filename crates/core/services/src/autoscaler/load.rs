@@ -1,9 +1,8 @@
-//! The load of an app, from the cpu counters of its instances or from the response to its query.
+//! The load of an app, from the cpu counters of its instances.
 
 use std::collections::BTreeMap;
 
 use regency_types::{AgentId, ClusterTime, DurationMs, TaskId};
-use serde_json::Value;
 
 use crate::{Instance, Service};
 
@@ -95,86 +94,4 @@ fn reading<'a>(instance: &Instance, readings: &'a AgentReadings) -> Result<CpuRe
         .get(instance.id().as_str())
         .copied()
         .ok_or("it does not list the task")
-}
-
-/// The number in a response of Prometheus' `/api/v1/query` ("Expression query result formats" in its
-/// `docs/querying/api.md`).
-///
-/// # Errors
-/// Why the response is not one load.
-pub fn query_result(response: &Value) -> Result<f64, String> {
-    if let Some(error) = response["error"].as_str() {
-        return Err(format!("Prometheus refuses the query: {error:.300}"));
-    }
-    let data = &response["data"];
-    let value = match (
-        data["resultType"].as_str(),
-        data["result"].as_array().map(Vec::as_slice),
-    ) {
-        (Some("scalar"), Some([_, value])) => value,
-        (Some("vector"), Some([series])) => &series["value"][1],
-        (Some("vector"), Some([])) => {
-            return Err(
-                "the query has no result; if that means no load, append 'or vector(0)'".to_owned(),
-            );
-        }
-        (Some("vector"), Some(all)) => {
-            return Err(format!(
-                "the query has {} series, not one; put it in sum()",
-                all.len()
-            ));
-        }
-        (Some(kind), _) => {
-            return Err(format!(
-                "the result of the query is a {kind:.20}, not a number"
-            ));
-        }
-        (None, _) => return Err("the response is not one of Prometheus".to_owned()),
-    };
-    let text = value.as_str().unwrap_or("no number");
-    let number = text
-        .parse()
-        .ok()
-        .filter(|it: &f64| it.is_finite() && *it >= 0.0);
-    number
-        .ok_or_else(|| format!("the result of the query is {text:.40}, not a number of 0 or more"))
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn only_one_finite_number_is_a_load() {
-        let result =
-            |kind, result| query_result(&json!({"data": {"resultType": kind, "result": result}}));
-        let vector = |values: &[&str]| {
-            result(
-                "vector",
-                values.iter().map(|it| json!({"value": [1, it]})).collect(),
-            )
-        };
-        assert_eq!(vector(&["2.5"]), Ok(2.5));
-        assert_eq!(result("scalar", json!([1, "0"])), Ok(0.0));
-        for (refused, words) in [
-            (vector(&[]), "no result"),
-            (vector(&["1", "2"]), "2 series"),
-            (vector(&["NaN"]), "is NaN"),
-            (vector(&["+Inf"]), "is +Inf"),
-            (vector(&["-1"]), "is -1"),
-            (result("matrix", json!([])), "a matrix"),
-            (
-                query_result(&json!({"error": "parse error"})),
-                "parse error",
-            ),
-            (query_result(&json!([])), "not one of Prometheus"),
-        ] {
-            assert!(
-                refused.as_ref().is_err_and(|why| why.contains(words)),
-                "{refused:?}"
-            );
-        }
-    }
 }

@@ -4,6 +4,7 @@
 //! a count.
 
 mod load;
+mod query;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -11,8 +12,9 @@ use regency_api::scaling::{AutoscaleStatus, LoadSample, ScalingDecision};
 use regency_state::DocumentWrite;
 use regency_types::{AgentId, ClusterTime, DurationMs, WallTime};
 
-pub use self::load::{AgentReadings, CpuReading, query_result};
+pub use self::load::{AgentReadings, CpuReading};
 use self::load::{CpuMeter, Load};
+pub use self::query::{QueryLoad, query_result};
 use crate::app::{App, Autoscale};
 use crate::document::Key;
 use crate::service::ScaledCount;
@@ -30,7 +32,7 @@ const SAMPLES_KEPT: usize = 240;
 #[derive(Debug, Default)]
 pub struct Measurements {
     /// The result of each query.
-    pub queries: BTreeMap<String, Result<f64, String>>,
+    pub queries: BTreeMap<String, Result<QueryLoad, String>>,
     /// The cpu counters of tasks.
     pub agents: AgentReadings,
 }
@@ -228,8 +230,8 @@ impl Autoscaler {
                     now,
                 ),
                 Some(Some(result)) => Load {
-                    total: result.clone().ok(),
-                    failure: result.clone().err(),
+                    total: result.as_ref().ok().map(|it| it.total),
+                    failure: result.clone().map_or_else(Some, |it| it.warning),
                     n_instances: service.counts().serving,
                     n_warming: 0,
                 },

@@ -1,6 +1,6 @@
 //! Scripted tests of apps whose count follows their load.
 
-use regency_services::autoscaler::{Autoscaler, CpuReading, Measurements};
+use regency_services::autoscaler::{Autoscaler, CpuReading, Measurements, QueryLoad};
 
 use super::*;
 
@@ -55,7 +55,11 @@ impl AutoscaledApp {
     /// The count after some rounds with one result of the query.
     fn query(&mut self, n_rounds: usize, result: Result<f64, &str>) -> u32 {
         let measured = Measurements {
-            queries: [("q".to_owned(), result.map_err(str::to_owned))].into(),
+            queries: [(
+                "q".to_owned(),
+                result.map(QueryLoad::from).map_err(str::to_owned),
+            )]
+            .into(),
             ..Measurements::default()
         };
         (0..n_rounds).fold(0, |_, _| self.round(&measured))
@@ -161,6 +165,20 @@ fn instances_without_room_leave_the_count_so_that_a_deployment_can_end() {
     assert_eq!([19, 1, 40].map(|n| web.query(n, Ok(10.0))), [5, 2, 2]);
     web.cluster.settle();
     assert_eq!(web.query(1, Ok(10.0)), 1);
+}
+
+#[test]
+fn a_partial_result_raises_the_count_and_never_lowers_it() {
+    let mut web = AutoscaledApp::by_query(1);
+    for total in std::iter::once(40.0).chain([0.0; 40]) {
+        let warning = Some("a store is down".to_owned());
+        let measured = Measurements {
+            queries: [("q".to_owned(), Ok(QueryLoad { total, warning }))].into(),
+            ..Measurements::default()
+        };
+        assert_eq!(web.round(&measured), 4);
+    }
+    assert!(web.status().hold.unwrap().contains("a store is down"));
 }
 
 #[test]
