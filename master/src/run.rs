@@ -433,6 +433,7 @@ mod tests {
             "--default-network-name=blue",
             "--prometheus-url=http://localhost:9090",
             "--prometheus-authorization-file=/p",
+            "--prometheus-headers-file=/h",
             "--machine-program=/m",
             "--secrets-key-file=/s",
             "--agent-ca-dir=/a",

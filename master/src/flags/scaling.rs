@@ -23,6 +23,10 @@ pub struct ScalingFlags {
     #[arg(long, value_name = "FILE", requires = "prometheus_url")]
     pub prometheus_authorization_file: Option<PathBuf>,
 
+    /// File with more headers for Prometheus, one on each line, such as `X-Scope-OrgID: team`. It is read for each query.
+    #[arg(long, value_name = "FILE", requires = "prometheus_url")]
+    pub prometheus_headers_file: Option<PathBuf>,
+
     /// Program that creates, destroys and lists the machines of agent groups. Their names begin with --cluster.
     /// Without it, groups only report the size that they should have.
     #[arg(long, value_name = "FILE", requires = "cluster")]

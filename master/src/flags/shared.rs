@@ -86,6 +86,7 @@ const BY_DURATION: &[&str] = &[
 const BY_PRESENCE: &[&str] = &[
     "prometheus_url",
     "prometheus_authorization_file",
+    "prometheus_headers_file",
     "machine_program",
     "secrets_key_file",
     "agent_ca_dir",

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, ensure};
 use regency_services::autoscaler::{QueryLoad, query_result};
-use reqwest::header::AUTHORIZATION;
+use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderName, HeaderValue};
 use reqwest::{Client, StatusCode, Url};
 
 use crate::flags::ScalingFlags;
@@ -19,6 +19,7 @@ pub(super) struct Prometheus {
     client: Client,
     url: Url,
     authorization_file: Option<PathBuf>,
+    headers_file: Option<PathBuf>,
 }
 
 impl Prometheus {
@@ -39,6 +40,17 @@ impl Prometheus {
                 )
             })?;
         }
+        let headers_file = flags.prometheus_headers_file.clone();
+        if let Some(path) = &headers_file {
+            let flag = || format!("--prometheus-headers-file {}", path.display());
+            let text = std::fs::read_to_string(path).with_context(flag)?;
+            let headers = parse_headers(&text).with_context(flag)?;
+            ensure!(
+                authorization_file.is_none() || !headers.contains_key(AUTHORIZATION),
+                "{} and --prometheus-authorization-file both set Authorization; remove one",
+                flag()
+            );
+        }
         let client = Client::builder()
             .timeout(TIMEOUT)
             .no_proxy()
@@ -48,6 +60,7 @@ impl Prometheus {
             client,
             url,
             authorization_file,
+            headers_file,
         }))
     }
 
@@ -68,6 +81,11 @@ impl Prometheus {
                 .context("cannot read --prometheus-authorization-file")?;
             request = request.header(AUTHORIZATION, value.trim_start_matches('\u{feff}').trim());
         }
+        if let Some(path) = &self.headers_file {
+            let flag = "--prometheus-headers-file";
+            let text = tokio::fs::read_to_string(path).await.context(flag)?;
+            request = request.headers(parse_headers(&text).context(flag)?);
+        }
         let silent = |error: reqwest::Error| {
             anyhow!(
                 "Prometheus does not answer: {}",
@@ -83,5 +101,44 @@ impl Prometheus {
             );
         }
         Ok((response.status(), body))
+    }
+}
+
+/// Errors name the line and not its text, because that may be a secret and the owners of apps see them.
+fn parse_headers(text: &str) -> anyhow::Result<HeaderMap> {
+    let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
+    (1..)
+        .zip(lines)
+        .filter(|(_, line)| !line.is_empty() && !line.starts_with('#'))
+        .map(|(number, line)| {
+            parse_header(line)
+                .with_context(|| format!("line {number} is not a header of the form 'Name: value'"))
+        })
+        .collect()
+}
+
+fn parse_header(line: &str) -> Option<(HeaderName, HeaderValue)> {
+    let (name, value) = line.split_once(':')?;
+    Some((name.trim().parse().ok()?, value.trim().parse().ok()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn headers_are_read_as_editors_save_them_and_errors_hide_their_values() {
+        let headers = parse_headers("\u{feff}# Mimir\r\nX-Scope-OrgID: a:b \r\n\r\nX-Key:c")
+            .expect("headers");
+        assert_eq!(headers.len(), 2);
+        assert_eq!(headers["x-scope-orgid"], "a:b");
+        assert_eq!(headers["x-key"], "c");
+        for text in ["\nX-Key=hunter2", "\nX Key: hunter2", "\nX-Key: hunter2\0"] {
+            let error = format!("{:#}", parse_headers(text).expect_err("no header"));
+            assert!(
+                error.contains("line 2") && !error.contains("hunter2"),
+                "{error}"
+            );
+        }
     }
 }
