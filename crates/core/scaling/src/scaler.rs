@@ -154,6 +154,7 @@ impl Scaler {
         };
         if let Some(program) = program.filter(|_| !snapshot.awaits_agents) {
             round.commands.extend(departures(&sizer, &plan));
+            round.commands.extend(withdrawals(&sizer, &plan));
             round
                 .commands
                 .extend(self.requests(&inputs, program, &snapshot, &plan));
@@ -198,6 +199,25 @@ impl Scaler {
         self.lacking.clear();
         Some(Command::WriteDocuments(WriteDocuments { writes }))
     }
+}
+
+/// The commands that end needless requests. A failed `create` may have left something behind, so `destroy` is called.
+fn withdrawals(sizer: &GroupSizer<'_, '_>, plan: &SizingPlan) -> Vec<Command> {
+    let withdraw = |member: &Member<'_>| {
+        let record = Machine {
+            phase: MachinePhase::Destroying,
+            since: sizer.inputs.now,
+            ..member.record.clone()
+        };
+        Command::WriteDocuments(WriteDocuments {
+            writes: vec![record.put(sizer.inputs.state, &member.name)],
+        })
+    };
+    let members = sizer.snapshot.members.iter();
+    members
+        .filter(|it| plan.withdrawn.contains(&it.name) && !sizer.snapshot.must_keep(&it.record))
+        .map(withdraw)
+        .collect()
 }
 
 /// The commands by which agents begin to leave, return, and are marked gone. Apply checks again that one is empty.

@@ -27,6 +27,8 @@ const UNSERVED_MAX: usize = 20;
 pub(crate) struct SizingPlan {
     /// The machines to request, by group.
     pub(crate) additions: BTreeMap<GroupName, usize>,
+    /// Requests whose `create` fails, and whose machines nothing needs any more.
+    pub(crate) withdrawn: BTreeSet<MachineName>,
     /// Leaving agents that are needed again.
     pub(crate) recalled: BTreeSet<AgentId>,
     /// Agents that may begin to leave.
@@ -72,8 +74,13 @@ impl<'a> GroupSizer<'a, '_> {
             self.inputs.state,
             self.active_nodes().into_iter().chain(prospects).collect(),
         );
+        let mut unplaced = Vec::new();
         for tasks in self.inputs.pending {
-            if let Err(obstacle) = trial.place(tasks, |_| true)
+            let placement = trial.place(tasks, |_| true);
+            if placement == Err(Obstacle::Nodes) {
+                unplaced.push(tasks);
+            }
+            if let Err(obstacle) = placement
                 && plan.unserved.len() < UNSERVED_MAX
             {
                 let why = self.explain(tasks, obstacle, &mut plan.at_maximum);
@@ -82,6 +89,8 @@ impl<'a> GroupSizer<'a, '_> {
         }
         for (name, group) in &self.snapshot.groups {
             self.fill(&mut trial, name, group);
+            plan.withdrawn
+                .extend(self.needless_requests(&trial, name, group, &unplaced));
         }
         for node in trial.nodes.iter().filter(|it| it.is_planned) {
             match (node.kind, node.group) {
@@ -217,6 +226,38 @@ impl<'a> GroupSizer<'a, '_> {
                 trial.plan(at, true);
             }
         }
+    }
+
+    /// The failed requests of a group beyond those for its minimum and its spare agents. All stay while work waits for
+    /// a machine of any group: without them this group would no longer back off, and be chosen again.
+    fn needless_requests(
+        &self,
+        trial: &TrialPlacement<'_>,
+        name: &GroupName,
+        group: &Group,
+        unplaced: &[&PendingTasks<'_>],
+    ) -> Vec<MachineName> {
+        let members = self.snapshot.members_in(name).filter(|it| it.stays());
+        let (failed, others): (Vec<_>, Vec<_>) = members.partition(|it| self.cannot_be_created(it));
+        let is_awaited = |node: &Node<'_>| node.kind != NodeKind::Active && node.n_placed > 0;
+        if failed.is_empty() || trial.nodes.iter().any(is_awaited) {
+            return Vec::new();
+        }
+        let (agent, host) = group.template.expected_agent(name, &name.as_str().into());
+        let sample = Node::new(NodeKind::New, &agent, &host, None);
+        let fits = |tasks: &&PendingTasks<'_>| {
+            tasks
+                .choices
+                .iter()
+                .any(|needs| sample.fit(needs, &tasks.ports).is_ok())
+        };
+        if unplaced.iter().any(fits) {
+            return Vec::new();
+        }
+        let below_minimum = (group.min as usize).saturating_sub(others.len());
+        let spares_missing = (group.spare as usize).saturating_sub(n_spare(trial, name));
+        let needless = failed.iter().skip(below_minimum.max(spares_missing));
+        needless.map(|it| it.name.clone()).collect()
     }
 
     /// The reason why tasks get no machine. Groups whose maximum is that reason are added to `at_maximum`.

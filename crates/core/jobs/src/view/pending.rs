@@ -8,15 +8,18 @@ use regency_workload::fit::PendingTasks;
 use super::View;
 use crate::Definition;
 use crate::engine::shape;
+use crate::market::{Bid, Credits};
 use crate::pools::n_wanted;
 use crate::precondition::blocker;
 use crate::run::Run;
+use crate::spec::RunSpec;
 
 impl<'a> View<'a> {
     /// One entry for each priority and shape of task, the highest priority first.
     #[must_use]
     pub fn pending_tasks(&self) -> Vec<PendingTasks<'a>> {
         let (catalog, mut shapes, mut all) = (self.catalog, BTreeMap::new(), BTreeMap::new());
+        let mut balances = BTreeMap::new();
         for run in catalog
             .jobs
             .keys()
@@ -28,15 +31,48 @@ impl<'a> View<'a> {
             else {
                 continue;
             };
+            let balance = balances.entry(run.payer()).or_insert_with(|| {
+                let budget = catalog.budgets.get(run.payer());
+                budget
+                    .map(|it| it.at(self.reader.now).balance)
+                    .unwrap_or_default()
+            });
+            let count = self.take_deposits(run, &definition.job.run, balance);
+            if count == 0 {
+                continue;
+            }
             let shape = *shapes
                 .entry((&run.key.job, run.version))
                 .or_insert_with(|| shape(definition));
             let tasks = all
                 .entry((Reverse(run.priority), shape))
                 .or_insert_with(|| self.no_tasks(definition));
-            tasks.count += n_wanted(&definition.job.run, run, self.reader.now);
+            tasks.count += count;
         }
         all.into_values().collect()
+    }
+
+    /// Returns how many waiting tasks of a run `balance` covers at the lowest floor of its pools, and deducts their
+    /// deposits.
+    fn take_deposits(&self, run: &Run, spec: &RunSpec, balance: &mut Credits) -> usize {
+        let now = self.reader.now;
+        let wanted = n_wanted(spec, run, now);
+        if self.priced_pools(spec).count() < spec.roles().len() {
+            return wanted;
+        }
+        let deposit = |bid: &Bid| bid.deposit(bid.floor(), now).amount;
+        let bids = self
+            .priced_pools(spec)
+            .map(|(_, pricing)| Bid::new(spec, &pricing));
+        let Some(bid) = bids.filter(|it| it.rate >= it.floor()).min_by_key(deposit) else {
+            return 0;
+        };
+        let count = wanted.min(bid.n_affordable(bid.floor(), *balance));
+        if spec.gang.is_some() && count < wanted {
+            return 0;
+        }
+        *balance = balance.less(deposit(&bid).times(count));
+        count
     }
 
     fn lacks_only_resources(&self, run: &Run, definition: &Definition) -> bool {
@@ -48,7 +84,6 @@ impl<'a> View<'a> {
             && blocker(self.catalog, run).is_none()
             && !self.catalog.is_held(run)
             && (self.reader.authorize)(definition).is_ok()
-            && self.why_cannot_pay(run, spec).is_none()
     }
 
     pub(super) fn no_tasks(&self, definition: &'a Definition) -> PendingTasks<'a> {

@@ -278,7 +278,7 @@ impl<'a> View<'a> {
         }))
     }
 
-    fn priced_pools<'s>(
+    pub(super) fn priced_pools<'s>(
         &'s self,
         spec: &'s RunSpec,
     ) -> impl Iterator<Item = (PoolName<'s>, Pricing)> {

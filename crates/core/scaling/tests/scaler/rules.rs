@@ -48,6 +48,21 @@ fn nothing_is_bought_for_a_misfit_a_limit_or_a_part_of_a_gang() {
 }
 
 #[test]
+fn machines_are_bought_only_for_the_tasks_that_a_budget_covers() {
+    let mut cloud = Cloud::new(json!({}));
+    cloud.pools.set("spot", json!({"priceFloor": 1}));
+    cloud
+        .pools
+        .set_budget("ann", json!({"refill": 0, "balance": 10}));
+    for (job, size) in [("a", "gang"), ("b", "count"), ("c", "count")] {
+        let run = json!({size: 3, "cpus": 4, "bid": 4, "timeoutSeconds": 3600, "pools": ["spot"]});
+        cloud.pools.submit(job, None, run);
+    }
+    assert_eq!(cloud.pass(200), 2);
+    assert_eq!(cloud.pools.launches.len(), 2);
+}
+
+#[test]
 fn room_that_is_guaranteed_to_another_pool_is_not_free() {
     let mut cloud = Cloud::new(json!({"min": 1}));
     cloud.pass(100);
@@ -184,6 +199,35 @@ fn another_group_serves_when_the_first_cannot_create_machines() {
         (1, json!({"job": 1}))
     );
     cloud.assert_reports("sold out");
+}
+
+#[test]
+fn a_failed_request_is_repeated_only_while_something_needs_its_machine() {
+    for (settings, n_large, n_created) in [
+        (json!({}), 1, 1),
+        (json!({}), 0, 1),
+        (json!({"min": 1}), 1, 2),
+        (json!({"spare": 1}), 1, 2),
+    ] {
+        let mut cloud = Cloud::new(settings.clone());
+        cloud.set(
+            "large",
+            json!({"resources": "cpus:8;mem:1000;disk:100", "max": n_large}),
+        );
+        cloud.fault = |call| {
+            let is_creation = matches!(call.operation, Operation::Create(_));
+            (is_creation && call.environment["MACHINE_GROUP"] == "g")
+                .then(|| Err("sold out".to_owned()))
+        };
+        cloud.pools.submit("job", None, json!({"cpus": 4}));
+        cloud.pass(60);
+        cloud.assert_reports("sold out");
+        cloud.pass(60);
+        cloud.fault = |_| None;
+        cloud.pass(400);
+        assert_eq!(cloud.pools.running(), json!({"job": 1}));
+        assert_eq!(cloud.n_created, n_created, "{settings}");
+    }
 }
 
 #[test]

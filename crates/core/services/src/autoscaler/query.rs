@@ -50,7 +50,7 @@ pub fn query_result(status: u16, body: &[u8]) -> Result<QueryLoad, String> {
 }
 
 /// Prometheus and Thanos report a store that failed in `warnings` ("Format overview" in Prometheus'
-/// `docs/querying/api.md`), and VictoriaMetrics in `isPartial` ("Cluster availability" in its manual).
+/// `docs/querying/api.md`), and VictoriaMetrics in `isPartial` (the manual of its cluster version).
 fn warning(response: &Value) -> Option<String> {
     let warnings = response["warnings"].as_array().into_iter().flatten();
     // Some releases of Prometheus 2 list advice about the query there too (`util/annotations/annotations.go`).
