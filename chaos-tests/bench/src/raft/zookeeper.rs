@@ -92,6 +92,14 @@ pub(crate) fn program(layout: MemberLayout<'_>, tuned: bool) -> anyhow::Result<C
     let config = home.join("zoo.cfg");
     std::fs::write(&config, lines.join("\n"))?;
     let mut args = vec!["-Xmx512m".to_owned()];
+    if certificate.is_some() {
+        // Otherwise the followers of an unplugged leader block in closing their TLS socket (`Learner.closeSockSync`).
+        args.extend([
+            "-Dzookeeper.learner.closeSocketAsync=true".to_owned(),
+            "-Dzookeeper.leader.closeSocketAsync=true".to_owned(),
+            "-Dzookeeper.learner.asyncSending=true".to_owned(),
+        ]);
+    }
     if tuned {
         args.extend([
             "-Xms512m".to_owned(),
