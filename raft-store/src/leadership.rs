@@ -110,6 +110,8 @@ pub(crate) struct LeaderContact {
     origin: Instant,
     /// Microseconds after `origin`; 0 means never.
     last_us: AtomicU64,
+    /// See [`Self::take_longest_gap`].
+    longest_gap_us: AtomicU64,
     /// There is a connection to it that would break with it.
     attended: AtomicBool,
     loss: Mutex<Option<LeaderLoss>>,
@@ -139,6 +141,7 @@ impl LeaderContact {
         Self {
             origin: Instant::now(),
             last_us: AtomicU64::new(0),
+            longest_gap_us: AtomicU64::new(0),
             attended: AtomicBool::new(false),
             loss: Mutex::default(),
             level: Mutex::default(),
@@ -200,8 +203,19 @@ impl LeaderContact {
     }
 
     pub(crate) fn note_contact(&self) {
-        let us = u64::try_from(self.origin.elapsed().as_micros()).unwrap_or(u64::MAX);
-        self.last_us.store(us.max(1), Ordering::Relaxed);
+        self.note_contact_at(self.origin.elapsed());
+    }
+
+    fn note_contact_at(&self, since_origin: Duration) {
+        let us = u64::try_from(since_origin.as_micros()).unwrap_or(u64::MAX);
+        let previous_us = self.last_us.swap(us.max(1), Ordering::Relaxed);
+        self.longest_gap_us
+            .fetch_max(us.saturating_sub(previous_us), Ordering::Relaxed);
+    }
+
+    /// Returns the longest time between two consecutive contacts, of those that ended since the last call.
+    pub(crate) fn take_longest_gap(&self) -> Duration {
+        Duration::from_micros(self.longest_gap_us.swap(0, Ordering::Relaxed))
     }
 
     /// Returns the time of the last contact with a leader; `None` if there was none.
@@ -237,6 +251,17 @@ mod tests {
         contact.note_contact();
         let first = contact.age().expect("heard");
         assert!(contact.age().expect("heard") >= first);
+    }
+
+    #[test]
+    fn two_punctual_heartbeats_between_two_looks_are_no_long_gap() {
+        let contact = LeaderContact::new();
+        for (arrivals_ms, gap_ms) in [([51, 102], 51), ([300, 301], 198), ([352, 403], 51)] {
+            for arrival_ms in arrivals_ms {
+                contact.note_contact_at(Duration::from_millis(arrival_ms));
+            }
+            assert_eq!(contact.take_longest_gap(), Duration::from_millis(gap_ms));
+        }
     }
 
     #[test]

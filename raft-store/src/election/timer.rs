@@ -135,6 +135,7 @@ impl ElectionTimer {
 
     fn count(&mut self, vote: Vote, tick: Tick) {
         let heard = self.contact.last_contact();
+        let longest_gap = self.contact.take_longest_gap();
         let mut silent_part = Duration::MAX;
         if self.wait.vote != Some(vote) {
             let is_new_term = self
@@ -149,7 +150,10 @@ impl ElectionTimer {
         } else if self.wait.heard != heard {
             silent_part = self.contact.age().unwrap_or_default();
             if self.wait.is_established {
-                let gap = self.wait.observed.duration() + tick.listened.saturating_sub(silent_part);
+                let listened =
+                    self.wait.observed.duration() + tick.listened.saturating_sub(silent_part);
+                // That time ends at the last contact, and one tick can have several.
+                let gap = listened.min(longest_gap);
                 let delay = gap.saturating_sub(self.timing.in_force().heartbeat);
                 self.timing
                     .note_late_heartbeat(delay, StretchCause::LateLeader);
