@@ -12,6 +12,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::denied::Denied;
 use crate::request::{JSON, Request, V1_PATH, is_success, redirect_target};
+use crate::search::RequestKind;
 
 /// Makes a read linearizable at any master.
 pub(crate) const CONSISTENT: &str = "?consistent=true";
@@ -73,7 +74,7 @@ pub enum CallError {
     Refused {
         /// The body of its response.
         reason: String,
-        /// Whether an earlier attempt had an unknown outcome, and so may have succeeded.
+        /// Whether an earlier attempt of a write had an unknown outcome, and so may have succeeded.
         may_be_done: bool,
     },
     /// The caller is not admitted.
@@ -187,6 +188,7 @@ impl OperatorClient {
             .header("idempotency-key", &self.idempotency_key)
             .header("regency-request-id", &request_id)
             .wait_for_rate_limit();
+        let is_write = request.kind() == RequestKind::Write;
         let begun = Instant::now();
         let mut timeout = NO_RESPONSE_TIMEOUT;
         let mut reason = "no masters given".to_owned();
@@ -210,7 +212,10 @@ impl OperatorClient {
                 may_be_done |= hedged.was_repeated;
                 let delivery = hedged.result;
                 let (address, denial) = (delivery.address, Denial::of(&delivery.result));
-                if delivery.was_redirected || (delivery.result.is_ok() && denial.is_none()) {
+                if hedged.was_repeated
+                    || delivery.was_redirected
+                    || (delivery.result.is_ok() && denial.is_none())
+                {
                     // A master runs, and may have a leader soon.
                     timeout = self.leader_timeout;
                 }
@@ -260,7 +265,7 @@ impl OperatorClient {
                             let reason = answer.text();
                             return Err(CallError::Refused {
                                 reason,
-                                may_be_done,
+                                may_be_done: may_be_done && is_write,
                             });
                         }
                     },
@@ -280,6 +285,9 @@ impl OperatorClient {
             if begun.elapsed() >= timeout {
                 return Err(match last_response {
                     Some((master, reason)) => CallError::Unavailable { master, reason },
+                    None if may_be_done && is_write => {
+                        self.no_response(format!("{reason}; the change may still take effect"))
+                    }
                     None => self.no_response(reason),
                 });
             }

@@ -81,6 +81,7 @@ impl OperatorClient {
             return pending().await;
         }
         let mut leader = self.cluster.leader();
+        let term = leader.term;
         // Others would forward a write to the same leader, and double its load.
         let is_avoidable = kind == RequestKind::Read || leader.address != master;
         // Pings say nothing about the master that a load balancer chose for the request.
@@ -101,6 +102,7 @@ impl OperatorClient {
             leader = newer => leader,
             other = self.cluster.overtaken(master, HEDGE_DELAY), if is_avoidable => other,
             leader = self.cluster.bypass(master), if is_balanced => leader,
+            route = self.cluster.newer_leader_behind(master, term), if is_balanced => route,
             () = sleep(SILENCE_MAX), if is_balanced && kind == RequestKind::Read => master.to_owned(),
         }
     }

@@ -137,6 +137,29 @@ async fn a_waiting_write_goes_to_the_newer_leader_of_its_own_cluster() {
 }
 
 #[tokio::test]
+async fn a_waiting_write_is_repeated_through_a_load_balancer_if_no_master_can_be_reached() {
+    let own = cluster("a", 1).await;
+    let balancer = MockMaster::start().await;
+    balancer.status.send_replace(own[0].status.borrow().clone());
+    let client = client(&[&balancer]);
+    client.status().await.unwrap();
+    elect(&own, "a", 2, 1);
+    balancer.status.send_replace(own[0].status.borrow().clone());
+    own.iter().for_each(MockMaster::freeze);
+    let is_first = &std::cell::Cell::new(true);
+    let send = |_master| async move {
+        if is_first.replace(false) {
+            pending::<()>().await;
+        }
+    };
+    let hedged = client.hedge(&balancer.address, RequestKind::Write, send, |()| true);
+    assert_eq!(
+        timeout(RETRY_TIMEOUT, hedged).await.unwrap().master,
+        balancer.address
+    );
+}
+
+#[tokio::test]
 async fn the_refusal_of_a_repetition_does_not_hide_the_success_of_the_original() {
     let own = cluster("a", 1).await;
     let client = client(&[&own[0]]);

@@ -184,6 +184,24 @@ impl ClusterView {
         std::future::pending().await
     }
 
+    /// Waits until a master behind the load balancer at `address` has a leader of a term after `term`. Returns that
+    /// leader's address if this client can reach it, and otherwise `address`.
+    pub async fn newer_leader_behind(&self, address: &str, term: u64) -> String {
+        // A held request is of no use here: the balancer may pass it to the silent master.
+        while self.leader().term <= term {
+            sleep(HEDGE_DELAY).await;
+            let probe = self
+                .clone()
+                .probe(address.to_owned(), STATUS.to_owned(), 2 * HEDGE_DELAY);
+            self.observe(&probe.await);
+        }
+        let leader = self.leader().address;
+        match timeout(HEDGE_DELAY, self.ping(&leader)).await {
+            Ok(true) => leader,
+            Ok(false) | Err(_) => address.to_owned(),
+        }
+    }
+
     /// Waits while `master` would forward to a leader that responds neither to it nor to this client.
     pub async fn await_responsive_leader(&self, master: &str) {
         let begun = Instant::now();
