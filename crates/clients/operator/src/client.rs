@@ -93,6 +93,21 @@ pub enum CallError {
     },
 }
 
+impl CallError {
+    /// A line to append to the text of a refusal that may not be final; otherwise empty.
+    #[must_use]
+    pub const fn caveat(&self) -> &'static str {
+        match self {
+            Self::Refused {
+                may_be_done: true, ..
+            } => {
+                "\nan earlier copy of this request has an unknown outcome, and may still take effect; check when all masters respond"
+            }
+            _ => "",
+        }
+    }
+}
+
 impl OperatorClient {
     /// A client for the masters at these addresses, each `host:port`.
     #[must_use]

@@ -161,6 +161,7 @@ async fn a_refusal_is_not_retried_and_reports_an_earlier_unknown_outcome() {
     for (expected, n_requests) in [(true, 2), (false, 3)] {
         let error = master.client().write_call(&json!({})).await.unwrap_err();
         assert_eq!(error.to_string(), "not deactivated");
+        assert_eq!(error.caveat().contains("may still take effect"), expected);
         assert!(matches!(error, CallError::Refused { may_be_done, .. } if may_be_done == expected));
         assert_eq!(master.requests().len(), n_requests);
     }

@@ -18,6 +18,9 @@ pub(crate) struct ApiRefusal {
     pub(crate) deployments: Vec<DeploymentId<'static>>,
     #[serde(default)]
     details: Vec<InvalidField>,
+    /// See [`CallError::caveat`].
+    #[serde(skip)]
+    caveat: String,
 }
 
 #[derive(Debug, Deserialize)]
@@ -61,7 +64,7 @@ impl fmt::Display for ApiRefusal {
                 field.errors.join("; ")
             )?;
         }
-        Ok(())
+        f.write_str(&self.caveat)
     }
 }
 
@@ -73,6 +76,7 @@ pub(crate) fn readable_error(failure: CallError, request: &Value) -> anyhow::Err
     for field in &mut refusal.details {
         field.owner = owner(request, &field.path).map(str::to_owned);
     }
+    refusal.caveat = failure.caveat().to_owned();
     refusal.into()
 }
 

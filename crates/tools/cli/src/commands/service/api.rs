@@ -310,8 +310,9 @@ impl MarathonClient {
             true => "--to VERSION --force",
             false => "--force",
         };
+        let caveat = answer.as_ref().err().map_or("", CallError::caveat);
         bail!(
-            "deployment {id} of {app} is in progress; wait for it, undo it with 'regency service rollback {app}', or add {flags}"
+            "deployment {id} of {app} is in progress; wait for it, undo it with 'regency service rollback {app}', or add {flags}{caveat}"
         )
     }
 
