@@ -37,6 +37,7 @@ public final class DriverTest {
         test("a follower redirects, and what breaks does not matter", DriverTest::redirect);
         test("frozen masters are left for a newer leader of the same cluster", DriverTest::frozenMasters);
         test("a framework that is refused is told why", DriverTest::refusedFramework);
+        test("join returns only after the callback for an error", DriverTest::joinAfterError);
         test("an exception in a callback aborts the driver", DriverTest::exception);
         test("masters that cannot be are an error", DriverTest::invalidMasters);
         test("all other calls and events arrive", DriverTest::theRest);
@@ -267,6 +268,28 @@ public final class DriverTest {
         scheduler.expect("error master " + master.address
                 + " refused the framework: 401 Incorrect credentials");
         check(driver.join(), Status.DRIVER_ABORTED);
+    }
+
+    private static void joinAfterError() throws Exception {
+        FakeMaster master = new FakeMaster();
+        Recorder scheduler = new Recorder() {
+            @Override
+            public void error(SchedulerDriver driver, String message) {
+                // This waits for the end of the session, so only the callback can still hold up a join.
+                driver.stop(true);
+                Thread joiner = new Thread(driver::join);
+                joiner.start();
+                while (joiner.getState() != Thread.State.WAITING && joiner.isAlive()) {
+                    Thread.yield();
+                }
+                super.error(driver, joiner.isAlive() ? "before join returns" : "after join returned");
+            }
+        };
+        MesosSchedulerDriver driver = new MesosSchedulerDriver(scheduler, INFO, master.address);
+        driver.start();
+        master.next(Call.Type.SUBSCRIBE).answer("401 Unauthorized", "Incorrect credentials");
+        driver.join();
+        scheduler.expect("error before join returns");
     }
 
     private static void exception() throws Exception {

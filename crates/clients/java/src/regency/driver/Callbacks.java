@@ -8,6 +8,8 @@ import java.util.List;
 import java.util.Map;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.LinkedBlockingQueue;
+import java.util.concurrent.locks.Lock;
+import java.util.concurrent.locks.ReentrantLock;
 import java.util.logging.Level;
 import org.apache.mesos.Protos.ExecutorID;
 import org.apache.mesos.Protos.Filters;
@@ -34,6 +36,7 @@ final class Callbacks implements Runnable {
     /** Unbounded, as in libmesos: the end of the stream must be noticed while a callback takes long. */
     private final BlockingQueue<Event> events = new LinkedBlockingQueue<>();
     private final Map<String, SlaveID> agents = Collections.synchronizedMap(new Recent<>(TASKS_MAX));
+    private final Lock errorCallback = new ReentrantLock();
     private boolean registered;
 
     Callbacks(Scheduler scheduler, SchedulerDriver driver, Session session, boolean acknowledges) {
@@ -128,13 +131,31 @@ final class Callbacks implements Runnable {
                 failure(part);
                 break;
             case Event.ERROR:
-                driver.abort();
-                scheduler.error(driver, part.text(1));
+                error(part.text(1));
                 break;
             default:
                 // HEARTBEAT, and events that schedulers of this interface know nothing of.
                 break;
         }
+    }
+
+    private void error(String message) {
+        errorCallback.lock();
+        try {
+            driver.abort();
+            scheduler.error(driver, message);
+        } finally {
+            errorCallback.unlock();
+        }
+    }
+
+    /**
+     * Waits for a callback that is reporting an error, since most programs exit when the driver has ended. In libmesos
+     * the abort that ends a join is queued behind that callback (src/sched/sched.cpp).
+     */
+    void awaitErrorCallback() throws InterruptedException {
+        errorCallback.lockInterruptibly();
+        errorCallback.unlock();
     }
 
     private void subscribed(FrameworkID id, Fields part) throws IOException {

@@ -13,7 +13,7 @@ import org.apache.mesos.SchedulerDriver;
  * A framework at the masters, with three threads: one reads events, one calls the scheduler, one sends the calls of
  * the framework. They are daemons, so that a program ends with its main thread.
  *
- * <p>No method waits for a callback: schedulers call the driver while they hold their own locks.
+ * <p>Only {@link #awaitEnd} waits for a callback: schedulers call the driver while they hold their own locks.
  */
 public final class Framework {
     private final Session session;
@@ -117,8 +117,9 @@ public final class Framework {
         session.awaitStop();
     }
 
-    /** Waits until somebody stops it. */
+    /** Waits until somebody stops it, and until the scheduler has handled an error that did so. */
     public void awaitEnd() throws InterruptedException {
         session.awaitEnd();
+        callbacks.awaitErrorCallback();
     }
 }
