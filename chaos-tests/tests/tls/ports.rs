@@ -129,6 +129,16 @@ async fn a_silent_connection_holds_up_agents_only_until_the_handshake_times_out(
     let port = address(&cluster, "--agent-port");
     let agent = client(cluster.authority().files(&Identity::Agent("1".to_owned())));
     let silent = TcpStream::connect(&port).await.expect("connected");
+    // The queue is LIFO, so the next connection would overtake one that is still in it.
+    until("the handshake of the silent connection", || async {
+        let metrics = get(&cluster, MASTER, "/metrics").await?.text();
+        let has_begun = |line: &str| {
+            line == "regency_master_agent_handshakes 1"
+                || line == r#"regency_tls_refused_total{reason="timeout"} 1"#
+        };
+        metrics.lines().any(has_begun).then_some(())
+    })
+    .await;
     let answer = connect(&port, &agent, Expected::Master)
         .identify(proto::IdentifyRequest::default())
         .await;
