@@ -36,6 +36,7 @@ public final class DriverTest {
         test("a call that is refused is the end of its tasks, and gives the offers back", DriverTest::refusedCall);
         test("a follower redirects, and what breaks does not matter", DriverTest::redirect);
         test("frozen masters are left for a newer leader of the same cluster", DriverTest::frozenMasters);
+        test("a master that joins later is watched too", DriverTest::newMember);
         test("a framework that is refused is told why", DriverTest::refusedFramework);
         test("join returns only after the callback for an error", DriverTest::joinAfterError);
         test("an exception in a callback aborts the driver", DriverTest::exception);
@@ -229,6 +230,21 @@ public final class DriverTest {
         unlisted.status = status("a", 2, 2, true, frozen, leader, unlisted);
         unlisted.next(Call.Type.SUBSCRIBE).stream("s-2", subscribed("two"));
         unlisted.next(Call.Type.REVIVE).accepted();
+        driver.stop(true);
+    }
+
+    private static void newMember() throws Exception {
+        FakeMaster first = new FakeMaster();
+        FakeMaster joined = new FakeMaster();
+        first.status = status("a", 1, 1, true, first);
+        SchedulerDriver driver = new MesosSchedulerDriver(new Recorder(), INFO, first.address);
+        driver.start();
+        Event.Builder subscribed = subscribed("one").toBuilder();
+        subscribed.getSubscribedBuilder().setHeartbeatIntervalSeconds(3600);
+        first.next(Call.Type.SUBSCRIBE).stream("s-1", subscribed.build());
+        first.status = status("a", 1, 1, true, first, joined);
+        joined.status = status("a", 2, 2, true, first, joined);
+        joined.next(Call.Type.SUBSCRIBE).stream("s-2", subscribed("two"));
         driver.stop(true);
     }
 

@@ -121,7 +121,15 @@ impl OperatorClient {
         } else {
             SILENCE_MAX
         };
+        // A new connection with TLS to a distant master takes three round trips.
+        let patience = patience.max(self.cluster.election_timeout());
         let leader = self.cluster.leader();
+        // The watch for a newer leader does this itself.
+        let refreshes = async {
+            loop {
+                self.cluster.refresh_members(master).await;
+            }
+        };
         let deposed = async {
             sleep(WATCH_DELAY).await;
             let newer = self.cluster.newer_leader(&leader).await;
@@ -135,6 +143,7 @@ impl OperatorClient {
         let other = tokio::select! {
             other = self.cluster.overtaken(master, patience) => other,
             other = deposed, if leader.address == master => other,
+            never = refreshes, if leader.address != master => never,
         };
         self.prefer(&other);
         MasterSilent(master.to_owned())

@@ -1,6 +1,7 @@
 //! Tests of the client against masters that freeze, are replaced, or belong to another cluster.
 
 use std::future::{pending, ready};
+use std::time::Duration;
 
 use axum::Router;
 use http::Uri;
@@ -9,10 +10,10 @@ use regency_http::Http;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::client::RETRY_TIMEOUT;
-use crate::{OperatorClient, RequestKind};
+use crate::{MembersError, OperatorClient, RequestKind};
 
 /// A master of an earlier release, which holds no request for its status.
 struct MockMaster {
@@ -21,6 +22,8 @@ struct MockMaster {
     status: watch::Sender<Value>,
     /// The targets of all requests.
     requests: watch::Sender<Vec<String>>,
+    /// The delay of each response.
+    latency: watch::Sender<Duration>,
 }
 
 impl MockMaster {
@@ -30,11 +33,15 @@ impl MockMaster {
             address: listener.local_addr().unwrap().to_string(),
             status: watch::Sender::new(Value::Null),
             requests: watch::Sender::new(Vec::new()),
+            latency: watch::Sender::new(Duration::ZERO),
         };
         let status = master.status.clone();
         let requests = master.requests.clone();
+        let latency = master.latency.clone();
         let handler = move |uri: Uri, _body: String| async move {
             requests.send_modify(|all| all.push(uri.to_string()));
+            let latency = *latency.borrow();
+            sleep(latency).await;
             let status = status.borrow().clone();
             if status.is_null() {
                 pending::<()>().await;
@@ -50,7 +57,11 @@ impl MockMaster {
     }
 
     fn has_write(&self) -> bool {
-        self.requests.borrow().iter().any(|it| it == "/api/v1")
+        self.has_request("/api/v1")
+    }
+
+    fn has_request(&self, target: &str) -> bool {
+        self.requests.borrow().iter().any(|it| it == target)
     }
 }
 
@@ -114,6 +125,75 @@ async fn a_read_and_a_stream_leave_a_frozen_follower_that_was_the_only_address()
     );
     let stream = client.unless_silent(&own[1].address, pending::<()>());
     timeout(RETRY_TIMEOUT, stream).await.unwrap().unwrap_err();
+}
+
+#[tokio::test]
+async fn a_stream_leaves_a_frozen_master_for_one_that_joined_after_it_began() {
+    for role in ["leader", "follower"] {
+        let own = cluster("a", 1).await;
+        let (first, joined) = match role {
+            "leader" => (&own[0], &own[1]),
+            _ => (&own[1], &own[0]),
+        };
+        first
+            .status
+            .send_modify(|status| status["members"] = json!([{"id": 0, "http": first.address}]));
+        let client = client(&[first]);
+        client.status().await.unwrap();
+        elect(&own, "a", 1, 0);
+        let fault = async {
+            while !client.cluster.addresses().contains(&joined.address) {
+                sleep(Duration::from_millis(10)).await;
+            }
+            first.freeze();
+            pending::<()>().await;
+        };
+        let stream = client.unless_silent(&first.address, fault);
+        timeout(RETRY_TIMEOUT, stream)
+            .await
+            .expect(role)
+            .unwrap_err();
+    }
+}
+
+#[tokio::test]
+async fn a_watch_finds_a_newer_leader_that_joined_after_it_began() {
+    let own = cluster("a", 1).await;
+    own[0]
+        .status
+        .send_modify(|status| status["members"] = json!([{"id": 0, "http": own[0].address}]));
+    let client = client(&[&own[0]]);
+    client.status().await.unwrap();
+    let current = client.cluster.leader();
+    elect(&own, "a", 2, 1);
+    let newer = timeout(RETRY_TIMEOUT, client.cluster.newer_leader(&current)).await;
+    assert_eq!(newer.unwrap().address, own[1].address);
+}
+
+#[tokio::test]
+async fn a_distant_master_is_not_silent_within_the_election_timeout() {
+    let own = cluster("a", 1).await;
+    for master in &own {
+        master
+            .status
+            .send_modify(|status| status["timing"] = json!({"election_timeout_min_ms": 60_000}));
+    }
+    own[1].latency.send_replace(Duration::from_secs(1));
+    let client = client(&[&own[0]]);
+    client.status().await.unwrap();
+    let distant = &own[1].address;
+    let answered = client.unless_silent(distant, client.cluster.ping(distant));
+    assert!(answered.await.unwrap());
+}
+
+#[tokio::test]
+async fn a_distant_client_finds_the_leader() {
+    let own = cluster("a", 1).await;
+    own[0].latency.send_replace(Duration::from_millis(1100));
+    // The mock's response is no health report, so only the search can succeed.
+    let result = client(&[&own[0]]).health().await;
+    assert!(!matches!(result, Err(MembersError::NoLeader { .. })));
+    assert!(own[0].has_request(routes::MEMBERS_HEALTH));
 }
 
 #[tokio::test]

@@ -20,6 +20,9 @@ use crate::search::{NO_MASTER, RequestKind};
 
 /// Timeout of a read that a master answers from memory.
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
+/// Timeout of the search for a master that responds. It includes a TLS handshake over a long distance, and a frozen
+/// master does not delay it.
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout of one attempt at the leader: a change waits for its commit.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -279,7 +282,7 @@ impl OperatorClient {
     async fn find_leader(&self) -> LeaderSearch {
         let Some(probe) = self
             .cluster
-            .first_response(&self.candidates(), READ_TIMEOUT)
+            .first_response(&self.candidates(), SEARCH_TIMEOUT)
             .await
         else {
             return LeaderSearch::NoResponse(NO_MASTER.to_owned());

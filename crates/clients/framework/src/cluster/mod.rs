@@ -75,6 +75,8 @@ struct Observations {
     verified: BTreeSet<String>,
     /// The one with the highest term.
     leader: Leader,
+    /// The minimum election timeout in force.
+    election_timeout: Duration,
 }
 
 impl ClusterView {
@@ -102,6 +104,12 @@ impl ClusterView {
     #[must_use]
     pub fn leader(&self) -> Leader {
         self.observations().leader.clone()
+    }
+
+    /// The minimum election timeout that the masters report, which covers the distance between them; zero if unknown.
+    #[must_use]
+    pub fn election_timeout(&self) -> Duration {
+        self.observations().election_timeout
     }
 
     /// Whether it is the only configured address, and none that a member advertises.
@@ -145,6 +153,7 @@ impl ClusterView {
         if status.term >= known.leader.term {
             let members = status.members.iter().take(MEMBERS_MAX);
             known.members = members.map(|it| it.http.clone()).collect();
+            known.election_timeout = Duration::from_millis(status.timing.election_timeout_min_ms);
             if let Some(leader) = Leader::from_status(&probe.address, status) {
                 known.leader = leader;
             }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use regency_api::routes::STATUS;
 use regency_api::status::Status;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{ClusterView, Leader, MEMBERS_MAX, Probe};
 
@@ -18,6 +18,8 @@ const POLL_TIMEOUT: Duration = Duration::from_secs(25);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// For a server that responds without a status of this cluster.
 const REFUSED_INTERVAL: Duration = Duration::from_secs(2);
+/// A held request would report a change of members only after 20 seconds, and those that are asked may be gone.
+const MEMBERS_INTERVAL: Duration = Duration::from_secs(5);
 
 /// One request of a watch.
 struct TermPoll {
@@ -57,6 +59,15 @@ impl Leader {
 }
 
 impl ClusterView {
+    /// Waits for the interval of refreshes, and then reads the members from the master at `address`.
+    pub async fn refresh_members(&self, address: &str) {
+        sleep(MEMBERS_INTERVAL).await;
+        let probe = self
+            .clone()
+            .probe(address.to_owned(), STATUS.to_owned(), POLL_TIMEOUT);
+        self.observe(&probe.await);
+    }
+
     /// Waits until another master of this cluster itself reports that it serves in a later term than `current`.
     pub async fn newer_leader(&self, current: &Leader) -> Leader {
         let mut polls = JoinSet::new();
@@ -65,6 +76,7 @@ impl ClusterView {
             watched.insert(current.address.clone());
         }
         let mut named = current.clone();
+        let mut refresh = Box::pin(self.refresh_members(&current.address));
         loop {
             let mut addresses = self.addresses();
             addresses.extend((named.term > current.term).then(|| named.address.clone()));
@@ -75,13 +87,21 @@ impl ClusterView {
                     polls.spawn(TermPoll::now(current.term, true).send(self.clone(), address));
                 }
             }
-            let (mut poll, probe) = match polls.join_next().await {
-                Some(Ok(finished)) => finished,
-                Some(Err(error)) => {
+            let finished = tokio::select! {
+                biased;
+                Some(finished) = polls.join_next() => finished,
+                () = &mut refresh, if !current.address.is_empty() => {
+                    refresh.set(self.refresh_members(&current.address));
+                    continue;
+                }
+                else => return std::future::pending().await,
+            };
+            let (mut poll, probe) = match finished {
+                Ok(finished) => finished,
+                Err(error) => {
                     tracing::warn!(%error, "cannot watch master");
                     continue;
                 }
-                None => return std::future::pending().await,
             };
             let status = self.observe(&probe);
             let leader = status.and_then(|it| Leader::from_status(&probe.address, it));
@@ -101,9 +121,14 @@ impl ClusterView {
                 (None, _) if probe.has_response() => poll.start += REFUSED_INTERVAL,
                 _ => poll.start += POLL_INTERVAL,
             }
-            if poll.repeats {
+            if !poll.repeats {
+                continue;
+            }
+            if probe.address == named.address || self.addresses().contains(&probe.address) {
                 poll.start = poll.start.max(Instant::now());
                 polls.spawn(poll.send(self.clone(), probe.address));
+            } else {
+                watched.remove(&probe.address);
             }
         }
     }

@@ -106,6 +106,13 @@ async fn collect(operator: OperatorClient, after: u64) -> anyhow::Result<MergedA
         return Err(failures.swap_remove(0).into());
     }
     for failure in failures {
+        // The error's advice is for a cluster that cannot be found.
+        let failure = match failure {
+            CallError::NoResponse { masters, reason } => {
+                format!("no response from {masters}: {reason}")
+            }
+            other => other.to_string(),
+        };
         writeln!(
             std::io::stderr(),
             "warning: the refusals of one master are missing: {failure}"

@@ -12,7 +12,8 @@ use regency_operator::{OperatorClient, retry_rate_limited};
 use regency_tls::{Mode, PlainPeer};
 use serde::{Deserialize, Serialize};
 
-const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
+/// For a distant master. The wait for a frozen one ends sooner.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum number of plaintext peers per master in the table; `--json` has all.
 const PEERS_LISTED_MAX: usize = 8;
 

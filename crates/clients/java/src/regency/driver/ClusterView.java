@@ -11,7 +11,7 @@ import java.util.concurrent.atomic.AtomicReference;
 /** The id and the members of the framework's cluster, and the search for one that responds. */
 final class ClusterView {
     private final Connector connector;
-    private List<String> configured = Collections.emptyList();
+    private volatile List<String> configured = Collections.emptyList();
     /** The last status with a cluster id; null before the first. */
     private volatile MasterStatus known;
 

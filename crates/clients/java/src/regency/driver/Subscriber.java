@@ -112,8 +112,8 @@ final class Subscriber implements Runnable {
     private boolean subscribe(MasterStatus candidate) throws IOException, RefusedException {
         String address = candidate.address;
         for (int redirects = 0; redirects <= REDIRECTS_MAX; redirects++) {
-            TermWatch watch = new TermWatch(masters.connector, candidate, address);
-            watch.watch(cluster.addresses());
+            TermWatch watch = new TermWatch(masters.connector, cluster, candidate, address);
+            watch.start();
             Stream stream = new Stream(address, watch, !candidate.cluster.isEmpty());
             try (Http http = new Http(address, masters.connector, stream, watch.socket())) {
                 if (!session.open(http)) {

@@ -21,9 +21,12 @@ final class TermWatch implements Closeable {
     /** For a master that is down, or holds no requests. */
     private static final long POLL_INTERVAL_MS = 500;
     private static final long REFUSED_INTERVAL_MS = 2_000;
+    /** A held request would report a change of members only after 20 seconds, and those that are asked may be gone. */
+    private static final long MEMBERS_INTERVAL_MS = 5_000;
     private static final int WATCHED_MAX = 32;
 
     private final Connector connector;
+    private final ClusterView cluster;
     private final MasterStatus origin;
     private final String current;
     private final SocketGroup sockets = new SocketGroup();
@@ -33,8 +36,9 @@ final class TermWatch implements Closeable {
     private volatile MasterStatus successor;
 
     /** {@code current} is the master that returned {@code origin}, or one that it redirected to. */
-    TermWatch(Connector connector, MasterStatus origin, String current) {
+    TermWatch(Connector connector, ClusterView cluster, MasterStatus origin, String current) {
         this.connector = connector;
+        this.cluster = cluster;
         this.origin = origin;
         this.current = current;
         namedTerm = origin.term;
@@ -50,7 +54,41 @@ final class TermWatch implements Closeable {
         return successor;
     }
 
-    synchronized void watch(List<String> addresses) {
+    void start() {
+        watch(cluster.addresses());
+        if (!origin.cluster.isEmpty()) {
+            Framework.startThread("members", this::refreshMembers);
+        }
+    }
+
+    private void refreshMembers() {
+        try {
+            while (!closed.await(MEMBERS_INTERVAL_MS, TimeUnit.MILLISECONDS)) {
+                try (Http http = new Http(current, connector, POLL_PATIENCE, sockets.create())) {
+                    MasterStatus status = MasterStatus.request(http, current, "");
+                    if (status.cluster.equals(origin.cluster)) {
+                        updateMembers(status);
+                    }
+                } catch (IOException | IllegalArgumentException e) {
+                    Log.LOG.fine("cannot read the members from " + current + ": " + Failures.reason(e));
+                }
+            }
+        } catch (InterruptedException e) {
+            Log.LOG.warning("interrupted; new members are no longer watched for a new leader");
+        }
+    }
+
+    private synchronized void updateMembers(MasterStatus status) {
+        cluster.observe(status);
+        watched.retainAll(cluster.addresses());
+        watch(status.members);
+    }
+
+    private synchronized boolean isWatched(String address) {
+        return watched.contains(address);
+    }
+
+    private synchronized void watch(List<String> addresses) {
         for (String address : addresses) {
             // An address that no member has may be a load balancer, and lead to other masters.
             boolean isCurrent = address.equals(current) && origin.members.contains(address);
@@ -77,7 +115,7 @@ final class TermWatch implements Closeable {
                 } catch (IOException | IllegalArgumentException e) {
                     Log.LOG.fine("cannot watch " + address + ": " + Failures.reason(e));
                 }
-                if (!repeats) {
+                if (!repeats || !isWatched(address)) {
                     return;
                 }
                 pauseMs -= TimeUnit.NANOSECONDS.toMillis(System.nanoTime() - begun);
