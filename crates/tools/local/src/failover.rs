@@ -129,12 +129,19 @@ impl FailoverMeasurement<'_> {
             first_offer_ms: None,
             agents_back_ms: None,
         };
+        // Only the new leader knows its agents, so a slow follower must not delay the next request to it.
+        let mut successor: Option<usize> = None;
         while self.fault_at.elapsed() < limit {
-            for address in &self.survivors {
+            for (index, address) in self.survivors.iter().enumerate() {
+                if successor.is_some_and(|it| it != index) {
+                    continue;
+                }
+                successor = None;
                 if let Ok(status) =
                     MasterStatus::get(self.http, address, status_timeout(self.fault_at)).await
                 {
                     record_status(&mut failover, &self, &status, ms(self.fault_at.elapsed()));
+                    successor = (status.term > self.term && status.leads()).then_some(index);
                 }
             }
             self.record_first_offer(&mut failover);
