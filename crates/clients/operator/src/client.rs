@@ -1,5 +1,6 @@
 //! The operator client, and its retry loop for idempotent requests that any master serves or passes on.
 
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -43,6 +44,8 @@ pub struct OperatorClient {
     pub(crate) preferred: Arc<Mutex<Option<String>>>,
     /// Whether no other member may stand in for `masters`.
     pub(crate) is_pinned: bool,
+    /// Whether a task is about to read the members again.
+    pub(crate) is_refresh_scheduled: Arc<AtomicBool>,
     idempotency_key: String,
 }
 
@@ -116,6 +119,7 @@ impl OperatorClient {
             cluster: ClusterView::new(&masters, http.clone()),
             preferred: Arc::default(),
             is_pinned: false,
+            is_refresh_scheduled: Arc::default(),
             masters,
             http,
             leader_timeout: RETRY_TIMEOUT,

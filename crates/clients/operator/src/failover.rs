@@ -2,6 +2,8 @@
 
 use std::future::pending;
 use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use regency_client::cluster::{HEDGE_DELAY, WATCH_DELAY};
@@ -46,6 +48,9 @@ impl OperatorClient {
         send: impl Fn(String) -> F,
         is_success: impl Fn(&T) -> bool,
     ) -> Hedged<T> {
+        if kind == RequestKind::Read {
+            self.schedule_refresh(master);
+        }
         let mut first = Box::pin(send(master.to_owned()));
         let other = tokio::select! {
             biased;
@@ -73,6 +78,20 @@ impl OperatorClient {
             result,
             was_repeated: true,
         }
+    }
+
+    /// Keeps the members current for a command that polls, whose single requests are too short to watch anything.
+    fn schedule_refresh(&self, master: &str) {
+        if self.is_pinned || self.is_refresh_scheduled.swap(true, Relaxed) {
+            return;
+        }
+        let cluster = self.cluster.clone();
+        let master = master.to_owned();
+        let is_scheduled = Arc::clone(&self.is_refresh_scheduled);
+        tokio::spawn(async move {
+            cluster.refresh_members(&master).await;
+            is_scheduled.store(false, Relaxed);
+        });
     }
 
     /// Waits for a reason to send a request elsewhere, and returns where.

@@ -171,6 +171,27 @@ async fn a_watch_finds_a_newer_leader_that_joined_after_it_began() {
 }
 
 #[tokio::test]
+async fn a_client_that_polls_learns_of_new_members() {
+    let own = cluster("a", 1).await;
+    own[0]
+        .status
+        .send_modify(|status| status["members"] = json!([{"id": 0, "http": own[0].address}]));
+    let client = client(&[&own[0]]);
+    client.status().await.unwrap();
+    elect(&own, "a", 1, 0);
+    let polls = async {
+        while !client.cluster.addresses().contains(&own[1].address) {
+            let send = |_master| ready(());
+            client
+                .hedge(&own[0].address, RequestKind::Read, send, |()| true)
+                .await;
+            sleep(Duration::from_millis(10)).await;
+        }
+    };
+    timeout(RETRY_TIMEOUT, polls).await.unwrap();
+}
+
+#[tokio::test]
 async fn a_distant_master_is_not_silent_within_the_election_timeout() {
     let own = cluster("a", 1).await;
     for master in &own {
