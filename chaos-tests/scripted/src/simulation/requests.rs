@@ -3,6 +3,7 @@
 use regency_api::jobs::{Run, RunState};
 use regency_jobs::request::Request as JobRequest;
 use regency_services::request::{Context, KillMode, Request, TaskSelection, UpdateMode};
+use regency_state::model::Task;
 use regency_workload::Unrestricted;
 use serde_json::{Value, json};
 
@@ -286,6 +287,13 @@ impl World {
         let plan = self.accepted(request.plan(&self.masters.jobs, context), situation)?;
         self.write(plan.writes);
         Some(())
+    }
+
+    /// The tasks of an app that the masters have stored, and that have not ended.
+    pub(super) fn stored_instances(&self, name: AppName) -> impl Iterator<Item = &Task> {
+        let prefix = format!("{}.", name.path()[1..].replace('/', "_"));
+        let tasks = self.masters.state.tasks().map(AsRef::as_ref);
+        tasks.filter(move |it| !it.is_terminal() && it.key.task.as_str().starts_with(&prefix))
     }
 
     /// All versions of all jobs.

@@ -225,6 +225,7 @@ impl World {
             Command::ExpireOffers(_) => self.count("a held offer expires"),
             _ => {}
         }
+        self.emit(Event::Committing(&command));
         self.n_entries += 1;
         self.masters.are_catalogs_current = false;
         let proposal = Proposal {

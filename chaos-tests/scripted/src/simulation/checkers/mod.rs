@@ -12,8 +12,10 @@ mod preemption;
 pub(super) mod recovery;
 mod restore;
 pub(super) mod silence;
+mod succession;
 mod validation;
 
+use regency_state::Command;
 use regency_wire::v1::TaskInfo;
 use regency_workload::{Call, Error};
 
@@ -48,6 +50,7 @@ fn common() -> Vec<Box<dyn Checker>> {
     vec![
         Box::<data::DataChecker>::default(),
         Box::<availability::AvailabilityChecker>::default(),
+        Box::<succession::SuccessionChecker>::default(),
         Box::<exclusivity::ExclusivityChecker>::default(),
         Box::<silence::SilenceChecker>::default(),
         Box::<restore::RestoreChecker>::default(),
@@ -69,6 +72,8 @@ pub(super) enum Event<'a> {
     EntryRefused(&'static str),
     /// The calls of a round of an engine, before any is committed.
     Decided(&'a [Call]),
+    /// A proposal, before it is applied or refused.
+    Committing(&'a Command),
     Starting(&'a Process),
     Signalling(&'a Machine, &'a Process, SignalCause),
     VolumeDestroyed(&'a String),

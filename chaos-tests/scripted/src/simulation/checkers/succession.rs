@@ -1,0 +1,97 @@
+//! The checker of W2 for apps that cannot overlap: a serving instance is stopped only if its successor's room is held.
+
+use std::collections::BTreeSet;
+
+use regency_state::{ClaimChange, Command, KillTask};
+
+use super::{Checker, Event, Order, require};
+use crate::CheckResult;
+use crate::simulation::definitions::AppName;
+use crate::simulation::machine::{Machine, Process};
+use crate::simulation::world::World;
+
+/// The longest time after which an instance without checks serves.
+const WARM_UP_MS: u64 = 10_000;
+
+#[derive(Default)]
+pub(super) struct SuccessionChecker {
+    /// The processes whose end was ordered, or was decided while they needed no successor.
+    exempt: BTreeSet<u64>,
+}
+
+impl Checker for SuccessionChecker {
+    fn observe(&mut self, world: &World, event: Event<'_>) -> CheckResult {
+        match event {
+            Event::Ordered(Order::Kill(process)) => self.exempt.extend([process.pid]),
+            Event::Ordered(Order::Remove(name) | Order::Define(name))
+                if world.wanted(name).is_none() =>
+            {
+                self.exempt
+                    .extend(world.instances(name).map(|(_, it)| it.pid));
+            }
+            // The backup may have orders of its own.
+            Event::Restored(_) => self.exempt.extend(world.processes().map(|(_, it)| it.pid)),
+            Event::Decided(calls) => {
+                let victims = world.victims(calls);
+                let spared = victims.iter().filter(|it| !needs_room(world, it, &victims));
+                self.exempt.extend(spared.map(|(_, it)| it.pid));
+            }
+            Event::Committing(Command::KillTask(kill)) => {
+                self.check(world, std::slice::from_ref(kill), &[])?;
+            }
+            Event::Committing(Command::Transaction(it)) => {
+                self.check(world, &it.kills, &it.claims)?;
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+impl SuccessionChecker {
+    fn check(&self, world: &World, kills: &[KillTask], claims: &[ClaimChange]) -> CheckResult {
+        let victims: Vec<_> = world
+            .processes()
+            .filter(|(_, process)| kills.iter().any(|it| it.task == process.launch.task))
+            .collect();
+        for victim @ (machine, process) in &victims {
+            if self.exempt.contains(&process.pid) || !needs_room(world, victim, &victims) {
+                continue;
+            }
+            world.count("W2: an instance is stopped before its successor starts");
+            let owner = format!("app {}", process.app().unwrap().name);
+            let is_claimed = claims
+                .iter()
+                .any(|it| matches!(it, ClaimChange::Put(it) if it.owner == owner && it.is_assured));
+            let is_reserved =
+                process.volume.is_some() && world.agent(machine).is_some_and(|it| it.is_active());
+            require(is_claimed || is_reserved, "W2 room not held", || {
+                format!("{process} on {} is killed without a claim", machine.name)
+            })?;
+        }
+        Ok(())
+    }
+}
+
+/// Whether one of the victims serves, and its app lacks an instance without them.
+fn needs_room(
+    world: &World,
+    (machine, victim): &(&Machine, &Process),
+    victims: &[(&Machine, &Process)],
+) -> bool {
+    let name = victim.app().map(|it| it.name);
+    let name = name.filter(|it| matches!(it, AppName::Db | AppName::Billing));
+    let Some(wanted) = name.and_then(|it| world.wanted(it)) else {
+        return false;
+    };
+    let survivors = world.stored_instances(wanted.name).filter(|task| {
+        task.kill.is_none() && victims.iter().all(|(_, it)| it.launch.task != task.key)
+    });
+    let is_warm = victim.healthy.is_some() || victim.started.0 + WARM_UP_MS <= world.wall.0;
+    victim.is_serving()
+        && is_warm
+        && !victim.has_unsent_status()
+        && !world.has_committed_kill(victim)
+        && world.is_attached(machine)
+        && survivors.count() < wanted.instances
+}
