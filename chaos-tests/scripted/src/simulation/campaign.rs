@@ -121,7 +121,7 @@ mod tests {
     use regency_testkit::prerequisites::setting;
 
     use super::*;
-    use crate::simulation::definitions::{AppName, AppSpec, Program};
+    use crate::simulation::definitions::{APP_POOL, AppName, AppSpec, Program};
     use crate::simulation::step::{AppStep, ClusterStep, MachineStep};
 
     fn assert_holds(profile: Profile, n_histories: u64) {
@@ -170,6 +170,7 @@ mod tests {
         let db = AppSpec {
             name: AppName::Db,
             release: 1,
+            pool: APP_POOL,
             program: Program::Serves,
             instances: 1,
             minimum_percent: 0,

@@ -18,6 +18,10 @@ pub(super) const AMPLE_CPUS: u64 = 1000;
 /// The pools of histories with faults.
 pub(super) const POOLS: [&str; 2] = ["research", "reports"];
 pub(super) const ALL_POOLS: [&str; 3] = [POOLS[0], POOLS[1], "tests"];
+/// The role of the outside framework.
+pub(super) const OUTSIDE_POOL: &str = "spark";
+/// The role of apps that share no pool.
+pub(super) const APP_POOL: &str = "shop";
 
 /// An app. Its name decides the properties that no version changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -64,6 +68,7 @@ pub(super) struct AppSpec {
     pub(super) name: AppName,
     /// Its command, which is unique in a history.
     pub(super) release: u64,
+    pub(super) pool: &'static str,
     pub(super) program: Program,
     pub(super) instances: usize,
     pub(super) minimum_percent: usize,
@@ -93,7 +98,7 @@ impl AppSpec {
 
     pub(super) fn json(&self) -> Value {
         let mut app = json!({
-            "id": self.name.path(), "cmd": self.release.to_string(), "instances": self.instances, "role": "shop",
+            "id": self.name.path(), "cmd": self.release.to_string(), "instances": self.instances, "role": self.pool,
             "cpus": 1, "mem": 32, "portDefinitions": [], "backoffSeconds": 4, "backoffFactor": 2, "maxLaunchDelaySeconds": 60,
             "upgradeStrategy": {
                 "minimumHealthCapacity": self.minimum_percent as f64 / 100.0,
@@ -153,6 +158,9 @@ impl fmt::Display for AppSpec {
         ];
         for (_, property) in properties.iter().filter(|it| it.0) {
             write!(f, ", {property}")?;
+        }
+        if self.pool != APP_POOL {
+            write!(f, ", in {}", self.pool)?;
         }
         f.write_str(")")
     }

@@ -146,6 +146,7 @@ impl World {
         if !silence::deviations(self).is_empty() {
             self.wait(REST_SECONDS);
         }
+        self.inspect();
         // Long ticks leave the masters few rounds, so they get more before they are judged.
         for _ in 0..10 {
             if silence::unlisted(self).is_empty() {

@@ -7,7 +7,7 @@
 //! | `requests`, `operations`, `restores` | the effect of users' steps, and of operators' steps and faults |
 //! | `machine`, `agent` | the ledger of processes and data, and the agent's side of a session |
 //! | `masters`, `duties`, `provider`, `outside` | the state with the leader's memory, its rounds, the machine program, another framework |
-//! | `world`, `history` | the clock and the order of all these, and the phases of one history |
+//! | `world`, `history`, `inspection` | the clock and the order of all these, the phases of one history, and the wait for what lasts |
 //! | `checkers`, `comparison`, `coverage`, `campaign` | the rules, the situations that must occur, and many histories |
 
 mod agent;
@@ -19,6 +19,7 @@ mod definitions;
 mod duties;
 mod generator;
 mod history;
+mod inspection;
 mod machine;
 mod masters;
 mod operations;

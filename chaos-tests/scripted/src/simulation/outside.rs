@@ -8,6 +8,7 @@ use regency_state::{
 use regency_types::{DurationMs, FrameworkId, StreamId};
 use regency_workload::framework::JOBS;
 
+use super::definitions::OUTSIDE_POOL;
 use super::world::World;
 use crate::builtin;
 
@@ -83,7 +84,7 @@ impl World {
         };
         command.framework = id;
         command.spec.name = NAME.to_owned();
-        command.spec.roles = [NAME.to_owned()].into();
+        command.spec.roles = [OUTSIDE_POOL.to_owned()].into();
         self.commit(Command::SubscribeFramework(command)).unwrap();
         let framework = self
             .masters

@@ -39,6 +39,10 @@ impl World {
         self.elect();
     }
 
+    pub(super) fn is_restored(&self) -> bool {
+        self.masters.state.ancestors().next().is_some()
+    }
+
     pub(super) fn release(&mut self, mode: DrainRelease) -> Option<()> {
         self.masters.state.ancestors().next()?;
         self.flush(Proposer::Services);

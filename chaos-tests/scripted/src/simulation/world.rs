@@ -10,7 +10,7 @@ use regency_testkit::Rng;
 use regency_types::{DurationMs, WallTime};
 use regency_workload::{Call, Unrestricted};
 
-use super::checkers::{self, Checker, Event};
+use super::checkers::{self, Checker, Event, Finding};
 use super::coverage::Coverage;
 use super::definitions::{AppName, AppSpec};
 use super::machine::{Machine, Process, Workload};
@@ -261,6 +261,11 @@ impl World {
                 self.report(violation);
             }
         }
+    }
+
+    pub(super) fn findings(&self) -> Vec<Finding> {
+        let checkers = self.checkers.borrow();
+        checkers.iter().flat_map(|it| it.findings(self)).collect()
     }
 
     pub(super) fn report(&self, violation: Violation) {

@@ -4,11 +4,16 @@
 mod availability;
 mod bounds;
 mod budget;
+mod checkpoint;
 mod data;
 mod exclusivity;
 mod faultless;
 mod guarantees;
+mod kept_room;
+mod oracle;
+mod placement;
 mod preemption;
+mod ranking;
 pub(super) mod recovery;
 mod restore;
 pub(super) mod silence;
@@ -28,6 +33,25 @@ use crate::{CheckResult, Violation};
 
 pub(super) trait Checker {
     fn observe(&mut self, world: &World, event: Event<'_>) -> CheckResult;
+
+    /// All that is wrong now, if the cluster is at rest.
+    fn findings(&self, _: &World) -> Vec<Finding> {
+        Vec::new()
+    }
+}
+
+/// A violation, if it lasts through an inspection.
+pub(super) struct Finding {
+    pub(super) rule: &'static str,
+    /// It stays the same for as long as the fault does.
+    subject: String,
+    pub(super) what: String,
+}
+
+impl Finding {
+    pub(super) fn is_same(&self, other: &Self) -> bool {
+        self.rule == other.rule && self.subject == other.subject
+    }
 }
 
 pub(super) fn all(profile: Profile) -> Vec<Box<dyn Checker>> {
@@ -52,6 +76,9 @@ fn common() -> Vec<Box<dyn Checker>> {
         Box::<availability::AvailabilityChecker>::default(),
         Box::<succession::SuccessionChecker>::default(),
         Box::<exclusivity::ExclusivityChecker>::default(),
+        Box::<placement::PlacementChecker>::default(),
+        Box::<ranking::RankingChecker>::default(),
+        Box::<kept_room::KeptRoomChecker>::default(),
         Box::<silence::SilenceChecker>::default(),
         Box::<restore::RestoreChecker>::default(),
         Box::<bounds::BoundsChecker>::default(),

@@ -4,7 +4,7 @@ use regency_testkit::Rng;
 use regency_workload::restore::DrainRelease;
 
 use crate::simulation::definitions::{
-    AMPLE_CPUS, AppName, AppSpec, JobKind, JobSpec, POOLS, PoolSpec, Program,
+    AMPLE_CPUS, APP_POOL, AppName, AppSpec, JobKind, JobSpec, POOLS, PoolSpec, Program,
 };
 use crate::simulation::step::{AppStep, ClusterStep, JobStep, MachineStep, Step};
 
@@ -169,6 +169,7 @@ impl Generator {
         AppSpec {
             name,
             release: self.n_releases,
+            pool: APP_POOL,
             program: match self.rng.below(14) {
                 0 => Program::Crashes,
                 1 if has_check => Program::FailsChecks,

@@ -1,0 +1,109 @@
+//! The checker of kept room in W4: no other work takes the room of an instance that has crashed or was stopped.
+
+use std::collections::BTreeMap;
+
+use regency_types::WallTime;
+
+use super::checkpoint::Checkpoint;
+use super::oracle::{Cluster, Task, app_demand};
+use super::{Checker, Event, require};
+use crate::simulation::definitions::AppName;
+use crate::simulation::world::World;
+use crate::{CheckResult, Violation};
+
+/// In a longer tick a claim may expire, since the leader gets no round to renew it.
+const TICK_MAX_MS: u64 = 16_000;
+
+#[derive(Default)]
+pub(super) struct KeptRoomChecker {
+    /// The end of the last tick.
+    previous: Option<(Checkpoint, WallTime)>,
+    /// The instances that each app has had room for, on agents that take new tasks.
+    counts: BTreeMap<AppName, usize>,
+}
+
+impl Checker for KeptRoomChecker {
+    fn observe(&mut self, world: &World, event: Event<'_>) -> CheckResult {
+        match event {
+            Event::Ordered(_) | Event::PoolSet(_) => {
+                // What an app lacks now may have to wait for the new order.
+                for (name, count) in &mut self.counts {
+                    let n_wanted = world.wanted(*name).map_or(0, |it| it.instances);
+                    *count = (*count).min(n_running(world, *name)).min(n_wanted);
+                }
+            }
+            Event::Tick => {
+                let current = Checkpoint::read(world).map(|it| (it, world.wall));
+                let previous = std::mem::replace(&mut self.previous, current);
+                let counts = std::mem::take(&mut self.counts);
+                let Some((after, _)) = &self.previous else {
+                    return Ok(());
+                };
+                let before = previous
+                    .filter(|(it, wall)| after.follows(it) && world.wall.0 <= wall.0 + TICK_MAX_MS);
+                for name in [AppName::Web, AppName::Api, AppName::Billing] {
+                    let n_kept = match (&before, counts.get(&name)) {
+                        (Some((before, _)), Some(count)) => {
+                            check(world, &before.cluster, &after.cluster, name, *count)?
+                        }
+                        _ => 0,
+                    };
+                    self.counts.insert(name, n_kept.max(n_running(world, name)));
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+fn n_running(world: &World, name: AppName) -> usize {
+    let instances = world.instances(name).filter(|(machine, it)| {
+        it.signalled.is_none() && world.agent(machine).is_some_and(|it| it.is_active())
+    });
+    instances.count()
+}
+
+/// Returns for how many of `count` instances the app must still have room.
+fn check(
+    world: &World,
+    before: &Cluster,
+    after: &Cluster,
+    name: AppName,
+    count: usize,
+) -> Result<usize, Violation> {
+    let n_wanted = world.wanted(name).map_or(0, |it| it.instances);
+    let count = count.min(n_wanted);
+    let n_missing = n_wanted.saturating_sub(world.instances(name).count());
+    let n_lost = count.saturating_sub(n_running(world, name)).min(n_missing);
+    if world.instances(name).any(|(_, it)| it.signalled.is_some()) {
+        return Ok(count);
+    }
+    if n_lost == 0 {
+        return Ok(0);
+    }
+    let Some(mut demand) = app_demand(world, name).filter(|it| it.is_missing_instance()) else {
+        return Ok(0);
+    };
+    demand.n_tasks = n_lost as i64;
+    let is_rival = |task: &Task| {
+        task.owner != demand.owner && before.tasks.iter().all(|it| it.pid != task.pid)
+    };
+    let mut alternative = after.without(is_rival);
+    alternative.claims.retain(|it| it.is_assured);
+    let assured = before.claims.iter().filter(|it| it.is_assured);
+    alternative.claims.extend(assured.cloned());
+    if !alternative.fits(&demand) {
+        return Ok(0);
+    }
+    world.count("W4: a successor waits with room");
+    let mut unclaimed = after.clone();
+    unclaimed.claims.clear();
+    let has_room = unclaimed.has_agents_for(&demand) && unclaimed.is_within_limit(&demand);
+    require(has_room, "W4 instance loses its room", || {
+        let rivals = after.tasks.iter().filter(|it| is_rival(it));
+        let pids: Vec<_> = rivals.map(|it| it.pid).collect();
+        format!("the processes {pids:?} have taken the room of {demand}; {after}")
+    })?;
+    Ok(n_running(world, name) + n_lost)
+}

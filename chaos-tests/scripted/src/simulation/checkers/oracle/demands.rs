@@ -1,0 +1,238 @@
+//! The work that certainly lacks nothing but room, by the users' definitions, the ledgers and the stored runs.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use regency_api::jobs::{Run, RunState};
+use regency_services::restore::held_apps;
+use regency_state::model::Evacuation;
+use regency_workload::Unrestricted;
+
+use super::{Cpus, ONE_CPU, OUTSIDE_OWNER, Task};
+use crate::simulation::definitions::{
+    AppName, AppSpec, JobKind, JobSpec, OUTSIDE_POOL, Program, WORKFLOW_CHILD,
+};
+use crate::simulation::machine::{Machine, Process, Workload};
+use crate::simulation::world::World;
+
+/// Longer than the delay of any retry.
+const RETRY_DELAY_MS: u64 = 10_000;
+
+/// The next task of an app, run or framework; of a gang all members.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Demand {
+    /// In the words of a claim.
+    pub(crate) owner: String,
+    pub(crate) origin: Origin,
+    pub(crate) pool: &'static str,
+    /// Of one task.
+    pub(crate) cpus: Cpus,
+    pub(crate) n_tasks: i64,
+    pub(crate) may_preempt: bool,
+    /// The process that must end first, and leaves its room.
+    pub(crate) predecessor: Option<u64>,
+    /// Set if each host may have only one.
+    pub(crate) taken_hosts: Option<BTreeSet<String>>,
+    /// It differs after each launch.
+    progress: u64,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Origin {
+    App(AppSpec),
+    Run {
+        job: String,
+        id: String,
+        spec: JobSpec,
+    },
+    Outside,
+}
+
+impl Demand {
+    pub(crate) fn total(&self) -> Cpus {
+        self.cpus * self.n_tasks
+    }
+
+    /// Whether it is an instance that neither moves nor waits for a kill.
+    pub(crate) fn is_missing_instance(&self) -> bool {
+        matches!(self.origin, Origin::App(_)) && self.may_preempt
+    }
+
+    /// Whether a task is an attempt of its own pool that ranks lower.
+    pub(crate) fn precedes_in_pool(&self, task: &Task) -> bool {
+        task.allocation.pool == self.pool
+            && match (&self.origin, task.workload) {
+                (Origin::App(_), Workload::Job(_)) => true,
+                (Origin::Run { spec, .. }, Workload::Job(other)) => spec.priority > other.priority,
+                _ => false,
+            }
+    }
+
+    pub(super) fn is_preemptible(&self) -> bool {
+        matches!(self.origin, Origin::Run { spec, .. } if spec.is_preemptible)
+    }
+}
+
+impl fmt::Display for Demand {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "{} ({} x {} cpus in {})",
+            self.owner,
+            self.n_tasks,
+            self.cpus / ONE_CPU,
+            self.pool
+        )
+    }
+}
+
+pub(crate) fn demands(world: &World) -> Vec<Demand> {
+    let runs = world.runs();
+    let apps = AppName::ALL.into_iter();
+    apps.filter_map(|it| app_demand(world, it))
+        .chain(runs.iter().filter_map(|it| run_demand(world, it, &runs)))
+        .chain(outside_demand(world))
+        .collect()
+}
+
+/// It may wait for a back-off of up to a minute.
+pub(crate) fn app_demand(world: &World, name: AppName) -> Option<Demand> {
+    let wanted = world.wanted(name)?;
+    if name == AppName::Db || wanted.program != Program::Serves {
+        return None;
+    }
+    let instances: Vec<_> = world.instances(name).collect();
+    let is_current = |it: &Process| it.app().is_some_and(|it| it.release == wanted.release);
+    let is_displaced = |machine: &Machine| {
+        let agent = world.agent(machine);
+        agent.is_some_and(|it| it.evacuation == Some(Evacuation::Drain))
+    };
+    let current: Vec<_> = instances.iter().filter(|(_, it)| is_current(it)).collect();
+    let is_complete =
+        instances.len() == wanted.instances && instances.iter().all(|(_, it)| it.is_serving());
+    let displaced = instances.iter().find(|(machine, _)| is_displaced(machine));
+    let has_slot = instances.len() < wanted.existing_max();
+    let is_missing = current.len() < wanted.instances;
+    let predecessor = match (is_missing, has_slot, displaced) {
+        (true, true, _) => None,
+        (true, false, _) if is_complete && name == AppName::Billing => Some(instances[0].1.pid),
+        (false, true, Some(_)) if is_complete => None,
+        (false, false, Some((_, it))) if is_complete => Some(it.pid),
+        _ => return None,
+    };
+    if !is_steady(world, name) || is_held(world, name) {
+        return None;
+    }
+    let taken_hosts = current.iter().map(|(machine, _)| machine.name.clone());
+    Some(Demand {
+        owner: format!("app {name}"),
+        origin: Origin::App(wanted),
+        pool: wanted.pool,
+        cpus: ONE_CPU,
+        n_tasks: 1,
+        may_preempt: is_missing && predecessor.is_none(),
+        predecessor,
+        taken_hosts: wanted.is_unique_per_host.then(|| taken_hosts.collect()),
+        progress: instances.iter().map(|(_, it)| it.pid).sum(),
+    })
+}
+
+/// Whether none of its instances is unreachable or being killed.
+fn is_steady(world: &World, name: AppName) -> bool {
+    let mut stored = world.stored_instances(name);
+    stored.all(|it| it.is_charged() && it.kill.is_none())
+        && world
+            .instances(name)
+            .all(|(machine, it)| world.is_attached(machine) && it.signalled.is_none())
+}
+
+/// Whether it may wait for an operator, or for an earlier step of its deployment.
+fn is_held(world: &World, name: AppName) -> bool {
+    let apps = &world.masters.apps;
+    let deployments = apps.deployments(&Unrestricted);
+    let mut changes = deployments.iter().flat_map(|it| &it.changes);
+    changes.any(|it| it.app.as_str() == name.path() && it.step > 0)
+        || held_apps(apps).iter().any(|it| it.as_str() == name.path())
+}
+
+fn run_demand(world: &World, run: &Run, all: &[Run]) -> Option<Demand> {
+    let is_open = matches!(run.state, RunState::Waiting | RunState::Running);
+    if !is_open || run.indexes.waiting == 0 || world.is_restored() {
+        return None;
+    }
+    let spec = definition(world, run)?;
+    let is_gang = spec.kind == JobKind::Gang;
+    let is_blocked_by = |other: &Run| match other.id == run.id {
+        true => run.dependencies.contains(&other.job) && other.state != RunState::Succeeded,
+        false => {
+            spec.kind == JobKind::Scheduled && other.job == run.job && other.finished_ms.is_none()
+        }
+    };
+    let backs_off = run.attempts.iter().any(|it| {
+        !matches!(it.state, RunState::Succeeded | RunState::Preempted)
+            && it
+                .finished_ms
+                .is_some_and(|it| it + RETRY_DELAY_MS > world.wall.0)
+    });
+    if backs_off
+        || all.iter().any(is_blocked_by)
+        || (is_gang && run.indexes.running > 0)
+        || spec.bid.is_some()
+        || spec.second_pool.is_some()
+    {
+        return None;
+    }
+    // A retry starts afresh.
+    let is_retry = run.indexes.total == 1
+        && run
+            .attempts
+            .last()
+            .is_some_and(|it| it.state == RunState::Failed);
+    Some(Demand {
+        owner: format!("run {} of {}", run.id, run.job),
+        origin: Origin::Run {
+            job: run.job.clone(),
+            id: run.id.clone(),
+            spec,
+        },
+        pool: spec.pool.unwrap_or("*"),
+        cpus: spec.cpus.cast_signed() * ONE_CPU,
+        n_tasks: if is_gang {
+            run.indexes.waiting.into()
+        } else {
+            1
+        },
+        may_preempt: run.preemptions.is_empty() || is_retry,
+        predecessor: None,
+        taken_hosts: None,
+        progress: run.launches,
+    })
+}
+
+/// `None` if the versions of its job that it may have differ in what they need.
+fn definition(world: &World, run: &Run) -> Option<JobSpec> {
+    let mut versions = world.job_specs().filter(|it| {
+        let is_child = it.kind == JobKind::Workflow && run.job == WORKFLOW_CHILD;
+        (is_child || it.id() == run.job) && it.priority == u64::from(run.priority)
+    });
+    let needs = |it: JobSpec| (it.cpus, it.pool, it.is_preemptible);
+    let first = versions.next()?;
+    versions
+        .all(|it| needs(it) == needs(first))
+        .then_some(first)
+}
+
+fn outside_demand(world: &World) -> Option<Demand> {
+    let outside = world.outside.as_ref().filter(|it| it.n_wanted > 0)?;
+    Some(Demand {
+        owner: OUTSIDE_OWNER.to_owned(),
+        origin: Origin::Outside,
+        pool: OUTSIDE_POOL,
+        cpus: ONE_CPU,
+        n_tasks: 1,
+        may_preempt: true,
+        predecessor: None,
+        taken_hosts: None,
+        progress: outside.n_wanted as u64,
+    })
+}

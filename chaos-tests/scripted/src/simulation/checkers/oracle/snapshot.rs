@@ -1,0 +1,116 @@
+//! The oracle's cluster, read from the machines' ledgers and the stored agents, pools, claims and offers.
+
+use regency_resources::Resources;
+use regency_state::model::RoleConfig;
+use regency_types::AgentId;
+use regency_workload::framework;
+use regency_workload::restore;
+
+use super::{Allocation, Claim, Cluster, Cpus, OUTSIDE_OWNER, Pool, Task};
+use crate::simulation::definitions::OUTSIDE_POOL;
+use crate::simulation::machine::{Machine, Process, Workload};
+use crate::simulation::world::World;
+
+impl Cluster {
+    /// `None` while the masters cannot know what the machines run, or an agent is open only to some work.
+    pub(crate) fn read(world: &World) -> Option<Self> {
+        let state = &world.masters.state;
+        let registered = || state.agents().filter(|it| it.is_registered());
+        let attached = || world.processes().filter(|(it, _)| world.is_attached(it));
+        let is_known = !world.masters.is_isolated
+            && !restore::awaits_agents(state)
+            && registered().all(|it| {
+                world.masters.leader.attached.contains(&it.id)
+                    && !it.inventory_due
+                    && (it.deactivated || it.evacuation.is_none())
+            })
+            && attached().all(|(_, it)| world.task(it).is_some_and(|it| it.is_charged()))
+            && attached().count() == state.tasks().filter(|it| it.is_charged()).count();
+        if !is_known {
+            return None;
+        }
+        let allocation = |agent: &AgentId, pool: &str, cpus: Cpus| {
+            Some(Allocation {
+                host: state.agent(agent)?.spec.hostname.clone(),
+                pool: pool.to_owned(),
+                cpus,
+            })
+        };
+        let reservations = registered().flat_map(|agent| {
+            let cpus = agent.total.entries().iter();
+            cpus.filter_map(|it| {
+                let (_, amount) = it.scalar_sum().filter(|(name, _)| *name == "cpus")?;
+                allocation(&agent.id, it.key.reserved_role()?, amount.0)
+            })
+        });
+        let claims = state.claims().flat_map(|claim| {
+            claim.parts.iter().filter_map(|(agent, part)| {
+                Some(Claim {
+                    owner: claim.owner.clone(),
+                    is_assured: claim.is_assured,
+                    allocation: allocation(agent, &claim.role, unreserved_cpus(&part.resources))?,
+                })
+            })
+        });
+        let offers = state
+            .offers()
+            .filter(|it| !framework::is_reserved(it.framework.as_str()))
+            .filter_map(|it| allocation(&it.agent, &it.role, unreserved_cpus(&it.resources)));
+        Some(Self {
+            agents: registered()
+                .filter(|it| !it.deactivated)
+                .map(|it| (it.spec.hostname.clone(), it.total.scalar("cpus").0))
+                .collect(),
+            pools: state
+                .role_configs()
+                .map(|it| (it.role.clone(), pool(world, it)))
+                .collect(),
+            tasks: attached()
+                .map(|(machine, it)| task(world, machine, it))
+                .collect(),
+            reservations: reservations.collect(),
+            claims: claims.collect(),
+            offers: offers.filter(|it| it.cpus > 0).collect(),
+        })
+    }
+}
+
+fn unreserved_cpus(resources: &Resources) -> Cpus {
+    let unreserved = resources.filter(|it| it.key.reserved_role().is_none());
+    unreserved.scalar("cpus").0
+}
+
+fn pool(world: &World, config: &RoleConfig) -> Pool {
+    let policy = config.pool.unwrap_or_default();
+    // The outside framework never suppresses offers.
+    let is_wanted = config.role == OUTSIDE_POOL && world.outside.is_some();
+    Pool {
+        guarantee: config.quota.guarantees.get("cpus").0,
+        limit: config.quota.limits.get("cpus").map(|it| it.0),
+        priority: policy.priority,
+        lends: policy.lend && !is_wanted,
+    }
+}
+
+fn task(world: &World, machine: &Machine, process: &Process) -> Task {
+    let min_run_time = world.masters.state.policy_of(&process.role).min_run_time;
+    let owner = match process.workload {
+        Workload::App(app) => format!("app {}", app.name),
+        Workload::Job(_) => {
+            let words: Vec<_> = process.spec.task.as_str().split('_').collect();
+            format!("run {} of {}", words[1], words[0])
+        }
+        Workload::Outside => OUTSIDE_OWNER.to_owned(),
+    };
+    Task {
+        pid: process.pid,
+        owner,
+        workload: process.workload,
+        allocation: Allocation {
+            host: machine.name.clone(),
+            pool: process.role.clone(),
+            cpus: unreserved_cpus(&process.spec.resources),
+        },
+        has_min_run_time: process.started.0 + min_run_time.0 <= world.wall.0,
+    }
+}

@@ -1,0 +1,148 @@
+//! The checker of the order in W4: freed room does not go past higher-ranked work that could use it.
+//!
+//! It compares the ends of two ticks. Work that waits at both was passed if it would fit without the lower-ranked tasks
+//! that started between them.
+
+use std::collections::BTreeMap;
+
+use regency_state::Command;
+use regency_types::WallTime;
+use regency_workload::framework;
+
+use super::checkpoint::Checkpoint;
+use super::oracle::{Cluster, Demand, Origin, Task, demands};
+use super::{Checker, Event, require};
+use crate::CheckResult;
+use crate::simulation::definitions::AppName;
+use crate::simulation::machine::Workload;
+use crate::simulation::world::World;
+
+/// Longer than any back-off of an app.
+const BACKOFF_MS: u64 = 61_000;
+
+#[derive(Default)]
+pub(super) struct RankingChecker {
+    /// The end of the last tick, with the work that waited then.
+    previous: Option<(Checkpoint, Vec<Demand>)>,
+    has_entries: bool,
+    /// Whether the outside framework got an offer in this tick.
+    has_outside_offer: bool,
+    last_failures: BTreeMap<AppName, WallTime>,
+}
+
+impl Checker for RankingChecker {
+    fn observe(&mut self, world: &World, event: Event<'_>) -> CheckResult {
+        match event {
+            Event::Committing(Command::ExpireFilters(_)) => {}
+            Event::Committing(command) => {
+                self.has_entries = true;
+                self.has_outside_offer |= matches!(command, Command::IssueOffers(it)
+                    if it.plans.iter().any(|it| !framework::is_reserved(it.framework.as_str())));
+                let processes = world.machines.iter().flat_map(|it| &it.processes);
+                let failed = processes.filter(|it| !it.is_alive() && it.signalled.is_none());
+                self.last_failures
+                    .extend(failed.filter_map(|it| Some((it.app()?.name, world.wall))));
+            }
+            Event::Tick if self.has_entries || world.wall < world.log_is_slow_until => {
+                let result = self.compare(world);
+                self.has_entries = false;
+                self.has_outside_offer = false;
+                return result;
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+impl RankingChecker {
+    fn compare(&mut self, world: &World) -> CheckResult {
+        let has_rivals = world.masters.jobs.is_used() || world.outside.is_some();
+        let checkpoint = has_rivals.then(|| Checkpoint::read(world)).flatten();
+        let current = checkpoint.map(|it| (it, demands(world)));
+        let previous = std::mem::replace(&mut self.previous, current);
+        if let (Some((before, waited)), Some((after, waiting))) = (previous, &self.previous)
+            && after.follows(&before)
+        {
+            for demand in waiting.iter().filter(|it| waited.contains(it)) {
+                self.check(world, &before.cluster, &after.cluster, demand)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn check(
+        &self,
+        world: &World,
+        before: &Cluster,
+        after: &Cluster,
+        demand: &Demand,
+    ) -> CheckResult {
+        let is_ready = match &demand.origin {
+            Origin::App(app) => {
+                let failure = self.last_failures.get(&app.name);
+                demand.is_missing_instance()
+                    && failure.is_none_or(|it| it.0 + BACKOFF_MS < world.wall.0)
+            }
+            Origin::Run { .. } => true,
+            // It may have declined the agent.
+            Origin::Outside => false,
+        };
+        let mut claims = before.claims.iter().chain(&after.claims);
+        let is_assured = claims.any(|it| it.owner == demand.owner && it.is_assured);
+        if !is_ready || is_assured || after.fits(demand) {
+            return Ok(());
+        }
+        let is_new = |task: &Task| before.tasks.iter().all(|it| it.pid != task.pid);
+        let earlier = after.without(is_new);
+        let has_passed = |task: &Task| {
+            let is_judged = match task.workload {
+                // It may be a successor in the room of its predecessor.
+                Workload::App(_) => false,
+                // A demand that fits only in the offers of others waits, and may be passed.
+                Workload::Job(_) => {
+                    before.offers.is_empty()
+                        && !self.has_outside_offer
+                        && !had_claim(before, task, demand)
+                }
+                Workload::Outside => before.offers.is_empty(),
+            };
+            is_judged && is_new(task) && precedes(&earlier, after, demand, task)
+        };
+        let Some(task) = after.tasks.iter().find(|it| has_passed(it)) else {
+            return Ok(());
+        };
+        world.count("W4: lower-ranked work starts while other work waits");
+        let mut alternative = after.without(has_passed);
+        let has_ended = |owner: &String| after.claims.iter().all(|it| it.owner != *owner);
+        let ended_claims = before.claims.iter().filter(|it| has_ended(&it.owner));
+        alternative.claims.extend(ended_claims.cloned());
+        let rule = match task.allocation.pool == demand.pool {
+            true => "W4 passed in its pool",
+            false => "W4 passed by another pool",
+        };
+        require(!alternative.fits(demand), rule, || {
+            format!(
+                "process {} of {} has taken room that {demand} could use; {after}",
+                task.pid, task.owner
+            )
+        })
+    }
+}
+
+/// Whether an attempt may have started out of an earlier claim that a demand has to respect.
+fn had_claim(before: &Cluster, task: &Task, demand: &Demand) -> bool {
+    let is_behind = demand.is_missing_instance() && task.allocation.pool == demand.pool;
+    let mut claims = before.claims.iter();
+    claims.any(|it| it.owner == task.owner && (it.is_assured || !is_behind))
+}
+
+/// Whether a demand ranks before a task, whichever of the tasks between `earlier` and `after` started first.
+fn precedes(earlier: &Cluster, after: &Cluster, demand: &Demand, task: &Task) -> bool {
+    let pool = &task.allocation.pool;
+    if pool == demand.pool {
+        return demand.precedes_in_pool(task);
+    }
+    let has_priority = after.pool(demand.pool).priority > after.pool(pool).priority;
+    earlier.unused_guarantee(pool) == 0 && (has_priority || after.is_within_guarantee(demand))
+}
