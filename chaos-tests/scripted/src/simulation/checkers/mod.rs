@@ -14,6 +14,7 @@ mod oracle;
 mod placement;
 mod preemption;
 mod ranking;
+mod reasons;
 pub(super) mod recovery;
 mod restore;
 pub(super) mod silence;
@@ -79,6 +80,7 @@ fn common() -> Vec<Box<dyn Checker>> {
         Box::<placement::PlacementChecker>::default(),
         Box::<ranking::RankingChecker>::default(),
         Box::<kept_room::KeptRoomChecker>::default(),
+        Box::new(reasons::ReasonChecker),
         Box::<silence::SilenceChecker>::default(),
         Box::<restore::RestoreChecker>::default(),
         Box::<bounds::BoundsChecker>::default(),
