@@ -21,6 +21,7 @@ const MIXED_FLOORS: Floors = &[
     ("W4: a successor waits with room", 25),
     ("W4: an instance has no room", 35),
     ("W5: agents are the cause", 45),
+    ("W6: nothing changes outside", 160),
     ("W7: something stays other than wanted", 196),
     ("a backup is restored", 84),
     ("a copy of the last backup is started for inspection", 20),

@@ -16,6 +16,7 @@ mod preemption;
 mod ranking;
 mod reasons;
 pub(super) mod recovery;
+mod rest;
 mod restore;
 pub(super) mod silence;
 mod succession;
@@ -81,6 +82,7 @@ fn common() -> Vec<Box<dyn Checker>> {
         Box::<ranking::RankingChecker>::default(),
         Box::<kept_room::KeptRoomChecker>::default(),
         Box::new(reasons::ReasonChecker),
+        Box::<rest::RestChecker>::default(),
         Box::<silence::SilenceChecker>::default(),
         Box::<restore::RestoreChecker>::default(),
         Box::<bounds::BoundsChecker>::default(),
