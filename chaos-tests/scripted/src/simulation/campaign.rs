@@ -141,6 +141,11 @@ mod tests {
     }
 
     #[test]
+    fn what_fits_runs_reasons_are_true_and_a_full_cluster_comes_to_rest() {
+        assert_holds(Profile::Contention, 20);
+    }
+
+    #[test]
     fn limits_hold_every_preemption_lets_its_run_start_and_preemption_comes_to_rest() {
         assert_holds(Profile::Preemption, 12);
     }

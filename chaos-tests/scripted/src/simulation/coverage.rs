@@ -71,6 +71,28 @@ const MIXED_FLOORS: Floors = &[
     ("the leader dies; the next has just restarted", 71),
 ];
 
+const CONTENTION_FLOORS: Floors = &[
+    (
+        "W2: an instance is stopped before its successor starts",
+        110,
+    ),
+    ("W4: a run has no room", 290),
+    ("W4: a successor waits with room", 160),
+    ("W4: an instance has no room", 150),
+    ("W4: lower-ranked work starts while other work waits", 50),
+    ("W4: the outside framework has no room", 40),
+    ("W5: a claim is the cause", 10),
+    ("W5: a guarantee is the cause", 50),
+    ("W5: a guarantee is unmet", 15),
+    ("W5: a limit is the cause", 80),
+    ("W5: agents are the cause", 220),
+    ("W6: nothing changes outside", 300),
+    ("a machine is created", 80),
+    ("a process crashes", 270),
+    ("a run is preempted", 100),
+    ("an agent is drained gently", 200),
+];
+
 const fn floors(profile: Profile) -> Floors {
     match profile {
         Profile::Mixed => MIXED_FLOORS,
@@ -78,6 +100,7 @@ const fn floors(profile: Profile) -> Floors {
             ("W1: a restore meets a database that was created again", 86),
             ("W1: a volume is destroyed", 278),
         ],
+        Profile::Contention => CONTENTION_FLOORS,
         Profile::Preemption => &[
             ("a new leader finds a claim", 260),
             ("a pool is at its limit", 130),
@@ -108,6 +131,7 @@ const fn histories_min(profile: Profile) -> u64 {
     match profile {
         Profile::Mixed | Profile::DamagedApps => 400,
         Profile::Databases => 100,
+        Profile::Contention => 20,
         Profile::Preemption | Profile::Guarantees | Profile::Bids | Profile::Charges => 12,
     }
 }

@@ -20,6 +20,8 @@ pub(super) const POOLS: [&str; 2] = ["research", "reports"];
 pub(super) const ALL_POOLS: [&str; 3] = [POOLS[0], POOLS[1], "tests"];
 /// The role of the outside framework.
 pub(super) const OUTSIDE_POOL: &str = "spark";
+/// The pools that apps, jobs and the outside framework share.
+pub(super) const SHARED_POOLS: [&str; 3] = [POOLS[0], POOLS[1], OUTSIDE_POOL];
 /// The role of apps that share no pool.
 pub(super) const APP_POOL: &str = "shop";
 

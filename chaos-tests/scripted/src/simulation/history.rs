@@ -10,7 +10,7 @@ use regency_workload::restore::DrainRelease;
 
 use super::checkers::{Event, recovery, silence};
 use super::comparison;
-use super::definitions::{ALL_POOLS, AppName, AppSpec, JobKind, POOLS, PoolSpec, Program};
+use super::definitions::{AppName, AppSpec, JobKind, PoolSpec, Program};
 use super::machine::{Process, WHOLE_CPUS, Workload};
 use super::profile::Profile;
 use super::step::{AppStep, ClusterStep, JobStep, MachineStep, Step};
@@ -55,7 +55,7 @@ impl World {
             self.perform(step);
         }
         match self.profile {
-            Profile::Mixed | Profile::Databases | Profile::Guarantees => {}
+            Profile::Mixed | Profile::Databases | Profile::Contention | Profile::Guarantees => {}
             Profile::Preemption => {
                 self.finish_work();
                 (0..6).for_each(|_| self.tick(20));
@@ -78,6 +78,7 @@ impl World {
         let wall = self.wall;
         match step {
             Step::Wait(seconds) => self.wait(*seconds),
+            Step::Inspect => self.inspect(),
             Step::App(user, step) => self.change_app(user, step)?,
             Step::Job(user, step) => self.change_job(user, *step)?,
             Step::Machine(n, step) => self.change_machine(*n, *step)?,
@@ -143,7 +144,7 @@ impl World {
         self.log_is_slow_until = self.wall;
         self.wait(60);
         self.emit(Event::RestBegins);
-        if !silence::deviations(self).is_empty() {
+        if self.profile == Profile::Contention || !silence::deviations(self).is_empty() {
             self.wait(REST_SECONDS);
         }
         self.inspect();
@@ -171,11 +172,7 @@ impl World {
             });
         }
         if self.masters.state.role_configs().next().is_some() {
-            let names = match self.profile.has_faults() {
-                true => &POOLS[..],
-                false => &ALL_POOLS,
-            };
-            for name in names {
+            for name in self.profile.pools() {
                 self.change_cluster(ClusterStep::SetPool(PoolSpec::new(name)));
             }
         }

@@ -4,6 +4,8 @@ use std::fmt;
 
 use clap::ValueEnum;
 
+use super::definitions::{ALL_POOLS, POOLS, SHARED_POOLS};
+
 /// A family of histories.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Profile {
@@ -11,6 +13,8 @@ pub enum Profile {
     Mixed,
     /// An app with volumes that is removed and created again between backups and restores.
     Databases,
+    /// Apps, jobs and an outside framework in shared pools, on a full cluster.
+    Contention,
     /// Arrays and gangs of all sizes in three pools.
     Preemption,
     /// Tasks of one cpu in three pools, second by second.
@@ -27,7 +31,16 @@ impl Profile {
     /// Whether machines, processes and the log fail. Otherwise the steps before the first wait build the cluster that
     /// the rules of the profile assume.
     pub(super) const fn has_faults(self) -> bool {
-        matches!(self, Self::Mixed | Self::Databases)
+        matches!(self, Self::Mixed | Self::Databases | Self::Contention)
+    }
+
+    /// The pools that its histories may set.
+    pub(super) const fn pools(self) -> &'static [&'static str] {
+        match self {
+            Self::Mixed | Self::Databases => &POOLS,
+            Self::Contention => &SHARED_POOLS,
+            _ => &ALL_POOLS,
+        }
     }
 
     /// Whether each of its apps has an `AppSpec`, which the common checkers and the repairs need.

@@ -10,6 +10,8 @@ use super::definitions::{AppName, AppSpec, JobKind, JobSpec, PoolSpec};
 pub(super) enum Step {
     /// So many seconds pass.
     Wait(u64),
+    /// Time passes until the rules of a cluster at rest hold.
+    Inspect,
     /// A request of this principal.
     App(&'static str, AppStep),
     Job(&'static str, JobStep),

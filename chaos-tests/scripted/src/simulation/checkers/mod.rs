@@ -58,7 +58,7 @@ impl Finding {
 
 pub(super) fn all(profile: Profile) -> Vec<Box<dyn Checker>> {
     let of_profile: Box<dyn Checker> = match profile {
-        Profile::Mixed | Profile::Databases => return common(),
+        Profile::Mixed | Profile::Databases | Profile::Contention => return common(),
         Profile::Preemption => Box::<preemption::PreemptionChecker>::default(),
         Profile::Guarantees => Box::<guarantees::GuaranteeChecker>::default(),
         Profile::Bids | Profile::Charges => Box::<budget::BudgetChecker>::default(),

@@ -1,5 +1,6 @@
 //! The random choice of a history.
 
+mod contention;
 mod damaged_apps;
 mod features;
 mod pools;
@@ -14,6 +15,7 @@ pub(super) fn steps(profile: Profile, seed: u64) -> Vec<Step> {
     match profile {
         Profile::Mixed => features::mixed(rng),
         Profile::Databases => features::databases(rng),
+        Profile::Contention => contention::steps(rng),
         Profile::Preemption => pools::preemption(&mut rng),
         Profile::Guarantees => pools::guarantees(&mut rng),
         Profile::Bids => pools::bids(&mut rng),
