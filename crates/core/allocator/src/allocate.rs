@@ -28,26 +28,15 @@ use crate::visit::Visit;
 /// never exceed what is available.
 #[must_use]
 pub fn allocate(view: &ClusterView, options: &Options, cycle: &Cycle) -> Vec<OfferPlan> {
-    let mut run = Run::new(view, options, cycle);
-    let mut shuffler = Shuffler::new(cycle.seed);
-    let mut agents: Vec<usize> = (0..view.agents.len())
-        .filter(|at| view.agents[*at].candidate && !view.agents[*at].available.is_empty())
-        .collect();
-    for stage in [Stage::Guarantees, Stage::FairShare] {
-        shuffler.shuffle(&mut agents);
-        for agent in &agents {
-            if stage == Stage::Guarantees && !run.quotas.has_unmet_guarantees(&run.tree) {
-                break;
-            }
-            run.visit(*agent, stage);
-        }
-    }
-    run.plans
+    Run::new(view, options, cycle).finish(cycle.seed)
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Stage {
+/// The two parts of a run, in their order.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Stage {
+    /// Roles below their guarantee are served.
     Guarantees,
+    /// All roles are served.
     FairShare,
 }
 
@@ -87,10 +76,10 @@ pub(crate) struct RunContext<'a> {
     pub(crate) active_capabilities: Vec<FrameworkCapabilities>,
 }
 
-struct Run<'a> {
-    setting: RunContext<'a>,
-    tree: Tree<'a>,
-    quotas: Quotas,
+pub(crate) struct Run<'a> {
+    pub(crate) setting: RunContext<'a>,
+    pub(crate) tree: Tree<'a>,
+    pub(crate) quotas: Quotas,
     spent: ExhaustedRoles,
     /// Agents that were visited, as they are now.
     remainders: BTreeMap<usize, Remainder>,
@@ -102,7 +91,7 @@ struct Run<'a> {
 }
 
 impl<'a> Run<'a> {
-    fn new(view: &'a ClusterView, options: &'a Options, cycle: &Cycle) -> Self {
+    pub(crate) fn new(view: &'a ClusterView, options: &'a Options, cycle: &Cycle) -> Self {
         let loosest_minimum = filters::loosest_minimum(options, &view.frameworks);
         let names = collect_scalar_names(view, options);
         let mut totals = names.zero();
@@ -134,7 +123,7 @@ impl<'a> Run<'a> {
             .map(|role| tree.roles()[role])
             .collect();
         let mut active_capabilities: Vec<FrameworkCapabilities> = Vec::new();
-        for framework in view.frameworks.iter().filter(|f| f.active) {
+        for framework in view.frameworks.iter().filter(|f| f.active && !f.is_planned) {
             if !active_capabilities.contains(&framework.capabilities) {
                 active_capabilities.push(framework.capabilities);
             }
@@ -173,16 +162,58 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Offers what is left of one agent.
-    fn visit(&mut self, agent: usize, stage: Stage) {
+    /// The agents that may be offered.
+    pub(crate) fn candidates(&self) -> Vec<usize> {
+        let agents = &self.setting.view.agents;
+        (0..agents.len())
+            .filter(|at| agents[*at].candidate && !agents[*at].available.is_empty())
+            .collect()
+    }
+
+    /// Offers what is left of all agents, and returns the offers of the whole run.
+    pub(crate) fn finish(mut self, seed: u64) -> Vec<OfferPlan> {
+        let mut shuffler = Shuffler::new(seed);
+        let mut agents = self.candidates();
+        for stage in [Stage::Guarantees, Stage::FairShare] {
+            shuffler.shuffle(&mut agents);
+            for agent in &agents {
+                if stage == Stage::Guarantees && !self.quotas.has_unmet_guarantees(&self.tree) {
+                    break;
+                }
+                self.visit(*agent, stage, |visit| visit.offer_to_roles());
+            }
+        }
+        self.plans
+    }
+
+    pub(crate) fn into_plans(self) -> Vec<OfferPlan> {
+        self.plans
+    }
+
+    fn take_remainder(&mut self, agent: usize) -> Remainder {
+        self.remainders
+            .remove(&agent)
+            .unwrap_or_else(|| Remainder::new(self.setting.view.agents[agent].available.clone()))
+    }
+
+    /// Keeps resources of an agent out of the offers of this run, as far as they are left.
+    pub(crate) fn withhold(&mut self, agent: usize, resources: &Resources) {
+        let rest = self.take_remainder(agent).all().less(resources);
+        self.remainders.insert(agent, Remainder::new(rest));
+    }
+
+    /// Offers what is left of one agent to the clients that `serve` tries. Returns the resources of the last offer.
+    pub(crate) fn visit(
+        &mut self,
+        agent: usize,
+        stage: Stage,
+        serve: impl FnOnce(&mut Visit<'_, 'a>),
+    ) -> Option<Resources> {
         let traits = AgentTraits::new(&self.setting.view.agents[agent], self.setting.options);
         if !traits.suit_any(&self.setting.active_capabilities) {
-            return;
+            return None;
         }
-        let mut remainder = self
-            .remainders
-            .remove(&agent)
-            .unwrap_or_else(|| Remainder::new(self.setting.view.agents[agent].available.clone()));
+        let mut remainder = self.take_remainder(agent);
         let mut visit = Visit {
             setting: &self.setting,
             tree: &self.tree,
@@ -198,14 +229,16 @@ impl<'a> Run<'a> {
             asked_last: Vec::new(),
             granted: Vec::new(),
         };
-        visit.offer_to_roles();
+        serve(&mut visit);
         let granted = visit.granted;
+        let last = granted.last().map(|(_, offer)| offer.clone());
         self.remainders.insert(agent, remainder);
         for (client, offer) in granted {
             self.tree
                 .allocate(client, &self.setting.names.amounts_from_resources(&offer));
             self.plan(client, agent, offer);
         }
+        last
     }
 
     fn plan(&mut self, client: usize, agent: usize, offer: Resources) {

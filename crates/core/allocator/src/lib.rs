@@ -7,7 +7,7 @@
 //! Reading order: [`view`] has the input and output types, `allocate` the two stages, `visit` the allocation of one
 //! agent, `tree` the order in which frameworks are served, `share` the dominant share, `filters` the offer filters, and
 //! `quota` limits and headroom. [`constraints`] evaluates offer constraints. [`explain`] finds out why a framework gets
-//! no offers.
+//! no offers. [`Turns`] is a run that a planner takes part in.
 
 pub mod constraints;
 pub mod explain;
@@ -21,11 +21,13 @@ mod remainder;
 mod share;
 mod shuffle;
 mod tree;
+mod turns;
 mod visit;
 
-pub use allocate::allocate;
+pub use allocate::{Stage, allocate};
 pub use filters::suits;
 pub use share::dominant_share;
+pub use turns::{Turn, Turns};
 pub use view::{
     AgentCapabilities, AgentView, ClusterView, Cycle, DeclineFilter, FrameworkCapabilities,
     FrameworkRole, FrameworkView, OfferPlan, Options, RecentDecline, RoleView,

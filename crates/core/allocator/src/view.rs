@@ -139,6 +139,8 @@ pub struct FrameworkView {
     /// Whether it may get offers at all: connected or awaited, and not behind with
     /// acknowledgements.
     pub active: bool,
+    /// Whether the caller of [`Turns`](crate::Turns) chooses its resources. The allocator then offers it nothing.
+    pub is_planned: bool,
     /// The framework's capabilities.
     pub capabilities: FrameworkCapabilities,
     /// The roles it subscribes to or still holds something in, each once.
@@ -155,6 +157,7 @@ impl FrameworkView {
         Self {
             id,
             active: true,
+            is_planned: false,
             capabilities: FrameworkCapabilities::default(),
             roles: roles.into_iter().map(FrameworkRole::new).collect(),
             filters: Vec::new(),

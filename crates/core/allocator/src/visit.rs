@@ -56,6 +56,24 @@ impl Visit<'_, '_> {
         }
     }
 
+    /// Tries one client only, and leaves it what it has recently declined for last.
+    pub(crate) fn offer_to_client(&mut self, client: usize, role: usize) {
+        let offerable = self.remainder.for_role(self.tree.roles()[role]);
+        if self.is_open_to(role)
+            && let Some(offer) = self.offer_for(client, role, &offerable)
+            && self.recent_decline(client, &offer).is_none()
+        {
+            self.grant(client, role, offer);
+        }
+    }
+
+    /// The index in `declined` of the decline that covers an offer.
+    fn recent_decline(&self, client: usize, offer: &Resources) -> Option<usize> {
+        self.declined
+            .iter()
+            .position(|(other, declined)| *other == client && declined.resources.contains(offer))
+    }
+
     fn offer_to_role(&mut self, role: usize) -> ControlFlow<()> {
         if !self.is_open_to(role) {
             return ControlFlow::Continue(());
@@ -70,10 +88,7 @@ impl Visit<'_, '_> {
             let Some(offer) = self.offer_for(client, role, &offerable) else {
                 continue;
             };
-            let declined = |(other, declined): &(usize, &RecentDecline)| {
-                *other == client && declined.resources.contains(&offer)
-            };
-            if let Some(place) = self.declined.iter().position(declined) {
+            if let Some(place) = self.recent_decline(client, &offer) {
                 if self.declined[place].1.again {
                     self.asked_last.push((place, role));
                 }
@@ -133,7 +148,8 @@ impl Visit<'_, '_> {
         let subscription = &setting.subscriptions[client];
         let framework = &setting.view.frameworks[subscription.framework];
         let made = self.n_offers[subscription.framework];
-        if framework.new_offers_max.is_some_and(|max| made >= max)
+        if framework.is_planned
+            || framework.new_offers_max.is_some_and(|max| made >= max)
             || !self
                 .traits
                 .suit(&framework.capabilities, &subscription.role.role)
@@ -165,7 +181,7 @@ impl Visit<'_, '_> {
 
     /// Whether the remaining resources could be worth offering to any client. Without this check, every full agent
     /// would be tried against every framework in vain.
-    fn can_serve_any_client(&self) -> bool {
+    pub(crate) fn can_serve_any_client(&self) -> bool {
         let setting = self.setting;
         let enough =
             |resources: &Resources| filters::meets_minimum(resources, &setting.loosest_minimum);

@@ -259,6 +259,7 @@ pub(crate) fn framework_view<'f>(
     FrameworkView {
         id: framework.id.clone(),
         active: idle_reason(state, framework, connected).is_none(),
+        is_planned: false,
         capabilities: capabilities(&framework.spec.capabilities),
         roles,
         filters: filters
