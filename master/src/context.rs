@@ -163,7 +163,6 @@ impl MasterContext {
         };
         let jobs = JobRounds {
             jobs: Arc::clone(&self.jobs),
-            services: Arc::clone(&self.services),
         };
         let autoscaler = AutoscaleRounds {
             scaling: Arc::clone(&self.scaling),

@@ -13,7 +13,7 @@
 //! | `write_queue`, `documents` | the entries that requests share; the list of document kinds, and receipts |
 //! | [`backups`] | pure: the record of the last backup, and the counts of what one contains |
 //! | `scaling` | the leader's loops that scale apps and agent groups |
-//! | `services`, `jobs` | the built-in frameworks, which run Marathon apps and batch jobs |
+//! | `services`, `jobs` | the built-in frameworks, which run Marathon apps and batch jobs; `jobs` links both to the planner |
 //! | `workload` | what those share: the driver of their rounds, and rights |
 //! | `secrets`, `tokens` | the secrets of apps and jobs; tokens that expire |
 //! | `scheduler` | scheduler calls, without HTTP |

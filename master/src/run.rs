@@ -20,7 +20,7 @@ use crate::context::{MasterComponents, MasterContext};
 use crate::event_log::{starvation, write_outage};
 use crate::flags::{AbortTimeout, MasterFlags, shared_flags};
 use crate::http_server;
-use crate::jobs::Jobs;
+use crate::jobs::{BuiltinEngines, Jobs};
 use crate::leader::{AgentReachability, LeaderConfig, OFFER_TIMEOUT, monitor_isolation, supervise};
 use crate::metrics::cluster::StatsCache;
 use crate::open_files::FileBudget;
@@ -162,7 +162,19 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
     );
     rpc::serve(agents, port, service, stopped.clone())?;
     let services = Services::new(&flags.services);
-    let jobs = Jobs::new(&flags, &consensus, &clock, &access, secret_keys.clone());
+    let jobs = Jobs::new(
+        &flags,
+        &consensus,
+        &clock,
+        &access,
+        secret_keys.clone(),
+        &services,
+        leader.clone(),
+    );
+    let leader_config = LeaderConfig {
+        engines: Some(Arc::new(BuiltinEngines(Arc::clone(&jobs)))),
+        ..leader_config
+    };
     let cx = MasterContext::from(MasterComponents {
         consensus: consensus.clone(),
         leader: leader.clone(),

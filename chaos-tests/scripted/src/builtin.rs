@@ -8,9 +8,9 @@ use regency_state::model::{Capabilities, FrameworkSpec};
 use regency_state::{
     AcceptOffers, AcknowledgeUpdate, Command, ConversionSpec, DeclineOffers, KillTask, LaunchSpec,
     Operation, ResourceOperation, ReviveOffers, State, SubscribeFramework, SuppressOffers,
-    TaskSpec, UpdateFramework, bounds,
+    TaskSpec, UpdateFramework,
 };
-use regency_types::{DurationMs, StreamId, TaskKey};
+use regency_types::{DurationMs, FrameworkId, StreamId, TaskKey};
 use regency_workload::framework::{self, BuiltinFramework};
 use regency_workload::{Accept, Call};
 use std::collections::BTreeSet;
@@ -45,6 +45,26 @@ pub fn subscribe(builtin: BuiltinFramework, state: &State, stream: StreamId) -> 
     })
 }
 
+/// The subscription of an outside framework with this name, in one role.
+#[must_use]
+pub fn subscribe_outside(
+    name: &str,
+    id: Option<FrameworkId>,
+    role: &str,
+    stream: StreamId,
+) -> Command {
+    Command::SubscribeFramework(SubscribeFramework {
+        framework: id,
+        spec: FrameworkSpec {
+            name: name.to_owned(),
+            ..spec(framework::JOBS, [role.to_owned()].into())
+        },
+        suppressed: Vec::new(),
+        stream,
+        kept: None,
+    })
+}
+
 /// The command for one call of an engine.
 #[must_use]
 pub fn for_call(builtin: BuiltinFramework, state: &State, call: Call) -> Command {
@@ -61,7 +81,7 @@ pub fn for_call(builtin: BuiltinFramework, state: &State, call: Call) -> Command
         Call::Decline(offers) => Command::DeclineOffers(DeclineOffers {
             framework,
             offers,
-            refuse: bounds::REFUSE_DEFAULT,
+            refuse: DurationMs(0),
         }),
         Call::Kill(task) => Command::KillTask(KillTask {
             task: TaskKey { framework, task },

@@ -1,25 +1,33 @@
-//! The fixture of the scripted service tests: the real state and service engine, with agents and an allocator that the
-//! test controls.
+//! The fixture of the scripted service tests: the real state, planner and service engine, with agents that the test
+//! controls.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::builtin;
+use crate::planning::{Workloads, has_news, issue};
 use crate::service_engine::{commands_for, context};
 
 use prost::Message as _;
+use regency_allocator::Cycle;
+use regency_jobs::engine::WaitingRuns;
+use regency_leader_core::allocation;
+use regency_planner::{Cluster, Conditions, Planner};
 use regency_resources::parse;
 use regency_services::engine::{Engine, Inputs};
 use regency_services::request::{Context, Request, UpdateMode};
-use regency_services::view::queue::AgentSurvey;
+use regency_services::view::queue::QueueView;
 use regency_services::{AcceptedRoles, Catalog, Deployment, Error, PathId, Unrestricted};
-use regency_state::model::{AgentSpec, Task};
+use regency_state::model::{AgentSpec, Framework, Task};
 use regency_state::*;
 use regency_types::*;
 use regency_wire::resources::attributes_to_wire;
 use regency_wire::v1::{AgentInfo, TaskStatus};
 use regency_workload::framework;
 use serde_json::{Value, json};
+
+/// The outside framework that holds the offers of [`Fixture::withheld`].
+const HOLDER: &str = "holder";
 
 /// A state with the service engine.
 #[derive(Default)]
@@ -30,9 +38,11 @@ pub struct Fixture {
     pub catalog: Catalog,
     /// The engine of the leader.
     pub engine: Engine,
+    /// The planner of the leader.
+    pub planner: Planner,
     /// The agents that are connected to the leader.
     pub attached: BTreeSet<AgentId>,
-    /// Attached agents that make no offers, as while another framework holds them.
+    /// Attached agents of which an outside framework holds all that is free.
     pub withheld: BTreeSet<AgentId>,
     /// Cluster time, which the wall clock shows too.
     pub now: ClusterTime,
@@ -87,6 +97,7 @@ impl Fixture {
 
     /// A new leader begins.
     pub fn begin_term(&mut self) {
+        self.planner = Planner::default();
         self.commit(Command::BeginTerm(BeginTerm {
             cluster: self.state.cluster().unwrap_or(ClusterId(1)),
             term: Term(self.state.term().map_or(1, |it| it.term.0 + 1)),
@@ -149,66 +160,97 @@ impl Fixture {
             .unwrap()
     }
 
-    /// Offers what is free, unless the role is suppressed.
-    pub(crate) fn offer(&mut self, builtin: framework::BuiltinFramework) {
-        let framework = builtin.current(&self.state).unwrap().clone();
-        if let Some(role) = framework
-            .spec
-            .roles
-            .difference(&framework.suppressed)
-            .next()
-        {
-            let plans = self
-                .attached
-                .difference(&self.withheld)
-                .map(|agent| OfferPlan {
-                    framework: framework.id.clone(),
-                    role: role.clone(),
-                    agent: agent.clone(),
-                    resources: self
-                        .state
-                        .agent(agent)
-                        .unwrap()
-                        .available()
-                        .allocatable_to(role),
-                    described: framework.described,
-                });
-            self.commit(Command::IssueOffers(IssueOffers {
-                plans: plans.collect(),
-                timeout: None,
-            }));
+    /// Lets an outside framework hold what is free on the withheld agents, and nothing else.
+    fn withhold(&mut self) {
+        let is_holder = |it: &&Arc<Framework>| it.spec.name == HOLDER;
+        if self.state.frameworks().all(|it| !is_holder(&it)) {
+            let Some(services) = framework::SERVICES
+                .current(&self.state)
+                .filter(|_| !self.withheld.is_empty())
+            else {
+                return;
+            };
+            let role = services.spec.roles.last().unwrap();
+            self.commit(builtin::subscribe_outside(HOLDER, None, role, StreamId(2)));
         }
+        let holder = self.state.frameworks().find(is_holder).unwrap().clone();
+        let role = holder.spec.roles.first().unwrap();
+        self.commit(Command::RescindOffers(RescindOffers {
+            offers: holder.offers.iter().copied().collect(),
+        }));
+        let plans = self
+            .withheld
+            .iter()
+            .map(|agent| regency_allocator::OfferPlan {
+                framework: holder.id.clone(),
+                role: role.clone(),
+                agent: agent.clone(),
+                resources: self
+                    .state
+                    .agent(agent)
+                    .unwrap()
+                    .available()
+                    .allocatable_to(role),
+            });
+        issue(&self.state, plans.collect(), None).for_each(|it| self.commit(it));
     }
 
-    /// Makes offers, and returns what the engine proposes.
-    pub fn round(&mut self) -> Vec<Command> {
-        self.offer(framework::SERVICES);
-        let is_attached = &|agent: &AgentId| self.attached.contains(agent);
+    /// The commands of one round of the planner, beside these jobs. `connected` are the frameworks that get offers.
+    pub(crate) fn plan(
+        &mut self,
+        jobs: &regency_jobs::Catalog,
+        waiting_runs: &WaitingRuns,
+        connected: &BTreeSet<FrameworkId>,
+    ) -> Vec<Command> {
+        let workloads = Workloads {
+            state: &self.state,
+            apps: &self.catalog,
+            waiting_apps: self.engine.waiting().map(AsRef::as_ref),
+            jobs,
+            waiting_runs,
+            is_attached: &|agent| self.attached.contains(agent),
+        };
+        let view = allocation::view(&self.state, &self.attached, connected, |_| false);
+        let cycle = Cycle {
+            now: self.now,
+            seed: self.state.counters().offer,
+        };
+        let plan = workloads.plan(&mut self.planner, view, cycle);
+        workloads.commands(plan, WallTime(self.now.0), None)
+    }
+
+    /// Returns what the engine proposes.
+    pub(crate) fn round(&mut self) -> Vec<Command> {
+        self.planner.assign(&self.state);
         let round = self.engine.round(Inputs {
             catalog: &self.catalog,
-            is_attached,
+            is_attached: &|agent| self.attached.contains(agent),
             authorize: &|_| Ok(()),
+            assignments: self.planner.assignments(),
             region: None,
             default_roles: AcceptedRoles::Any,
             versions_max: 5,
             now: self.now,
             wall: WallTime(self.now.0),
         });
-
         commands_for(&self.state, round)
     }
 
-    /// The engine does all that it can do without news of the agents.
+    /// The planner and the engine do all that they can do without news of the agents.
     pub fn run(&mut self) {
-        for _ in 0..100 {
+        for n in 0..200 {
+            self.withhold();
+            let connected = [framework::SERVICES.id(&self.state)].into();
+            let plan = self.plan(&Default::default(), &WaitingRuns::default(), &connected);
+            let has_plan = !plan.is_empty();
+            plan.into_iter().for_each(|it| self.commit(it));
+            let before = self.engine.waiting().cloned();
             let commands = self.round();
-            let is_done = commands
-                .iter()
-                .all(|it| matches!(it, Command::DeclineOffers(_)));
-            commands.into_iter().for_each(|it| self.commit(it));
-            if is_done {
+            let has_news = has_news(before.as_deref(), &self.engine);
+            if n > 0 && commands.is_empty() && !has_plan && !has_news {
                 return;
             }
+            commands.into_iter().for_each(|it| self.commit(it));
         }
         panic!("the engine does not come to rest");
     }
@@ -309,8 +351,22 @@ impl Fixture {
 
     /// Returns the reason why the first app in the queue is waiting.
     pub fn reason(&self) -> Value {
-        let survey = AgentSurvey::new(&self.catalog, &self.attached, None, self.now, WallTime(0));
-        survey.item(self.engine.queue().next().unwrap(), true, &mut |_| None)["processedOffersSummary"]["reason"].take()
+        let conditions = Conditions {
+            is_attached: &|agent| self.attached.contains(agent),
+            ..Conditions::ASSUMED
+        };
+        let mut cluster = Cluster::survey(&self.state, self.catalog.hosts(), conditions, &[]);
+        cluster.add_claims(|_| true);
+        let mut view = QueueView {
+            catalog: &self.catalog,
+            cluster,
+            rights: &Unrestricted,
+            region: None,
+            now: self.now,
+            wall: WallTime(0),
+        };
+        let demand = self.engine.waiting().unwrap().queue().next().unwrap();
+        view.item(demand, true)["processedOffersSummary"]["reason"].take()
     }
 }
 

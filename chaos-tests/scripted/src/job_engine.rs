@@ -5,6 +5,7 @@ use regency_jobs::request::Context;
 use regency_jobs::spec::Defaults;
 use regency_jobs::view::{Reader, View};
 use regency_jobs::{Catalog, JobId, Limits};
+use regency_planner::Conditions;
 use regency_state::{Command, State, Transaction};
 use regency_types::{ClusterTime, WallTime};
 use regency_workload::fit::AcceptedRoles;
@@ -13,6 +14,7 @@ use regency_workload::store::Store;
 use regency_workload::{Rights, RunAs, Unrestricted};
 
 use crate::builtin;
+use crate::planning::NO_ASSIGNMENTS;
 
 /// Limits that no history reaches, so that all its runs are kept.
 pub const LIMITS: Limits = Limits {
@@ -64,7 +66,7 @@ pub fn inputs(catalog: &Catalog, now: ClusterTime, wall: WallTime) -> Inputs<'_>
         catalog,
         is_attached: &|_| true,
         authorize: &|_| Ok(()),
-        app_demands: &(),
+        assignments: &NO_ASSIGNMENTS,
         region: None,
         default_roles: AcceptedRoles::Any,
         limits: LIMITS,
@@ -81,6 +83,7 @@ pub fn view<'a>(catalog: &'a Catalog, state: &State, rights: &'a dyn Rights) -> 
         rights,
         may_read_sandbox: &|_| true,
         authorize: &|_| Ok(()),
+        conditions: Conditions::ASSUMED,
         region: None,
         default_roles: AcceptedRoles::Any,
         now: state.now(),

@@ -1,5 +1,6 @@
 //! The fixture of the scripted job tests: the real job engine on the scripted cluster.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::builtin;
@@ -10,9 +11,9 @@ use regency_jobs::request::{Context, Request, Subject};
 use regency_jobs::view::View;
 use regency_jobs::{Catalog, Limits, RunKey};
 use regency_state::model::Task;
-use regency_state::{ChangeCluster, Command, State, TakeInventory, WriteDocuments};
+use regency_state::{ChangeCluster, Command, ExpireFilters, State, TakeInventory, WriteDocuments};
 use regency_testkit::inventory_task;
-use regency_types::{ClusterId, DurationMs, StreamId, TaskState, WallTime};
+use regency_types::{ClusterId, DurationMs, FrameworkId, StreamId, TaskState, WallTime};
 use regency_wire::v1::TaskStatus;
 use regency_workload::framework::JOBS;
 use regency_workload::{Error, Rights, Unrestricted};
@@ -147,24 +148,38 @@ impl Jobs {
         }
     }
 
-    /// The engine does all that it can do without news of the agent.
+    /// The commands of one round of the planner. `connected` are the frameworks that get offers.
+    pub(crate) fn plan(&mut self, connected: &BTreeSet<FrameworkId>) -> Vec<Command> {
+        self.catalog.advance(&self.cluster.state);
+        self.cluster
+            .plan(&self.catalog, self.engine.waiting(), connected)
+    }
+
+    /// Returns what the engine proposes.
+    pub(crate) fn round(&mut self) -> Vec<Command> {
+        let cluster = &mut self.cluster;
+        self.catalog.advance(&cluster.state);
+        cluster.planner.assign(&cluster.state);
+        let round = self.engine.round(Inputs {
+            limits: self.limits,
+            is_attached: &|agent| cluster.attached.contains(agent),
+            assignments: cluster.planner.assignments(),
+            ..inputs(&self.catalog, cluster.now, WallTime(cluster.now.0))
+        });
+        commands_for(&cluster.state, round)
+    }
+
+    /// The planner and the engine do all that they can do without news of the agent.
     pub fn settle(&mut self) {
-        for _ in 0..100 {
-            self.cluster.offer(JOBS);
-            self.catalog.advance(&self.cluster.state);
-            let now = self.cluster.now;
-            let round = self.engine.round(Inputs {
-                limits: self.limits,
-                ..inputs(&self.catalog, now, WallTime(now.0))
-            });
-            let commands = commands_for(&self.cluster.state, round);
-            let is_done = commands
-                .iter()
-                .all(|it| matches!(it, Command::DeclineOffers(_)));
+        for _ in 0..200 {
+            let commands = self.round();
+            let has_work = !commands.is_empty();
             commands.into_iter().for_each(|it| self.commit(it));
-            if is_done {
+            let plan = self.plan(&[JOBS.id(&self.cluster.state)].into());
+            if !has_work && plan.is_empty() {
                 return;
             }
+            plan.into_iter().for_each(|it| self.commit(it));
         }
         panic!("the engine does not come to rest");
     }
@@ -172,6 +187,8 @@ impl Jobs {
     /// Time passes, and the engine runs.
     pub fn pass(&mut self, seconds: u64) {
         self.cluster.now += DurationMs::from_secs(seconds);
+        // As the leader's probe, which carries the time.
+        self.commit(Command::ExpireFilters(ExpireFilters));
         self.settle();
     }
 

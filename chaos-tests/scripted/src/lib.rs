@@ -11,6 +11,7 @@ pub mod builtin;
 pub mod cluster;
 pub mod job_engine;
 pub mod jobs;
+pub mod planning;
 pub mod pools;
 pub mod service_engine;
 pub mod service_rules;

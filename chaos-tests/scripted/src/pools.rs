@@ -1,35 +1,28 @@
-//! The fixture of the tests of pools: the real allocator and both engines, with agents whose tasks take a given time.
+//! The fixture of the tests of pools: the real planner, allocator and both engines, with agents whose tasks take a given time.
 //!
 //! Every entry must be accepted, and the rules that hold at all times are checked at each step.
 
 use std::collections::BTreeMap;
 
 use crate::builtin;
-use crate::job_engine::{LIMITS, commands_for, inputs};
-use crate::service_engine;
-use regency_allocator::{Cycle, Options, allocate};
+use crate::job_engine::LIMITS;
 use regency_api::jobs::Run;
 use regency_api::pools::{Budget, Pool};
-use regency_jobs::engine::AppDemands;
-use regency_jobs::engine::{Engine, Inputs};
+use regency_jobs::engine::Engine;
 use regency_jobs::request::Request;
 use regency_jobs::request::pools;
 use regency_jobs::{Catalog, Limits};
-use regency_leader_core::allocation;
 use regency_resources::{Milli, parse};
 use regency_state::model::Framework;
 use regency_state::model::Task;
 use regency_state::{
-    AcceptOffers, DeclineOffers, ExpireFilters, IssueOffers, LaunchSpec, Operation, SuppressOffers,
-    bounds,
+    AcceptOffers, DeclineOffers, ExpireFilters, LaunchSpec, Operation, SuppressOffers, bounds,
 };
 use regency_state::{Command, State, TaskSpec};
 use regency_types::{ClusterTime, FrameworkId, Generation};
-use regency_types::{DurationMs, StreamId, TaskState, WallTime};
+use regency_types::{DurationMs, StreamId, TaskState};
 use regency_wire::v1::TaskStatus;
-use regency_workload::framework::JOBS;
 use regency_workload::framework::SERVICES;
-use regency_workload::pool::{AppDemand, PreemptibleUse};
 use serde_json::{Value, json};
 use std::sync::Arc;
 
@@ -43,8 +36,6 @@ pub const GRACE: u64 = 3;
 pub struct Pools {
     /// The cluster with both engines.
     pub jobs: Jobs,
-    preemptible: PreemptibleUse,
-    n_allocations: u64,
     /// The seconds that the tasks of each job take; the others never end.
     pub durations: BTreeMap<String, u64>,
     /// An external framework, and the tasks of one cpu that it will still launch.
@@ -53,19 +44,6 @@ pub struct Pools {
     pub launches: BTreeMap<Generation, Arc<Task>>,
     /// The time at which each killed task got its signal.
     pub kills: BTreeMap<Generation, ClusterTime>,
-}
-
-/// The queue of the service engine, as the pool scheduler reads it.
-pub struct WaitingApps<'a>(pub &'a Fixture);
-
-impl AppDemands for WaitingApps<'_> {
-    fn waiting(&self) -> Vec<AppDemand<'_>> {
-        self.0
-            .engine
-            .queue()
-            .filter_map(|it| it.for_preemption(&self.0.catalog, None))
-            .collect()
-    }
 }
 
 impl Pools {
@@ -82,8 +60,6 @@ impl Pools {
                     ..LIMITS
                 },
             },
-            preemptible: PreemptibleUse::default(),
-            n_allocations: 0,
             durations: BTreeMap::new(),
             external: None,
             launches: BTreeMap::new(),
@@ -146,6 +122,8 @@ impl Pools {
     /// A new leader begins, and all frameworks subscribe again.
     pub fn elect(&mut self) {
         self.jobs.elect();
+        self.jobs.cluster.engine =
+            regency_services::engine::Engine::new(self.state().counters().generation.into());
         let stream = StreamId(200 + u128::from(self.state().term().unwrap().term.0));
         self.jobs
             .commit(builtin::subscribe(SERVICES, self.state(), stream));
@@ -179,15 +157,8 @@ impl Pools {
         role: &str,
         stream: StreamId,
     ) {
-        let Command::SubscribeFramework(mut command) =
-            builtin::subscribe(JOBS, self.state(), stream)
-        else {
-            unreachable!("it builds a SUBSCRIBE");
-        };
-        (command.framework, command.spec.name, command.spec.roles) =
-            (id, "greedy".to_owned(), [role.to_owned()].into());
-        command.suppressed = Default::default();
-        self.jobs.commit(Command::SubscribeFramework(command));
+        self.jobs
+            .commit(builtin::subscribe_outside("greedy", id, role, stream));
     }
 
     /// The external framework suppresses its offers.
@@ -267,38 +238,19 @@ impl Pools {
         self.jobs.cluster.report_status(task, state, &status);
     }
 
-    /// One round of the allocator and of each framework. Returns whether any of them did something.
+    /// One round of each framework and of the planner. Returns whether any of them did something.
     fn round(&mut self) -> bool {
-        let offers = self.offers();
-        let mut has_work = self.commit_all(offers);
-        let answer = self.external_answer();
-        has_work |= self.commit_all(answer);
+        let services = self.jobs.cluster.round();
+        let mut has_work = self.commit_all(services);
+        let jobs = self.jobs.round();
+        has_work |= self.commit_all(jobs);
+        let plan = self.plan();
+        has_work |= self.commit_all(plan);
         let cluster = &mut self.jobs.cluster;
-        let round = cluster.engine.round(regency_services::engine::Inputs {
-            catalog: &cluster.catalog,
-            is_attached: &|_| true,
-            authorize: &|_| Ok(()),
-            region: None,
-            default_roles: regency_services::AcceptedRoles::Any,
-            versions_max: 5,
-            now: cluster.now,
-            wall: WallTime(cluster.now.0),
-        });
-        has_work |= self.commit_all(service_engine::commands_for(self.state(), round));
-        let Jobs {
-            cluster,
-            catalog,
-            engine,
-            limits,
-        } = &mut self.jobs;
-        catalog.advance(&cluster.state);
-        let round = engine.round(Inputs {
-            limits: *limits,
-            is_attached: &|agent| cluster.attached.contains(agent),
-            app_demands: &WaitingApps(cluster),
-            ..inputs(catalog, cluster.now, WallTime(cluster.now.0))
-        });
-        self.commit_all(commands_for(self.state(), round)) | has_work
+        cluster.planner.assign(&cluster.state);
+        has_work |= cluster.planner.assignments().has_work(&cluster.state);
+        let answer = self.external_answer();
+        self.commit_all(answer) | has_work
     }
 
     fn commit_all(&mut self, commands: Vec<Command>) -> bool {
@@ -316,35 +268,10 @@ impl Pools {
         has_work
     }
 
-    /// The offers of one round of the allocator.
-    pub fn offers(&mut self) -> Vec<Command> {
-        let (state, attached) = (&self.jobs.cluster.state, &self.jobs.cluster.attached);
-        // A master starts the framework of services with the first app.
-        let has_apps = self.jobs.cluster.catalog.is_used();
-        let all = state.frameworks().map(|it| it.id.clone());
-        let connected = all
-            .filter(|id| has_apps || !SERVICES.has_id(id.as_str()))
-            .collect();
-        let (mut view, reduced) = (
-            allocation::view(state, attached, &connected, |_| false),
-            self.preemptible
-                .reduced_guarantees(state, self.jobs.cluster.now),
-        );
-        for role in &mut view.roles {
-            role.guarantees = reduced.get(&role.role).unwrap_or(&role.guarantees).clone();
-        }
-        self.n_allocations += 1;
-        let cycle = Cycle {
-            now: self.jobs.cluster.now,
-            seed: self.n_allocations,
-        };
-        let plans = allocation::plans(state, allocate(&view, &Options::default(), &cycle));
-        Vec::from_iter(
-            (!plans.is_empty()).then_some(Command::IssueOffers(IssueOffers {
-                plans,
-                timeout: None,
-            })),
-        )
+    /// The commands of one round of the planner and the allocator.
+    pub fn plan(&mut self) -> Vec<Command> {
+        let connected = self.state().frameworks().map(|it| it.id.clone()).collect();
+        self.jobs.plan(&connected)
     }
 
     fn external_answer(&mut self) -> Vec<Command> {
@@ -413,7 +340,7 @@ impl Pools {
 
     /// The status of a pool that exists.
     pub fn pool(&self, name: &str) -> Pool {
-        let all = self.jobs.view().pools(self.state()).pools;
+        let all = self.jobs.view().pools(self.state(), &[]).pools;
         all.into_iter().find(|it| it.name == name).unwrap()
     }
 

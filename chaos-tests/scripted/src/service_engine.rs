@@ -4,9 +4,9 @@ use regency_services::Unrestricted;
 use regency_services::app::Defaults;
 use regency_services::engine::Round;
 use regency_services::request::Context;
-use regency_state::{Command, ExpireFilters, State, WriteDocuments};
+use regency_state::{ClaimChange, Command, ExpireFilters, State, Transaction, WriteDocuments};
 use regency_types::{ClusterTime, WallTime};
-use regency_workload::framework;
+use regency_workload::{Call, framework};
 
 use crate::builtin;
 
@@ -34,14 +34,28 @@ pub fn context(now: ClusterTime, wall: WallTime) -> Context<'static> {
 pub fn commands_for(state: &State, round: Round) -> Vec<Command> {
     let Round {
         calls,
+        stops,
         writes,
         needs_entry,
         ..
     } = round;
     let write = (!writes.is_empty()).then_some(Command::WriteDocuments(WriteDocuments { writes }));
+    let stops = stops.into_iter().map(|stop| {
+        let Command::KillTask(kill) =
+            builtin::for_call(framework::SERVICES, state, Call::Kill(stop.task))
+        else {
+            unreachable!("it builds a KILL");
+        };
+        Command::Transaction(Transaction {
+            kills: vec![kill],
+            claims: stop.claim.into_iter().map(ClaimChange::Put).collect(),
+            ..Transaction::default()
+        })
+    });
     calls
         .into_iter()
         .map(|call| builtin::for_call(framework::SERVICES, state, call))
+        .chain(stops)
         .chain(write)
         .chain(needs_entry.then_some(Command::ExpireFilters(ExpireFilters)))
         .collect()

@@ -1,8 +1,10 @@
 //! A leader in the model test: its in-memory state, and its duties on top of the decisions of [`regency_leader_core`].
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use regency_allocator::{Cycle, Options, allocate};
+use regency_allocator::Cycle;
+use regency_jobs::engine::WaitingRuns;
 use regency_leader_core::agent_conflict::ContactHistory;
 use regency_leader_core::awaited_frameworks::AwaitedFrameworks;
 use regency_leader_core::decline_history::DeclineHistory;
@@ -14,6 +16,9 @@ use regency_leader_core::resumption::Resumption;
 use regency_leader_core::retries::{Retries, Subject};
 use regency_leader_core::{allocation, expiry};
 use regency_mutants::{Mutant, on};
+use regency_planner::Planner;
+use regency_scripted::planning::Workloads;
+use regency_services::engine::WaitingApps;
 use regency_state::model::{LeaderChangeReason, LeaderChangeStages};
 use regency_state::{Command, ExpireFilters, State};
 use regency_types::{
@@ -32,6 +37,15 @@ pub struct OpenStream {
     pub stream: StreamId,
     /// Offers sent and not known to have ended.
     pub offers: BTreeSet<OfferId>,
+}
+
+/// What waited in the engines' last rounds, with the catalogs of the last allocation.
+#[derive(Debug, Default)]
+pub(super) struct EngineDemands {
+    pub(super) apps: regency_services::Catalog,
+    pub(super) waiting_apps: Option<Arc<WaitingApps>>,
+    pub(super) jobs: regency_jobs::Catalog,
+    pub(super) waiting_runs: WaitingRuns,
 }
 
 /// One term of leadership.
@@ -62,6 +76,10 @@ pub struct Leader {
     pub held_offers: HeldOffers,
     /// The history that decides which framework gets offers first.
     pub turns: DeclineHistory,
+    /// The planner of the allocation duty.
+    pub planner: Planner,
+    /// What the engines have last reported to it.
+    pub(super) demands: EngineDemands,
     /// The recovery progress since this leader began, until it is recorded.
     pub resumption: Option<Resumption>,
     /// The periods in which this leader could not receive from agents.
@@ -93,6 +111,8 @@ impl Leader {
             awaited: AwaitedFrameworks::default(),
             retries: Retries::default(),
             held_offers: HeldOffers::default(),
+            planner: Planner::default(),
+            demands: EngineDemands::default(),
             turns: DeclineHistory::new(DECLINES_MAX),
             listening: ListeningGaps::new(now_ms),
             reported_ms: now_ms,
@@ -177,7 +197,9 @@ impl Leader {
         let now = self.cluster_time(now_ms);
         let mut commands = expiry::due(
             &self.state,
-            &self.held_offers.overdue(&self.state, now),
+            &self
+                .held_offers
+                .overdue(&self.state, now, self.planner.awaited_agents()),
             now,
         );
         if expiry::filters_due(&self.state, now) {
@@ -209,13 +231,19 @@ impl Leader {
             now,
             seed: self.term.0.wrapping_mul(1 << 32).wrapping_add(self.cycles),
         };
-        let plans = allocate(&view, &Options::default(), &cycle);
-        self.turns.record_offers(&plans);
-        let plans = allocation::plans(&self.state, plans);
-        allocation::entries(plans, timeout)
-            .into_iter()
-            .map(Command::IssueOffers)
-            .collect()
+        self.demands.apps.advance(&self.state);
+        self.demands.jobs.advance(&self.state);
+        let workloads = Workloads {
+            state: &self.state,
+            apps: &self.demands.apps,
+            waiting_apps: self.demands.waiting_apps.as_deref(),
+            jobs: &self.demands.jobs,
+            waiting_runs: &self.demands.waiting_runs,
+            is_attached: &|agent| attached.contains(agent),
+        };
+        let plan = workloads.plan(&mut self.planner, view, cycle);
+        self.turns.record_offers(&plan.offers);
+        workloads.commands(plan, self.state.wall(), timeout)
     }
 
     /// The duty that sends updates again: of which tasks, to which stream.

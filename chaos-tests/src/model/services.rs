@@ -112,18 +112,21 @@ impl Run {
             }
             1..25 if !self.world.healing => self.request(context(now, wall)),
             _ => {
+                leader.planner.assign(&state);
                 let is_attached = &|agent: &AgentId| leader.attached.contains_key(agent);
                 let catalog = &self.catalog;
                 let round = self.engine.round(Inputs {
                     catalog,
                     is_attached,
                     authorize: &|_| Ok(()),
+                    assignments: leader.planner.assignments(),
                     region: None,
                     default_roles: AcceptedRoles::Any,
                     versions_max: 3,
                     now,
                     wall: WallTime(self.world.now_ms),
                 });
+                leader.demands.waiting_apps = self.engine.waiting().cloned();
                 self.rules.round(&state, is_attached, &round)?;
                 self.propose(commands_for(&state, round))
             }

@@ -3,11 +3,11 @@
 //! | file | runs on | job |
 //! |---|---|---|
 //! | `rounds` | the leader | the rounds of the engine |
-//! | `app_demands` | the leader | the apps that wait, for preemption |
+//! | `planning` | the leader | the demands of both engines for the planner, and the commit of its claims and kills |
 //! | `clock` | the leader | whether the masters agree on the time of day |
 
-mod app_demands;
 mod clock;
+mod planning;
 mod rounds;
 
 use std::sync::{Arc, Mutex, PoisonError};
@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use regency_api::pools::{BudgetList, Pool};
 use regency_auth::{Access, Action, Caller};
-use regency_jobs::engine::{Engine, StderrRequest};
+use regency_jobs::engine::{Engine, StderrRequest, WaitingRuns};
 use regency_jobs::view::{Reader, View};
 use regency_jobs::{Catalog, Definition, JobId, Limits};
 use regency_raft_store::Consensus;
@@ -26,9 +26,12 @@ use regency_workload::fit::AcceptedRoles;
 use regency_workload::store::StoreSize;
 use tokio::sync::{Notify, mpsc, watch};
 
+pub(crate) use self::planning::BuiltinEngines;
 pub(crate) use self::rounds::JobRounds;
 use crate::flags::{JobFlags, MasterFlags};
+use crate::leader::LeaderWatch;
 use crate::secrets::KeyFile;
+use crate::services::Services;
 use crate::workload::WorkloadRights;
 
 /// Failed attempts whose stderr waits to be fetched; that of further ones is not kept.
@@ -45,6 +48,8 @@ pub(crate) struct Jobs {
     default_roles: AcceptedRoles,
     region: Option<String>,
     consensus: Consensus,
+    leader: LeaderWatch,
+    services: Arc<Services>,
     clock: Arc<dyn Clock>,
     jumps: Mutex<clock::JumpDetector>,
     access: Access,
@@ -53,7 +58,7 @@ pub(crate) struct Jobs {
     catalog: Mutex<Catalog>,
     /// Locked from a decision to its commit, by rounds and requests alike, so that they do not refuse each other.
     pub(crate) engine: Arc<tokio::sync::Mutex<Engine>>,
-    /// Wakes the driver after a request.
+    /// Wakes the driver after a request, and for new offers.
     pub(crate) changed: Notify,
     /// The last time at which this master removed history for lack of room.
     pub(crate) last_pruning: watch::Sender<Option<ClusterTime>>,
@@ -68,6 +73,7 @@ pub(crate) struct Jobs {
 pub(crate) struct RoundReport {
     pub(crate) n_queued: usize,
     pub(crate) set_aside: Vec<JobId>,
+    waiting: WaitingRuns,
 }
 
 impl Jobs {
@@ -77,6 +83,8 @@ impl Jobs {
         clock: &Arc<dyn Clock>,
         access: &Access,
         secret_keys: KeyFile,
+        services: &Arc<Services>,
+        leader: LeaderWatch,
     ) -> Arc<Self> {
         let (stderr_sender, stderr_requests) = mpsc::channel(STDERR_QUEUE_MAX);
         let domain = flags
@@ -97,6 +105,8 @@ impl Jobs {
             default_roles: flags.services.accepted_resource_roles_default_behavior,
             region: domain.map(|it| it.region.name.clone()),
             consensus: consensus.clone(),
+            leader,
+            services: Arc::clone(services),
             clock: Arc::clone(clock),
             jumps: Mutex::default(),
             access: access.clone(),
@@ -153,8 +163,9 @@ impl Jobs {
 
     /// The pools of the newest state.
     pub(crate) fn pools(&self, rights: &dyn Rights) -> Vec<Pool> {
+        let apps = self.waiting_apps(rights);
         self.view(rights, None, |view| {
-            view.pools(&self.consensus.state().get().state).pools
+            view.pools(&self.consensus.state().get().state, &apps).pools
         })
     }
 
@@ -186,17 +197,20 @@ impl Jobs {
             .consensus
             .cluster_time()
             .unwrap_or_else(|| self.consensus.state().get().state.now());
-        let reader = Reader {
-            rights,
-            may_read_sandbox: &|user| {
-                caller.is_some_and(|it| it.may(Action::AccessSandboxes, Some(user)))
-            },
-            authorize: &|it| self.authorize(it),
-            region: self.region.as_deref(),
-            default_roles: self.default_roles,
-            now,
-            wall: self.clock.wall(),
-        };
-        read(&View::new(&self.catalog(), reader))
+        self.with_conditions(|conditions| {
+            let reader = Reader {
+                rights,
+                may_read_sandbox: &|user| {
+                    caller.is_some_and(|it| it.may(Action::AccessSandboxes, Some(user)))
+                },
+                authorize: &|it| self.authorize(it),
+                conditions,
+                region: self.region.as_deref(),
+                default_roles: self.default_roles,
+                now,
+                wall: self.clock.wall(),
+            };
+            read(&View::new(&self.catalog(), reader))
+        })
     }
 }

@@ -1,6 +1,5 @@
 //! The rounds of the job engine at the leader.
 
-use std::cell::OnceCell;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,14 +12,11 @@ use regency_workload::document::JOBS_PREFIX;
 use regency_workload::framework::{BuiltinFramework, JOBS};
 use tokio::time::{Instant, timeout};
 
-use super::app_demands::ServiceQueue;
 use super::clock::Agreement;
 use super::{Jobs, RoundReport};
 use crate::leader::Leader;
 use crate::metrics::jobs::{ENGINE_RESTARTS, ROUND_SECONDS, STDERR_LOST, TRANSACTIONS_REFUSED};
-use crate::metrics::pools::PREEMPTED;
 use crate::scheduler::session::TransactionFailure;
-use crate::services::Services;
 use crate::workload::EngineError;
 use crate::workload::driver::{Pace, RoundContext, Rounds};
 
@@ -35,7 +31,6 @@ const OUTVOTED_MAX: Duration = Duration::from_secs(5);
 #[derive(Debug, Clone)]
 pub(crate) struct JobRounds {
     pub(crate) jobs: Arc<Jobs>,
-    pub(crate) services: Arc<Services>,
 }
 
 impl Rounds for JobRounds {
@@ -149,8 +144,9 @@ impl JobRounds {
                 TransactionFailure::Refused(_) => None,
             });
             has_work = false;
-        } else {
-            ::metrics::counter!(PREEMPTED).increment(round.n_preempted as u64);
+        } else if has_work {
+            // Ends of attempts and launches change what runs want, also within their lanes.
+            cx.leader.allocate.notify_demands();
         }
         let successor = match agreement {
             Agreement::Outvoted(node) if engine.has_schedules() => Some(node),
@@ -161,23 +157,20 @@ impl JobRounds {
 }
 
 fn decide(
-    JobRounds { jobs, services }: &JobRounds,
+    JobRounds { jobs }: &JobRounds,
     leader: &Leader,
     engine: &mut Engine,
     now: ClusterTime,
 ) -> (Round, Agreement) {
+    // Before the catalog, which then has every offer that it names.
+    let planner = leader.planner_report();
     let (began, catalog, wall) = (Instant::now(), jobs.catalog(), jobs.clock.wall());
     let agreement = jobs.agreement(wall);
     let round = engine.round(Inputs {
         catalog: &catalog,
         is_attached: &|agent| leader.attachments.is_attached(agent),
         authorize: &|it| jobs.authorize(it),
-        app_demands: &ServiceQueue {
-            services,
-            consensus: &jobs.consensus,
-            region: jobs.region.as_deref(),
-            read: OnceCell::new(),
-        },
+        assignments: &planner.assignments,
         region: jobs.region.as_deref(),
         default_roles: jobs.default_roles,
         limits: jobs.limits,
@@ -191,8 +184,12 @@ fn decide(
     let report = RoundReport {
         n_queued: engine.n_queued(),
         set_aside: engine.set_aside().cloned().collect(),
+        waiting: engine.waiting().clone(),
     };
-    jobs.last_round.send_replace(Some(report));
+    let earlier = jobs.last_round.send_replace(Some(report));
+    if earlier.is_none_or(|it| !it.waiting.is_copy_of(engine.waiting())) {
+        leader.allocate.notify_demands();
+    }
     ::metrics::histogram!(ROUND_SECONDS).record(began.elapsed());
     (round, agreement)
 }

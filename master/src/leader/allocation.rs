@@ -1,15 +1,17 @@
-//! The leader's allocation loop: runs the allocator over a view of the state, and proposes its offers in entries of
-//! bounded size.
+//! The leader's allocation loop: runs the planner and the allocator over a view of the state, and proposes their claims,
+//! and their offers in entries of bounded size.
 
 use std::collections::BTreeSet;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use prost::Message;
-use regency_allocator::{AgentView, ClusterView, Cycle, allocate};
+use regency_allocator::{AgentView, ClusterView, Cycle};
 use regency_leader_core::allocation;
 use regency_leader_core::pacing::OVERLOAD_OFFERS_MAX;
 use regency_leader_core::view_tracker::ViewTracker;
+use regency_planner::{Inputs, Loans, Plan, Planner};
 use regency_resources::Resources;
 use regency_state::model::{Agent, Capabilities};
 use regency_state::{
@@ -17,7 +19,7 @@ use regency_state::{
 };
 use regency_types::{AgentId, ClusterTime, DurationMs, FrameworkId};
 use regency_wire::v1::DomainInfo;
-use regency_workload::pool::PreemptibleUse;
+use regency_workload::framework::{self, JOBS, SERVICES};
 
 use super::allocation_requests::DueRound;
 use super::exclusions::ExclusionCache;
@@ -33,6 +35,11 @@ const LONG_ROUND: Duration = Duration::from_millis(10);
 /// A round over more agents is planned on a thread of its own.
 const INLINE_AGENTS_MAX: usize = 200;
 
+/// The pause after a refused transaction, whose cause may last.
+const REFUSAL_PAUSE: Duration = Duration::from_millis(50);
+/// After a panic of the planner, only outside frameworks are served for this long.
+const PANIC_PAUSE: DurationMs = DurationMs::from_secs(5);
+
 /// The allocator's view of the cluster with this master's flags, built from scratch.
 pub(crate) fn view(
     state: &State,
@@ -42,28 +49,10 @@ pub(crate) fn view(
 ) -> ClusterView {
     let mut view = allocation::view(state, attached, connected, remote_from(domain));
     set_offer_minimums(state, &mut view);
-    reduce_lent_guarantees(
-        &mut PreemptibleUse::default(),
-        state,
-        state.now(),
-        &mut view,
-    );
+    let mut loans = Loans::default();
+    loans.follow(state, state.now());
+    loans.reduce_guarantees(&mut view);
     view
-}
-
-/// Holds back only the part of a lent guarantee that preemption cannot give back.
-fn reduce_lent_guarantees(
-    preemptible: &mut PreemptibleUse,
-    state: &State,
-    now: ClusterTime,
-    view: &mut ClusterView,
-) {
-    let mut reduced = preemptible.reduced_guarantees(state, now);
-    for role in &mut view.roles {
-        if let Some(guarantees) = reduced.remove(&role.role) {
-            role.guarantees = guarantees;
-        }
-    }
 }
 
 /// Sets the minimum offers that frameworks requested.
@@ -118,34 +107,73 @@ pub(crate) fn fits(
 pub(crate) async fn run(leader: Arc<Leader>) {
     let mut period = tokio::time::interval(leader.config.allocation_interval);
     period.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    let mut planner = Planner::default();
+    let mut rounds = AllocationRounds::default();
     let mut rested_at = Instant::now();
+    let mut next_pass = None;
     loop {
+        let pause = async {
+            match next_pass {
+                Some(at) => tokio::time::sleep_until(Instant::max(at, rested_at).into()).await,
+                None => std::future::pending().await,
+            }
+        };
         let due = tokio::select! {
             due = leader.allocate.next(rested_at) => due,
             tick = period.tick() => leader.allocate.take_all(tick.into_std()),
+            () = pause => {
+                next_pass = None;
+                leader.allocate.notify_demands();
+                continue;
+            }
         };
         let started = Instant::now();
-        let plans = if is_long(&leader, &due) {
+        let plan = if is_long(&leader, &due) {
             let leader = Arc::clone(&leader);
-            let planning = move || (planner.plan(&leader, &due), planner);
-            let (plans, returned) = match regency_runtime::spawn_blocking(planning).await {
+            let planning = move || (rounds.plan(&leader, &due), rounds);
+            let (plan, returned) = match regency_runtime::spawn_blocking(planning).await {
                 Ok(planned) => planned,
                 // A duty that ends makes the leader step down.
                 Err(error) => return tracing::error!(%error, "allocation failed"),
             };
-            planner = returned;
-            plans
+            rounds = returned;
+            plan
         } else {
-            planner.plan(&leader, &due)
+            rounds.plan(&leader, &due)
         };
         let took = started.elapsed();
         rested_at = Instant::now() + took * REST_FACTOR;
-        issue(&leader, plans).await;
+        let pause = commit(&leader, plan).await;
+        next_pass = pause.map(|it| Instant::now() + it);
+        let applied = leader.state();
+        rounds.planner.assign(&applied.state);
+        leader.publish_planner(&rounds.planner, &applied.state);
+        drop(applied);
         if took > LONG_ROUND {
             // Full rounds rest as well.
             tokio::time::sleep_until(rested_at.into()).await;
         }
+    }
+}
+
+/// The result of a round.
+#[derive(Default)]
+struct RoundPlan {
+    /// Without its offers.
+    plan: Plan,
+    offers: Vec<OfferPlan>,
+}
+
+/// Commits the transaction of a round, and then its offers. Returns the time until the planner's next pass.
+async fn commit(leader: &Leader, round: RoundPlan) -> Option<Duration> {
+    let has_transaction = !round.plan.claims.is_empty() || !round.plan.preemptions.is_empty();
+    let is_refused = match &leader.config.engines {
+        Some(engines) if has_transaction => !engines.commit(&round.plan).await,
+        _ => false,
+    };
+    issue(leader, round.offers).await;
+    match is_refused {
+        true => Some(REFUSAL_PAUSE),
+        false => round.plan.pause.map(DurationMs::to_std),
     }
 }
 
@@ -205,24 +233,42 @@ fn subscribed(state: &mut State, call: &SubscribeFramework) -> Option<FrameworkI
 /// Whether the round may take too long for a thread that others wait for.
 fn is_long(leader: &Leader, due: &DueRound) -> bool {
     let only = due.only.as_ref().map(BTreeSet::len);
-    let n_agents = only.unwrap_or_else(|| leader.state().state.n_agents());
-    n_agents > INLINE_AGENTS_MAX
+    let state = &leader.state().state;
+    only.unwrap_or_else(|| state.n_agents()) > INLINE_AGENTS_MAX
+        || [SERVICES, JOBS]
+            .iter()
+            .any(|it| it.current(state).is_some())
+}
+
+/// Whether any outside framework has a role in which it wants offers.
+fn has_outside_demand(state: &State) -> bool {
+    let mut frameworks = state
+        .frameworks()
+        .filter(|it| !framework::is_reserved(it.id.as_str()));
+    frameworks.any(|it| {
+        it.spec
+            .roles
+            .iter()
+            .any(|role| !it.suppressed.contains(role))
+    })
 }
 
 /// The state that is carried from one allocation round to the next.
 #[derive(Default)]
-struct Planner {
+struct AllocationRounds {
     cycles: u64,
     tracker: ViewTracker,
     exclusions: ExclusionCache,
-    preemptible: PreemptibleUse,
+    planner: Planner,
+    /// Until this time the demands of the engines are left out.
+    paused_until: ClusterTime,
 }
 
-impl Planner {
+impl AllocationRounds {
     /// Plans one round. The next one starts from a state that contains this one's offers.
-    fn plan(&mut self, leader: &Leader, due: &DueRound) -> Vec<OfferPlan> {
+    fn plan(&mut self, leader: &Leader, due: &DueRound) -> RoundPlan {
         let Some(now) = leader.consensus.cluster_time() else {
-            return Vec::new();
+            return RoundPlan::default();
         };
         let started = Instant::now();
         let waited = started.saturating_duration_since(due.since);
@@ -230,8 +276,31 @@ impl Planner {
         record_stage("wait", waited);
         // Before the state is read, which then has every earlier subscription.
         let subscription = leader.allocate.sole_subscription();
+        let engines = leader
+            .config
+            .engines
+            .as_ref()
+            .filter(|_| now >= self.paused_until);
+        let mut snapshot = engines.map(|it| it.snapshot());
         let mut state = revived(leader.state().state.clone(), &due.revives);
         let newcomer = subscription.and_then(|call| subscribed(&mut state, &call));
+        let is_attached = |agent: &AgentId| leader.attachments.is_attached(agent);
+        let inputs = match &mut snapshot {
+            Some(snapshot) => snapshot.inputs(&state, &is_attached, now),
+            None => Inputs {
+                state: &state,
+                is_attached: &is_attached,
+                apps: None,
+                runs: None,
+            },
+        };
+        let mut only = due.only.clone();
+        if !has_outside_demand(&state) {
+            only = Some(BTreeSet::new());
+        } else if let Some(only) = only.as_mut().filter(|_| inputs.has_lanes()) {
+            // Outside frameworks compete for freed room even if their own request for it is still on its way.
+            only.extend(self.tracker.changed_agents(&state).cloned());
+        }
         self.tracker
             .follow(&state, leader.attachments.take_changes());
         let streams = leader.streams.all().into_iter();
@@ -242,12 +311,11 @@ impl Planner {
         if leader.attachments.n_attached() == 0 || connected.is_empty() {
             // Mesos counts it as well: who watches the count sees that the allocator lives.
             record_allocation(started);
-            return Vec::new();
+            return RoundPlan::default();
         }
         let is_remote = remote_from(leader.config.domain.as_ref());
-        let mut view = self.tracker.view(due.only.as_ref(), &connected, is_remote);
+        let mut view = self.tracker.view(only.as_ref(), &connected, is_remote);
         set_offer_minimums(&state, &mut view);
-        reduce_lent_guarantees(&mut self.preemptible, &state, now, &mut view);
         self.exclusions.apply_to(&state, &mut view);
         leader.held_offers().exclude(&mut view, now);
         leader
@@ -261,7 +329,19 @@ impl Planner {
             .0
             .wrapping_mul(1 << 32)
             .wrapping_add(self.cycles);
-        let mut plans = allocate(&view, &leader.config.options, &Cycle { now, seed });
+        let planning = || {
+            self.planner
+                .plan(inputs, view, &leader.config.options, Cycle { now, seed })
+        };
+        // Ending the term would let one bad app or job depose every leader in turn.
+        let mut plan = catch_unwind(AssertUnwindSafe(planning)).unwrap_or_else(|_| {
+            tracing::error!("planner panicked; apps and jobs get no resources for 5 s");
+            ::metrics::counter!(metrics::jobs::ENGINE_RESTARTS).increment(1);
+            self.planner = Planner::default();
+            self.paused_until = now + PANIC_PAUSE;
+            Plan::default()
+        });
+        let mut plans = std::mem::take(&mut plan.offers);
         if leader.is_backed_up() {
             // The first ones are those that are most due, by quota and share.
             count_withheld(plans.len().saturating_sub(OVERLOAD_OFFERS_MAX));
@@ -271,7 +351,10 @@ impl Planner {
         ::metrics::histogram!(metrics::ALLOCATION_SECONDS).record(started.elapsed());
         record_stage("plan", viewed.elapsed());
         record_allocation(started);
-        allocation::plans(&state, plans)
+        RoundPlan {
+            plan,
+            offers: allocation::plans(&state, plans),
+        }
     }
 }
 
@@ -329,6 +412,7 @@ fn record_allocation(started: Instant) {
 mod tests {
     use super::*;
     use crate::query::fixture::{Cluster, resources};
+    use regency_allocator::allocate;
     use regency_leader_core::allocation::{ENTRY_BYTES_MAX, entries, size};
     use regency_resources::Quantities;
     use regency_state::model::Quota;

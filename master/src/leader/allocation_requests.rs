@@ -24,6 +24,8 @@ struct PendingRequests {
     since: Option<Instant>,
     /// Agents with resources that became free.
     agents: BTreeSet<AgentId>,
+    /// Whether the demands of an engine have changed.
+    has_demands: bool,
     revives: Vec<Weak<ReviveOffers>>,
 }
 
@@ -80,6 +82,12 @@ impl AllocationRequests {
         self.partial.notify_one();
     }
 
+    /// Requests a round for the planner, which needs no agent to be offered to outside frameworks.
+    pub(crate) fn notify_demands(&self) {
+        self.pending().has_demands = true;
+        self.notify_free([]);
+    }
+
     /// Whether a round was requested that has not begun.
     pub(crate) fn is_wanted(&self) -> bool {
         self.pending().since.is_some()
@@ -99,7 +107,7 @@ impl AllocationRequests {
                     let mut pending = self.pending();
                     let agents = std::mem::take(&mut pending.agents);
                     // Otherwise a full round took them along.
-                    if !agents.is_empty() {
+                    if std::mem::take(&mut pending.has_demands) || !agents.is_empty() {
                         let since = pending.since.take().unwrap_or_else(Instant::now);
                         return DueRound { since, only: Some(agents), revives: Vec::new() };
                     }

@@ -29,7 +29,10 @@ pub(crate) async fn run(leader: Arc<Leader>) {
         if regency_workload::restore::is_idle(&applied.state) {
             continue;
         }
-        let held = leader.held_offers().overdue(&applied.state, now);
+        let planner = leader.planner_report();
+        let held = leader
+            .held_offers()
+            .overdue(&applied.state, now, &planner.awaited_agents);
         let mut commands = due(&applied.state, &held, now);
         if ticks.is_multiple_of(FILTER_PERIODS) && filters_due(&applied.state, now) {
             commands.push(Command::ExpireFilters(ExpireFilters));
@@ -54,7 +57,11 @@ mod tests {
     use regency_types::ClusterTime;
 
     fn due(state: &State, now: ClusterTime) -> Vec<Command> {
-        super::due(state, &HeldOffers::default().overdue(state, now), now)
+        super::due(
+            state,
+            &HeldOffers::default().overdue(state, now, &Default::default()),
+            now,
+        )
     }
 
     #[test]

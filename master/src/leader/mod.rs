@@ -12,6 +12,7 @@ mod batcher;
 mod call_queue;
 mod duty;
 mod effects;
+mod engines;
 mod exclusions;
 mod expiry;
 mod explain_input;
@@ -63,6 +64,7 @@ pub(crate) use allocation::fits;
 pub(crate) use allocation::view;
 pub(crate) use allocation_requests::AllocationRequests;
 pub(crate) use duty::{Duty, Restartable};
+pub(crate) use engines::{EngineSnapshot, Engines};
 pub(crate) use isolation::{AgentReachability, monitor as monitor_isolation};
 pub(crate) use load::monitor as monitor_load;
 pub(crate) use notices::{NOTICE_KINDS, Notices};
@@ -81,6 +83,8 @@ pub(crate) const OFFER_TIMEOUT: Duration = Duration::from_secs(30);
 #[derive(Debug, Clone)]
 pub(crate) struct LeaderConfig {
     pub(crate) secret_keys: crate::secrets::KeyFile,
+    /// `None` in tests without engines.
+    pub(crate) engines: Option<Arc<dyn Engines>>,
     pub(crate) allocation_interval: Duration,
     pub(crate) offer_timeout: Option<Duration>,
     /// The time before its maintenance window at which an agent is evacuated, if it is.
@@ -111,6 +115,7 @@ impl LeaderConfig {
     pub(crate) fn new(flags: &MasterFlags, options: regency_allocator::Options) -> Self {
         Self {
             secret_keys: crate::secrets::KeyFile::default(),
+            engines: None,
             allocation_interval: flags.allocation_interval,
             offer_timeout: flags.offer_timeout,
             maintenance_lead: (!flags.scaling.no_maintenance_drain)
@@ -138,6 +143,7 @@ impl LeaderConfig {
     pub(crate) fn for_tests() -> Self {
         Self {
             secret_keys: crate::secrets::KeyFile::default(),
+            engines: None,
             allocation_interval: Duration::from_secs(1),
             offer_timeout: None,
             maintenance_lead: None,
@@ -195,6 +201,7 @@ pub(crate) struct Leader {
     pub(crate) turns: Mutex<DeclineHistory>,
     /// Requests for an early allocation.
     pub(crate) allocate: AllocationRequests,
+    planner: watch::Sender<Arc<engines::PlannerReport>>,
     /// Progress of the failover that began this term.
     pub(crate) returns: takeover::FailoverProgress,
     over: watch::Sender<bool>,

@@ -113,6 +113,7 @@ async fn lead(
         held_offers: Mutex::default(),
         turns: Mutex::new(DeclineHistory::new(config.remembered_declines_max)),
         allocate: AllocationRequests::default(),
+        planner: watch::Sender::default(),
         returns: takeover::FailoverProgress::new(&state.state, began_ms),
         over: watch::Sender::new(false),
     });

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use regency_services::engine::{Demand, LaunchHold};
+use regency_services::engine::{LaunchHold, WaitingApps};
 use regency_services::{Catalog, Rights, Unrestricted};
 use regency_state::State;
 use regency_telemetry::Gauges;
@@ -56,7 +56,7 @@ pub(crate) struct ServicesSample<'a> {
     pub(crate) state: &'a State,
     pub(crate) is_leader: bool,
     /// The launch queue after the engine's last round.
-    pub(crate) queue: &'a [Demand],
+    pub(crate) waiting: &'a WaitingApps,
     /// Apps that the engine failed on.
     pub(crate) n_set_aside: usize,
     pub(crate) n_streams: usize,
@@ -84,13 +84,13 @@ pub(crate) fn text(sample: &ServicesSample<'_>) -> String {
         instances.iter_mut().zip(own).for_each(|(sum, n)| *sum += n);
     }
     let mut waiting = [0; WAITS.len()];
-    for demand in sample.queue {
+    for demand in sample.waiting.queue() {
         waiting[match demand.hold {
             None => 0,
             Some(LaunchHold::Backoff { .. }) => 1,
             Some(LaunchHold::Dependency(_)) => 2,
             Some(LaunchHold::Refused(_)) => 3,
-        }] += demand.count;
+        }] += demand.n_wanted();
     }
     let of_leader = |n: usize| if sample.is_leader { n as f64 } else { f64::NAN };
     let deployments = catalog.deployments(&Unrestricted);

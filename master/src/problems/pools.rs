@@ -16,9 +16,10 @@ pub(super) fn problems(pools: &[Pool], state: &State) -> Vec<Problem> {
                 .iter()
                 .map(|(name, amount)| format!("{name}:{amount}"))
                 .collect();
-            let cause = match pool.lent.is_empty() {
-                true => "others use it, or agents are missing",
-                false => {
+            let cause = match &pool.unmet_cause {
+                Some(cause) => cause,
+                None if pool.lent.is_empty() => "others use it, or agents are missing",
+                None => {
                     "it is lent, and comes back when the borrowers have had their minimum run time"
                 }
             };

@@ -152,16 +152,16 @@ impl GroupRounds {
             services.last_round.borrow().clone().unwrap_or_default(),
             services.catalog(&leader.consensus),
         );
+        let planner = leader.planner_report();
+        let job_catalog = self.jobs.catalog();
         self.jobs.view(&Unrestricted, None, |jobs| {
-            let mut pending: Vec<_> = report
-                .queue
-                .iter()
-                .filter_map(|it| it.pending_tasks(&catalog, region))
-                .collect();
+            let mut pending = report.waiting.pending_tasks(&catalog, region);
             pending.extend(jobs.pending_tasks());
             scaler.round(ScalerInputs {
                 state,
                 is_attached: &|agent| leader.attachments.is_attached(agent),
+                is_idle: &|pool| !planner.paused_lenders.contains(pool),
+                runs: &regency_jobs::planning::active_runs(&job_catalog),
                 pending: &pending,
                 replacements: &|agent| {
                     evacuation::replacements(

@@ -3,7 +3,6 @@
 //! Its calls are converted, validated and counted like those that come over HTTP. No ACL is checked here: the framework
 //! acts for other principals, and checks their rights itself.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures::StreamExt as _;
@@ -13,7 +12,7 @@ use regency_state::{
     AcceptOffers, ClaimChange, Command, DocumentWrite, LaunchSpec, Operation, Outcome, Refusal,
     State, Transaction,
 };
-use regency_types::{DurationMs, FrameworkId, OfferId};
+use regency_types::FrameworkId;
 use regency_wire::ContentType;
 use regency_wire::v1::FrameworkInfo;
 use regency_wire::v1::scheduler::Call;
@@ -50,9 +49,6 @@ pub(crate) struct BuiltinSession {
     pub(crate) framework: FrameworkId,
     ids: Arc<dyn IdGenerator>,
     leader: Arc<Leader>,
-    /// The offers from before the subscription. An engine declines them if their agents have not attached again yet,
-    /// and a filter would then keep those agents away for seconds.
-    inherited_offers: BTreeSet<OfferId>,
 }
 
 impl BuiltinSession {
@@ -80,16 +76,10 @@ impl BuiltinSession {
         };
         let events = subscribe::open(leader, &framework, stream, ContentType::Protobuf)
             .map_err(|_| SessionError::Closed)?;
-        let applied = leader.state();
-        let known = applied.state.framework(&framework);
-        let inherited_offers = known
-            .map(|it| it.offers.iter().copied().collect())
-            .unwrap_or_default();
         let session = Self {
             framework,
             ids: Arc::clone(ids),
             leader: Arc::clone(leader),
-            inherited_offers,
         };
         Ok((session, events.for_each(|_| async {})))
     }
@@ -100,7 +90,6 @@ impl BuiltinSession {
             framework,
             ids,
             leader,
-            inherited_offers,
         } = self;
         let (applied, call_type) = (leader.state(), call.r#type());
         call_counters::call(framework, &applied.state, &call, call_type);
@@ -117,17 +106,7 @@ impl BuiltinSession {
                 .map_err(|refusal| SessionError::Refused(refusal.to_string()));
         }
         match calls::decide(&applied.state, &**ids, framework, call, call_type) {
-            CallAction::Propose(mut command) => {
-                if let Command::DeclineOffers(decline) = &mut command
-                    && decline
-                        .offers
-                        .iter()
-                        .any(|id| inherited_offers.contains(id))
-                {
-                    decline.refuse = DurationMs(0);
-                }
-                Ok(calls::propose(leader, framework, command).await?)
-            }
+            CallAction::Propose(command) => Ok(calls::propose(leader, framework, command).await?),
             _ => Err(SessionError::Refused(format!(
                 "{} changes nothing",
                 call_type.as_str_name()

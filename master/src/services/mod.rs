@@ -13,10 +13,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use regency_raft_store::Consensus;
-use regency_services::engine::{Demand, Engine};
+use regency_services::engine::{Engine, WaitingApps};
 use regency_services::{Catalog, PathId};
 use regency_types::ClusterTime;
-use tokio::sync::{Mutex, watch};
+use tokio::sync::{Mutex, Notify, watch};
 
 pub(crate) use self::auto_rollback::RollbackRounds;
 use self::feed::ServiceFeed;
@@ -34,6 +34,8 @@ pub(crate) struct Services {
     /// Locked from a decision to its commit, by rounds and requests alike: no instance is killed for a
     /// definition that has just been replaced.
     pub(crate) engine: Arc<Mutex<Engine>>,
+    /// Wakes the driver for new offers.
+    pub(crate) assigned: Notify,
     /// The last time at which this master removed history for lack of room.
     pub(crate) last_pruning: watch::Sender<Option<ClusterTime>>,
     /// `None` before the first round of a term.
@@ -45,7 +47,7 @@ pub(crate) struct Services {
 pub(crate) struct RoundReport {
     /// The round saw at least this log entry.
     pub(crate) index: u64,
-    pub(crate) queue: Vec<Demand>,
+    pub(crate) waiting: Arc<WaitingApps>,
     pub(crate) set_aside: BTreeSet<PathId>,
 }
 
@@ -56,9 +58,16 @@ impl Services {
             feed: ServiceFeed::new(flags.service_events_kept_bytes),
             streams: SlotLimit::new(flags.max_service_event_streams.into()),
             engine: Arc::default(),
+            assigned: Notify::new(),
             last_pruning: watch::Sender::new(None),
             last_round: watch::Sender::new(None),
         })
+    }
+
+    /// What apps lacked in the engine's last round; `None` before its first in a term.
+    pub(crate) fn waiting(&self) -> Option<Arc<WaitingApps>> {
+        let report = self.last_round.borrow();
+        report.as_ref().map(|it| Arc::clone(&it.waiting))
     }
 
     /// The catalog of the newest state that this master has applied.

@@ -7,8 +7,9 @@ use futures::future::join_all;
 use regency_auth::Access;
 use regency_runtime::IdGenerator;
 use regency_services::engine::{Engine, Inputs, Round};
-use regency_state::{Command, ExpireFilters, WriteDocuments};
+use regency_state::{ClaimChange, Command, ExpireFilters, WriteDocuments};
 use regency_types::ClusterTime;
+use regency_workload::Call;
 use regency_workload::framework::{BuiltinFramework, SERVICES};
 use tokio::time::Instant;
 
@@ -42,7 +43,7 @@ impl Rounds for ServiceRounds {
         Pace {
             pause_max: IDLE_MAX,
             eager_rounds: Some(0),
-            request: None,
+            request: Some(&self.services.assigned),
         }
     }
 
@@ -64,7 +65,7 @@ impl Rounds for ServiceRounds {
         let decision =
             cx.decide(move |leader, now| (decide(&rounds, leader, &mut engine, now), engine));
         let (round, _locked) = decision.await?;
-        let has_work = !round.is_empty();
+        let mut has_work = !round.calls.is_empty() || !round.writes.is_empty() || round.needs_entry;
         let session = cx.session();
         let calls = round.calls.into_iter().map(|call| {
             session.call(call.into_wire(cx.leader.cluster, SERVICES, &session.framework))
@@ -73,6 +74,22 @@ impl Rounds for ServiceRounds {
             .await
             .into_iter()
             .collect::<Result<(), _>>()?;
+        let stops = round.stops.into_iter().map(|stop| {
+            let kill =
+                Call::Kill(stop.task).into_wire(cx.leader.cluster, SERVICES, &session.framework);
+            session.transact(
+                vec![kill],
+                Vec::new(),
+                stop.claim.into_iter().map(ClaimChange::Put).collect(),
+            )
+        });
+        for verdict in join_all(stops).await {
+            match verdict? {
+                Ok(()) => has_work = true,
+                // Other work has taken the room. The planner looks for another.
+                Err(failure) => tracing::debug!(%failure, "stop of an instance refused"),
+            }
+        }
         let writes = round.writes;
         if !writes.is_empty() {
             cx.commit(Command::WriteDocuments(WriteDocuments { writes }))
@@ -96,6 +113,8 @@ impl Rounds for ServiceRounds {
 
 fn decide(cx: &ServiceRounds, leader: &Leader, engine: &mut Engine, now: ClusterTime) -> Round {
     let (began, index) = (Instant::now(), leader.state().index);
+    // Before the catalog, which then has every offer that it names.
+    let planner = leader.planner_report();
     let round = engine.round(Inputs {
         catalog: &cx.services.catalog(&leader.consensus),
         is_attached: &|agent| leader.attachments.is_attached(agent),
@@ -106,6 +125,7 @@ fn decide(cx: &ServiceRounds, leader: &Leader, engine: &mut Engine, now: Cluster
                 &leader.config.secret_keys,
             )
         },
+        assignments: &planner.assignments,
         region: workload::region(leader),
         default_roles: cx.services.flags.accepted_resource_roles_default_behavior,
         versions_max: cx.services.flags.service_versions_kept.into(),
@@ -115,12 +135,20 @@ fn decide(cx: &ServiceRounds, leader: &Leader, engine: &mut Engine, now: Cluster
     if round.prunes_for_room {
         cx.services.last_pruning.send_replace(Some(now));
     }
+    let waiting = engine.waiting().cloned().unwrap_or_default();
+    let has_news = cx
+        .services
+        .waiting()
+        .is_none_or(|it| waiting.differs_from(&it));
     let report = RoundReport {
         index,
-        queue: engine.queue().cloned().collect(),
+        waiting,
         set_aside: engine.set_aside(),
     };
     cx.services.last_round.send_replace(Some(Arc::new(report)));
+    if has_news {
+        leader.allocate.notify_demands();
+    }
     ::metrics::histogram!(ROUND_SECONDS).record(began.elapsed());
     round
 }

@@ -55,6 +55,10 @@ pub(super) fn page(look: &PageContext, listing: &TableQuery) -> Markup {
         Column::number("Waiting runs", |it: &PoolRow<'_>| {
             it.pool.waiting_runs as f64
         }),
+        Column::text("Waiting apps", |it: &PoolRow<'_>| {
+            it.pool.waiting_apps.join(", ")
+        })
+        .optional(),
         Column::text("Price", |it: &PoolRow<'_>| {
             it.pool
                 .price
@@ -126,7 +130,7 @@ fn claim_table(claims: &[(&str, &Claim)]) -> Markup {
         Column::text("Agents", |it: &Row<'_>| it.1.agents.join(", ")),
         Column::text("Waits for", |it: &Row<'_>| {
             if it.1.assured {
-                "killed tasks"
+                "killed tasks, or a restart"
             } else {
                 "jobs to end"
             }

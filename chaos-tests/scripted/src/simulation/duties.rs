@@ -1,8 +1,9 @@
 //! The duties of the simulated leader. Each calls the pure decision that the loop of a real master calls.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use regency_allocator::{Cycle, Options, allocate};
+use regency_allocator::Cycle;
 use regency_leader_core::{allocation, expiry, liveness, maintenance};
 use regency_scaling::Scaler;
 use regency_services::autoscaler::Measurements;
@@ -13,17 +14,20 @@ use regency_state::model::RestoreKind;
 use regency_state::{BeginTerm, Command, ExpireFilters, FEATURE_LEVEL, RaiseFeatureLevel};
 use regency_types::{AgentId, ClusterId, DurationMs, StreamId, Term};
 use regency_workload::framework::{BuiltinFramework, JOBS, SERVICES};
-use regency_workload::restore;
+use regency_workload::{Call, restore};
 
 use super::checkers::Event;
 use super::definitions::LOAD_QUERY;
 use super::masters::{Leader, Masters, Proposer};
 use super::world::World;
 use crate::cluster::master_info;
+use crate::planning::{Workloads, has_news};
 use crate::{builtin, job_engine, service_engine};
 
 const AGENT_TIMEOUT: Duration = Duration::from_secs(30);
 const OFFER_TIMEOUT: DurationMs = DurationMs::from_secs(15);
+/// A master makes the next round of the planner after such a pause; here no time passes.
+const URGENT_PAUSE: DurationMs = DurationMs(10);
 const MAINTENANCE_LEAD: DurationMs = DurationMs::from_secs(600);
 
 impl World {
@@ -93,7 +97,9 @@ impl World {
         }
         commands.extend(expiry::due(
             state,
-            &leader.held_offers.overdue(state, *now),
+            &leader
+                .held_offers
+                .overdue(state, *now, leader.planner.awaited_agents()),
             *now,
         ));
         commands.extend(maintenance::drained_commands(state));
@@ -108,9 +114,18 @@ impl World {
         self.commit_all(commands);
     }
 
-    pub(super) fn run_allocator(&mut self) {
+    /// Returns whether the next round is due immediately.
+    pub(super) fn run_allocator(&mut self) -> bool {
+        if !self.begin_round(Proposer::Allocator) {
+            return false;
+        }
         let Masters {
-            state, now, leader, ..
+            state,
+            now,
+            leader,
+            apps,
+            jobs,
+            ..
         } = &mut self.masters;
         let has_demand = state.frameworks().any(|it| {
             it.spec
@@ -118,25 +133,42 @@ impl World {
                 .iter()
                 .any(|role| !it.suppressed.contains(role))
         });
-        if !has_demand || leader.in_flight.contains_key(&Proposer::Allocator) {
-            return;
-        }
-        let mut view = allocation::view(state, &leader.attached, &leader.connected, |_| false);
-        let reduced = leader.preemptible.reduced_guarantees(state, *now);
-        for role in &mut view.roles {
-            role.guarantees = reduced.get(&role.role).unwrap_or(&role.guarantees).clone();
-        }
+        let mut view = match has_demand {
+            true => allocation::view(state, &leader.attached, &leader.connected, |_| false),
+            false => allocation::view(state, &BTreeSet::new(), &leader.connected, |_| false),
+        };
         leader.held_offers.exclude(&mut view, *now);
         let cycle = Cycle {
             now: *now,
             seed: self.rng.number(),
         };
-        let plans = allocation::plans(state, allocate(&view, &Options::default(), &cycle));
-        let entries = allocation::entries(plans, Some(OFFER_TIMEOUT));
-        self.propose(
-            Proposer::Allocator,
-            entries.into_iter().map(Command::IssueOffers).collect(),
-        );
+        let workloads = Workloads {
+            state,
+            apps,
+            waiting_apps: leader.services.waiting().map(AsRef::as_ref),
+            jobs,
+            waiting_runs: leader.jobs.waiting(),
+            is_attached: &|it| leader.attached.contains(it),
+        };
+        let plan = workloads.plan(&mut leader.planner, view, cycle);
+        let is_urgent = plan.pause.is_some_and(|it| it <= URGENT_PAUSE);
+        let victims = plan.preemptions.iter().flat_map(|it| &it.tasks);
+        let kills: Vec<Call> = victims.cloned().map(Call::Kill).collect();
+        let commands = workloads.commands(plan, self.wall, Some(OFFER_TIMEOUT));
+        if !kills.is_empty() {
+            self.count("a run is preempted");
+        }
+        self.emit(Event::Decided(&kills));
+        self.propose(Proposer::Allocator, commands);
+        is_urgent
+    }
+
+    /// Lets the engines know the offers of the planner, once it has the verdicts of its last round.
+    fn assign_offers(&mut self) {
+        let Masters { state, leader, .. } = &mut self.masters;
+        if !leader.in_flight.contains_key(&Proposer::Allocator) {
+            leader.planner.assign(state);
+        }
     }
 
     fn subscribe(&mut self, framework: BuiltinFramework) {
@@ -159,54 +191,64 @@ impl World {
         !self.masters.leader.in_flight.contains_key(&proposer)
     }
 
-    pub(super) fn run_services(&mut self) {
+    /// Returns whether the demands of apps have changed.
+    pub(super) fn run_services(&mut self) -> bool {
         if !self.begin_round(Proposer::Services) || !self.masters.apps.is_used() {
-            return;
+            return false;
         }
         self.subscribe(SERVICES);
+        self.assign_offers();
         let Masters {
             apps, now, leader, ..
         } = &mut self.masters;
+        let before = leader.services.waiting().cloned();
         let round = leader.services.round(Inputs {
             catalog: apps,
             is_attached: &|it| leader.attached.contains(it),
             authorize: &|_| Ok(()),
+            assignments: leader.planner.assignments(),
             region: None,
             default_roles: AcceptedRoles::Any,
             versions_max: 5,
             now: *now,
             wall: self.wall,
         });
-        self.emit(Event::Decided(&round.calls));
+        let has_news = has_news(before.as_deref(), &leader.services);
+        let stops = round.stops.iter().map(|it| Call::Kill(it.task.clone()));
+        let calls: Vec<Call> = round.calls.iter().cloned().chain(stops).collect();
+        self.emit(Event::Decided(&calls));
         self.propose(
             Proposer::Services,
             service_engine::commands_for(&self.masters.state, round),
         );
+        has_news
     }
 
-    pub(super) fn run_jobs(&mut self) {
+    /// Returns whether the demands of runs have changed.
+    pub(super) fn run_jobs(&mut self) -> bool {
         let has_framework = JOBS.current(&self.masters.state).is_some();
         if !(self.begin_round(Proposer::Jobs) && (has_framework || self.masters.jobs.is_used())) {
-            return;
+            return false;
         }
         self.subscribe(JOBS);
+        self.assign_offers();
         let mut engine = std::mem::take(&mut self.masters.leader.jobs);
+        let before = engine.waiting().clone();
         let masters = &self.masters;
         let round = engine.round(regency_jobs::engine::Inputs {
             is_attached: &|it| masters.leader.attached.contains(it),
-            app_demands: masters,
+            assignments: masters.leader.planner.assignments(),
             ..job_engine::inputs(&masters.jobs, masters.now, self.wall)
         });
+        let has_news = !engine.waiting().is_copy_of(&before);
         self.masters.leader.jobs = engine;
-        if round.n_preempted > 0 {
-            self.count("a run is preempted");
-        }
         self.emit(Event::Decided(&round.atomic_calls));
         self.emit(Event::Decided(&round.calls));
         self.propose(
             Proposer::Jobs,
             job_engine::commands_for(&self.masters.state, round),
         );
+        has_news
     }
 
     pub(super) fn run_autoscaler(&mut self) {

@@ -4,16 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use regency_api::problems::{Problem, ProblemArea, Severity};
 use regency_api::scaling::GroupList;
-use regency_jobs::engine::AppDemands;
 use regency_jobs::view::{Reader, View};
 use regency_leader_core::held_offers::HeldOffers;
 use regency_leader_core::session::Session;
+use regency_planner::{Conditions, Planner};
 use regency_scaling::Scaler;
 use regency_services::autoscaler::Autoscaler;
 use regency_services::{AcceptedRoles, problems};
 use regency_state::{Command, State};
 use regency_types::{AgentEpoch, AgentId, ClusterTime, FrameworkId, WallTime};
-use regency_workload::pool::{AppDemand, PreemptibleUse};
 use regency_workload::{Unrestricted, restore};
 
 /// A duty that waits for its proposals before its next round.
@@ -35,7 +34,7 @@ pub(super) struct Leader {
     pub(super) last_contact: BTreeMap<AgentId, ClusterTime>,
     pub(super) connected: BTreeSet<FrameworkId>,
     pub(super) held_offers: HeldOffers,
-    pub(super) preemptible: PreemptibleUse,
+    pub(super) planner: Planner,
     pub(super) services: regency_services::engine::Engine,
     pub(super) jobs: regency_jobs::engine::Engine,
     pub(super) autoscaler: Autoscaler,
@@ -73,11 +72,29 @@ impl Masters {
         }
     }
 
+    /// Reads with what the leader knows of agents and loans.
+    pub(super) fn with_conditions<T>(&self, read: impl FnOnce(Conditions<'_>) -> T) -> T {
+        read(Conditions {
+            is_attached: &|agent| self.leader.attached.contains(agent),
+            is_idle: &|pool| !self.leader.planner.paused_lenders().contains(pool),
+        })
+    }
+
+    /// The jobs, for what does not depend on the leader's conditions.
     pub(super) fn job_view(&self, wall: WallTime) -> View<'_> {
+        self.job_view_under(Conditions::ASSUMED, wall)
+    }
+
+    pub(super) fn job_view_under<'a>(
+        &'a self,
+        conditions: Conditions<'a>,
+        wall: WallTime,
+    ) -> View<'a> {
         let reader = Reader {
             rights: &Unrestricted,
             may_read_sandbox: &|_| true,
             authorize: &|_| Ok(()),
+            conditions,
             region: None,
             default_roles: AcceptedRoles::Any,
             now: self.now,
@@ -123,15 +140,5 @@ impl Masters {
             add(ProblemArea::Agents, "restore-waits", it.subject, it.message);
         }
         all
-    }
-}
-
-impl AppDemands for Masters {
-    fn waiting(&self) -> Vec<AppDemand<'_>> {
-        self.leader
-            .services
-            .queue()
-            .filter_map(|it| it.for_preemption(&self.apps, None))
-            .collect()
     }
 }

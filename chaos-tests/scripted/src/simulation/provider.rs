@@ -27,16 +27,16 @@ impl World {
         let round = {
             let masters = &self.masters;
             let jobs = masters.job_view(self.wall);
-            let mut pending: Vec<_> = masters
-                .leader
-                .services
-                .queue()
-                .filter_map(|it| it.pending_tasks(&masters.apps, None))
-                .collect();
+            let apps = masters.leader.services.waiting();
+            let mut pending = apps
+                .map(|it| it.pending_tasks(&masters.apps, None))
+                .unwrap_or_default();
             pending.extend(jobs.pending_tasks());
             scaler.round(ScalerInputs {
                 state: &masters.state,
                 is_attached: &|it| masters.leader.attached.contains(it),
+                is_idle: &|it| !masters.leader.planner.paused_lenders().contains(it),
+                runs: &regency_jobs::planning::active_runs(&masters.jobs),
                 pending: &pending,
                 replacements: &|it| {
                     evacuation::replacements(&masters.apps, it, AcceptedRoles::Any, None)

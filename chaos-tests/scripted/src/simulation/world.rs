@@ -45,6 +45,7 @@ pub(super) struct World {
     pub(super) n_processes: u64,
     n_ids: u64,
     n_entries: u64,
+    is_planner_urgent: bool,
     has_activity: Cell<bool>,
     checkers: RefCell<Vec<Box<dyn Checker>>>,
     pub(super) outcome: RefCell<Outcome>,
@@ -80,6 +81,7 @@ impl World {
             n_processes: 0,
             n_ids: 0,
             n_entries: 0,
+            is_planner_urgent: false,
             has_activity: Cell::new(false),
             checkers: RefCell::new(checkers::all(profile)),
             outcome: RefCell::new(Outcome {
@@ -140,15 +142,19 @@ impl World {
         self.emit(Event::Tick);
     }
 
-    /// Returns whether anything was committed.
+    /// Returns whether another round is due.
     fn round(&mut self) -> bool {
         let before = self.n_entries;
-        self.run_allocator();
+        let is_urgent = self.run_allocator();
         self.run_outside();
-        self.run_services();
-        self.run_jobs();
+        let has_news = self.run_services() | self.run_jobs();
+        // What is urgent without an entry may last until time passes, so it gets one more round.
+        let was_urgent = std::mem::replace(
+            &mut self.is_planner_urgent,
+            is_urgent && self.n_entries == before,
+        );
         if self.n_entries == before {
-            return false;
+            return has_news || (is_urgent && !was_urgent);
         }
         if self.handover_percent.is_some_and(|it| self.rng.chance(it)) {
             self.hand_over();

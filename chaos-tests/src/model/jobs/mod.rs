@@ -166,12 +166,19 @@ impl History {
     }
 
     fn round(&mut self, now: ClusterTime) -> CheckResult {
-        let attached = self.world.leader.as_ref().map(|it| &it.attached);
+        let is_wall_agreed = self.is_wall_agreed();
+        let wall = self.wall();
+        let Some(leader) = &mut self.world.leader else {
+            return Ok(());
+        };
+        leader.planner.assign(&self.replica.state);
         let round = self.engine.round(Inputs {
-            is_attached: &|agent: &AgentId| attached.is_some_and(|it| it.contains_key(agent)),
-            is_wall_agreed: self.is_wall_agreed(),
-            ..inputs(&self.replica.catalog, now, self.wall())
+            is_attached: &|agent: &AgentId| leader.attached.contains_key(agent),
+            is_wall_agreed,
+            assignments: leader.planner.assignments(),
+            ..inputs(&self.replica.catalog, now, wall)
         });
+        leader.demands.waiting_runs = self.engine.waiting().clone();
         self.awaited = self
             .world
             .propose_all(commands_for(&self.replica.state, round))?;

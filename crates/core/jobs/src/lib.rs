@@ -5,8 +5,8 @@
 //! | [`spec`] | the JSON of a request | a valid definition |
 //! | [`Catalog`] | the replicated state | jobs, runs and their tasks |
 //! | [`request`] | a catalog and a client's request | one write of documents |
-//! | [`engine`] | a catalog, the attached agents and the time | one transaction, and calls for offers |
-//! | `pools` | the queue and the agents | claims, and the attempts to preempt |
+//! | [`engine`] | a catalog, the attached agents and the time | one transaction, and calls about offers |
+//! | [`planning`] | the queue; a plan | the demands of runs for the planner; the records of its prices and preemptions |
 //! | `market` | bids and budgets | prices and charges |
 //! | [`view`] | a catalog | the JSON of `/regency/jobs` and `/v1/jobs`, and the problems of jobs |
 //!
@@ -24,7 +24,7 @@ pub mod engine;
 mod id;
 mod job;
 mod market;
-mod pools;
+pub mod planning;
 mod precondition;
 pub mod request;
 mod run;

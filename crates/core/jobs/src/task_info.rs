@@ -1,12 +1,11 @@
 //! Construction of the Mesos `TaskInfo` for one attempt of a run.
 
 use prost::Message as _;
+use regency_planner::PREEMPTIBLE_LABEL;
 use regency_resources::{Resources, role};
-use regency_state::model::Agent;
 use regency_wire::resources::{ResourceFormat, to_wire};
 use regency_wire::v1::{self, ContainerInfo, TaskInfo};
 use regency_workload::json::timestamp;
-use regency_workload::pool::PREEMPTIBLE_LABEL;
 use regency_workload::template::{
     self, ContainerTemplate, Containerizer, Docker, Environment, Labels,
 };
@@ -185,12 +184,4 @@ impl Launch<'_> {
         }
         all
     }
-}
-
-/// The address that an agent advertises. Unlike its host name, it needs no name service.
-pub(crate) fn ip_address(agent: &Agent) -> &str {
-    let address = &agent.spec.address;
-    address
-        .rsplit_once(':')
-        .map_or(&**address, |(host, _)| host.trim_matches(['[', ']']))
 }

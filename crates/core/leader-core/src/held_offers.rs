@@ -3,12 +3,13 @@
 //! An offer that no other framework needs may be held indefinitely. Otherwise it expires at its deadline, and the agent
 //! is not immediately offered to the same framework again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use regency_allocator::ClusterView;
 use regency_state::State;
 use regency_state::model::{Framework, Offer};
 use regency_types::{AgentId, ClusterTime, DurationMs, FrameworkId};
+use regency_workload::framework::is_reserved;
 
 /// How long the agent is withheld from the framework whose offer expired: the default duration of a decline filter.
 const YIELD_DURATION: DurationMs = DurationMs::from_secs(5);
@@ -29,7 +30,13 @@ pub struct HeldOffers {
 
 impl HeldOffers {
     /// Returns the offers to expire now: their deadline has passed, and another framework is waiting for resources.
-    pub fn overdue<'s>(&mut self, state: &'s State, now: ClusterTime) -> Vec<&'s Offer> {
+    /// The built-in frameworks wait only for the agents that the planner has `awaited`.
+    pub fn overdue<'s>(
+        &mut self,
+        state: &'s State,
+        now: ClusterTime,
+        awaited: &BTreeSet<AgentId>,
+    ) -> Vec<&'s Offer> {
         for places in [&mut self.yields, &mut self.served] {
             places.retain(|_, until| *until > now);
         }
@@ -39,7 +46,9 @@ impl HeldOffers {
             return Vec::new();
         }
         let frameworks = state.frameworks().map(AsRef::as_ref);
-        let waiting: Vec<&Framework> = frameworks.filter(|one| waits(one)).collect();
+        let waiting: Vec<&Framework> = frameworks
+            .filter(|one| !is_reserved(one.id.as_str()) && waits(one))
+            .collect();
         let mut served = Deadlines::new();
         let mut overdue = Vec::new();
         for offer in due {
@@ -50,7 +59,7 @@ impl HeldOffers {
                     && !has_declined(other, &offer.agent, now)
             };
             let others: Vec<_> = waiting.iter().filter(wants).collect();
-            if others.is_empty() {
+            if others.is_empty() && !awaited.contains(&offer.agent) {
                 continue;
             }
             let places = others

@@ -77,6 +77,12 @@ impl ViewTracker {
         }
     }
 
+    /// The agents that have changed between the followed state and a later one.
+    pub fn changed_agents<'s>(&'s self, after: &'s State) -> impl Iterator<Item = &'s AgentId> {
+        let changes = after.agents_since(&self.state);
+        changes.filter_map(|it| Some(&it.after?.id))
+    }
+
     fn follow_executors(&mut self, agent: Difference<'_, Agent>) {
         let [old, new] = [agent.before, agent.after].map(|agent| {
             let registered = agent.filter(|agent| agent.is_registered());

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use regency_api::scaling::{GroupList, GroupStatus, MachineStatus};
+use regency_planner::{ActiveRun, PendingTasks};
 use regency_state::model::{Agent, Evacuation};
 use regency_state::{AgentDrained, Command, SetEvacuation, State, WriteDocuments};
 use regency_types::{AgentId, ClusterTime};
 use regency_workload::constraint::Hosts;
-use regency_workload::fit::PendingTasks;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::document::{Group, Machine, MachinePhase, ScalingDocument as _};
@@ -27,6 +27,10 @@ pub struct ScalerInputs<'a> {
     pub state: &'a State,
     /// Whether an agent is attached to this leader.
     pub is_attached: &'a dyn Fn(&AgentId) -> bool,
+    /// Whether no outside framework has wanted offers in a pool for the time after which it lends.
+    pub is_idle: &'a dyn Fn(&str) -> bool,
+    /// The runs that have tasks.
+    pub runs: &'a [ActiveRun<'a>],
     /// The tasks that wait only for resources, the most important first.
     pub pending: &'a [PendingTasks<'a>],
     /// See [`Replacements`].
@@ -96,6 +100,8 @@ impl Scaler {
             ..
         } = inputs;
         let inputs = ScalerInputs {
+            is_idle: inputs.is_idle,
+            runs: inputs.runs,
             state,
             is_attached,
             pending,

@@ -2,13 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use regency_planner::{
+    Cluster, Conditions, Node, NodeKind, Obstacle, PendingTasks, PoolName, Trial,
+};
 use regency_state::model::{Agent, Evacuation};
 use regency_types::{AgentId, ClusterTime, DurationMs};
 use regency_workload::constraint::Host;
 use regency_workload::explain::nearest_miss;
-use regency_workload::fit::PendingTasks;
 use regency_workload::framework::SERVICES;
-use regency_workload::trial::{Node, NodeKind, Obstacle, TrialPlacement};
 
 use crate::ScalerInputs;
 use crate::document::Group;
@@ -56,27 +57,38 @@ pub(crate) fn is_underused(agent: &Agent) -> bool {
     })
 }
 
-fn n_spare(trial: &TrialPlacement<'_>, group: &GroupName) -> usize {
+fn has_gpus(agent: &Agent) -> bool {
+    !agent.total.scalar("gpus").is_zero()
+}
+
+/// Whether one of these tasks fits an empty machine.
+fn fits(tasks: &PendingTasks<'_>, agent: &Agent, host: &Host) -> bool {
+    let node = Node::new(NodeKind::New, agent, host, None);
+    tasks.shapes.iter().any(|shape| node.check(shape).is_ok())
+}
+
+fn n_spare(trial: &Trial<'_>, group: &GroupName) -> usize {
     trial
-        .nodes
+        .nodes()
         .iter()
-        .filter(|it| it.group == Some(group.as_str()) && it.is_planned && it.is_empty())
+        .filter(|it| it.group == Some(group.as_str()) && it.is_in_use && it.is_empty())
         .count()
 }
 
 impl<'a> GroupSizer<'a, '_> {
     pub(crate) fn plan(&self) -> SizingPlan {
-        let (mut plan, prospects) = (SizingPlan::default(), self.prospects());
-        let prospects = prospects.iter().map(|(kind, group, (agent, host))| {
-            Node::new(*kind, agent, host, Some(group.as_str()))
-        });
-        let mut trial = TrialPlacement::new(
-            self.inputs.state,
-            self.active_nodes().into_iter().chain(prospects).collect(),
-        );
+        let mut plan = SizingPlan::default();
+        let prospects = self.prospects();
+        let mut trial = self.trial();
+        for (kind, group, (agent, host)) in &prospects {
+            trial.add_node(Node::new(*kind, agent, host, Some(group.as_str())));
+        }
         let mut unplaced = Vec::new();
         for tasks in self.inputs.pending {
-            let placement = trial.place(tasks, |_| true);
+            let spares_gpus = self.fits_template_without_gpus(tasks);
+            let placement = trial.place(tasks, |it| {
+                !(spares_gpus && it.kind == NodeKind::New && has_gpus(it.agent))
+            });
             if placement == Err(Obstacle::Nodes) {
                 unplaced.push(tasks);
             }
@@ -92,7 +104,7 @@ impl<'a> GroupSizer<'a, '_> {
             plan.withdrawn
                 .extend(self.needless_requests(&trial, name, group, &unplaced));
         }
-        for node in trial.nodes.iter().filter(|it| it.is_planned) {
+        for node in trial.nodes().iter().filter(|it| it.is_in_use) {
             match (node.kind, node.group) {
                 (NodeKind::New, Some(group)) => {
                     *plan.additions.entry(group.into()).or_default() += 1
@@ -107,26 +119,41 @@ impl<'a> GroupSizer<'a, '_> {
         plan
     }
 
-    fn active_nodes(&self) -> Vec<Node<'a>> {
+    /// The cluster as it is. Claims count only if they keep room for an app that is not pending, as in a back-off.
+    fn trial<'t>(&self) -> Trial<'t>
+    where
+        'a: 't,
+    {
+        let inputs = self.inputs;
+        let conditions = Conditions {
+            is_attached: inputs.is_attached,
+            is_idle: inputs.is_idle,
+        };
+        let mut cluster =
+            Cluster::survey(inputs.state, self.snapshot.hosts, conditions, inputs.runs);
+        let pending: BTreeSet<&str> = inputs.pending.iter().map(|it| it.owner.as_str()).collect();
+        cluster.add_claims(|claim| {
+            claim.is_assured
+                && SERVICES.has_id(claim.framework.as_str())
+                && claim.offers().next().is_none()
+                && !pending.contains(claim.owner.as_str())
+        });
         let members = self.snapshot.members.iter();
         let groups: BTreeMap<_, _> = members
             .filter_map(|it| Some((&it.agent?.id, it.record.group.as_str())))
             .collect();
-        let usable = self
-            .inputs
-            .state
-            .agents()
-            .filter(|it| it.is_active() && it.spec.faults().next().is_none());
-        usable
-            .filter_map(|it| {
-                Some(Node::new(
-                    NodeKind::Active,
-                    it,
-                    self.snapshot.hosts.get(&it.id)?,
-                    groups.get(&it.id).copied(),
-                ))
-            })
-            .collect()
+        let mut trial = Trial::new(cluster);
+        trial.set_groups(|node| groups.get(&node.agent.id).copied());
+        trial
+    }
+
+    /// Whether a group without GPUs could run these tasks. Then no machine with GPUs is bought for them, even if that
+    /// group is at its maximum.
+    fn fits_template_without_gpus(&self, tasks: &PendingTasks<'_>) -> bool {
+        let groups = self.snapshot.groups.iter().filter(|(_, it)| it.max > 0);
+        groups
+            .map(|(name, it)| it.template.expected_agent(name, &name.as_str().into()))
+            .any(|(agent, host)| !has_gpus(&agent) && fits(tasks, &agent, &host))
     }
 
     fn cannot_be_created(&self, member: &Member<'_>) -> bool {
@@ -203,7 +230,7 @@ impl<'a> GroupSizer<'a, '_> {
     }
 
     /// Adds what the minimum and the spare agents need.
-    fn fill(&self, trial: &mut TrialPlacement<'_>, name: &GroupName, group: &Group) {
+    fn fill(&self, trial: &mut Trial<'_>, name: &GroupName, group: &Group) {
         let is_prospect =
             |it: &Node<'_>| it.group == Some(name.as_str()) && it.kind >= NodeKind::Leaving;
         let mut size = self
@@ -212,18 +239,18 @@ impl<'a> GroupSizer<'a, '_> {
             .filter(|it| it.stays())
             .count()
             + trial
-                .nodes
+                .nodes()
                 .iter()
-                .filter(|it| is_prospect(it) && it.is_planned)
+                .filter(|it| is_prospect(it) && it.is_in_use)
                 .count();
         let mut n_spare = n_spare(trial, name);
-        for at in 0..trial.nodes.len() {
-            let node = &trial.nodes[at];
+        for at in 0..trial.nodes().len() {
+            let node = &trial.nodes()[at];
             let is_needed =
                 size < group.min as usize || (n_spare < group.spare as usize && node.is_empty());
-            if is_needed && is_prospect(node) && !node.is_planned {
+            if is_needed && is_prospect(node) && !node.is_in_use {
                 (size, n_spare) = (size + 1, n_spare + usize::from(node.is_empty()));
-                trial.plan(at, true);
+                trial.set_in_use(at, true);
             }
         }
     }
@@ -232,7 +259,7 @@ impl<'a> GroupSizer<'a, '_> {
     /// a machine of any group: without them this group would no longer back off, and be chosen again.
     fn needless_requests(
         &self,
-        trial: &TrialPlacement<'_>,
+        trial: &Trial<'_>,
         name: &GroupName,
         group: &Group,
         unplaced: &[&PendingTasks<'_>],
@@ -240,18 +267,11 @@ impl<'a> GroupSizer<'a, '_> {
         let members = self.snapshot.members_in(name).filter(|it| it.stays());
         let (failed, others): (Vec<_>, Vec<_>) = members.partition(|it| self.cannot_be_created(it));
         let is_awaited = |node: &Node<'_>| node.kind != NodeKind::Active && node.n_placed > 0;
-        if failed.is_empty() || trial.nodes.iter().any(is_awaited) {
+        if failed.is_empty() || trial.nodes().iter().any(is_awaited) {
             return Vec::new();
         }
         let (agent, host) = group.template.expected_agent(name, &name.as_str().into());
-        let sample = Node::new(NodeKind::New, &agent, &host, None);
-        let fits = |tasks: &&PendingTasks<'_>| {
-            tasks
-                .choices
-                .iter()
-                .any(|needs| sample.fit(needs, &tasks.ports).is_ok())
-        };
-        if unplaced.iter().any(fits) {
+        if unplaced.iter().any(|tasks| fits(tasks, &agent, &host)) {
             return Vec::new();
         }
         let below_minimum = (group.min as usize).saturating_sub(others.len());
@@ -267,13 +287,17 @@ impl<'a> GroupSizer<'a, '_> {
         obstacle: Obstacle,
         at_maximum: &mut BTreeSet<GroupName>,
     ) -> String {
-        let Some(needs) = tasks
-            .choices
-            .first()
-            .filter(|_| obstacle == Obstacle::Nodes)
-        else {
-            return "waits for the limit of its pool".to_owned();
+        let shape = match (obstacle, tasks.shapes.first()) {
+            (Obstacle::Nodes, Some(shape)) => shape,
+            (Obstacle::Budget, _) => {
+                return "was not tried, because too much else waits".to_owned();
+            }
+            _ => {
+                let role = tasks.shapes.first().map_or("", |it| it.role());
+                return format!("waits at the limit of pool '{}'", PoolName::from_role(role));
+            }
         };
+        let spares_gpus = self.fits_template_without_gpus(tasks);
         let groups = self.snapshot.groups.iter();
         let samples: Vec<_> = groups
             .map(|(name, it)| {
@@ -286,8 +310,9 @@ impl<'a> GroupSizer<'a, '_> {
             .collect();
         let (mut reasons, mut misses) = (Vec::new(), Vec::new());
         for (name, group, (agent, host)) in &samples {
-            match Node::new(NodeKind::New, agent, host, None).fit(needs, &tasks.ports) {
+            match Node::new(NodeKind::New, agent, host, None).check(shape) {
                 Err(miss) => misses.push((miss, host)),
+                Ok(()) if spares_gpus && has_gpus(agent) => {}
                 Ok(_) if self.backs_off(name, group) => {
                     reasons.push(format!("the machines of {name} do not come"))
                 }
@@ -307,7 +332,11 @@ impl<'a> GroupSizer<'a, '_> {
         match reasons.is_empty() {
             true => format!(
                 "fits no template; with one agent of each, {}",
-                nearest_miss(&needs.demand, needs.amounts(), &misses)
+                nearest_miss(
+                    &shape.needs.demand,
+                    shape.amounts_with_new_volumes(),
+                    &misses
+                )
             ),
             false => reasons.join("; "),
         }
@@ -336,7 +365,7 @@ impl<'a> GroupSizer<'a, '_> {
     /// Tries the agents of a group, first those with the fewest tasks that would have to be awaited.
     fn shrink<'t>(
         &self,
-        trial: &mut TrialPlacement<'t>,
+        trial: &mut Trial<'t>,
         name: &GroupName,
         group: &Group,
         plan: &mut SizingPlan,
@@ -347,11 +376,11 @@ impl<'a> GroupSizer<'a, '_> {
         let (mut size, freeze) = (members().filter(|it| it.stays()).count(), self.freeze(name));
         let mut is_evacuating =
             members().any(|it| it.is_leaving() && it.agent.is_some_and(|it| !it.tasks.is_empty()));
-        let is_growing = trial.nodes.iter().any(|it| {
-            it.group == Some(name.as_str()) && it.is_planned && it.kind != NodeKind::Active
+        let is_growing = trial.nodes().iter().any(|it| {
+            it.group == Some(name.as_str()) && it.is_in_use && it.kind != NodeKind::Active
         });
         let places: BTreeMap<_, _> = trial
-            .nodes
+            .nodes()
             .iter()
             .enumerate()
             .map(|(at, it)| (it.agent.id.clone(), at))
@@ -390,7 +419,7 @@ impl<'a> GroupSizer<'a, '_> {
                     "it is at least half used",
                 ),
                 (
-                    !is_surplus && at.is_some_and(|at| trial.nodes[at].n_placed > 0),
+                    !is_surplus && at.is_some_and(|at| trial.nodes()[at].n_placed > 0),
                     "other work is about to use it",
                 ),
                 (!is_surplus && is_growing, "the group is growing"),
@@ -443,7 +472,7 @@ impl<'a> GroupSizer<'a, '_> {
     /// Takes an agent out of the trial, and places its instances on the others.
     fn vacate<'t>(
         &self,
-        trial: &mut TrialPlacement<'t>,
+        trial: &mut Trial<'t>,
         agent: &Agent,
         at: Option<usize>,
         is_surplus: bool,
@@ -452,18 +481,18 @@ impl<'a> GroupSizer<'a, '_> {
         'a: 't,
     {
         let spare_groups = || self.snapshot.groups.iter().filter(|(_, it)| it.spare > 0);
-        let kept = |trial: &TrialPlacement<'_>| {
+        let kept = |trial: &Trial<'_>| {
             spare_groups()
                 .map(|(name, it)| n_spare(trial, name).min(it.spare as usize))
                 .sum::<usize>()
         };
         let n_kept = kept(trial);
-        at.into_iter().for_each(|at| trial.plan(at, false));
+        at.into_iter().for_each(|at| trial.set_in_use(at, false));
         // Above the maximum, other groups may grow for its instances.
         let usable = |it: &Node<'_>| match it.kind {
             // Filling an empty machine to empty this one would restart instances, and gain nothing.
             NodeKind::Active if !is_surplus && it.group.is_some() && it.is_empty() => false,
-            NodeKind::Active => it.is_planned && (self.inputs.is_attached)(&it.agent.id),
+            NodeKind::Active => it.is_in_use && (self.inputs.is_attached)(&it.agent.id),
             _ => is_surplus,
         };
         for tasks in (self.inputs.replacements)(agent)? {
@@ -475,6 +504,9 @@ impl<'a> GroupSizer<'a, '_> {
                         tasks.owner
                     ),
                     Obstacle::Nodes => format!("{} fits on no other agent in use", tasks.owner),
+                    Obstacle::Budget => {
+                        "too much else waits to try its instances elsewhere".to_owned()
+                    }
                 })?;
         }
         match is_surplus || kept(trial) == n_kept {

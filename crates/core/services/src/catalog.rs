@@ -90,6 +90,18 @@ impl Catalog {
         self.store_usage.total().documents > 0 || !self.services.is_empty()
     }
 
+    /// The state that it was last advanced to. It is empty before the first app.
+    #[must_use]
+    pub fn state(&self) -> &State {
+        &self.state
+    }
+
+    /// The hosts of all agents. There are none before the first app.
+    #[must_use]
+    pub fn hosts(&self) -> &Hosts {
+        &self.hosts
+    }
+
     /// The part of the document store that services take.
     #[must_use]
     pub fn store_usage(&self) -> &StoreUsage {

@@ -2,14 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use regency_planner::PendingTasks;
 use regency_state::State;
 use regency_state::model::{Agent, Evacuation};
-use regency_types::AgentId;
-use regency_workload::fit::PendingTasks;
 use regency_workload::framework::{JOBS, SERVICES};
 
-use crate::fit::AppRequirements;
-use crate::{AcceptedRoles, Catalog, Definition, PathId, Rights};
+use crate::{AcceptedRoles, Catalog, PathId, Rights, shape};
 
 /// The apps with instances on an agent, and their number.
 fn apps_on<'a>(catalog: &'a Catalog, agent: &Agent) -> BTreeMap<&'a PathId, usize> {
@@ -66,38 +64,12 @@ pub fn replacements<'a>(
                 ));
             }
         }
-        let needs = AppRequirements::beside(catalog, definition, default_roles, region, |it| {
+        let shape = shape::beside(catalog, definition, default_roles, region, |it| {
             it.task.agent != agent.id
         });
-        all.push(needs.into_pending(count));
+        all.push(shape::pending(id, shape, count));
     }
     Ok(all)
-}
-
-/// Whether an agent in use has room for one more instance.
-pub(crate) fn has_room(
-    catalog: &Catalog,
-    definition: &Definition,
-    default_roles: AcceptedRoles,
-    region: Option<&str>,
-    is_attached: &dyn Fn(&AgentId) -> bool,
-) -> bool {
-    let needs = AppRequirements::beside(catalog, definition, default_roles, region, |_| true);
-    catalog
-        .state
-        .agents()
-        .any(|it| is_attached(&it.id) && has_room_on(catalog, &needs, it))
-}
-
-/// Whether an agent takes new tasks, and has room for one more instance.
-pub(crate) fn has_room_on(catalog: &Catalog, needs: &AppRequirements<'_>, agent: &Agent) -> bool {
-    agent.is_active()
-        && agent.spec.faults().next().is_none()
-        && catalog.hosts.get(&agent.id).is_some_and(|host| {
-            needs
-                .fit(agent, host, &agent.total.less(&agent.allocated), 0)
-                .is_ok()
-        })
 }
 
 /// The work that is left on an evacuated agent, in words. Only apps that the reader may see are named.
@@ -132,7 +104,7 @@ pub fn remaining_work(
             Ok(app) if app.may_overlap() => {
                 format!("{n} of {id} to be replaced; see 'regency service status {id}'")
             }
-            Ok(_) => format!("{n} of {id} to be stopped, once another agent has room for it"),
+            Ok(_) => format!("{n} of {id} to be stopped, once another agent has room for it; see 'regency explain service {id}'"),
         });
     }
     let others = agent

@@ -27,7 +27,7 @@ pub enum Call {
     Suppress(Vec<String>),
     /// ACCEPT, without a filter for the rest.
     Accept(Accept),
-    /// DECLINE, with the default filter.
+    /// DECLINE, without a filter: the planner offers only what is wanted.
     Decline(Vec<OfferId>),
     /// KILL.
     Kill(TaskId),
@@ -108,7 +108,9 @@ impl Call {
             Self::Decline(offers) => {
                 wire.decline = Some(call::Decline {
                     offer_ids: offer_ids(&offers),
-                    filters: None,
+                    filters: Some(v1::Filters {
+                        refuse_seconds: Some(0.0),
+                    }),
                 });
                 Type::Decline
             }

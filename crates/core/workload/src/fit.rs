@@ -87,23 +87,6 @@ pub struct Requirements<'a> {
     region: Option<&'a str>,
 }
 
-/// Tasks of one shape that need room, for a trial placement.
-#[derive(Debug, Clone)]
-pub struct PendingTasks<'a> {
-    /// Their app or job, such as `job train`.
-    pub owner: String,
-    /// Their requirements in each role that they may run in.
-    pub choices: Vec<Requirements<'a>>,
-    /// The ports of each, as for [`Requirements::take_ports`].
-    pub ports: Vec<Option<u16>>,
-    /// Their number.
-    pub count: usize,
-    /// So many start together or not at all; 1 unless they are gangs.
-    pub gang_size: usize,
-    /// Whether they may use the guarantees that other pools lend.
-    pub borrows: bool,
-}
-
 impl<'a> Requirements<'a> {
     /// `region` is that of the masters.
     pub fn new(

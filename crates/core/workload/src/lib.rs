@@ -7,9 +7,8 @@
 //! | [`schema`], [`json`], [`Error`] | reading of definitions |
 //! | [`template`] | the command and container of a task |
 //! | [`constraint`], [`fit`], [`explain`] | whether a task fits on an agent, and why it fits on none |
-//! | [`trial`], [`preview`] | trial placement, and the effect of a change before it is made |
+//! | [`preview`] | the effect of a change before it is made |
 //! | [`offers`], [`roles`], [`Call`] | their offers and scheduler calls |
-//! | [`pool`] | the facts about pools that the allocator needs too |
 //! | [`restore`] | the phases after a restore, and the drains that it holds |
 //! | [`Rights`] | the interface to the ACLs |
 
@@ -22,7 +21,6 @@ pub mod fit;
 pub mod framework;
 pub mod json;
 pub mod offers;
-pub mod pool;
 pub mod preview;
 pub mod restore;
 mod rights;
@@ -30,7 +28,6 @@ pub mod roles;
 pub mod schema;
 pub mod store;
 pub mod template;
-pub mod trial;
 
 pub use call::{Accept, Call, disk_of};
 pub use error::{Error, ErrorBody, FieldError, Violations};

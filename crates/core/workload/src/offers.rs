@@ -23,26 +23,6 @@ pub struct MergedOffer<'a> {
     pub accept: Accept,
 }
 
-impl MergedOffer<'_> {
-    /// The tasks on the agent, with those that are planned here.
-    #[must_use]
-    pub fn n_tasks(&self) -> usize {
-        self.agent.tasks.len() + self.accept.tasks.len()
-    }
-
-    /// Whether the agent belongs to a group and has no tasks, so that it is spare or could be given back.
-    #[must_use]
-    pub fn is_spare(&self) -> bool {
-        self.n_tasks() == 0 && self.host.group().is_some()
-    }
-
-    /// Whether the agent has GPUs. Tasks that need none go there only if they fit nowhere else.
-    #[must_use]
-    pub fn has_gpus(&self) -> bool {
-        !self.agent.total.scalar("gpus").is_zero()
-    }
-}
-
 /// Merges offers. Nothing is free in those of an agent that is not attached: an offer outlives its leader, and its
 /// agent may have died with that.
 pub fn merge<'a>(
@@ -75,9 +55,9 @@ pub fn merge<'a>(
     merged.into_values().collect()
 }
 
-/// Returns an ACCEPT for each offer with operations, and one DECLINE for the others if there are any.
+/// Returns an ACCEPT for each offer with operations, and the other offers.
 #[must_use]
-pub fn answer(offered: Vec<MergedOffer<'_>>) -> (Vec<Call>, Option<Call>) {
+pub fn answer(offered: Vec<MergedOffer<'_>>) -> (Vec<Call>, Vec<OfferId>) {
     let (mut accepts, mut unused) = (Vec::new(), Vec::new());
     for MergedOffer { accept, .. } in offered {
         match accept.tasks.is_empty() && accept.destroy.is_empty() {
@@ -85,8 +65,14 @@ pub fn answer(offered: Vec<MergedOffer<'_>>) -> (Vec<Call>, Option<Call>) {
             false => accepts.push(Call::Accept(accept)),
         }
     }
-    (
-        accepts,
-        (!unused.is_empty()).then_some(Call::Decline(unused)),
-    )
+    (accepts, unused)
+}
+
+/// The address that an agent advertises. Unlike its host name, it needs no name service.
+#[must_use]
+pub fn ip_address(agent: &Agent) -> &str {
+    let address = &agent.spec.address;
+    address
+        .rsplit_once(':')
+        .map_or(&**address, |(host, _)| host.trim_matches(['[', ']']))
 }

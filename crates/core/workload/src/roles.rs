@@ -7,14 +7,12 @@ use regency_state::model::Framework;
 
 use crate::Call;
 
-/// The UPDATE_FRAMEWORK, REVIVE and SUPPRESS calls that are due. Of all `roles`, the `needy` ones want offers, and in
-/// the `changed` ones an offer that was declined may be of use now.
+/// The UPDATE_FRAMEWORK, REVIVE and SUPPRESS calls that are due. Of all `roles`, the `needy` ones want offers.
 #[must_use]
 pub fn calls(
     framework: &Framework,
     roles: &BTreeSet<&String>,
     needy: &BTreeSet<&String>,
-    changed: &BTreeSet<&String>,
 ) -> Vec<Call> {
     if !roles.is_empty() && !roles.iter().copied().eq(&framework.spec.roles) {
         return vec![Call::SetRoles {
@@ -26,9 +24,6 @@ pub fn calls(
     for role in &framework.spec.roles {
         match (needy.contains(role), framework.suppressed.contains(role)) {
             (true, true) => revive.push(role.clone()),
-            (true, false) if changed.contains(role) && !framework.filters.is_empty() => {
-                revive.push(role.clone())
-            }
             (false, false) => suppress.push(role.clone()),
             _ => {}
         }

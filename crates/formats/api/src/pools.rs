@@ -50,11 +50,15 @@ pub struct Pool {
     pub lent: Amounts,
     /// Its use above its limit.
     pub overhang: Amounts,
-    /// The part of its guarantee that it waits for, and that is not free.
+    /// The part of its guarantee that it waits for, and has no room for.
     pub unmet: Amounts,
+    /// What is in the way of the first app or job that waits for `unmet`.
+    pub unmet_cause: Option<String>,
+    /// The ids of the apps that wait for resources in it; empty text for one that the caller may not see.
+    pub waiting_apps: Vec<String>,
     /// The runs that wait for resources in it.
     pub waiting_runs: usize,
-    /// The tasks that those could start.
+    /// The tasks that those apps and runs could start.
     pub waiting: Amounts,
     /// The resources that are kept for its runs and apps.
     pub claims: Vec<Claim>,

@@ -1,16 +1,13 @@
 //! Marathon's launch queue, `/v2/queue`. Only the leader knows back-offs and which agents are attached.
 
-use std::cell::LazyCell;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
 use regency_auth::Action;
-use regency_services::view::queue::AgentSurvey;
+use regency_services::view::queue::QueueView;
 use regency_services::{Error, Rights as _};
-use regency_workload::framework;
 use serde_json::{Value, json};
 
 use super::{RequestContext, WorkloadError, reply};
@@ -60,30 +57,21 @@ fn items(asked: &RequestContext, leader: &Leader, report: &RoundReport) -> Value
         parameters,
         ..
     } = asked;
-    let (catalog, live, applied) = (asked.catalog(), cx.live(), leader.state());
-    let now = cx.consensus.cluster_time().unwrap_or(applied.state.now());
-    let survey = AgentSurvey::new(
-        &catalog,
-        &live.attached,
-        workload::region(leader),
-        now,
-        live.now,
-    );
-    // The allocator's answer may name other frameworks and roles.
-    let sees_all = rights.0.may_all(Action::ViewFrameworks) && rights.0.may_all(Action::ViewRoles);
-    let outlook = LazyCell::new(|| leader.explain_input(live, now));
-    let mut by_role = BTreeMap::new();
-    let mut why_no_offers = |role: &str| {
-        let ask = || {
-            sees_all
-                .then(|| outlook.shortage_cause(&framework::SERVICES.id(&applied.state), role))?
-        };
-        by_role.entry(role.to_owned()).or_insert_with(ask).clone()
+    let catalog = asked.catalog();
+    let jobs = cx.jobs.catalog();
+    let mut view = QueueView {
+        catalog: &catalog,
+        cluster: cx.jobs.survey(&catalog, &jobs),
+        rights,
+        region: workload::region(leader),
+        now: cx.consensus.cluster_time().unwrap_or(catalog.state().now()),
+        wall: cx.clock.wall(),
     };
+    let sees_all = rights.0.may_all(Action::ViewFrameworks) && rights.0.may_all(Action::ViewRoles);
     let with_offers = sees_all && parameters.all("embed").any(|it| it == "lastUnusedOffers");
     let visible = report
-        .queue
-        .iter()
+        .waiting
+        .queue()
         .filter(|it| rights.may_view(Some(&it.definition.app.run_as())));
     let only = parameters.text("id");
     let wanted = visible.filter(|it| {
@@ -91,7 +79,7 @@ fn items(asked: &RequestContext, leader: &Leader, report: &RoundReport) -> Value
             .is_none_or(|id| id == it.definition.app.id.as_str())
     });
     wanted
-        .map(|demand| survey.item(demand, with_offers, &mut why_no_offers))
+        .map(|demand| view.item(demand, with_offers))
         .collect()
 }
 

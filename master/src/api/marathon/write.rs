@@ -52,14 +52,25 @@ fn changes(
     deployment: &Deployment,
 ) -> Value {
     let RequestContext { cx, rights, .. } = context;
-    json!(view::plan::changes(
-        [&after.planned_services(), &after.services()],
-        deployment,
-        rights,
-        cx.services.flags.accepted_resource_roles_default_behavior,
-        crate::workload::region(leader),
-        &|app| rights.check_launch(app, &after.state, &leader.config.secret_keys),
-    ))
+    let catalogs = [&after.planned_services(), &after.services()];
+    let jobs = after.jobs();
+    leader.with_conditions(|conditions| {
+        let surroundings = view::plan::Surroundings {
+            conditions,
+            runs: &regency_jobs::planning::active_runs(&jobs),
+            default_roles: cx.services.flags.accepted_resource_roles_default_behavior,
+            region: crate::workload::region(leader),
+        };
+        let check_launch =
+            |app: &_| rights.check_launch(app, &after.state, &leader.config.secret_keys);
+        json!(view::plan::changes(
+            catalogs,
+            deployment,
+            rights,
+            surroundings,
+            &check_launch
+        ))
+    })
 }
 
 fn plan(

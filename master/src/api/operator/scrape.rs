@@ -44,7 +44,7 @@ fn service_gauges(cx: &MasterContext) -> String {
         catalog: &services.catalog(&cx.consensus),
         state: &applied.state,
         is_leader: cx.serving().is_some(),
-        queue: &report.queue,
+        waiting: &report.waiting,
         n_set_aside: report.set_aside.len(),
         n_streams: services.streams.n_taken(),
         events_kept_bytes: services.feed.kept_bytes(),

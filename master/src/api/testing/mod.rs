@@ -129,7 +129,6 @@ impl TestMaster {
         let consensus = Consensus::start(config, Arc::clone(&clock) as _).await;
         let consensus = consensus.expect("a master starts");
         let (current, leader) = watch::channel(None);
-        let leader_config = LeaderConfig::new(&flags, regency_allocator::Options::default());
         let figures = StatsCache::new(&consensus.state().get().state, BTreeSet::new(), WallTime(0));
         let figures = Arc::new(figures);
         let access = match more_flags {
@@ -152,7 +151,13 @@ impl TestMaster {
             &(Arc::clone(&clock) as _),
             &access,
             secret_keys.clone(),
+            &services,
+            leader.clone(),
         );
+        let leader_config = LeaderConfig {
+            engines: Some(Arc::new(crate::jobs::BuiltinEngines(Arc::clone(&jobs)))),
+            ..LeaderConfig::new(&flags, regency_allocator::Options::default())
+        };
         let cx = MasterContext::from(MasterComponents {
             consensus: consensus.clone(),
             leader: leader.clone(),

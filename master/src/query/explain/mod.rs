@@ -69,22 +69,6 @@ impl ExplainInput {
         Some(answers.summary)
     }
 
-    /// The reason why a role is not offered resources that an agent has free, in words that name no framework.
-    pub(crate) fn shortage_cause(&self, framework: &FrameworkId, role: &str) -> Option<String> {
-        let framework = self.state.framework(framework)?;
-        let answers = offers::explain_pairs(self, vec![(framework, role)], Some(role));
-        let cause = match answers.offers.first()?.rule.as_str() {
-            "quota_limit" => "is at the limit of its quota",
-            "guarantees_of_others" => "must leave it to the quotas of other roles",
-            "claimed" => "must leave it to a claim",
-            "offered_to_others" | "others_first" => "waits while a framework chooses first",
-            _ => return None,
-        };
-        Some(format!(
-            "the role '{role}' {cause}; see 'regency explain role'"
-        ))
-    }
-
     fn agent_name(&self, id: &AgentId) -> AgentName {
         let agent = self.state.agent(id);
         AgentName {

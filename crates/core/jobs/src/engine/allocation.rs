@@ -1,19 +1,48 @@
-//! The part of a round that gives resources to waiting runs: requests for offers, claims, launches and declines.
+//! The part of a round that answers offers: launches on those of claims and on those that the planner has made for a run,
+//! and declines of the others.
 
-use std::collections::BTreeSet;
-
+use regency_state::ClaimChange;
 use regency_state::model::Framework;
 use regency_types::OfferId;
-use regency_workload::{Call, offers, roles};
+use regency_workload::template::TASK_BYTES_MAX;
+use regency_workload::{Call, framework, offers, roles};
 
-use super::queue::{Lane, LaneKey, Shape};
-use super::{Engine, Inputs, Round, claimed_launch, placement};
-use crate::Catalog;
+use super::launch::{Grant, launch};
+use super::{Engine, Inputs, Round};
+use crate::RunKey;
 use crate::draft::Draft;
 
+/// Most launches in one round, unless one claim has more.
+const LAUNCHES_MAX: usize = 256;
+
+/// The size of the launches of a round so far.
+#[derive(Default)]
+struct Launches {
+    n_tasks: usize,
+    bytes: usize,
+}
+
+impl Launches {
+    fn is_full(&self, draft: &Draft<'_>) -> bool {
+        self.n_tasks >= LAUNCHES_MAX || self.bytes >= TASK_BYTES_MAX || draft.is_full()
+    }
+
+    fn add(&mut self, accepts: &[Call]) {
+        for call in accepts {
+            if let Call::Accept(accept) = call {
+                self.n_tasks += accept.tasks.len();
+                self.bytes += accept
+                    .tasks
+                    .iter()
+                    .map(prost::Message::encoded_len)
+                    .sum::<usize>();
+            }
+        }
+    }
+}
+
 impl Engine {
-    /// Asks for offers in the roles that wait. Then it does the first of these that is due, since each changes what
-    /// the next would decide: launch runs out of their claims, change claims, launch on ordinary offers, decline.
+    /// Revives the roles in which runs wait, and answers the offers.
     pub(super) fn allocate(
         &mut self,
         inputs: Inputs<'_>,
@@ -21,89 +50,117 @@ impl Engine {
         draft: &mut Draft<'_>,
         round: &mut Round,
     ) {
-        let lanes = self.queue.lanes.iter();
-        let lanes: Vec<_> = lanes
-            .filter(|(_, lane)| (inputs.authorize)(&lane.definition).is_ok())
-            .collect();
-        if framework.filters.is_empty() {
-            self.declined_for = None;
-        }
-        round.calls = self.role_calls(inputs.catalog, framework, &lanes);
-        let revives = round
-            .calls
-            .iter()
-            .any(|it| matches!(it, Call::Revive(_) | Call::SetRoles { .. }));
-        let shapes: BTreeSet<Shape> = lanes.iter().map(|(key, _)| key.shape).collect();
-        if revives {
-            // The filters of other roles stay, and were made for the shapes that wait there.
-            self.declined_for = Some(shapes.clone());
-        }
+        let needy = self.queue.roles.keys().collect();
+        let all = inputs.catalog.roles.keys().chain(self.queue.roles.keys());
+        round.calls = roles::calls(framework, &all.collect(), &needy);
         // Offers to roles that are left end with that call.
         let sets_roles = matches!(round.calls[..], [Call::SetRoles { .. }]);
-        if std::mem::take(&mut self.skips_launches) || sets_roles {
+        if std::mem::take(&mut self.skips_launches) || sets_roles || framework.offers.is_empty() {
             return;
         }
-        self.runs
-            .due
-            .extend(claimed_launch::launch_all(inputs, draft, round));
-        if round.claims.is_empty() && !draft.is_full() && self.is_queue_complete {
-            self.pools.plan(inputs, &self.queue, &lanes, draft, round);
+        let mut launches = Launches::default();
+        self.launch_claims(inputs, draft, round, &mut launches);
+        let offers = inputs
+            .assignments
+            .offers_of(&inputs.catalog.state, framework);
+        let mut unused = offers.unowned;
+        for (owner, ids) in offers.by_owner {
+            match RunKey::from_owner(owner.as_str()) {
+                _ if launches.is_full(draft) => break,
+                Some(key) => unused.extend(self.launch_assigned(
+                    inputs,
+                    key,
+                    &ids,
+                    draft,
+                    round,
+                    &mut launches,
+                )),
+                None => unused.extend(ids),
+            }
         }
-        if !round.claims.is_empty() || round.n_preempted > 0 || framework.offers.is_empty() {
-            return;
-        }
+        round
+            .calls
+            .extend((!unused.is_empty()).then_some(Call::Decline(unused)));
+    }
+
+    /// Launches the runs whose claims are offered whole, and releases those claims.
+    fn launch_claims(
+        &mut self,
+        inputs: Inputs<'_>,
+        draft: &mut Draft<'_>,
+        round: &mut Round,
+        launches: &mut Launches,
+    ) {
         let catalog = inputs.catalog;
-        let of_claims: BTreeSet<OfferId> =
-            catalog.state.claims().flat_map(|it| it.offers()).collect();
-        let ordinary = framework
-            .offers
-            .iter()
-            .copied()
-            .filter(|id| !of_claims.contains(id));
-        let mut offered =
-            offers::merge(&catalog.state, &catalog.hosts, ordinary, inputs.is_attached);
-        let placed = placement::place(
-            inputs,
-            &self.queue,
-            &lanes,
-            draft,
-            &mut offered,
-            &mut self.at_work,
-        );
-        let (accepts, decline) = offers::answer(offered);
-        round.atomic_calls.extend(accepts);
-        let has_launched = !placed.runs.is_empty();
-        for run in placed.runs.into_values() {
-            self.runs.due.insert(run.key.clone());
-            draft.put_run(run);
-        }
-        // After launches the queue is not settled, and a DECLINE might commit after a REVIVE. The next round declines.
-        if let Some(decline) = decline.filter(|_| !has_launched && !placed.is_cut_short && !revives)
-        {
-            round.calls.push(decline);
-            let before = self.declined_for.take();
-            self.declined_for = Some(before.map_or_else(|| shapes.clone(), |it| &it & &shapes));
+        let claims = catalog.state.claims();
+        for claim in claims.filter(|it| framework::JOBS.has_id(it.framework.as_str())) {
+            let is_ready = catalog.state.unoffered_parts(claim).next().is_none()
+                && claim.parts.keys().all(inputs.is_attached);
+            let Some(key) = RunKey::from_owner(&claim.owner).filter(|_| is_ready) else {
+                continue;
+            };
+            if launches.is_full(draft) {
+                break;
+            }
+            let mut offered = offers::merge(
+                &catalog.state,
+                &catalog.hosts,
+                claim.offers(),
+                inputs.is_attached,
+            );
+            if self.launch(inputs, &key, Grant::Claim, &mut offered, draft) {
+                // The offers that were not used are declined by a later round.
+                let (accepts, _) = offers::answer(offered);
+                launches.add(&accepts);
+                round.atomic_calls.extend(accepts);
+            }
+            round.claims.push(ClaimChange::Release(claim.owner.clone()));
         }
     }
 
-    fn role_calls(
-        &self,
-        catalog: &Catalog,
-        framework: &Framework,
-        lanes: &[(&LaneKey, &Lane)],
-    ) -> Vec<Call> {
-        let is_untried = |shape| {
-            self.declined_for
-                .as_ref()
-                .is_none_or(|it| !it.contains(shape))
-        };
-        let (mut needy, mut changed) = (BTreeSet::new(), BTreeSet::new());
-        for (key, lane) in lanes {
-            let roles = lane.definition.job.run.roles();
-            needy.extend(roles);
-            changed.extend(roles.iter().filter(|_| is_untried(&key.shape)));
+    /// Launches a run on as many of its offers as the round has place for. Returns those that it has no use for.
+    fn launch_assigned(
+        &mut self,
+        inputs: Inputs<'_>,
+        key: RunKey,
+        ids: &[OfferId],
+        draft: &mut Draft<'_>,
+        round: &mut Round,
+        launches: &mut Launches,
+    ) -> Vec<OfferId> {
+        let catalog = inputs.catalog;
+        let ids = &ids[..ids.len().min(LAUNCHES_MAX - launches.n_tasks)];
+        let mut offered = offers::merge(
+            &catalog.state,
+            &catalog.hosts,
+            ids.iter().copied(),
+            inputs.is_attached,
+        );
+        if !self.launch(inputs, &key, Grant::Offers, &mut offered, draft) {
+            return ids.to_vec();
         }
-        let all = catalog.roles.keys().chain(needy.iter().copied()).collect();
-        roles::calls(framework, &all, &needy, &changed)
+        // The next round uses or declines the others.
+        let (accepts, _) = offers::answer(offered);
+        launches.add(&accepts);
+        round.atomic_calls.extend(accepts);
+        Vec::new()
+    }
+
+    fn launch(
+        &mut self,
+        inputs: Inputs<'_>,
+        key: &RunKey,
+        grant: Grant,
+        offered: &mut [offers::MergedOffer<'_>],
+        draft: &mut Draft<'_>,
+    ) -> bool {
+        if self.set_aside.contains_key(&key.job) {
+            return false;
+        }
+        self.at_work = Some(key.job.clone());
+        let has_launched = launch(inputs, key, grant, offered, draft).is_some();
+        self.at_work = None;
+        self.runs.due.insert(key.clone());
+        has_launched
     }
 }

@@ -92,6 +92,7 @@ fn conclude(seen: &Observation<'_>, run: &mut Run, GangAbort { cause, is_free }:
     match next.filter(|_| run.stop.is_none()) {
         Some((failures, delay)) => {
             let at = now + delay;
+            run.is_preempted &= is_free;
             run.retrying = (0..run.count)
                 .map(|index| PendingRetry {
                     index,

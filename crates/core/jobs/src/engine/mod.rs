@@ -6,38 +6,37 @@
 mod agenda;
 mod allocation;
 mod attempt;
-mod claimed_launch;
 mod cleanup;
 mod gang;
+mod launch;
 mod lifetime;
-mod placement;
 mod progress;
 mod queue;
 mod schedule;
 mod stderr;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use imbl::ordmap::DiffItem;
+use regency_planner::Assignments;
 use regency_state::{ClaimChange, DocumentWrite, differences};
 use regency_types::{AgentId, ClusterTime, DurationMs, WallTime};
 use regency_workload::Call;
 use regency_workload::fit::AcceptedRoles;
 use regency_workload::framework::JOBS;
-use regency_workload::pool::AppDemand;
 
 use self::agenda::Agenda;
 pub(crate) use self::attempt::started;
 use self::cleanup::Cleanup;
 pub(crate) use self::progress::next_attempt;
-use self::queue::Shape;
-pub(crate) use self::queue::{Lane, LaneKey, Queue, shape};
+use self::queue::Queue;
+pub use self::queue::WaitingRuns;
+pub(crate) use self::queue::{Lane, LaneKey, shape};
 use self::stderr::StderrCollector;
 pub use self::stderr::{STDERR_BYTES, StderrRequest};
 use crate::document::Key;
 use crate::draft::Draft;
 use crate::market::Settlement;
-use crate::pools::PoolScheduler;
 use crate::run::Outcome;
 use crate::{Catalog, Definition, JobId, Limits, RunId, RunKey};
 
@@ -45,19 +44,6 @@ use crate::{Catalog, Definition, JobId, Limits, RunId, RunKey};
 const CALLS_MAX: usize = 1_000;
 /// The time between two cleanups.
 const CLEANUP_INTERVAL: DurationMs = DurationMs::from_secs(1);
-
-/// The source of the demands of apps.
-pub trait AppDemands {
-    /// Those that wait for resources now.
-    fn waiting(&self) -> Vec<AppDemand<'_>>;
-}
-
-/// No apps.
-impl AppDemands for () {
-    fn waiting(&self) -> Vec<AppDemand<'_>> {
-        Vec::new()
-    }
-}
 
 /// The inputs of one round.
 #[derive(Clone, Copy)]
@@ -68,8 +54,8 @@ pub struct Inputs<'a> {
     pub is_attached: &'a dyn Fn(&AgentId) -> bool,
     /// Whether the author of a definition may still run it, or why not.
     pub authorize: &'a dyn Fn(&Definition) -> Result<(), String>,
-    /// The apps that lack instances. It is asked only in a cluster that uses pools.
-    pub app_demands: &'a dyn AppDemands,
+    /// The runs that the planner has made the offers for.
+    pub assignments: &'a Assignments,
     /// The region of the masters.
     pub region: Option<&'a str>,
     /// The resources that jobs take.
@@ -93,10 +79,8 @@ pub struct Round {
     pub atomic_calls: Vec<Call>,
     /// The documents that record them.
     pub writes: Vec<DocumentWrite>,
-    /// Changes of claims, for the same transaction.
+    /// The releases of the claims that it launches on, for the same transaction.
     pub claims: Vec<ClaimChange>,
-    /// The attempts that it preempts.
-    pub n_preempted: usize,
     /// Whether it removes runs that a larger store would keep.
     pub prunes_for_room: bool,
     /// Files to fetch from agents.
@@ -120,14 +104,9 @@ pub struct Engine {
     schedules: Agenda<JobId, WallTime>,
     lifetimes: Agenda<JobId, ClusterTime>,
     queue: Queue,
-    /// Whether the last round has looked at every run that was due, so that none is missing in the queue.
-    is_queue_complete: bool,
-    pools: PoolScheduler,
     stderr: StderrCollector,
     cleanup: Cleanup,
     next_cleanup: ClusterTime,
-    /// The shapes that fitted none of the offers that were declined since the last REVIVE.
-    declined_for: Option<BTreeSet<Shape>>,
     /// Runs with a task that the master found invalid, and why.
     rejected: BTreeMap<RunKey, String>,
     skips_launches: bool,
@@ -172,12 +151,9 @@ impl Engine {
     /// Makes everything due that the changes since the last round concern.
     fn follow(&mut self, catalog: &Catalog) {
         let before = std::mem::replace(&mut self.seen, catalog.clone());
-        self.pools.is_outdated |=
-            !(before.runs.ptr_eq(&catalog.runs) && before.tasks.ptr_eq(&catalog.tasks));
         for change in differences(&before.runs, &catalog.runs) {
             let (old, new) = (change.before.map(|it| &**it), change.after.map(|it| &**it));
             let Some(run) = new.or(old) else { continue };
-            self.queue.count_running(old, new);
             self.runs.due.insert(run.key.clone());
             if old.is_some_and(|old| old.end != new.and_then(|it| it.end)) {
                 let next_in_line = catalog.unfinished_runs(&run.key.job).next();
@@ -244,7 +220,7 @@ impl Engine {
             }
             last = Some(key);
         }
-        self.is_queue_complete = self.runs.next_due(last.as_ref()).is_none();
+        self.queue.waiting.is_complete = self.runs.next_due(last.as_ref()).is_none();
         self.at_work = None;
     }
 
@@ -289,7 +265,7 @@ impl Engine {
         if let Some(why) = self.rejected.get(key) {
             next.run.request_stop(Outcome::Failed, why);
         }
-        match progress::next_attempt(inputs, &definition.job.run, &next.run) {
+        match progress::next_attempt(catalog, inputs.now, &definition.job.run, &next.run) {
             Some(_) => self.queue.insert(&next.run, definition),
             None => self.queue.remove(key),
         }
@@ -368,7 +344,13 @@ impl Engine {
         self.set_aside.keys()
     }
 
-    /// The runs that wait only for resources.
+    /// The runs that wait only for resources, for the planner.
+    #[must_use]
+    pub fn waiting(&self) -> &WaitingRuns {
+        &self.queue.waiting
+    }
+
+    /// Their number.
     #[must_use]
     pub fn n_queued(&self) -> usize {
         self.queue.len()

@@ -8,6 +8,7 @@ use regency_workload::Call;
 
 use super::attempt::{Observation, Verdict};
 use super::{Inputs, gang};
+use crate::Catalog;
 use crate::RunKey;
 use crate::market::Settlement;
 use crate::precondition::{Blocker, blocker};
@@ -59,16 +60,21 @@ pub(super) fn advance(inputs: Inputs<'_>, spec: &RunSpec, stored: &Run) -> Progr
 }
 
 /// Whether a run may launch a task at this moment, and which.
-pub(crate) fn next_attempt(inputs: Inputs<'_>, spec: &RunSpec, run: &Run) -> Option<ActiveAttempt> {
+pub(crate) fn next_attempt(
+    catalog: &Catalog,
+    now: ClusterTime,
+    spec: &RunSpec,
+    run: &Run,
+) -> Option<ActiveAttempt> {
     let is_open = run.end.is_none()
         && run.stop.is_none()
-        && !inputs.catalog.is_removed(run)
-        && deadline(spec, run).is_none_or(|at| inputs.now < at);
+        && !catalog.is_removed(run)
+        && deadline(spec, run).is_none_or(|at| now < at);
     let is_gang_busy = spec.gang.is_some() && !(run.active.is_empty() && run.abort.is_none());
     let attempt = run
-        .next_attempt(spec.slots(), inputs.now)
+        .next_attempt(spec.slots(), now)
         .filter(|_| is_open && !is_gang_busy)?;
-    blocker(inputs.catalog, run).is_none().then_some(attempt)
+    blocker(catalog, run).is_none().then_some(attempt)
 }
 
 /// The acknowledgement of the update that waits for one, if any does.
@@ -157,6 +163,8 @@ impl Progress {
                 self.run.pending.insert(ended.index)
             }
             (_, Some(delay)) if self.run.stop.is_none() => {
+                // Retries are bounded, so preemption still comes to rest.
+                self.run.is_preempted = false;
                 self.retry(ended.index, ended.attempt, now + delay)
             }
             (outcome, _) => {

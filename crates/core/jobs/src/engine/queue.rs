@@ -1,8 +1,9 @@
 //! The queue of runs that wait only for resources. It is leader memory, derived from the runs.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use imbl::{OrdMap, OrdSet};
 use regency_wire::abilities;
 use serde_json::json;
 use xxhash_rust::xxh3::xxh3_128;
@@ -22,21 +23,38 @@ pub(crate) struct LaneKey {
     pub(crate) shape: Shape,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Lane {
     /// The definition of any of its runs.
     pub(crate) definition: Arc<Definition>,
     /// By their sequence.
-    pub(crate) runs: BTreeSet<(u64, RunKey)>,
+    pub(crate) runs: OrdSet<(u64, RunKey)>,
+}
+
+/// The runs that waited only for resources in the engine's last round. `clone` costs O(1).
+#[derive(Debug, Clone, Default)]
+pub struct WaitingRuns {
+    pub(crate) lanes: OrdMap<LaneKey, Lane>,
+    /// Whether that round has looked at every run that was due, so that none is missing.
+    pub(crate) is_complete: bool,
+}
+
+impl WaitingRuns {
+    /// Whether this is a copy of `other`. Equal ones that are not copies count as different.
+    #[must_use]
+    pub fn is_copy_of(&self, other: &Self) -> bool {
+        (self.lanes.ptr_eq(&other.lanes) || (self.lanes.is_empty() && other.lanes.is_empty()))
+            && self.is_complete == other.is_complete
+    }
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Queue {
-    pub(crate) lanes: BTreeMap<LaneKey, Lane>,
+    pub(crate) waiting: WaitingRuns,
+    /// The number of lanes that may run in each role.
+    pub(crate) roles: BTreeMap<String, usize>,
     /// Each run with its lane, sequence and version.
     members: BTreeMap<RunKey, (LaneKey, u64, u64)>,
-    /// The active attempts of each submitter.
-    running: BTreeMap<Option<String>, usize>,
 }
 
 impl Queue {
@@ -57,10 +75,14 @@ impl Queue {
             is_preempted: run.is_preempted,
             shape: shape(definition),
         };
-        let lane = self.lanes.entry(key.clone());
-        let lane = lane.or_insert_with(|| Lane {
-            definition: Arc::clone(definition),
-            runs: BTreeSet::new(),
+        let lane = self.waiting.lanes.entry(key.clone()).or_insert_with(|| {
+            for role in definition.job.run.roles() {
+                *self.roles.entry(role.clone()).or_default() += 1;
+            }
+            Lane {
+                definition: Arc::clone(definition),
+                runs: OrdSet::new(),
+            }
         });
         lane.runs.insert((run.sequence, run.key.clone()));
         self.members
@@ -69,31 +91,21 @@ impl Queue {
 
     pub(crate) fn remove(&mut self, run: &RunKey) {
         if let Some((key, sequence, _)) = self.members.remove(run)
-            && let Some(lane) = self.lanes.get_mut(&key)
+            && let Some(lane) = self.waiting.lanes.get_mut(&key)
         {
             lane.runs.remove(&(sequence, run.clone()));
             if lane.runs.is_empty() {
-                self.lanes.remove(&key);
+                for role in lane.definition.job.run.roles() {
+                    self.roles.entry(role.clone()).and_modify(|n| *n -= 1);
+                }
+                self.roles.retain(|_, n| *n > 0);
+                self.waiting.lanes.remove(&key);
             }
         }
     }
 
     pub(crate) fn len(&self) -> usize {
         self.members.len()
-    }
-
-    pub(crate) fn n_running(&self, submitter: &Option<String>) -> usize {
-        self.running.get(submitter).copied().unwrap_or(0)
-    }
-
-    /// Follows the change of a stored run.
-    pub(crate) fn count_running(&mut self, before: Option<&Run>, after: Option<&Run>) {
-        let Some(run) = after.or(before) else { return };
-        let n = |run: Option<&Run>| run.map_or(0, |it| it.active.len());
-        match self.n_running(&run.submitter) + n(after) - n(before) {
-            0 => self.running.remove(&run.submitter),
-            sum => self.running.insert(run.submitter.clone(), sum),
-        };
     }
 }
 

@@ -14,12 +14,12 @@ mod waiting;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
+use regency_planner::{Cluster, Conditions};
 use regency_types::{ClusterTime, WallTime};
 use regency_workload::Rights;
 use regency_workload::fit::AcceptedRoles;
 
 pub use self::health::{JobCounts, JobProblem};
-use crate::pools::Cluster;
 use crate::{Catalog, Definition, JobId};
 
 /// The reader of a response, and the facts beside the catalog that it depends on.
@@ -31,6 +31,8 @@ pub struct Reader<'a> {
     pub may_read_sandbox: &'a dyn Fn(&str) -> bool,
     /// Whether the author of a definition may still run it, or why not.
     pub authorize: &'a dyn Fn(&Definition) -> Result<(), String>,
+    /// What the leader knows of agents and loans.
+    pub conditions: Conditions<'a>,
     /// The region of the masters.
     pub region: Option<&'a str>,
     /// The resources that jobs take.
@@ -41,8 +43,9 @@ pub struct Reader<'a> {
     pub wall: WallTime,
 }
 
-/// Runs that wait for the same reason: their job, its version, and the priority with which they may preempt.
-type WaitingKind = (JobId, u64, Option<u8>);
+/// Runs that wait for the same reason: their job, its version, the priority with which they may preempt, and whether
+/// they have a claim.
+type WaitingKind = (JobId, u64, Option<u8>, bool);
 
 /// A catalog as one reader sees it.
 pub struct View<'a> {
@@ -50,7 +53,7 @@ pub struct View<'a> {
     reader: Reader<'a>,
     /// The reason why each has no task; finding it tries all agents.
     shortages: RefCell<BTreeMap<WaitingKind, String>>,
-    /// The model of the pools, once a reason has needed it.
+    /// The planner's model, once a reason has needed it.
     cluster: RefCell<Option<Cluster<'a>>>,
 }
 

@@ -3,13 +3,13 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use regency_workload::fit::PendingTasks;
+use regency_planner::{Owner, PendingTasks, Shape};
 
 use super::View;
 use crate::Definition;
 use crate::engine::shape;
 use crate::market::{Bid, Credits};
-use crate::pools::n_wanted;
+use crate::planning::n_wanted;
 use crate::precondition::blocker;
 use crate::run::Run;
 use crate::spec::RunSpec;
@@ -94,9 +94,14 @@ impl<'a> View<'a> {
                 .ok()
         };
         PendingTasks {
-            owner: format!("job {}", definition.job.id),
-            choices: spec.roles().iter().filter_map(needs).collect(),
-            ports: Vec::new(),
+            owner: Owner::from_text(&format!("job {}", definition.job.id)),
+            shapes: spec
+                .roles()
+                .iter()
+                .filter_map(needs)
+                .map(Shape::for_run)
+                .collect(),
+            predecessor: None,
             count: 0,
             gang_size: spec.gang.unwrap_or(1) as usize,
             borrows: spec.preemptible,

@@ -2,9 +2,10 @@
 
 use regency_api::jobs::Applied;
 use regency_api::plan::ChangePlan;
+use regency_planner::Trial;
 use regency_state::State;
 use regency_workload::RunAs;
-use regency_workload::preview::{FitPreview, field_changes};
+use regency_workload::preview::field_changes;
 use serde_json::json;
 
 use super::View;
@@ -21,10 +22,8 @@ impl View<'_> {
     ) -> Vec<ChangePlan> {
         let mut catalog = self.catalog.clone();
         catalog.advance(after);
-        let (view, mut preview) = (
-            View::new(&catalog, self.reader),
-            FitPreview::new(after, &catalog.hosts),
-        );
+        let view = View::new(&catalog, self.reader);
+        let mut trial = Trial::new(view.survey());
         let plans = applied
             .jobs
             .iter()
@@ -43,7 +42,7 @@ impl View<'_> {
                         .unwrap_or_default(),
                     obstacle: check_launch(&new.run_as())
                         .err()
-                        .or_else(|| preview.probe(&tasks)),
+                        .or_else(|| trial.probe(&tasks, &|owner| view.may_see(owner))),
                     ..ChangePlan::default()
                 })
             });

@@ -1,28 +1,21 @@
 //! The reason why a run that waits only for resources gets none: its pool, a claim, a price or its budget.
 
+use regency_planner::{Cause, Cluster, Diagnosis, Owner, PoolName, Shape};
 use regency_resources::Milli;
 use regency_state::model::Pricing;
-use regency_types::ClusterTime;
 use regency_workload::explain::agents;
-use regency_workload::fit::SCALARS;
 
 use super::View;
-use crate::Definition;
 use crate::market::{AGING, Bid};
-use crate::pools::{
-    Access, Claimant, Cluster, Deference, Demand, Horizon, PoolName, Shortage, fit_test, n_wanted,
-    waiting_since,
-};
+use crate::planning::{active_runs, demand, n_wanted, waiting_since};
 use crate::run::Run;
 use crate::spec::RunSpec;
-
-/// The pools or claims that one reason names.
-const NAMED_MAX: usize = 3;
+use crate::{Definition, RunKey};
 
 impl<'a> View<'a> {
     pub(super) fn why_unplaced(&self, run: &Run, definition: &Definition) -> String {
         let (state, spec) = (&self.catalog.state, &definition.job.run);
-        let claim = state.claim(&Claimant::Run(run.key.clone()).to_string());
+        let claim = state.claim(run.key.owner().as_str());
         let priority = Some(run.priority).filter(|_| !run.is_preempted);
         let mut parts = Vec::new();
         if let Some(claim) = claim {
@@ -37,14 +30,11 @@ impl<'a> View<'a> {
         if claim.is_none_or(|it| !it.is_assured) {
             let mut known = self.shortages.borrow_mut();
             let shortage = known
-                .entry((run.key.job.clone(), run.version, priority))
+                .entry((run.key.job.clone(), run.version, priority, claim.is_some()))
                 .or_insert_with(|| {
                     let in_role = |role: &String| match spec.roles() {
-                        [_] => self.pool_shortage(definition, role, priority),
-                        _ => format!(
-                            "'{role}': {}",
-                            self.pool_shortage(definition, role, priority)
-                        ),
+                        [_] => self.shortage(run, definition, role),
+                        _ => format!("'{role}': {}", self.shortage(run, definition, role)),
                     };
                     spec.roles()
                         .iter()
@@ -64,218 +54,102 @@ impl<'a> View<'a> {
         parts.join("; ")
     }
 
-    /// `priority` is `None` for a run that may not preempt.
-    fn pool_shortage(&self, definition: &Definition, role: &str, priority: Option<u8>) -> String {
-        let state = &self.catalog.state;
-        let spec = &definition.job.run;
-        let pool = PoolName::from_role(role);
-        let uses_pools = spec.uses_pools()
-            || !self.catalog.pool_jobs.is_empty()
-            || state.claims().len() > 0
-            || state.role_configs().next().is_some();
-        let needs = definition.requirements(role, self.reader.default_roles, self.reader.region);
-        let Some(needs) = needs.ok().filter(|_| uses_pools) else {
-            return self.shortage(definition, role);
-        };
-        let needs_amounts = needs.amounts();
-        let (fit, size) = (fit_test(needs), spec.gang.unwrap_or(1) as usize);
-        let demand = Demand {
-            role,
-            required: size,
-            wanted: size,
-            is_gang: spec.gang.is_some(),
-            fit: &*fit,
-        };
-        let access = Access {
-            deference: Deference::None,
-            borrows: spec.preemptible,
-            ..Access::default()
-        };
-        let mut cluster = self.cluster.borrow_mut();
-        let cluster = cluster.get_or_insert_with(|| self.model());
-        let ever = cluster.place(
-            &demand,
-            Access {
-                horizon: Horizon::AfterJobs,
-                ..access
-            },
+    /// The planner's model of the state.
+    pub(super) fn survey(&self) -> Cluster<'a> {
+        let catalog = self.catalog;
+        let runs = active_runs(catalog);
+        let mut cluster = Cluster::survey(
+            &catalog.state,
+            &catalog.hosts,
+            self.reader.conditions,
+            &runs,
         );
-        let shortage = match cluster.place(&demand, access) {
-            Ok(_)
-                if cluster
-                    .place(
-                        &demand,
-                        Access {
-                            deference: Deference::All,
-                            ..access
-                        },
-                    )
-                    .is_err() =>
-            {
-                return format!(
-                    "waits for what is kept by the claim of {}",
-                    self.claim_owners()
-                );
-            }
-            Ok(_) if spec.takes_offers(state) => return self.shortage(definition, role),
-            Ok(_) => return format!("pool '{pool}' has room for it"),
-            Err(shortage) => ever.clone().err().unwrap_or(shortage),
+        cluster.add_claims(|_| true);
+        cluster
+    }
+
+    /// What keeps a run from its room in one role.
+    ///
+    /// # Errors
+    /// If its constraints are invalid.
+    pub(super) fn diagnose(&self, key: &RunKey, role: &str) -> Result<Diagnosis, String> {
+        let catalog = self.catalog;
+        let known = catalog.runs.get(key).and_then(|run| {
+            let definition = catalog.definition_of(run)?;
+            let role = definition.job.run.roles().iter().find(|it| *it == role)?;
+            Some((run, definition, role))
+        });
+        let (run, definition, role) = known.ok_or("its definition cannot be read")?;
+        let needs = definition.requirements(role, self.reader.default_roles, self.reader.region)?;
+        let demand = demand(definition, run, self.reader.now);
+        let mut cluster = self.cluster.borrow_mut();
+        let cluster = cluster.get_or_insert_with(|| self.survey());
+        Ok(cluster.diagnose(&Shape::for_run(needs), &demand, Some(run.priority)))
+    }
+
+    fn shortage(&self, run: &Run, definition: &Definition, role: &str) -> String {
+        let diagnosis = match self.diagnose(&run.key, role) {
+            Ok(diagnosis) => diagnosis,
+            Err(why) => return why,
         };
-        let lacks_agents = shortage == Shortage::Agents;
-        let text = match shortage {
-            Shortage::Limit(name) => {
-                let used = state.consumed_quota(pool.as_str()).without_offers();
-                let limits = state.quota_of(pool.as_str()).limits;
-                let limit = limits.get(&name).copied().unwrap_or_default();
-                let each = SCALARS
-                    .into_iter()
-                    .zip(needs_amounts)
-                    .find(|(it, _)| *it == name);
-                let outlook = match each.filter(|_| ever.is_err()) {
-                    Some((_, each)) => format!(
-                        ", and it needs {}, which would not fit if all jobs ended; raise it with 'regency pool set'",
-                        Milli(each.0.saturating_mul(size as i64))
-                    ),
-                    None => String::new(),
-                };
-                format!(
-                    "waits at the limit of pool '{pool}', which uses {} of {limit} {name}{outlook}",
-                    used.get(&name)
-                )
-            }
-            Shortage::Guarantees(name) => {
-                let can_borrow = !spec.preemptible
-                    && cluster
-                        .place(
-                            &demand,
-                            Access {
-                                borrows: true,
-                                ..access
-                            },
-                        )
-                        .is_ok();
-                let hint = if can_borrow {
-                    "; with 'preemptible' it could borrow them"
-                } else {
-                    ""
-                };
-                format!(
-                    "waits because the free {name} are kept for the guarantee of {}{hint}",
-                    self.guarantee_holders(pool, &name)
-                )
-            }
-            Shortage::Agents | Shortage::OwnGuarantee => {
-                self.agent_shortage(cluster, definition, &demand, access)
-            }
-        };
-        match priority.and_then(|it| cluster.n_preempted_for(&demand, it, access)) {
+        let text = self.describe_cause(&diagnosis.cause, &definition.job.run);
+        let lacks_agents = matches!(diagnosis.cause, Cause::Agents { .. });
+        match diagnosis.n_victims {
             Some(n) => format!(
                 "{text}; it preempts {n} task(s) when they have had the minimum run time of their pool, by default 60 s"
             ),
-            None if lacks_agents && ever.is_ok() && !text.contains("claim") => format!(
+            None if lacks_agents && diagnosis.fits_after_jobs && self.uses_pools() => format!(
                 "{text}; it can preempt nothing, and waits for jobs to end, after the more urgent and earlier runs of its pool"
             ),
             None => text,
         }
     }
 
-    fn agent_shortage(
-        &self,
-        cluster: &Cluster<'_>,
-        definition: &Definition,
-        demand: &Demand<'_>,
-        access: Access,
-    ) -> String {
-        let room = |horizon| {
-            let some = Demand {
-                required: 1,
-                is_gang: false,
-                ..*demand
-            };
-            cluster
-                .place(&some, Access { horizon, ..access })
-                .map_or(0, |it| it.len())
-        };
-        let (size, now, ever) = (
-            demand.required,
-            room(Horizon::Now),
-            room(Horizon::AfterJobs),
-        );
-        let for_one = self.shortage(definition, demand.role);
-        match demand.is_gang {
-            true if now == size => format!(
-                "waits for a free port for its gang, on one of the agents with room for its {size} members"
-            ),
-            true if ever < size && ever > 0 => format!(
-                "waits for room for its gang of {size}, each with {} cpus and {} mem; only {ever} would fit if all jobs ended, so it needs more agents",
-                definition.job.run.cpus, definition.job.run.mem
-            ),
-            _ if ever == 0 && for_one.contains("the nearest is") => format!(
-                "{for_one}; it would not fit if all jobs ended, so it needs a larger agent, or what services and frameworks use"
-            ),
-            true if ever == size => {
-                format!("waits for room for its gang of {size}; {now} would fit now")
-            }
-            _ if for_one.starts_with("waits for an offer")
-                && self.catalog.state.claims().len() > 0 =>
-            {
-                format!(
-                    "waits for what is kept by the claim of {}",
-                    self.claim_owners()
-                )
-            }
-            _ => for_one,
+    fn uses_pools(&self) -> bool {
+        !self.catalog.pool_jobs.is_empty() || self.catalog.state.role_configs().next().is_some()
+    }
+
+    /// A cause in words, with what it means for the job.
+    pub(super) fn describe_cause(&self, cause: &Cause, spec: &RunSpec) -> String {
+        let text = cause.describe(&|owner| self.may_see(owner));
+        let size = spec.gang.map(|it| it as usize);
+        match *cause {
+            // Clients take this beginning for a wait that is no news.
+            Cause::Room { .. } | Cause::Offered(_) => format!("waits for an offer; {text}"),
+            Cause::Guarantees {
+                could_borrow: true, ..
+            } => format!("{text}; with 'preemptible' it could borrow them"),
+            Cause::Agents {
+                ref nearest,
+                n_fitting,
+                n_fitting_after_jobs: n_ever,
+            } => match size {
+                Some(size) if n_fitting == size => format!(
+                    "waits for a free port for its gang, on one of the agents with room for its {size} members"
+                ),
+                Some(size) if n_ever == size => {
+                    format!("waits for room for its gang of {size}; {n_fitting} would fit now")
+                }
+                Some(size) if n_ever > 0 => format!(
+                    "waits for room for its gang of {size}, each with {} cpus and {} mem; only {n_ever} would fit if all jobs ended, so it needs more agents",
+                    spec.cpus, spec.mem
+                ),
+                _ if n_ever == 0 && self.uses_pools() && nearest.contains("the nearest is") => {
+                    format!(
+                        "waits for resources: {text}; it would not fit if all jobs ended, so it needs a larger agent, or what services and frameworks use"
+                    )
+                }
+                _ => format!("waits for resources: {text}"),
+            },
+            _ => text,
         }
     }
 
-    /// The model without the leader's memory: all agents count as attached, and all attempts as old enough.
-    fn model(&self) -> Cluster<'a> {
-        let mut cluster =
-            Cluster::new(self.catalog, ClusterTime(u64::MAX), &|_| true, &|_, _| true);
-        for claim in self.catalog.state.claims() {
-            cluster.add_claim(claim);
-        }
-        cluster
-    }
-
-    fn claim_owners(&self) -> String {
-        let name = |owner: &str| match self.may_see_claimant(owner) {
-            true => owner.to_owned(),
-            false => "another user".to_owned(),
-        };
-        let claims = self.catalog.state.claims();
-        some_of(claims.map(|it| {
-            format!(
-                "{} in pool '{}'",
-                name(&it.owner),
-                PoolName::from_role(&it.role)
-            )
-        }))
-    }
-
-    pub(super) fn may_see_claimant(&self, owner: &str) -> bool {
+    /// Whether the reader may know the owner of a claim.
+    pub(super) fn may_see(&self, owner: &Owner) -> bool {
         let rights = self.reader.rights;
-        let is_visible_run = |it| matches!(it, Claimant::Run(key) if self.catalog.visible_job(&key.job, rights).is_ok());
-        rights.may_view(None) || Claimant::parse(owner).is_some_and(is_visible_run)
-    }
-
-    fn guarantee_holders(&self, own: PoolName<'_>, resource: &str) -> String {
-        let state = &self.catalog.state;
-        let holders = state.role_configs().filter(|it| {
-            it.role != own.as_str()
-                && it.quota.guarantees.get(resource)
-                    > state
-                        .consumed_quota(&it.role)
-                        .without_offers()
-                        .get(resource)
-        });
-        some_of(holders.map(|it| match it.pool.is_some_and(|it| it.lend) {
-            true => format!(
-                "pool '{}', which lends while no framework wants offers in it",
-                it.role
-            ),
-            false => format!("pool '{}', which does not lend", it.role),
-        }))
+        let is_visible = |key: RunKey| self.catalog.visible_job(&key.job, rights).is_ok();
+        rights.may_view(None) || RunKey::from_owner(owner.as_str()).is_some_and(is_visible)
     }
 
     pub(super) fn priced_pools<'s>(
@@ -356,13 +230,5 @@ impl<'a> View<'a> {
         Some(format!(
             "was outbid in pool '{pool}' at {rate} for each cpu: {remedy}; in {minutes} min it goes first"
         ))
-    }
-}
-
-fn some_of(mut names: impl Iterator<Item = String>) -> String {
-    let named: Vec<String> = names.by_ref().take(NAMED_MAX).collect();
-    match names.count() {
-        0 => named.join(", and "),
-        n => format!("{}, and {n} more", named.join(", ")),
     }
 }

@@ -3,31 +3,43 @@
 use std::collections::BTreeMap;
 
 use regency_api::pools::{self as api, Amounts, BudgetList, Pool, PoolList, PoolPrice};
+use regency_planner::{Owner, PoolName, WaitingApp, reclaimable, wanted_pools};
 use regency_resources::{Milli, Quantities, role};
 use regency_state::model::{Claim, Pricing, RoleConfig};
 use regency_state::{State, charged};
 use regency_workload::fit::SCALARS;
-use regency_workload::pool::{reclaimable, wanted_pools};
 
 use super::View;
 use crate::market::{ANONYMOUS, Sale};
-use crate::pools::{PoolName, n_wanted};
+use crate::planning::n_wanted;
 use crate::precondition::blocker;
 use crate::{JobId, RunKey};
 
-/// The runs that wait for resources in one pool.
+/// Most kinds of run for which the planner is asked why a pool does not get its guarantee.
+const DIAGNOSES_MAX: usize = 8;
+
+/// The runs and apps that wait for resources in one pool.
 #[derive(Default)]
-struct Backlog {
+struct Backlog<'a> {
     n_runs: usize,
+    apps: Vec<&'a WaitingApp>,
     amounts: Quantities,
-    /// Of those whose tasks are small enough for the unused part of the guarantee.
-    guaranteed: Quantities,
+    /// The runs whose tasks are small enough for the unused part of the guarantee, by job and version: one of them, and
+    /// the amounts of all.
+    guaranteed_runs: BTreeMap<(&'a JobId, u64), (&'a RunKey, Quantities)>,
+}
+
+/// The part of a pool's guarantee that work waits for, and what is in its way.
+#[derive(Default)]
+struct Shortfall {
+    amounts: Quantities,
+    cause: Option<String>,
 }
 
 impl View<'_> {
-    /// The pools of a state. The catalog has none of its own before the first job.
+    /// The pools of a state, in which `apps` wait beside the runs. The catalog has no state before the first job.
     #[must_use]
-    pub fn pools(&self, state: &State) -> PoolList {
+    pub fn pools(&self, state: &State, apps: &[WaitingApp]) -> PoolList {
         let configs: Vec<_> = state
             .role_configs()
             .filter(|it| role::parent(&it.role).is_none())
@@ -47,7 +59,7 @@ impl View<'_> {
         configs.iter().for_each(|it| lacking.add_all(&lack(it)));
         let mut borrowed = lacking.less(&free).least(&self.reclaimable(state));
         let (backlogs, wanted, none) = (
-            self.backlogs(state),
+            self.backlogs(state, apps),
             wanted_pools(state),
             Backlog::default(),
         );
@@ -64,11 +76,13 @@ impl View<'_> {
                 Quantities::new()
             };
             borrowed = borrowed.less(&lent);
-            let awaited = if wanted.contains_key(&**name) {
-                lack
-            } else {
-                lack.least(&backlog.guaranteed)
-            };
+            let mut shortfall = self.shortfall(state, name, backlog);
+            shortfall.amounts = lack.least(&shortfall.amounts);
+            // The demand of an outside framework is unknown, so all of the guarantee has to be free.
+            if wanted.contains(&**name) {
+                let more = lack.less(&free).less(&shortfall.amounts);
+                shortfall.amounts.add_all(&more);
+            }
             let limits = config.quota.limits.iter();
             let sales = self.catalog.sales.get(name).map_or(&[][..], Vec::as_slice);
             Pool {
@@ -93,7 +107,13 @@ impl View<'_> {
                 ),
                 used: amounts(&used),
                 lent: amounts(&lent),
-                unmet: amounts(&awaited.less(&free)),
+                unmet: amounts(&shortfall.amounts),
+                unmet_cause: shortfall.cause.filter(|_| !shortfall.amounts.is_empty()),
+                waiting_apps: backlog
+                    .apps
+                    .iter()
+                    .map(|it| it.id.clone().unwrap_or_default())
+                    .collect(),
                 waiting_runs: backlog.n_runs,
                 waiting: amounts(&backlog.amounts),
                 claims: state
@@ -146,9 +166,75 @@ impl View<'_> {
         sum
     }
 
-    fn backlogs(&self, state: &State) -> BTreeMap<PoolName<'_>, Backlog> {
+    /// Asks the planner about the work that is within the guarantee of a pool.
+    fn shortfall(&self, state: &State, pool: &str, backlog: &Backlog<'_>) -> Shortfall {
+        let mut shortfall = Shortfall::default();
+        for app in backlog
+            .apps
+            .iter()
+            .filter(|it| is_guaranteed(state, pool, &it.each))
+        {
+            if let Some(cause) = app.cause.as_ref().filter(|it| !it.has_room()) {
+                shortfall.amounts.add_all(&app.amounts);
+                let name = app
+                    .id
+                    .as_ref()
+                    .map_or("an app".to_owned(), |id| format!("app {id}"));
+                let why = cause.describe(&|owner| self.may_see(owner));
+                shortfall.cause.get_or_insert(format!("{name}: {why}"));
+            }
+        }
+        let mut is_blocked = false;
+        for (n, (key, amounts)) in backlog.guaranteed_runs.values().enumerate() {
+            if n < DIAGNOSES_MAX {
+                let cause = self.why_unguaranteed(key, pool);
+                is_blocked = cause.is_some();
+                shortfall.cause = shortfall.cause.or(cause);
+            }
+            if is_blocked {
+                shortfall.amounts.add_all(amounts);
+            }
+        }
+        shortfall
+    }
+
+    /// The cause for which a run has no room in a pool, if it has none.
+    fn why_unguaranteed(&self, key: &RunKey, pool: &str) -> Option<String> {
+        let spec = &self
+            .catalog
+            .definition_of(self.catalog.runs.get(key)?)?
+            .job
+            .run;
+        let role = spec.roles().iter().find(|it| role::top(it) == pool)?;
+        let diagnosis = self
+            .diagnose(key, role)
+            .ok()
+            .filter(|it| !it.cause.has_room())?;
+        let outlook = diagnosis.n_victims.map_or("", |_| {
+            "; its room is lent, and comes back when the borrowers have had their minimum run time"
+        });
+        Some(match self.may_see(&key.owner()) {
+            true => format!(
+                "job {}: {}{outlook}",
+                key.job,
+                self.describe_cause(&diagnosis.cause, spec)
+            ),
+            false => format!("a job has no room{outlook}"),
+        })
+    }
+
+    fn backlogs<'s>(
+        &'s self,
+        state: &State,
+        apps: &'s [WaitingApp],
+    ) -> BTreeMap<PoolName<'s>, Backlog<'s>> {
         let catalog = self.catalog;
-        let mut all = BTreeMap::<_, Backlog>::new();
+        let mut all = BTreeMap::<_, Backlog<'_>>::new();
+        for app in apps {
+            let backlog = all.entry(PoolName::from_role(&app.role)).or_default();
+            backlog.amounts.add_all(&app.amounts);
+            backlog.apps.push(app);
+        }
         for run in catalog
             .runs
             .values()
@@ -174,13 +260,10 @@ impl View<'_> {
                 );
                 backlog.n_runs += 1;
                 backlog.amounts.add_all(&times(n_tasks));
-                let guarantee = state.quota_of(pool.as_str()).guarantees;
-                let used = state.consumed_quota(pool.as_str()).without_offers();
-                if guarantee
-                    .iter()
-                    .all(|(name, it)| used.get(name) + smallest.get(name) <= it)
-                {
-                    backlog.guaranteed.add_all(&times(n_tasks));
+                if is_guaranteed(state, pool.as_str(), &smallest) {
+                    let kind = backlog.guaranteed_runs.entry((&run.key.job, run.version));
+                    let (_, amounts) = kind.or_insert_with(|| (&run.key, Quantities::new()));
+                    amounts.add_all(&times(n_tasks));
                 }
             }
         }
@@ -194,7 +277,7 @@ impl View<'_> {
             .values()
             .for_each(|it| sum.add_resources(&it.resources));
         api::Claim {
-            owner: if self.may_see_claimant(&claim.owner) {
+            owner: if self.may_see(&Owner::from_text(&claim.owner)) {
                 claim.owner.clone()
             } else {
                 String::new()
@@ -250,6 +333,18 @@ impl View<'_> {
             budgets: budgets.collect(),
         }
     }
+}
+
+/// Whether a pool has a guarantee, and stays within it with these further amounts.
+fn is_guaranteed(state: &State, pool: &str, amounts: &Quantities) -> bool {
+    let config = state.role_config(pool);
+    config
+        .filter(|it| !it.quota.guarantees.is_empty())
+        .is_some_and(|config| {
+            let used = state.consumed_quota(pool).without_offers();
+            let mut guarantees = config.quota.guarantees.iter();
+            guarantees.all(|(name, it)| used.get(name) + amounts.get(name) <= it)
+        })
 }
 
 fn price(pricing: &Pricing, last: Option<&Sale>) -> PoolPrice {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use regency_api::jobs::{self as api, IndexCounts, RunList, RunState, Workflow};
+use regency_planner::Owner;
 use regency_workload::Error;
 use regency_workload::framework::JOBS;
 
@@ -137,7 +138,9 @@ impl View<'_> {
             time_ms: it.wall.0,
             tasks: it.tasks,
             cause: match &it.cause.claimant {
-                Some(name) if self.may_see_claimant(name) => format!("for {name}, {rule}"),
+                Some(name) if self.may_see(&Owner::from_text(name)) => {
+                    format!("for {name}, {rule}")
+                }
                 Some(_) => format!("for the work of another user, {rule}"),
                 None => rule.clone(),
             },

@@ -1,10 +1,8 @@
 //! The reason why an unfinished run does not advance, in words for people.
 
 use regency_types::TaskState;
-use regency_workload::explain::nearest_miss;
 
 use super::View;
-use crate::Definition;
 use crate::precondition::{Blocker, blocker, overlapping_orphan};
 use crate::run::Run;
 
@@ -89,40 +87,5 @@ impl View<'_> {
                 .or_else(|| self.why_cannot_pay(run, &definition.job.run)),
             None => Some("its definition cannot be read".to_owned()),
         }
-    }
-
-    /// The agent that has room for one task in a role, or the nearest one.
-    pub(super) fn shortage(&self, definition: &Definition, role: &str) -> String {
-        let needs =
-            match definition.requirements(role, self.reader.default_roles, self.reader.region) {
-                Ok(needs) => needs,
-                Err(why) => return why,
-            };
-        let mut misses = Vec::new();
-        for agent in self.catalog.state.agents().filter(|it| it.is_active()) {
-            let (Some(host), Ok(free)) = (
-                self.catalog.hosts.get(&agent.id),
-                agent.total.without_used(&agent.allocated),
-            ) else {
-                continue;
-            };
-            match needs
-                .admits(agent, host)
-                .and_then(|()| needs.take_scalars(agent, &free))
-            {
-                Err(miss) => misses.push((miss, &**host)),
-                Ok(_) => {
-                    return format!(
-                        "waits for an offer; {} has room, so if this lasts, see \"regency explain role '{role}'\"",
-                        host.name
-                    );
-                }
-            }
-        }
-        misses.sort_by(|a, b| b.0.cmp(&a.0));
-        format!(
-            "waits for resources: {}",
-            nearest_miss(&needs.demand, needs.amounts(), &misses)
-        )
     }
 }

@@ -141,18 +141,21 @@ impl Cloud {
             state,
             catalog,
             engine,
+            planner,
             attached,
             now,
             ..
         } = &self.pools.jobs.cluster;
-        let mut pending: Vec<_> = engine
-            .queue()
-            .filter_map(|it| it.pending_tasks(catalog, None))
-            .collect();
+        let apps = engine.waiting();
+        let mut pending = apps
+            .map(|it| it.pending_tasks(catalog, None))
+            .unwrap_or_default();
         pending.extend(self.pools.jobs.view().pending_tasks());
         let inputs = regency_scaling::ScalerInputs {
             state,
             is_attached: &|it| attached.contains(it),
+            is_idle: &|it| !planner.paused_lenders().contains(it),
+            runs: &regency_jobs::planning::active_runs(&self.pools.jobs.catalog),
             pending: &pending,
             replacements: &|it| evacuation::replacements(catalog, it, AcceptedRoles::Any, None),
             program: self.program,

@@ -35,7 +35,7 @@ fn nothing_is_bought_for_a_misfit_a_limit_or_a_part_of_a_gang() {
     assert_eq!(cloud.pass(100), 0);
     for words in [
         "job huge: fits no template",
-        "job limited: waits for the limit",
+        "job limited: waits at the limit of pool 'small'",
         "job gang: needs more than the maximum",
     ] {
         cloud.assert_reports(words);

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use regency_state::model::Framework;
-use regency_types::{ClusterTime, DurationMs, TaskId, TaskState};
+use regency_types::{AgentId, ClusterTime, DurationMs, TaskId, TaskState};
 
 use super::LaunchHold;
 use crate::{Catalog, Definition, PathId, Service, Version};
@@ -16,6 +16,8 @@ struct Backoff {
     /// The failure count is reset if there is no further failure until then.
     forgotten: ClusterTime,
     last: String,
+    /// The agent of the last failure.
+    agent: Option<AgentId>,
 }
 
 #[derive(Debug, Default)]
@@ -77,6 +79,7 @@ impl Backoffs {
                 // The state of a task may arrive before the status that has the message.
                 if let Some(backoff) = self.delays.get_mut(&key(definition)) {
                     backoff.last = describe(instance.state(), &instance.cause_of_end());
+                    backoff.agent = Some(instance.task.agent.clone());
                 }
             }
         }
@@ -111,6 +114,10 @@ impl Backoffs {
             failures: backoff.failures,
             last: backoff.last.clone(),
         })
+    }
+
+    pub(super) fn failed_on(&self, definition: &Definition) -> Option<AgentId> {
+        self.delays.get(&key(definition))?.agent.clone()
     }
 
     pub(super) fn reset(&mut self, app: &PathId) {

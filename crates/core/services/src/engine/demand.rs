@@ -3,21 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use regency_resources::Resources;
-use regency_state::model::Agent;
-use regency_types::{ClusterTime, DurationMs, Generation, TaskId, TaskState, WallTime};
-use regency_workload::constraint::Host;
-use regency_workload::fit::PendingTasks;
-use regency_workload::pool::AppDemand;
+use regency_state::model::Task;
+use regency_types::{AgentId, ClusterTime, DurationMs, Generation, TaskId, TaskState, WallTime};
 
+use super::vacancy::Vacancy;
 use super::{Inputs, rollout};
-use crate::fit::{AppRequirements, Volumes};
 use crate::instance::instance_of;
 use crate::restore::Contradiction;
 use crate::volume::{Ownership, VolumeSet, WipedInstances};
-use crate::{
-    AcceptedRoles, Action, Catalog, Change, Definition, Instance, PathId, Service, evacuation,
-};
+use crate::{AcceptedRoles, Action, Catalog, Change, Definition, Instance, PathId, Service};
 
 /// The time that a returned agent gets to report what happened while it was unreachable.
 const RETURN_REPORT_MS: u64 = 5_000;
@@ -37,73 +31,21 @@ pub struct Demand {
     pub(crate) idle_volumes: Vec<Arc<VolumeSet>>,
     /// The number of instances that may get new volumes.
     pub(crate) n_new_volumes: usize,
+    /// The volumes of the instances that are stopping, or will.
+    pub(super) returning_volumes: Vec<Arc<VolumeSet>>,
+    /// The instances that it lacks, also those that must wait for the end of others.
+    pub(super) n_lacking: usize,
+    pub(super) vacated: Vec<Vacancy>,
+    /// The serving instance that is stopped as soon as its successor has room.
+    pub(crate) predecessor: Option<Arc<Task>>,
+    /// The agent of its last failure.
+    pub(super) failed_on: Option<AgentId>,
+    /// Whether records of the app must be committed before anything is launched or stopped.
+    pub(super) is_deferred: bool,
+    /// Changes with the shape of its instances.
+    pub(super) digest: u128,
     /// The last launch of the state in which the instances were counted.
-    counted_at: Generation,
-}
-
-impl Demand {
-    /// `None` while it is held, and if `catalog` has instances that were launched since it was counted.
-    fn current_needs<'a>(
-        &'a self,
-        catalog: &'a Catalog,
-        region: Option<&'a str>,
-    ) -> Option<AppRequirements<'a>> {
-        let mut instances = catalog
-            .services
-            .get(&self.definition.app.id)?
-            .instances
-            .values();
-        let is_due =
-            self.hold.is_none() && instances.all(|it| it.task.generation <= self.counted_at);
-        is_due.then(|| AppRequirements::new(catalog, self, region))
-    }
-
-    /// The demand as agent groups need it to grow; `None` as for [`Self::for_preemption`].
-    #[must_use]
-    pub fn pending_tasks<'a>(
-        &'a self,
-        catalog: &'a Catalog,
-        region: Option<&'a str>,
-    ) -> Option<PendingTasks<'a>> {
-        Some(
-            self.current_needs(catalog, region)?
-                .into_pending(self.count),
-        )
-    }
-
-    /// The demand as the job engine needs it to make room. `None` while it is held, and if `catalog` has instances that
-    /// were launched since it was counted. `region` is that of the masters.
-    #[must_use]
-    pub fn for_preemption<'a>(
-        &'a self,
-        catalog: &'a Catalog,
-        region: Option<&'a str>,
-    ) -> Option<AppDemand<'a>> {
-        let app = &self.definition.app;
-        let needs = self.current_needs(catalog, region)?;
-        // No job is killed for an instance that only moves.
-        let counts = catalog.services.get(&app.id)?.counts();
-        if counts.displaced > 0 && counts.up_to_date >= app.instances as usize {
-            return None;
-        }
-        let fit = move |agent: &Agent, host: &Host, free: &Resources| {
-            let fit = needs.fit(agent, host, free, 0).ok()?;
-            Some(match fit.volumes {
-                Volumes::None => fit.resources,
-                Volumes::Existing(set) => fit.resources + &set.resources,
-                Volumes::New(_) => {
-                    fit.resources + &Resources::from_scalar("disk", needs.volumes_size())
-                }
-            })
-        };
-        let is_independent = app.constraints.is_empty() && !app.is_resident();
-        Some(AppDemand {
-            app: app.id.to_string(),
-            role: &app.role,
-            count: if is_independent { self.count } else { 1 },
-            fit: Box::new(fit),
-        })
-    }
+    pub(super) counted_at: Generation,
 }
 
 /// The reason for which instances are not launched, whatever is offered.
@@ -175,7 +117,7 @@ impl<'a> DeploymentDirectives<'a> {
     }
 }
 
-/// Returns the instances of an app to kill, and the demand for new ones. Only instances that satisfy `is_confirmed` can
+/// Returns the instances of an app to kill, and the demand for new ones, which may be empty. Only instances that satisfy `is_confirmed` can
 /// replace one that is killed.
 pub(super) fn reconcile_app<'a>(
     inputs: Inputs<'_>,
@@ -211,11 +153,11 @@ pub(super) fn reconcile_app<'a>(
     let given_up: Vec<_> = active
         .extract_if(.., |it| is_given_up(inputs, newest, it))
         .collect();
-    let demand = |definition: &Arc<Definition>, count: usize, hold: Option<LaunchHold>| {
+    let any_demand = |definition: &Arc<Definition>, count: usize, hold: Option<LaunchHold>| {
         let usable =
             |set: &&Arc<VolumeSet>| service.ownership(set, &orders.wiped) == Ownership::Owned;
         let n_volumes = service.volumes.values().filter(usable).count();
-        (count > 0).then(|| Demand {
+        Demand {
             definition: Arc::clone(definition),
             count,
             since: inputs.wall,
@@ -223,8 +165,18 @@ pub(super) fn reconcile_app<'a>(
             default_roles: inputs.default_roles,
             idle_volumes: resumable_volumes(service, definition, usable),
             n_new_volumes: (definition.app.instances as usize).saturating_sub(n_volumes),
+            returning_volumes: Vec::new(),
+            n_lacking: count,
+            vacated: Vec::new(),
+            predecessor: None,
+            failed_on: None,
+            is_deferred: false,
+            digest: 0,
             counted_at: Generation(inputs.catalog.state.counters().generation),
-        })
+        }
+    };
+    let demand = |definition: &Arc<Definition>, count: usize, hold: Option<LaunchHold>| {
+        (count > 0).then(|| any_demand(definition, count, hold))
     };
     let n_current = active
         .iter()
@@ -292,26 +244,26 @@ pub(super) fn reconcile_app<'a>(
         return (kills, demand(newest, n_lacking, Some(hold)));
     }
     let room = rollout::free_slots(&newest.app, service, &active);
-    let may_interrupt = || {
-        service.instances.len() == newest.app.instances as usize
-            && evacuation::has_room(
-                inputs.catalog,
-                newest,
-                inputs.default_roles,
-                inputs.region,
-                inputs.is_attached,
-            )
-    };
+    let is_whole = service.instances.len() == newest.app.instances as usize;
     let step = rollout::step(
         newest,
         active,
         room,
         is_confirmed,
         &|it| has_just_returned(inputs, it),
-        &may_interrupt,
+        is_whole,
     );
     kills.extend(step.kills);
-    (kills, demand(newest, step.n_launches, None))
+    let n_lacking = match step.predecessor {
+        Some(_) => step.n_launches,
+        None => step.n_launches.max(n_lacking),
+    };
+    let demand = (n_lacking > 0 || step.predecessor.is_some()).then(|| Demand {
+        n_lacking,
+        predecessor: step.predecessor.map(|it| Arc::clone(&it.task)),
+        ..any_demand(newest, step.n_launches, None)
+    });
+    (kills, demand)
 }
 
 /// The idle volumes that instances return to: those that were used last, and no more than are missing. An instance

@@ -12,12 +12,14 @@ mod placement;
 mod records;
 mod roles;
 mod rollout;
+mod vacancy;
+mod waiting;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use regency_planner::{Assignments, Stop};
 use regency_state::DocumentWrite;
-use regency_state::model::Framework;
 use regency_types::{AgentId, ClusterTime, WallTime};
 use regency_workload::Call;
 use regency_workload::framework;
@@ -27,6 +29,7 @@ use self::backoff::Backoffs;
 use self::demand::DeploymentDirectives;
 pub use self::demand::{Demand, LaunchHold};
 use self::placement::Placement;
+pub use self::waiting::{WaitingApps, demands};
 use crate::task_info::UPGRADE_WARM_UP_SECONDS;
 use crate::{AcceptedRoles, Catalog, Definition, Instance, PathId, Service};
 
@@ -43,6 +46,8 @@ pub struct Inputs<'a> {
     pub is_attached: &'a dyn Fn(&AgentId) -> bool,
     /// Whether the author of a definition may still run it, or why not.
     pub authorize: &'a dyn Fn(&Definition) -> Result<(), String>,
+    /// The apps that the planner has made the offers for, and the instances that it allows to stop.
+    pub assignments: &'a Assignments,
     /// The region of the masters.
     pub region: Option<&'a str>,
     /// The default for apps that set no `acceptedResourceRoles`.
@@ -60,6 +65,8 @@ pub struct Inputs<'a> {
 pub struct Round {
     /// Calls of the framework.
     pub calls: Vec<Call>,
+    /// Kills that are each committed in one `Transaction` with the claim for a successor.
+    pub stops: Vec<Stop>,
     /// One write of documents, unless it is empty.
     pub writes: Vec<DocumentWrite>,
     /// Whether any entry is needed, because the time in it ends the warm-up of an instance, or expunges one.
@@ -72,7 +79,10 @@ impl Round {
     /// Whether there is nothing to do.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.calls.is_empty() && self.writes.is_empty() && !self.needs_entry
+        self.calls.is_empty()
+            && self.stops.is_empty()
+            && self.writes.is_empty()
+            && !self.needs_entry
     }
 }
 
@@ -85,6 +95,7 @@ pub struct Engine {
     apps: AppTracker,
     backoffs: Backoffs,
     queue: BTreeMap<PathId, Demand>,
+    waiting: Option<Arc<WaitingApps>>,
     /// The app that is being decided on, to know the culprit after a panic.
     at_work: Option<PathId>,
     /// Apps that are skipped until they have another version than this.
@@ -138,12 +149,18 @@ impl Engine {
             let writes = records::due_writes(catalog, &orders, service);
             if !writes.is_empty() {
                 records.insert(&service.id, writes);
+                // Only so that the app keeps its room.
+                self.decide(inputs, &orders, service, before.get(&service.id));
+                self.queue
+                    .entry(service.id.clone())
+                    .and_modify(|it| it.is_deferred = true);
                 continue;
             }
             obsolete.extend(
                 service
                     .idle_volumes()
-                    .filter(|set| orders.may_destroy(service, set)),
+                    .filter(|set| orders.may_destroy(service, set))
+                    .cloned(),
             );
             if !service.is_steady()
                 || orders.kills_in(&service.id)
@@ -152,18 +169,27 @@ impl Engine {
                 kills.extend(self.decide(inputs, &orders, service, before.get(&service.id)));
             }
         }
-        let mut calls = roles::calls(index, framework, &before, &self.queue, &obsolete);
+        let mut calls = roles::calls(index, framework, &self.queue, &obsolete);
         // Offers to roles that are left end with that call.
         if !matches!(calls[..], [Call::SetRoles { .. }]) {
             let mut placement = Placement::new(inputs, framework);
             obsolete.iter().for_each(|set| placement.destroy(set));
-            calls.extend(self.place(placement, framework));
+            calls.extend(self.place(placement));
         }
+        let mut stops: Vec<Stop> = self.stops(inputs).take(ROUND_MAX).cloned().collect();
+        let unclaimed = stops.extract_if(.., |it| it.claim.is_none());
+        kills.extend(unclaimed.map(|it| Call::Kill(it.task)));
+        self.waiting = Some(Arc::new(WaitingApps {
+            demands: self.queue.values().cloned().collect(),
+            obsolete,
+            decided_on: catalog.state.clone(),
+        }));
         calls.extend(kills.into_iter().take(ROUND_MAX));
         calls.extend(acknowledgements(catalog, |app| records.contains_key(app)));
         let oldest = catalog.warming.get_min();
         let mut round = Round {
             calls,
+            stops,
             writes: records.into_values().flatten().collect(),
             needs_entry: oldest.is_some_and(|(end, _)| *end <= inputs.wall)
                 || catalog
@@ -202,22 +228,37 @@ impl Engine {
             demand.hold = demand
                 .hold
                 .or_else(|| self.backoffs.hold(&demand.definition, inputs.now));
-            self.queue.insert(service.id.clone(), demand);
+            demand.failed_on = self.backoffs.failed_on(&demand.definition);
+            demand.add_vacancies(inputs, orders, service, before);
+            if demand.n_wanted() > 0 || !demand.vacated.is_empty() {
+                self.queue.insert(service.id.clone(), demand);
+            }
         }
         self.at_work = None;
         kills.iter().map(|it| Call::Kill(it.id().clone())).collect()
     }
 
-    /// Answers the offers. Who has waited longest chooses first.
-    fn place(&mut self, mut placement: Placement<'_>, framework: &Framework) -> Vec<Call> {
-        if framework.offers.is_empty() {
-            return Vec::new();
-        }
-        let mut due: Vec<&Demand> = self.queue.values().filter(|it| it.hold.is_none()).collect();
-        due.sort_by_key(|demand| demand.since);
-        for demand in due {
-            self.at_work = Some(demand.definition.app.id.clone());
-            for task in placement.launch(demand, self.seed, &mut self.n_launches) {
+    /// The stops that the planner allows and the apps still want.
+    fn stops<'a>(&'a self, inputs: Inputs<'a>) -> impl Iterator<Item = &'a Stop> {
+        let due = self
+            .queue
+            .values()
+            .filter(|it| it.hold.is_none() && !it.is_deferred);
+        due.filter_map(move |demand| {
+            let task = &demand.predecessor.as_ref()?.key.task;
+            let stop = inputs.assignments.stop(&demand.owner())?;
+            (stop.task == *task && stop.digest == demand.digest).then_some(stop)
+        })
+    }
+
+    /// Answers the offers, the oldest first.
+    fn place(&mut self, mut placement: Placement<'_>) -> Vec<Call> {
+        for (index, app) in placement.apps() {
+            let Some(demand) = self.queue.get(&app) else {
+                continue;
+            };
+            self.at_work = Some(app);
+            for task in placement.launch(index, demand, self.seed, &mut self.n_launches) {
                 self.backoffs.launched(task, Arc::clone(&demand.definition));
             }
         }
@@ -225,9 +266,10 @@ impl Engine {
         placement.into_calls()
     }
 
-    /// The apps that lacked instances in the last round.
-    pub fn queue(&self) -> impl Iterator<Item = &Demand> {
-        self.queue.values()
+    /// What the apps lacked in the last round; `None` before the first.
+    #[must_use]
+    pub fn waiting(&self) -> Option<&Arc<WaitingApps>> {
+        self.waiting.as_ref()
     }
 
     /// Forgets the failures of an app, so that it is launched immediately.

@@ -11,6 +11,8 @@ use crate::{Definition, Instance, Service};
 pub(super) struct Step<'a> {
     pub(super) kills: Vec<&'a Instance>,
     pub(super) n_launches: usize,
+    /// The instance that has to stop before its successor starts, which it may once that has room.
+    pub(super) predecessor: Option<&'a Instance>,
 }
 
 /// Returns how many more instances may exist. An instance that is being killed takes a slot until it terminates. On an
@@ -27,20 +29,22 @@ pub(super) fn free_slots(app: &App, service: &Service, active: &[&Instance]) -> 
     app.capacity().active_max.saturating_sub(n_existing)
 }
 
-/// `active` are the instances that have not ended, are not being killed, and were not given up. `may_interrupt` is whether a
-/// displaced instance may end before its replacement starts.
+/// `active` are the instances that have not ended, are not being killed, and were not given up. `is_whole` is whether the
+/// app has exactly as many tasks as it wants.
 pub(super) fn step<'a>(
     definition: &'a Definition,
     mut active: Vec<&'a Instance>,
     room: usize,
     is_confirmed: &dyn Fn(&Instance) -> bool,
     has_just_returned: &dyn Fn(&Instance) -> bool,
-    may_interrupt: &dyn Fn() -> bool,
+    is_whole: bool,
 ) -> Step<'a> {
     let app = &definition.app;
     let (wanted, capacity) = (app.instances as usize, app.capacity());
     let counts = |it: &Instance| it.is_serving() && is_confirmed(it) && !has_just_returned(it);
     let mut n_healthy = active.iter().filter(|it| counts(it)).count();
+
+    let n_active = active.len();
 
     // From the instance to keep longest to the one to kill first.
     active.sort_by_key(|it| it.task.generation);
@@ -64,10 +68,17 @@ pub(super) fn step<'a>(
     let surplus = current.into_iter().skip(wanted);
 
     let mut kills = Vec::new();
+    let mut predecessor = None;
+    let is_exclusive = app.is_single_instance() || app.is_resident();
     for instance in surplus.chain(outdated).rev().filter(|it| it.is_present()) {
         let n_others = n_healthy - usize::from(counts(instance));
         // An instance that is warming up cannot replace another, but may be the healthy one to keep.
-        if !instance.may_serve() || n_others >= capacity.healthy_min {
+        if instance.may_serve() && n_others < capacity.healthy_min {
+            continue;
+        }
+        if is_exclusive && instance.may_serve() && n_active - kills.len() <= wanted {
+            predecessor.get_or_insert(instance);
+        } else {
             kills.push(instance);
             n_healthy = n_others;
         }
@@ -75,14 +86,18 @@ pub(super) fn step<'a>(
     for instance in displaced.into_iter().rev().filter(|it| it.is_present()) {
         let n_others = n_healthy - usize::from(counts(instance));
         let is_replaced = n_current > wanted && (n_others >= wanted || !instance.may_serve());
-        let goes_first =
-            || !app.may_overlap() && kills.is_empty() && n_others + 1 >= wanted && may_interrupt();
-        if is_replaced || goes_first() {
+        if is_replaced {
             kills.push(instance);
             (n_healthy, n_current) = (n_others, n_current - 1);
+        } else if !app.may_overlap() && kills.is_empty() && n_others + 1 >= wanted && is_whole {
+            predecessor.get_or_insert(instance);
         }
     }
-    Step { kills, n_launches }
+    Step {
+        kills,
+        n_launches,
+        predecessor,
+    }
 }
 
 /// Moves the first instance of each group of GROUP_BY to the front, then the second of each, and so on.

@@ -1,12 +1,16 @@
 //! The changes of apps, field by field: those that a request would make, and those between the versions of one.
 
+use std::collections::BTreeSet;
+
 use regency_api::plan::{AppVersion, ChangePlan, FieldChange, VersionList};
+use regency_planner::{ActiveRun, Cluster, Conditions, Owner, Trial};
 use regency_workload::framework::SERVICES;
-use regency_workload::preview::{FitPreview, field_changes};
+use regency_workload::preview::field_changes;
 use serde_json::json;
 
-use crate::fit::AppRequirements;
-use crate::{AcceptedRoles, Catalog, Definition, Deployment, Instance, Rights, RunAs, Service};
+use crate::{
+    AcceptedRoles, Catalog, Definition, Deployment, Instance, Rights, RunAs, Service, shape,
+};
 
 fn differences(before: &Definition, after: &Definition) -> Vec<FieldChange> {
     field_changes(&json!(before.app), &json!(after.app))
@@ -50,17 +54,45 @@ pub fn versions(catalog: &Catalog, service: &Service, rights: &dyn Rights) -> Ve
     }
 }
 
+/// What placement depends on beside the apps.
+#[derive(Clone, Copy)]
+pub struct Surroundings<'a> {
+    /// What the leader knows of agents and loans.
+    pub conditions: Conditions<'a>,
+    /// The runs that have tasks.
+    pub runs: &'a [ActiveRun<'a>],
+    /// The default for apps that set no `acceptedResourceRoles`.
+    pub default_roles: AcceptedRoles,
+    /// The region of the masters.
+    pub region: Option<&'a str>,
+}
+
 /// The effect of a deployment that leads from `before` to `after`. Its apps are placed in the order of its steps.
 #[must_use]
 pub fn changes(
     [before, after]: [&Catalog; 2],
     deployment: &Deployment,
     rights: &dyn Rights,
-    default_roles: AcceptedRoles,
-    region: Option<&str>,
+    surroundings: Surroundings<'_>,
     check_launch: &dyn Fn(&RunAs) -> Result<(), String>,
 ) -> Vec<ChangePlan> {
-    let (mut preview, mut all) = (FitPreview::new(&after.state, &after.hosts), Vec::new());
+    let Surroundings {
+        conditions,
+        runs,
+        default_roles,
+        region,
+    } = surroundings;
+    let mut cluster = Cluster::survey(&after.state, &after.hosts, conditions, runs);
+    // The apps that change may use the room that is kept for them.
+    let changed: BTreeSet<Owner> = deployment
+        .changes
+        .iter()
+        .map(|it| Owner::app(it.app.as_str()))
+        .collect();
+    cluster.add_claims(|claim| !changed.contains(claim.owner.as_str()));
+    let mut trial = Trial::new(cluster);
+    let may_see = |owner: &Owner| super::queue::may_see(after, rights, owner);
+    let mut all = Vec::new();
     let wiped = after.wiped_instances();
     for service in deployment
         .changes
@@ -96,24 +128,23 @@ pub fn changes(
                 .filter(|it| service.owns(it))
                 .count();
         let pending = |count| {
-            let needs = AppRequirements::beside(after, new?, default_roles, region, |_| true);
-            Some(
-                needs
-                    .with_new_volumes(wanted.saturating_sub(n_volumes))
-                    .into_pending(count),
-            )
+            let mut shape = shape::beside(after, new?, default_roles, region, |_| true);
+            if let Some(volumes) = &mut shape.volumes {
+                volumes.n_new = wanted.saturating_sub(n_volumes);
+            }
+            Some(shape::pending(&service.id, shape, count))
         };
         let stops_none_first = new
             .is_some_and(|it| kept.len() + stopped.len() <= it.app.capacity().healthy_min)
             && stopped.iter().all(|it| it.passes_checks());
         let first_step = pending(1)
             .filter(|_| plan.starts > 0 && plan.stops > 0 && stops_none_first)
-            .and_then(|it| preview.probe(&it));
-        stopped.iter().for_each(|it| preview.release(&it.task));
+            .and_then(|it| trial.probe(&it, &may_see));
+        stopped.iter().for_each(|it| trial.vacate(&it.task));
         let unsupported = new.and_then(|it| it.app.unsupported()).map(str::to_owned);
         let refusal = unsupported
             .or_else(|| check_launch(&new.filter(|_| plan.starts > 0)?.app.run_as()).err());
-        plan.obstacle = refusal.or_else(|| preview.place(&pending(plan.starts)?)).or_else(|| {
+        plan.obstacle = refusal.or_else(|| trial.preview(&pending(plan.starts)?, &may_see)).or_else(|| {
             Some(format!("no new instance fits beside the old ones, which minimumHealthCapacity keeps: {}", first_step?))
         });
         all.push(plan);

@@ -1,22 +1,17 @@
-//! The JSON of `/v2/queue`: the reasons for which an app's instances are not launched. They are computed on request
-//! from all agents, not remembered from past offers.
+//! The JSON of `/v2/queue`: the reasons for which an app's instances are not launched. The planner finds them on
+//! request, from all agents.
 
-use std::collections::BTreeSet;
-
+use regency_planner::{Cluster, Node, Owner};
 use regency_resources::Resources;
-use regency_state::model::Agent;
-use regency_types::{AgentId, ClusterTime, WallTime};
-use regency_workload::constraint::Host;
-use regency_workload::explain;
+use regency_types::{ClusterTime, WallTime};
 use regency_workload::fit::Mismatch;
 use regency_workload::json::timestamp;
 use serde_json::{Value, json};
 
 use super::app;
 use super::bodies::{DeclineCount, LaunchDelay, OfferSummary, QueueItem};
-use crate::Catalog;
 use crate::engine::{Demand, LaunchHold};
-use crate::fit::AppRequirements;
+use crate::{Catalog, PathId, Rights};
 
 /// Marathon's names for what an offer lacks, in the order in which it is tried.
 const REASONS: [&str; 8] = [
@@ -32,99 +27,76 @@ const REASONS: [&str; 8] = [
 /// Most unused offers listed for one app, the nearest misses first.
 const UNUSED_OFFERS_MAX: usize = 10;
 
-/// The agents that could run an instance now, with their free resources.
-#[derive(Debug)]
-pub struct AgentSurvey<'a> {
-    catalog: &'a Catalog,
-    region: Option<&'a str>,
-    now: ClusterTime,
-    wall: WallTime,
-    candidates: Vec<Candidate<'a>>,
+/// The queue as one reader sees it.
+pub struct QueueView<'a> {
+    /// The apps.
+    pub catalog: &'a Catalog,
+    /// The planner's model of the same state.
+    pub cluster: Cluster<'a>,
+    /// The reader's permissions.
+    pub rights: &'a dyn Rights,
+    /// The region of the masters.
+    pub region: Option<&'a str>,
+    /// Cluster time.
+    pub now: ClusterTime,
+    /// The wall clock.
+    pub wall: WallTime,
 }
 
-#[derive(Debug)]
-struct Candidate<'a> {
-    agent: &'a Agent,
-    host: &'a Host,
-    /// The resources that no task uses, whether or not they are offered.
-    free: Resources,
+/// Whether a reader may know the owner of a claim.
+pub(super) fn may_see(catalog: &Catalog, rights: &dyn Rights, owner: &Owner) -> bool {
+    let app = owner.as_app().and_then(|id| PathId::new(id).ok());
+    rights.may_view(None) || app.is_some_and(|id| catalog.app(&id, rights).is_ok())
 }
 
-impl<'a> AgentSurvey<'a> {
-    /// `region` is that of the masters.
-    #[must_use]
-    pub fn new(
-        catalog: &'a Catalog,
-        attached: &BTreeSet<AgentId>,
-        region: Option<&'a str>,
-        now: ClusterTime,
-        wall: WallTime,
-    ) -> Self {
-        let agents = catalog
-            .state
-            .agents()
-            .filter(|it| it.is_active() && attached.contains(&it.id));
-        let candidates = agents.filter_map(|agent| {
-            Some(Candidate {
-                agent,
-                host: catalog.hosts.get(&agent.id)?,
-                free: agent.total.without_used(&agent.allocated).ok()?,
-            })
-        });
-        Self {
-            catalog,
-            region,
-            now,
-            wall,
-            candidates: candidates.collect(),
-        }
-    }
-
-    /// Builds an item of `/v2/queue`; each agent counts as one offer. The explanation goes in
-    /// `processedOffersSummary.reason`, where clients tolerate an extra key. If an agent has room, `why_no_offers` is
-    /// called with the role.
-    pub fn item(
-        &self,
-        demand: &Demand,
-        with_offers: bool,
-        why_no_offers: &mut dyn FnMut(&str) -> Option<String>,
-    ) -> Value {
-        let needs = AppRequirements::new(self.catalog, demand, self.region);
-        let tried = self
-            .candidates
-            .iter()
-            .filter_map(|it| Some((needs.fit(it.agent, it.host, &it.free, 0).err()?, it)));
-        let mut misses: Vec<(Mismatch, &Candidate<'_>)> = tried.collect();
-        misses.sort_by(|a, b| b.0.cmp(&a.0));
-        let n_fitting = self.candidates.len() - misses.len();
-        let mut seconds_left = 0;
-        let reason = match &demand.hold {
-            Some(LaunchHold::Backoff {
-                until,
-                failures,
-                last,
-            }) => {
-                seconds_left = until.since(self.now).0.div_ceil(1000);
-                format!(
-                    "next launch in {seconds_left} s, after {failures} failed round(s); the last was {last}"
-                )
-            }
+impl<'a> QueueView<'a> {
+    /// The reason why an app's next instance is not launched.
+    pub fn reason(&mut self, demand: &'a Demand) -> String {
+        match &demand.hold {
+            Some(LaunchHold::Backoff { failures, last, .. }) => format!(
+                "next launch in {} s, after {failures} failed round(s); the last was {last}",
+                self.seconds_left(demand)
+            ),
             Some(LaunchHold::Dependency(app)) => {
                 format!("waits for {app}, which comes earlier in its deployment")
             }
             Some(LaunchHold::Refused(why)) => format!("may not be launched: {why}"),
-            None if n_fitting > 0 => {
-                let why = why_no_offers(&demand.definition.app.role);
-                let next = why.map_or_else(|| "launching".to_owned(), |why| format!("but {why}"));
-                format!("{} room; {next}", explain::agents(n_fitting, "has", "have"))
+            None => {
+                let cause = demand
+                    .diagnose(self.catalog, self.region, &mut self.cluster)
+                    .cause;
+                let why = cause.describe(&|owner| may_see(self.catalog, self.rights, owner));
+                match demand.count {
+                    0 => format!(
+                        "the old instance keeps running until its successor has room: {why}"
+                    ),
+                    _ => why,
+                }
             }
-            None => self.nearest_miss(demand, &needs, &misses),
-        };
-        let mut processed = self.candidates.len();
+        }
+    }
+
+    fn seconds_left(&self, demand: &Demand) -> u64 {
+        match &demand.hold {
+            Some(LaunchHold::Backoff { until, .. }) => until.since(self.now).0.div_ceil(1000),
+            _ => 0,
+        }
+    }
+
+    /// Builds an item of `/v2/queue`; each agent counts as one offer. The explanation goes in
+    /// `processedOffersSummary.reason`, where clients tolerate an extra key.
+    pub fn item(&mut self, demand: &'a Demand, with_offers: bool) -> Value {
+        let reason = self.reason(demand);
+        let seconds_left = self.seconds_left(demand);
+        let misses = self
+            .cluster
+            .misses(&demand.shape(self.catalog, self.region));
+        let n_agents = self.cluster.n_available_agents();
+        let mut processed = n_agents;
         let funnel = REASONS.map(|reason| {
             let declined = misses
                 .iter()
-                .filter(|(miss, _)| name(miss) == reason)
+                .filter(|(miss, ..)| name(miss) == reason)
                 .count();
             processed -= declined;
             DeclineCount {
@@ -133,13 +105,16 @@ impl<'a> AgentSurvey<'a> {
                 processed: processed + declined,
             }
         });
-        let unused = misses.iter().take(UNUSED_OFFERS_MAX).map(|(miss, it)| {
-            let offer = it.offer(&demand.definition.app.role);
-            json!({"offer": offer, "reason": [name(miss)], "timestamp": timestamp(self.wall)})
-        });
+        let unused = misses
+            .iter()
+            .take(UNUSED_OFFERS_MAX)
+            .map(|(miss, node, room)| {
+                let offer = offer(node, room, &demand.definition.app.role);
+                json!({"offer": offer, "reason": [name(miss)], "timestamp": timestamp(self.wall)})
+            });
         json!(QueueItem {
             app: app::definition(&demand.definition),
-            count: demand.count,
+            count: demand.n_wanted(),
             since: timestamp(demand.since),
             delay: LaunchDelay {
                 time_left_seconds: seconds_left,
@@ -147,7 +122,7 @@ impl<'a> AgentSurvey<'a> {
             },
             processed_offers_summary: OfferSummary {
                 reason,
-                processed_offers_count: self.candidates.len(),
+                processed_offers_count: n_agents,
                 unused_offers_count: misses.len(),
                 reject_summary_last_offers: &funnel,
                 reject_summary_launch_attempt: &funnel
@@ -155,57 +130,22 @@ impl<'a> AgentSurvey<'a> {
             last_unused_offers: with_offers.then(|| unused.collect())
         })
     }
-
-    /// Describes which requirements the best agents meet, and what they lack. `misses` begins with the nearest.
-    fn nearest_miss(
-        &self,
-        demand: &Demand,
-        needs: &AppRequirements<'_>,
-        misses: &[(Mismatch, &Candidate<'_>)],
-    ) -> String {
-        let volumes = demand.idle_volumes.first();
-        if let Some((Mismatch::Volumes, _)) = misses.first()
-            && let Some(host) = volumes.and_then(|set| self.catalog.hosts.get(&set.agent))
-        {
-            let is_available = self
-                .candidates
-                .iter()
-                .any(|it| volumes.is_some_and(|set| set.agent == it.agent.id));
-            let obstacle = if is_available {
-                "and are in use"
-            } else {
-                "which is not available"
-            };
-            return format!("its persistent volumes are on {}, {obstacle}", host.name);
-        }
-        let mut amounts = needs.task.amounts();
-        if demand.n_new_volumes > 0 {
-            amounts[2] += needs.volumes_size();
-        }
-        let misses: Vec<_> = misses
-            .iter()
-            .map(|(miss, it)| (miss.clone(), it.host))
-            .collect();
-        explain::nearest_miss(&needs.task.demand, amounts, &misses)
-    }
 }
 
-impl Candidate<'_> {
-    /// Returns the offer that the agent could make to a role, as JSON.
-    fn offer(&self, role: &str) -> Value {
-        let free = self.free.allocatable_to(role);
-        let resources = free.iter().map(|(key, value)| {
-            let mut json = json!({"name": key.name, "role": key.reserved_role().unwrap_or("*")});
-            match value {
-                regency_resources::Value::Scalar(amount) => json["scalar"] = amount.to_f64().into(),
-                regency_resources::Value::Ranges(ranges) => json["ranges"] = json!(ranges),
-                regency_resources::Value::Set(set) => json["set"] = set.iter().collect(),
-            }
-            json
-        });
-        let id = &self.agent.id;
-        json!({"id": id, "agentId": id, "hostname": self.host.name, "resources": resources.collect::<Value>(), "attributes": []})
-    }
+/// Returns the offer that an agent could make to a role, as JSON.
+fn offer(node: &Node<'_>, room: &Resources, role: &str) -> Value {
+    let free = room.allocatable_to(role);
+    let resources = free.iter().map(|(key, value)| {
+        let mut json = json!({"name": key.name, "role": key.reserved_role().unwrap_or("*")});
+        match value {
+            regency_resources::Value::Scalar(amount) => json["scalar"] = amount.to_f64().into(),
+            regency_resources::Value::Ranges(ranges) => json["ranges"] = json!(ranges),
+            regency_resources::Value::Set(set) => json["set"] = set.iter().collect(),
+        }
+        json
+    });
+    let id = &node.agent.id;
+    json!({"id": id, "agentId": id, "hostname": node.host.name, "resources": resources.collect::<Value>(), "attributes": []})
 }
 
 fn name(miss: &Mismatch) -> &'static str {

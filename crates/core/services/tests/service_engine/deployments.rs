@@ -171,6 +171,7 @@ fn an_app_that_the_engine_panics_on_is_skipped_until_it_changes() {
         catalog: &scene.catalog,
         is_attached: &|_| true,
         authorize: &|_| panic!("a defect"),
+        assignments: scene.planner.assignments(),
         region: None,
         default_roles: AcceptedRoles::Any,
         versions_max: 5,

@@ -38,8 +38,12 @@ fn submit(cluster: &mut Fixture, request: &Request) -> VolumeChanges {
         catalogs,
         &deployment,
         &Unrestricted,
-        AcceptedRoles::Any,
-        None,
+        view::plan::Surroundings {
+            conditions: regency_planner::Conditions::ASSUMED,
+            runs: &[],
+            default_roles: AcceptedRoles::Any,
+            region: None,
+        },
         &|_| Ok(()),
     )
     .remove(0)

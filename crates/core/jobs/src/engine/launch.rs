@@ -1,72 +1,50 @@
-//! The launch of runs on the offers of their claims: whole gangs, and attempts that pay a price.
+//! The launch of one run on the offers that the planner has made for it: single attempts, whole gangs, and attempts that
+//! pay a price.
 
-use prost::Message as _;
 use regency_resources::{Resources, Value, role};
-use regency_state::ClaimChange;
-use regency_state::model::Claim;
-use regency_workload::framework;
-use regency_workload::offers::{self, MergedOffer};
-use regency_workload::template::TASK_BYTES_MAX;
+use regency_workload::offers::{MergedOffer, ip_address};
 
-use super::{Inputs, Round, progress};
+use super::{Inputs, progress};
 use crate::draft::Draft;
 use crate::market::{Bid, Sale};
-use crate::pools::Claimant;
+use crate::planning::batch_max;
 use crate::run::{ActiveAttempt, short_message};
-use crate::task_info::{Launch, Rendezvous, ip_address};
+use crate::task_info::{Launch, Rendezvous};
 use crate::{Definition, RunKey};
 
-/// Launches the runs whose claims are offered whole, and releases those claims. Returns the runs.
-pub(super) fn launch_all(
-    inputs: Inputs<'_>,
-    draft: &mut Draft<'_>,
-    round: &mut Round,
-) -> Vec<RunKey> {
-    let (state, mut launched, mut bytes) = (&inputs.catalog.state, Vec::new(), 0);
-    for claim in state
-        .claims()
-        .filter(|it| framework::JOBS.has_id(it.framework.as_str()))
-    {
-        let is_ready = state.unoffered_parts(claim).next().is_none()
-            && claim.parts.keys().all(inputs.is_attached);
-        let (true, Some(Claimant::Run(key))) = (is_ready, Claimant::parse(&claim.owner)) else {
-            continue;
-        };
-        if bytes >= TASK_BYTES_MAX || draft.is_full() {
-            break;
-        }
-        let mut offered = offers::merge(
-            state,
-            &inputs.catalog.hosts,
-            claim.offers(),
-            inputs.is_attached,
-        );
-        if launch(inputs, claim, &key, &mut offered, draft).is_some() {
-            let tasks = offered.iter().flat_map(|it| &it.accept.tasks);
-            bytes += tasks.map(|it| it.encoded_len()).sum::<usize>();
-            // The offers that were not used are ordinary ones now.
-            round.atomic_calls.extend(offers::answer(offered).0);
-        }
-        round.claims.push(ClaimChange::Release(claim.owner.clone()));
-        launched.push(key);
-    }
-    launched
+/// The way in which a run has got its offers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Grant {
+    Claim,
+    Offers,
 }
 
-/// `None` if nothing is launched, because the run no longer waits or its budget has shrunk.
-fn launch(
+/// Adds the tasks to `offered`, which are all of one role. `None` if nothing is launched, because the run no longer
+/// waits, or its job, pool or budget has changed.
+pub(super) fn launch(
     inputs: Inputs<'_>,
-    claim: &Claim,
     key: &RunKey,
+    grant: Grant,
     offered: &mut [MergedOffer<'_>],
     draft: &mut Draft<'_>,
 ) -> Option<()> {
     let mut run = draft.run(key)?.clone();
     let definition = inputs.catalog.definition_of(&run)?;
-    let (spec, pool) = (&definition.job.run, role::top(&claim.role));
-    let first = progress::next_attempt(inputs, spec, &run)?;
+    let spec = &definition.job.run;
+    let role = spec
+        .roles()
+        .iter()
+        .find(|role| offered.iter().all(|it| it.accept.role == **role))?;
+    let pool = role::top(role);
+    let first = progress::next_attempt(inputs.catalog, inputs.now, spec, &run)?;
     (inputs.authorize)(definition).ok()?;
-    let mut slots = slots(inputs, definition, &claim.role, offered)?;
+    if grant == Grant::Offers && !spec.takes_offers(&inputs.catalog.state) {
+        return None;
+    }
+    let mut slots = slots(inputs, definition, role, offered)?;
+    if spec.gang.is_none() && slots.len() > 1 {
+        slots.truncate(batch_max(definition, &run));
+    }
     let rendezvous = match spec.gang {
         Some(size) if slots.len() != size as usize => return None,
         Some(_) => Some(rendezvous(&mut slots, offered)?),
@@ -110,7 +88,7 @@ fn launch(
             attempt: &attempt,
             agent: offer.agent.id.as_str(),
             hostname: &offer.host.name,
-            role: &claim.role,
+            role,
             resources,
             gang: rendezvous.as_ref(),
         };
@@ -135,7 +113,9 @@ fn launch(
         };
         draft.add_sale(inputs.limits, pool, sale);
     }
-    run.last_claim = Some((pool.to_owned(), inputs.now));
+    if grant == Grant::Claim {
+        run.last_claim = Some((pool.to_owned(), inputs.now));
+    }
     draft.put_run(run);
     Some(())
 }
@@ -152,7 +132,9 @@ fn slots(
         .ok()?;
     let mut slots = Vec::new();
     for (at, offer) in offered.iter_mut().enumerate() {
-        while let Ok(resources) = needs.take_scalars(offer.agent, &offer.free) {
+        while needs.admits(offer.agent, offer.host).is_ok()
+            && let Ok(resources) = needs.take_scalars(offer.agent, &offer.free)
+        {
             offer.free = offer.free.less(&resources);
             slots.push((at, resources));
         }

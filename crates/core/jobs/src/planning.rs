@@ -1,0 +1,369 @@
+//! The link to the planner: the demands of runs, and the documents that record its prices and preemptions.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use regency_planner::{ActiveRun, Bidder, Demand, Owner, Plan, RunDemands, Shape, Tender, Terms};
+use regency_resources::Milli;
+use regency_state::model::Claim;
+use regency_state::{KillTask, Transaction};
+use regency_types::{ClusterTime, DurationMs, TaskKey, WallTime};
+use regency_workload::fit::AcceptedRoles;
+use regency_workload::framework::JOBS;
+use regency_workload::template::TASK_BYTES_MAX;
+
+use crate::draft::Draft;
+use crate::engine::{Lane, LaneKey, WaitingRuns, next_attempt};
+use crate::market::{AGING, Award, Bid, Credits};
+use crate::run::{Cause, Outcome, Run};
+use crate::spec::{PREEMPTION_GRACE_SECONDS_MAX, RunSpec};
+use crate::{Catalog, Definition, JobId, RunKey, task_info};
+
+/// The balance of each principal, less the deposits of the claims so far.
+type Balances<'a> = Rc<RefCell<BTreeMap<&'a str, Credits>>>;
+
+/// What the demands of runs depend on.
+#[derive(Clone, Copy)]
+pub struct Inputs<'a> {
+    /// The newest state.
+    pub catalog: &'a Catalog,
+    /// Whether the author of a definition may still run it, or why not.
+    pub authorize: &'a dyn Fn(&Definition) -> Result<(), String>,
+    /// The region of the masters.
+    pub region: Option<&'a str>,
+    /// The resources that jobs take.
+    pub default_roles: AcceptedRoles,
+    /// Cluster time.
+    pub now: ClusterTime,
+}
+
+impl RunKey {
+    pub(crate) fn owner(&self) -> Owner {
+        Owner::run(self.id.as_str(), self.job.as_str())
+    }
+
+    /// The run that the owner of a claim names, if it is one.
+    pub(crate) fn from_owner(owner: &str) -> Option<Self> {
+        let owner = Owner::from_text(owner);
+        let (id, job) = owner.as_run()?;
+        Some(Self {
+            id: id.into(),
+            job: JobId::new(job).ok()?,
+        })
+    }
+}
+
+/// The demands of the runs that wait. `waiting` may be older than the catalog, and is `None` before the engine's first
+/// round. Without it, only a cluster without jobs has known demands.
+#[must_use]
+pub fn demands<'a>(inputs: Inputs<'a>, waiting: Option<&'a WaitingRuns>) -> Option<RunDemands<'a>> {
+    let catalog = inputs.catalog;
+    if !catalog.is_used() {
+        return Some(RunDemands::default());
+    }
+    let waiting = waiting?;
+    let claims = catalog.state.claims().map(AsRef::as_ref);
+    let claims: Vec<_> = claims
+        .filter_map(|it| Some((it, waiting_claimant(inputs, it)?)))
+        .collect();
+    let balances = balances(inputs, &claims);
+    let lanes = waiting.lanes.iter();
+    let lanes: Vec<_> = lanes
+        .map(|(key, it)| lane(inputs, key, it, &balances))
+        .collect();
+    let has_rivals = lanes.iter().any(|it| it.submitter != lanes[0].submitter);
+    let mut n_running = BTreeMap::new();
+    for (key, tasks) in catalog.tasks.iter().take_while(|_| has_rivals) {
+        if let Some(run) = catalog.runs.get(key) {
+            let n_tasks = tasks.values().filter(|it| it.is_charged()).count();
+            *n_running.entry(run.submitter.as_deref()).or_default() += n_tasks;
+        }
+    }
+    Some(RunDemands {
+        hosts: Some(&catalog.hosts),
+        lanes,
+        is_partial: !waiting.is_complete,
+        uses_pools: !catalog.pool_jobs.is_empty(),
+        n_running,
+        active: Some(Box::new(move || active_runs(catalog))),
+        claims: claims.into_iter().map(|(claim, _)| claim).collect(),
+    })
+}
+
+/// The run of a claim, if that still waits.
+fn waiting_claimant<'a>(inputs: Inputs<'a>, claim: &Claim) -> Option<(&'a Run, &'a RunSpec)> {
+    let run = inputs
+        .catalog
+        .runs
+        .get(&RunKey::from_owner(&claim.owner)?)?;
+    let spec = &inputs.catalog.definition_of(run)?.job.run;
+    next_attempt(inputs.catalog, inputs.now, spec, run).map(|_| (&**run, spec))
+}
+
+/// The deposits of assured claims are taken only at their launch, but no other run may count on them.
+fn balances<'a>(inputs: Inputs<'a>, claims: &[(&Claim, (&'a Run, &RunSpec))]) -> Balances<'a> {
+    let budgets = inputs.catalog.budgets.iter();
+    let mut balances: BTreeMap<&str, Credits> = budgets
+        .map(|(principal, it)| (principal.as_str(), it.at(inputs.now).balance))
+        .collect();
+    for (claim, (run, spec)) in claims.iter().filter(|(it, _)| it.is_assured) {
+        if let Some(pricing) = inputs.catalog.state.policy_of(&claim.role).pricing
+            && let Some(award) = run.award
+            && let Some(balance) = balances.get_mut(run.payer())
+        {
+            let cpus: Milli = claim
+                .parts
+                .values()
+                .map(|it| it.resources.scalar("cpus"))
+                .sum();
+            let each = Bid::new(spec, &pricing)
+                .deposit(award.price, inputs.now)
+                .amount;
+            *balance = balance.less(each.times((cpus.to_f64() / spec.cpus).round() as usize));
+        }
+    }
+    Rc::new(RefCell::new(balances))
+}
+
+fn lane<'a>(
+    inputs: Inputs<'a>,
+    key: &'a LaneKey,
+    lane: &'a Lane,
+    balances: &Balances<'a>,
+) -> regency_planner::Lane<'a> {
+    let definition = &*lane.definition;
+    let spec = &definition.job.run;
+    let balances = Rc::clone(balances);
+    let allowed = std::iter::once(lane).filter(move |_| (inputs.authorize)(definition).is_ok());
+    let demands = allowed.flat_map(|it| &it.runs).filter_map(move |(_, key)| {
+        let run = inputs.catalog.runs.get(key)?;
+        let definition = inputs.catalog.definition_of(run)?;
+        let spec = &definition.job.run;
+        next_attempt(inputs.catalog, inputs.now, spec, run)?;
+        let is_priced = |role: &String| inputs.catalog.state.policy_of(role).pricing.is_some();
+        let bidder = spec.roles().iter().any(is_priced).then(|| {
+            let balances = Rc::clone(&balances);
+            Box::new(RunBidder {
+                inputs,
+                run,
+                spec,
+                balances,
+            }) as Box<dyn Bidder>
+        });
+        Some(Demand {
+            bidder,
+            ..demand(definition, run, inputs.now)
+        })
+    });
+    let amounts = [spec.cpus, spec.mem, spec.disk, spec.gpus.into()];
+    regency_planner::Lane {
+        digest: key.shape,
+        roles: spec.roles(),
+        amounts: amounts.map(|it| Milli::from_f64(it).unwrap_or(Milli::INPUT_MAX)),
+        priority: Some(key.priority),
+        submitter: key.submitter.as_deref(),
+        sequence: lane.runs.get_min().map_or(0, |(sequence, _)| *sequence),
+        shape: Box::new(move |role| {
+            let needs = definition.requirements(role, inputs.default_roles, inputs.region);
+            needs.ok().map(Shape::for_run)
+        }),
+        demands: Box::new(demands),
+    }
+}
+
+/// The demand of a waiting run, without its money.
+pub(crate) fn demand<'a>(definition: &Definition, run: &'a Run, now: ClusterTime) -> Demand<'a> {
+    let spec = &definition.job.run;
+    let count = n_wanted(spec, run, now);
+    let last = run.recent.last().filter(|_| !run.retrying.is_empty());
+    let failure = last.filter(|it| {
+        matches!(
+            it.outcome,
+            Outcome::Failed | Outcome::TimedOut | Outcome::Lost
+        )
+    });
+    Demand {
+        owner: run.key.owner(),
+        sequence: run.sequence,
+        count,
+        batch_max: if count > 1 {
+            batch_max(definition, run)
+        } else {
+            1
+        },
+        is_gang: spec.gang.is_some(),
+        borrows: spec.preemptible,
+        may_preempt: !run.is_preempted,
+        failed_on: failure.and_then(|it| it.agent.as_deref()),
+        record_bytes: run.reserved,
+        ..Demand::default()
+    }
+}
+
+/// The most tasks of a run that one log entry holds.
+pub(crate) fn batch_max(definition: &Definition, run: &Run) -> usize {
+    (TASK_BYTES_MAX / task_info::size(&definition.job, &run.origin.env)).max(1)
+}
+
+/// The tasks that a waiting run could launch now.
+pub(crate) fn n_wanted(spec: &RunSpec, run: &Run, now: ClusterTime) -> usize {
+    let open_slots = (spec.slots() as usize).saturating_sub(run.active.len() + run.retrying.len());
+    let n_retries = run.retrying.iter().filter(|it| it.at <= now).count();
+    spec.gang.map_or(
+        n_retries + open_slots.min(run.pending.len() as usize),
+        |size| size as usize,
+    )
+}
+
+/// The time since which a run has waited only for its turn. An array begins to wait again with each launch, or one hour
+/// would buy all its indexes the floor.
+pub(crate) fn waiting_since(catalog: &Catalog, run: &Run) -> ClusterTime {
+    let parents = run
+        .parents
+        .iter()
+        .filter_map(|it| catalog.runs.get(&run.key.sibling(&it.id))?.end);
+    let later = parents
+        .map(|end| end.at)
+        .chain(run.last_claim.as_ref().map(|(_, at)| *at));
+    later
+        .chain(run.retrying.iter().map(|it| it.at).min())
+        .fold(run.submitted, ClusterTime::max)
+}
+
+struct RunBidder<'a> {
+    inputs: Inputs<'a>,
+    run: &'a Run,
+    spec: &'a RunSpec,
+    balances: Balances<'a>,
+}
+
+impl RunBidder<'_> {
+    fn bid(&self, role: &str) -> Option<Bid> {
+        let pricing = self.inputs.catalog.state.policy_of(role).pricing?;
+        Some(Bid::new(self.spec, &pricing))
+    }
+}
+
+impl Bidder for RunBidder<'_> {
+    fn terms(&self, role: &str, required: usize, wanted: usize) -> Terms {
+        let Some(bid) = self.bid(role) else {
+            return Terms::Free;
+        };
+        let balance = self
+            .balances
+            .borrow()
+            .get(self.run.payer())
+            .copied()
+            .unwrap_or_default();
+        let Some(rate) = bid.effective(balance, required, wanted) else {
+            return Terms::Unaffordable;
+        };
+        let since = waiting_since(self.inputs.catalog, self.run);
+        Terms::Priced(match self.inputs.now.since(since) >= AGING {
+            true => Tender {
+                rate: bid.floor(),
+                aged_since: Some(since),
+                n_tasks: required,
+            },
+            false => Tender {
+                rate,
+                aged_since: None,
+                n_tasks: wanted.min(bid.n_affordable(rate, balance)),
+            },
+        })
+    }
+
+    fn pay(&self, role: &str, rate: Milli, n_tasks: usize) {
+        if let Some(bid) = self.bid(role)
+            && let Some(balance) = self.balances.borrow_mut().get_mut(self.run.payer())
+        {
+            *balance = balance.less(bid.deposit(rate, self.inputs.now).amount.times(n_tasks));
+        }
+    }
+}
+
+/// The runs that have tasks, for the planner's model.
+#[must_use]
+pub fn active_runs(catalog: &Catalog) -> Vec<ActiveRun<'_>> {
+    let runs = catalog.tasks.iter().filter_map(|(key, tasks)| {
+        let run = catalog.runs.get(key)?;
+        let spec = &catalog.definition_of(run)?.job.run;
+        Some(ActiveRun {
+            tasks: tasks
+                .values()
+                .map(AsRef::as_ref)
+                .filter(|it| it.is_charged())
+                .collect(),
+            priority: run.priority,
+            is_preemptible: spec.preemptible,
+            is_held: catalog.is_held(run),
+            is_gang: spec.gang.is_some(),
+            ends_soon_when_killed: spec.grace_seconds() <= PREEMPTION_GRACE_SECONDS_MAX,
+            timeout: spec
+                .timeout_seconds
+                .map(|it| DurationMs::from_secs(it.into())),
+            record_bytes: run.reserved,
+        })
+    });
+    runs.collect()
+}
+
+/// The claims and kills of a plan, with the runs that record its prices and preemptions. `None` if it has none. With
+/// writes, it is refused if another write of jobs is committed after `catalog`.
+#[must_use]
+pub fn transaction(catalog: &Catalog, plan: &Plan, wall: WallTime) -> Option<Transaction> {
+    if plan.claims.is_empty() && plan.preemptions.is_empty() {
+        return None;
+    }
+    let mut draft = Draft::new(catalog, &catalog.state);
+    for (owner, award) in &plan.awards {
+        let award = award.map(|it| Award {
+            price: it.price,
+            bid: it.bid,
+        });
+        let run = RunKey::from_owner(owner.as_str()).and_then(|key| draft.run(&key));
+        if let Some(run) = run.filter(|it| it.award != award) {
+            draft.put_run(Run {
+                award,
+                ..run.clone()
+            });
+        }
+    }
+    let mut launches: BTreeMap<(RunKey, Cause), Vec<u64>> = BTreeMap::new();
+    let mut kills = Vec::new();
+    for preemption in &plan.preemptions {
+        let cause = Cause {
+            claimant: preemption.claimant.as_ref().map(ToString::to_string),
+            rule: preemption.rule.clone(),
+        };
+        for task in &preemption.tasks {
+            if let Some((key, _, launch)) = RunKey::from_task_id(task.as_str()) {
+                launches
+                    .entry((key, cause.clone()))
+                    .or_default()
+                    .push(launch);
+            }
+            kills.push(KillTask {
+                task: TaskKey {
+                    framework: JOBS.id(&catalog.state),
+                    task: task.clone(),
+                },
+                agent: None,
+                grace: None,
+            });
+        }
+    }
+    for ((key, cause), launches) in launches {
+        if let Some(mut run) = draft.run(&key).filter(|it| it.end.is_none()).cloned() {
+            run.record_preemption(&launches, &cause, wall);
+            draft.put_run(run);
+        }
+    }
+    Some(Transaction {
+        writes: draft.into_writes(),
+        kills,
+        claims: plan.claims.clone(),
+        ..Transaction::default()
+    })
+}

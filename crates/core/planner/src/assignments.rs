@@ -1,0 +1,132 @@
+//! What the engines read of the planner's decisions: whose each of their offers is, and which instances may stop.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use regency_allocator::OfferPlan;
+use regency_state::model::{Framework, Offer};
+use regency_state::{ClaimRequest, State};
+use regency_types::{OfferId, TaskId};
+use regency_workload::framework::{JOBS, SERVICES};
+
+use crate::demand::Owner;
+
+/// The purpose of one offer.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Assignment {
+    pub(crate) owner: Owner,
+    pub(crate) n_tasks: usize,
+}
+
+/// The permission to stop an instance, because its successor has room.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Stop {
+    /// The task to kill.
+    pub task: TaskId,
+    /// The [`Lane::digest`](crate::Lane::digest) of the successor that has room.
+    pub digest: u128,
+    /// The room of its successor, to be committed with the kill; `None` at a feature level without claims.
+    pub claim: Option<ClaimRequest>,
+}
+
+/// The planner's decisions that the engines carry out. It is leader memory: a new leader declines the offers that it
+/// finds outside claims, and plans again.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Assignments {
+    pub(crate) offers: BTreeMap<OfferId, Assignment>,
+    /// The planner has yet to see the offers from this id on.
+    next_offer: u64,
+    pub(crate) stops: BTreeMap<Owner, Stop>,
+}
+
+/// The outstanding offers of an engine, without those of the claims of runs and those that are too new to judge.
+#[derive(Debug, Default)]
+pub struct OwnedOffers<'a> {
+    /// Those that the planner has made for an app or run, the oldest first.
+    pub by_owner: Vec<(&'a Owner, Vec<OfferId>)>,
+    /// The others, which are to be declined.
+    pub unowned: Vec<OfferId>,
+}
+
+impl Assignments {
+    /// Sorts the offers of a built-in framework.
+    #[must_use]
+    pub fn offers_of(&self, state: &State, framework: &Framework) -> OwnedOffers<'_> {
+        let of_claims: BTreeSet<OfferId> = state.claims().flat_map(|it| it.offers()).collect();
+        let mut by_owner: BTreeMap<&Owner, Vec<OfferId>> = BTreeMap::new();
+        let mut unowned = Vec::new();
+        for id in framework.offers.iter().filter(|it| it.0 < self.next_offer) {
+            match self.offers.get(id) {
+                Some(assignment) => by_owner.entry(&assignment.owner).or_default().push(*id),
+                None if of_claims.contains(id) => {}
+                None => unowned.push(*id),
+            }
+        }
+        let mut by_owner: Vec<_> = by_owner.into_iter().collect();
+        by_owner.sort_by_key(|(_, offers)| offers[0]);
+        OwnedOffers { by_owner, unowned }
+    }
+
+    /// Whether an engine has offers to answer, or an instance to stop.
+    #[must_use]
+    pub fn has_work(&self, state: &State) -> bool {
+        let mut frameworks = [SERVICES, JOBS]
+            .into_iter()
+            .filter_map(|it| it.current(state));
+        !self.stops.is_empty() || frameworks.any(|it| !it.offers.is_empty())
+    }
+
+    /// The permission to stop an instance of an app, if there is one.
+    #[must_use]
+    pub fn stop(&self, app: &Owner) -> Option<&Stop> {
+        self.stops.get(app)
+    }
+
+    /// Forgets the offers that have ended, and takes those out of `planned` that are among the new ones.
+    pub(crate) fn follow(&mut self, state: &State, planned: &mut Vec<(OfferPlan, Assignment)>) {
+        self.offers.retain(|id, _| state.offer(*id).is_some());
+        let mut by_agent: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for entry in planned.drain(..) {
+            by_agent
+                .entry(entry.0.agent.clone())
+                .or_default()
+                .push(entry);
+        }
+        let frameworks = [SERVICES, JOBS].map(|it| it.current(state));
+        let ids = frameworks.into_iter().flatten().flat_map(|it| &it.offers);
+        let offers = ids.filter(|it| it.0 >= self.next_offer);
+        let claims = state.claims();
+        let claimants: BTreeMap<OfferId, &str> = claims
+            .flat_map(|claim| claim.offers().map(|id| (id, claim.owner.as_str())))
+            .collect();
+        // Offers of equal resources on one agent are interchangeable, but that of a run's claim is not planned here.
+        let matches = |(plan, assignment): &(OfferPlan, Assignment), offer: &Offer| {
+            let is_own = |owner: &&str| {
+                assignment.owner.as_app().is_some() && *owner == assignment.owner.as_str()
+            };
+            claimants.get(&offer.id).is_none_or(is_own)
+                && plan.framework == offer.framework
+                && plan.role == offer.role
+                && plan.resources == offer.resources
+        };
+        for offer in offers.filter_map(|id| state.offer(*id)) {
+            if let Some(entries) = by_agent.get_mut(&offer.agent)
+                && let Some(index) = entries.iter().position(|it| matches(it, offer))
+            {
+                self.offers.insert(offer.id, entries.remove(index).1);
+            }
+        }
+        planned.extend(by_agent.into_values().flatten());
+        for claim in state
+            .claims()
+            .filter(|it| SERVICES.has_id(it.framework.as_str()))
+        {
+            for id in claim.offers().filter(|id| state.offer(*id).is_some()) {
+                self.offers.entry(id).or_insert_with(|| Assignment {
+                    owner: Owner::from_text(&claim.owner),
+                    n_tasks: 1,
+                });
+            }
+        }
+        self.next_offer = state.counters().offer;
+    }
+}

@@ -1,0 +1,516 @@
+//! The reason why a demand gets no room. Queues, `explain`, `plan` and the status of pools all print it.
+
+use std::collections::BTreeSet;
+
+use regency_resources::{Milli, Quantities, Resources, Sign};
+use regency_workload::explain::{agents, nearest_miss};
+use regency_workload::fit::Mismatch;
+
+use crate::allowance::Shortage;
+use crate::cluster::{Account, Cluster, Horizon, Node, Parts, PoolName};
+use crate::demand::{Demand, Owner};
+use crate::placement::{Access, ClaimRules, OfferRules, Placement, QuotaRules, Request};
+use crate::shape::{Shape, quantities};
+
+/// The pools, claims or frameworks that one cause names.
+const NAMED_MAX: usize = 3;
+
+/// What is in the way of a demand.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Cause {
+    /// Nothing is.
+    Room {
+        /// The agents on which one task fits.
+        n_agents: usize,
+        /// Whether it has room only when tasks that are being killed have ended.
+        awaits_kills: bool,
+    },
+    /// Its room is offered to the outside frameworks with these names.
+    Offered(Vec<String>),
+    /// Its room is kept by the claims of these owners, each with its pool.
+    Claims(Vec<(Owner, String)>),
+    /// Its pool may take no more.
+    Limit {
+        /// The pool.
+        pool: String,
+        /// The resource.
+        resource: String,
+        /// The use of the pool.
+        used: Milli,
+        /// Its limit.
+        limit: Milli,
+        /// What the demand needs, if that would not fit if all jobs ended.
+        never_fits: Option<Milli>,
+    },
+    /// Its room is kept for other pools.
+    Guarantees {
+        /// The resource.
+        resource: String,
+        /// The pools, each with whether it is set to lend.
+        holders: Vec<(String, bool)>,
+        /// Whether a preemptible run would have room.
+        could_borrow: bool,
+    },
+    /// Too few agents have room.
+    Agents {
+        /// What the best agents lack for one task.
+        nearest: String,
+        /// The tasks that would fit on their own, up to those that it requires.
+        n_fitting: usize,
+        /// The same if all jobs ended.
+        n_fitting_after_jobs: usize,
+    },
+}
+
+/// A cause with its outlook.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Diagnosis {
+    /// The cause.
+    pub cause: Cause,
+    /// Whether the demand would fit if all jobs ended.
+    pub fits_after_jobs: bool,
+    /// The tasks that it would preempt, if that would make room.
+    pub n_victims: Option<usize>,
+}
+
+/// An app that lacks instances, for the status of its pool.
+#[derive(Debug, Clone)]
+pub struct WaitingApp {
+    /// Its id; `None` if the reader may not see it.
+    pub id: Option<String>,
+    /// Its role.
+    pub role: String,
+    /// The amounts of one instance.
+    pub each: Quantities,
+    /// The amounts of all that it lacks.
+    pub amounts: Quantities,
+    /// What is in their way, if the planner was asked.
+    pub cause: Option<Cause>,
+}
+
+impl Cause {
+    /// Whether the demand will start without anybody's doing.
+    #[must_use]
+    pub fn has_room(&self) -> bool {
+        matches!(self, Self::Room { .. } | Self::Offered(_))
+    }
+
+    /// The cause in words. `may_see` is whether the reader may know the owner of a claim.
+    #[must_use]
+    pub fn describe(&self, may_see: &dyn Fn(&Owner) -> bool) -> String {
+        match self {
+            Self::Room {
+                n_agents,
+                awaits_kills,
+            } => {
+                let outlook = match awaits_kills {
+                    true => " once the tasks that are being killed have ended",
+                    false => "; launching",
+                };
+                format!("{} room{outlook}", agents(*n_agents, "has", "have"))
+            }
+            Self::Offered(frameworks) => format!(
+                "its room is offered to {}; offers that are held expire",
+                some_of(frameworks.iter().map(|it| format!("framework '{it}'")))
+            ),
+            Self::Claims(claims) => {
+                let names = claims.iter().map(|(owner, pool)| match may_see(owner) {
+                    true => format!("{owner} in pool '{pool}'"),
+                    false => format!("another user in pool '{pool}'"),
+                });
+                format!("waits for what is kept by the claim of {}", some_of(names))
+            }
+            Self::Limit {
+                pool,
+                resource,
+                used,
+                limit,
+                never_fits,
+            } => {
+                let outlook = never_fits.map(|needed| {
+                    format!(", and it needs {needed}, which would not fit if all jobs ended; raise it with 'regency pool set'")
+                });
+                format!(
+                    "waits at the limit of pool '{pool}', which uses {used} of {limit} {resource}{}",
+                    outlook.unwrap_or_default()
+                )
+            }
+            Self::Guarantees {
+                resource, holders, ..
+            } => {
+                let names = holders.iter().map(|(pool, lends)| match lends {
+                    true => {
+                        format!("pool '{pool}', which lends while no framework wants offers in it")
+                    }
+                    false => format!("pool '{pool}', which does not lend"),
+                });
+                format!(
+                    "waits because the free {resource} are kept for the guarantee of {}",
+                    some_of(names)
+                )
+            }
+            Self::Agents { nearest, .. } => nearest.clone(),
+        }
+    }
+}
+
+fn some_of(mut names: impl Iterator<Item = String>) -> String {
+    let named: Vec<String> = names.by_ref().take(NAMED_MAX).collect();
+    match names.count() {
+        0 => named.join(", and "),
+        n => format!("{}, and {n} more", named.join(", ")),
+    }
+}
+
+impl<'a> Cluster<'a> {
+    /// Finds what keeps the next task of a demand from its room, or all of a gang. `priority` is that of its lane. The
+    /// model is the same afterwards.
+    pub fn diagnose(
+        &mut self,
+        shape: &Shape<'a>,
+        demand: &Demand<'a>,
+        priority: Option<u8>,
+    ) -> Diagnosis {
+        let own = self.assured.get(demand.owner.as_str()).cloned();
+        own.iter()
+            .for_each(|(tenant, parts)| self.hold_parts(Sign::Minus, *tenant, parts));
+        let predecessor = demand.restart.predecessor;
+        predecessor.inspect(|task| self.vacate(Sign::Plus, task));
+        self.account_mut(PoolName::from_role(shape.role()));
+        self.confirm_claims_before(&demand.owner);
+        let request = Request {
+            required: demand.n_required(),
+            is_gang: demand.is_gang,
+            ..Request::up_to(demand.n_required(), shape)
+        };
+        let access = Access {
+            borrows: demand.borrows,
+            claims: own
+                .as_ref()
+                .map_or(ClaimRules::ByRank, |_| ClaimRules::Assured),
+            quota: own.as_ref().map_or(QuotaRules::All, |_| QuotaRules::Limits),
+            ..Access::default()
+        };
+        let mut diagnosis = self.diagnose_request(request, &demand.owner, access);
+        if demand.may_preempt && !diagnosis.cause.has_room() {
+            diagnosis.n_victims = self.count_victims(request, priority, access);
+        }
+        predecessor.inspect(|task| self.vacate(Sign::Minus, task));
+        own.iter()
+            .for_each(|(tenant, parts)| self.hold_parts(Sign::Plus, *tenant, parts));
+        diagnosis
+    }
+
+    /// Takes the waiting claim of an owner's pool as going before it, unless it is its own, or that of a run before an app.
+    pub(crate) fn confirm_claims_before(&mut self, owner: &Owner) {
+        for claim in self.waiting.values_mut() {
+            let is_passed = owner.as_app().is_some() && claim.owner.as_app().is_none();
+            claim.is_confirmed = claim.owner != *owner && !is_passed;
+        }
+    }
+
+    pub(crate) fn diagnose_request(
+        &self,
+        request: Request<'_, 'a>,
+        owner: &Owner,
+        access: Access<'_>,
+    ) -> Diagnosis {
+        let later = Access {
+            uses_detached: access.uses_detached,
+            ..access.after_jobs()
+        };
+        let ever = self.place(request, later);
+        let unclaimed = Access {
+            claims: ClaimRules::None,
+            ..access
+        };
+        let cause = match (self.place(request, access), self.place(request, unclaimed)) {
+            (Ok(placement), _) => self.room_or_offers(request, &placement, access),
+            (Err(_), Ok(placement)) => self.claims_in_the_way(&placement, owner, request.pool()),
+            (Err(_), Err(shortage)) => match ever.clone().err().unwrap_or(shortage) {
+                Shortage::Limit(resource) => self.limit(request, resource, ever.is_err()),
+                Shortage::Guarantees(resource) => self.guarantees(request, resource, unclaimed),
+                Shortage::Agents | Shortage::OwnGuarantee => self.agents(request, unclaimed),
+            },
+        };
+        Diagnosis {
+            cause,
+            fits_after_jobs: ever.is_ok(),
+            n_victims: None,
+        }
+    }
+
+    fn room_or_offers(
+        &self,
+        request: Request<'_, 'a>,
+        placement: &Placement,
+        access: Access<'_>,
+    ) -> Cause {
+        let now = Access {
+            horizon: Horizon::Now,
+            ..access
+        };
+        let unoffered = Access {
+            offers: OfferRules::ByRank,
+            ..access
+        };
+        let is_now = self.place(request, now).is_ok();
+        let offers: Vec<_> = match self.place(request, unoffered) {
+            _ if is_now => Vec::new(),
+            Err(_) => placement
+                .iter()
+                .flat_map(|(at, _)| self.outside_offers(*at))
+                .collect(),
+            // Its agents have room, so offers may use up what its pool may take.
+            Ok(_)
+                if self
+                    .place(
+                        request,
+                        Access {
+                            quota: QuotaRules::None,
+                            ..now
+                        },
+                    )
+                    .is_ok() =>
+            {
+                (0..self.nodes.len())
+                    .flat_map(|at| self.outside_offers(at))
+                    .collect()
+            }
+            Ok(_) => Vec::new(),
+        };
+        let frameworks = offers
+            .iter()
+            .filter_map(|it| self.state.framework(&it.framework));
+        let names: BTreeSet<String> = frameworks.map(|it| it.spec.name.clone()).collect();
+        if !names.is_empty() {
+            return Cause::Offered(names.into_iter().collect());
+        }
+        let nodes = self.candidates(0..self.nodes.len(), request.shape, access);
+        let has_room = |at: &usize| {
+            let room = self.room(*at, request.pool(), access);
+            self.fit(*at, request.shape, &room, 0).is_ok()
+        };
+        let is_ending = self.accounts.values().any(|it| !it.ending.is_empty());
+        Cause::Room {
+            n_agents: nodes.filter(has_room).count(),
+            awaits_kills: !is_now && is_ending,
+        }
+    }
+
+    /// The claims on the agents of a placement; without any, those that use up the limit of its pool.
+    fn claims_in_the_way(&self, placement: &Placement, own: &Owner, pool: PoolName<'_>) -> Cause {
+        let assured = self
+            .assured
+            .iter()
+            .map(|(owner, (it, parts))| (*owner, it.pool, parts));
+        let waiting = self
+            .waiting
+            .iter()
+            .map(|(pool, it)| (it.owner.as_str(), *pool, &it.parts));
+        let others = assured
+            .chain(waiting)
+            .filter(|(owner, ..)| *owner != own.as_str());
+        let is_on_agents = |parts: &Parts| placement.iter().any(|(at, _)| parts.contains_key(at));
+        let has_any_on_agents = others.clone().any(|(.., parts)| is_on_agents(parts));
+        let claims = others.filter(|(_, holder, parts)| match has_any_on_agents {
+            true => is_on_agents(parts),
+            false => *holder == pool,
+        });
+        Cause::Claims(
+            claims
+                .map(|(owner, pool, _)| (Owner::from_text(owner), pool.to_string()))
+                .collect(),
+        )
+    }
+
+    fn limit(&self, request: Request<'_, 'a>, resource: String, never_fits: bool) -> Cause {
+        let account = self.account(request.pool());
+        let each = quantities(request.shape.amounts_with_new_volumes()).get(&resource);
+        Cause::Limit {
+            pool: request.pool().to_string(),
+            used: account.used.get(&resource),
+            limit: account
+                .quota
+                .limits
+                .get(&resource)
+                .copied()
+                .unwrap_or_default(),
+            never_fits: never_fits.then_some(Milli(each.0.saturating_mul(request.required as i64))),
+            resource,
+        }
+    }
+
+    fn guarantees(&self, request: Request<'_, 'a>, resource: String, access: Access<'_>) -> Cause {
+        let others = self
+            .accounts
+            .iter()
+            .filter(|(pool, _)| **pool != request.pool());
+        let unused = |used: &dyn Fn(&Account) -> Milli| -> Vec<(String, bool)> {
+            let holders = others
+                .clone()
+                .filter(|(_, it)| it.quota.guarantees.get(&resource) > used(it));
+            holders
+                .map(|(pool, it)| (pool.to_string(), it.policy.lend))
+                .collect()
+        };
+        let mut holders = unused(&|it| it.used.get(&resource));
+        if holders.is_empty() {
+            // The guarantees that jobs use now would be kept when those have ended.
+            holders = unused(&|it| it.used.get(&resource) - it.of_runs.get(&resource));
+        }
+        let borrowing = Access {
+            borrows: true,
+            ..access
+        };
+        Cause::Guarantees {
+            holders,
+            could_borrow: !access.borrows && self.place(request, borrowing).is_ok(),
+            resource,
+        }
+    }
+
+    fn agents(&self, request: Request<'_, 'a>, access: Access<'_>) -> Cause {
+        let shape = request.shape;
+        let n_fitting = |horizon| {
+            let access = Access { horizon, ..access };
+            let singly = Request::up_to(request.required, shape);
+            self.place(singly, access).map_or(0, |it| it.len())
+        };
+        let misses = self.misses_with(shape, access);
+        let hosts: Vec<_> = misses
+            .iter()
+            .map(|(miss, node, _)| (miss.clone(), node.host))
+            .collect();
+        let idle = shape.volumes.as_ref().and_then(|it| it.idle.first());
+        let agent = idle.and_then(|it| self.state.agent(&it.agent));
+        let nearest = match (agent, hosts.first()) {
+            (Some(agent), None | Some((Mismatch::Volumes, _))) => {
+                let is_available = misses.iter().any(|(_, node, _)| node.agent.id == agent.id);
+                let obstacle = if is_available {
+                    "and are in use"
+                } else {
+                    "which is not available"
+                };
+                format!(
+                    "its persistent volumes are on {}, {obstacle}",
+                    agent.spec.hostname
+                )
+            }
+            _ => nearest_miss(
+                &shape.needs.demand,
+                shape.amounts_with_new_volumes(),
+                &hosts,
+            ),
+        };
+        Cause::Agents {
+            nearest,
+            n_fitting: n_fitting(Horizon::Soon),
+            n_fitting_after_jobs: n_fitting(Horizon::AfterJobs),
+        }
+    }
+
+    /// The number of agents that can take tasks now.
+    #[must_use]
+    pub fn n_available_agents(&self) -> usize {
+        self.nodes
+            .iter()
+            .filter(|it| it.is_in_use && it.is_attached)
+            .count()
+    }
+
+    /// Those of them on which one task does not fit, whatever claims and pools allow, the nearest miss first. Each
+    /// comes with its room.
+    #[must_use]
+    pub fn misses(&self, shape: &Shape<'_>) -> Vec<(Mismatch, &Node<'a>, Resources)> {
+        self.misses_with(shape, Access::default())
+    }
+
+    fn misses_with(
+        &self,
+        shape: &Shape<'_>,
+        access: Access<'_>,
+    ) -> Vec<(Mismatch, &Node<'a>, Resources)> {
+        let nodes = self.nodes.iter();
+        let nodes = nodes.filter(|it| it.is_in_use && (it.is_attached || access.uses_detached));
+        let misses = nodes.filter_map(|node| {
+            let room = node.room_with_claims(Horizon::Soon);
+            Some((
+                shape.fit(node.agent, node.host, &room, 0).err()?,
+                node,
+                room,
+            ))
+        });
+        let mut misses: Vec<_> = misses.collect();
+        misses.sort_by(|a, b| b.0.cmp(&a.0));
+        misses
+    }
+
+    fn count_victims(
+        &mut self,
+        request: Request<'_, 'a>,
+        priority: Option<u8>,
+        access: Access<'_>,
+    ) -> Option<usize> {
+        let (kills, _) = self.preempt_for(request, priority, access)?;
+        let victims: Vec<usize> = kills.into_iter().map(|(victim, _)| victim).collect();
+        self.set_chosen(&victims, false);
+        Some(
+            victims
+                .iter()
+                .map(|it| self.attempts.victims[*it].tasks.len())
+                .sum(),
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::fixture::{Pool, Site, Work};
+
+    #[test]
+    fn each_obstacle_is_named_by_the_queue_and_foreseen_by_a_trial() {
+        let limited = |site: &mut Site| site.set_pool(Pool::new("team").limit("cpus:1"));
+        let guaranteed = |site: &mut Site| site.set_pool(Pool::new("ml").guarantee("cpus:3"));
+        let claimed = |site: &mut Site| {
+            site.set_pool(Pool::new("ml"));
+            site.want(Work::run("long", 1, 1).in_role("ml"));
+            site.settle();
+            site.want(Work::run("large", 4, 1).in_role("ml"));
+        };
+        let full = |site: &mut Site| site.want(Work::app("other", 3, 1));
+        let cases = [
+            (
+                limited as fn(&mut Site),
+                "the limit of pool 'team', which uses 0 of 1 cpus",
+            ),
+            (
+                guaranteed,
+                "the guarantee of pool 'ml', which does not lend",
+            ),
+            (claimed, "the claim of run 1 of large in pool 'ml'"),
+            (full, "none has 2 cpus free"),
+        ];
+        for (arrange, words) in cases {
+            let mut site = Site::new(&["cpus:4"]);
+            arrange(&mut site);
+            site.settle();
+            let work = Work::app("web", 2, 1).in_role("team");
+            let preview = site.preview(&work).unwrap();
+            site.want(work);
+            site.settle();
+            let cause = site.cause("web");
+            assert!(cause.contains(words), "{cause}");
+            assert_eq!(preview, format!("0 of 1 fit; {cause}"));
+        }
+    }
+
+    #[test]
+    fn offered_room_is_named_with_its_framework() {
+        let mut site = Site::new(&["cpus:4"]);
+        site.offer_outside(0);
+        site.want(Work::app("web", 2, 1));
+        site.settle();
+        assert!(site.cause("web").contains("offered to framework 'outside'"));
+    }
+}

@@ -1,0 +1,148 @@
+//! The attempts of runs in the model: the room that they give back, and which of them may be preempted.
+
+use std::collections::BTreeMap;
+
+use regency_resources::{Quantities, Resources, Sign};
+use regency_state::charged;
+use regency_state::model::Task;
+use regency_types::{ClusterTime, DurationMs};
+
+use super::{Cluster, PoolName, change_amounts, opposite};
+
+/// A run that has tasks.
+#[derive(Debug, Default)]
+pub struct ActiveRun<'a> {
+    /// Its tasks that use resources.
+    pub tasks: Vec<&'a Task>,
+    /// Its priority in its pool.
+    pub priority: u8,
+    /// Whether its job allows preemption.
+    pub is_preemptible: bool,
+    /// Whether it is held after a restore. It is then not preempted: the limits and priorities of a backup may be outdated.
+    pub is_held: bool,
+    /// Whether its tasks are preempted together or not at all.
+    pub is_gang: bool,
+    /// Whether its grace is so short that a claim may count on a task that is being killed.
+    pub ends_soon_when_killed: bool,
+    /// The longest time of one attempt.
+    pub timeout: Option<DurationMs>,
+    /// The bytes that the record of a preemption adds to a log entry.
+    pub record_bytes: usize,
+}
+
+/// An attempt that may be preempted now, or all members of such a gang.
+#[derive(Debug)]
+pub(crate) struct Victim<'a> {
+    /// The number of its run among the active ones.
+    pub(crate) run: usize,
+    pub(crate) priority: u8,
+    pub(crate) record_bytes: usize,
+    pub(crate) pool: PoolName<'a>,
+    pub(crate) tasks: Vec<&'a Task>,
+    /// The sum of its tasks, as far as it counts against quotas.
+    pub(crate) amounts: Quantities,
+    pub(crate) is_chosen: bool,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Attempts<'a> {
+    pub(crate) victims: Vec<Victim<'a>>,
+    /// The amounts that the end of any attempt frees; `None` without attempts.
+    pub(crate) smallest: Option<Quantities>,
+    /// For each node, the attempts that have a timeout, with the time at which it ends them.
+    pub(crate) timeouts: BTreeMap<usize, Vec<(ClusterTime, &'a Resources)>>,
+    /// The sum of what runs have on nodes in use, as far as it counts against quotas.
+    pub(super) on_nodes: Quantities,
+}
+
+impl<'a> Cluster<'a> {
+    pub(crate) fn add_runs(&mut self, runs: &[ActiveRun<'a>], now: ClusterTime) {
+        for (number, run) in runs.iter().enumerate() {
+            let mut ripe = Vec::new();
+            for task in &run.tasks {
+                let is_running = self.add_attempt(run, task);
+                let min_run_time = self
+                    .account(PoolName::from_role(&task.role))
+                    .policy
+                    .min_run_time;
+                if is_running && now.since(task.launched) >= min_run_time && self.reaches(task) {
+                    ripe.push(*task);
+                }
+            }
+            let is_whole = !run.is_gang || ripe.len() == run.tasks.len();
+            if !run.is_preemptible || run.is_held || !is_whole || ripe.is_empty() {
+                continue;
+            }
+            for tasks in ripe.chunks(if run.is_gang { ripe.len() } else { 1 }) {
+                let mut amounts = Quantities::new();
+                tasks
+                    .iter()
+                    .for_each(|it| amounts.add_all(&charged(&it.resources)));
+                self.attempts.victims.push(Victim {
+                    run: number,
+                    priority: run.priority,
+                    record_bytes: run.record_bytes,
+                    pool: PoolName::from_role(&tasks[0].role),
+                    tasks: tasks.to_vec(),
+                    amounts,
+                    is_chosen: false,
+                });
+            }
+        }
+    }
+
+    /// Whether a kill would reach a task now. One on a draining agent frees no room, but does free quota.
+    fn reaches(&self, task: &Task) -> bool {
+        match self.node_of(&task.agent) {
+            Some(at) => self.nodes[at].is_in_use && self.nodes[at].is_attached,
+            None => {
+                let agent = self.state.agent(&task.agent);
+                agent.is_some_and(|it| it.is_registered() && it.suspect_since.is_none())
+            }
+        }
+    }
+
+    /// Returns whether it keeps its room.
+    fn add_attempt(&mut self, run: &ActiveRun<'a>, task: &'a Task) -> bool {
+        let pool = PoolName::from_role(&task.role);
+        let at = self.usable_node_of(&task.agent);
+        self.count_run(Sign::Plus, pool, at, &task.resources);
+        let amounts = Quantities::from(&task.resources);
+        if at.is_some() {
+            let smallest = self.attempts.smallest.take();
+            self.attempts.smallest =
+                Some(smallest.map_or(amounts.clone(), |it| it.least(&amounts)));
+        }
+        if task.kill.is_some() && run.ends_soon_when_killed {
+            self.vacate(Sign::Plus, task);
+            return false;
+        }
+        if run.is_preemptible {
+            let account = self.account_mut(pool);
+            account.preemptible.add_all(&charged(&task.resources));
+        }
+        if let Some((at, timeout)) = at.zip(run.timeout) {
+            let timeouts = self.attempts.timeouts.entry(at).or_default();
+            timeouts.push((task.launched + timeout, &task.resources));
+        }
+        true
+    }
+
+    /// Counts victims as killed, or no longer.
+    pub(crate) fn set_chosen(&mut self, victims: &[usize], is_chosen: bool) {
+        let sign = if is_chosen { Sign::Plus } else { Sign::Minus };
+        for number in victims {
+            let victim = &mut self.attempts.victims[*number];
+            if std::mem::replace(&mut victim.is_chosen, is_chosen) == is_chosen {
+                continue;
+            }
+            let pool = victim.pool;
+            let amounts = victim.amounts.clone();
+            for task in victim.tasks.clone() {
+                self.vacate(sign, task);
+            }
+            let preemptible = &mut self.account_mut(pool).preemptible;
+            change_amounts(preemptible, opposite(sign), &amounts);
+        }
+    }
+}

@@ -1,0 +1,409 @@
+//! The model that everything is planned on: agents and pools, and the changes that a plan makes to their room.
+
+mod attempts;
+mod claims;
+mod node;
+mod pool;
+
+use std::cell::OnceCell;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use regency_allocator::dominant_share;
+use regency_resources::{Quantities, Resource, Resources, Sign, Tally, role};
+use regency_state::model::{Agent, Offer, Task};
+use regency_state::{State, charged, is_charged};
+use regency_types::{AgentId, ClusterTime, OfferId};
+use regency_workload::constraint::Hosts;
+use regency_workload::framework;
+
+pub use self::attempts::ActiveRun;
+pub(crate) use self::attempts::Attempts;
+pub(crate) use self::claims::{Parts, WaitingClaim, sum_by_node};
+pub use self::node::{Node, NodeKind};
+pub use self::pool::PoolName;
+pub(crate) use self::pool::{Account, Class};
+use crate::loans::wanted_pools;
+
+/// The time for which room is planned.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Horizon {
+    /// It can be offered in this pass.
+    Now,
+    /// When offers have returned and pending kills have taken effect.
+    #[default]
+    Soon,
+    /// When all attempts have ended. Services and outside frameworks are not expected to end.
+    AfterJobs,
+}
+
+/// What the leader knows beside the state.
+#[derive(Clone, Copy)]
+pub struct Conditions<'a> {
+    /// Whether an agent is attached to it.
+    pub is_attached: &'a dyn Fn(&AgentId) -> bool,
+    /// Whether no outside framework has wanted offers in a pool for the time after which it lends.
+    pub is_idle: &'a dyn Fn(&str) -> bool,
+}
+
+impl Conditions<'_> {
+    /// All agents are attached and all pools idle, as a master that does not lead assumes.
+    pub const ASSUMED: Conditions<'static> = Conditions {
+        is_attached: &|_| true,
+        is_idle: &|_| true,
+    };
+}
+
+/// Who takes room: the room of a run returns when its attempts end, and that of an instance may not.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Tenant<'a> {
+    pub(crate) pool: PoolName<'a>,
+    pub(crate) is_run: bool,
+}
+
+/// The sums of room over the nodes in use, as far as it counts against quotas.
+#[derive(Debug, Default)]
+struct Headroom {
+    now: Tally,
+    soon: Tally,
+}
+
+/// The agents and pools of one state, with the changes that were planned so far.
+#[derive(Debug)]
+pub struct Cluster<'a> {
+    pub(crate) state: &'a State,
+    /// The agents in the order of their ids, then the machines of a trial.
+    pub(crate) nodes: Vec<Node<'a>>,
+    n_agents: usize,
+    reserved_nodes: OnceCell<Vec<usize>>,
+    pub(crate) accounts: BTreeMap<PoolName<'a>, Account>,
+    unconfigured: Account,
+    capacity: Quantities,
+    /// `None` in a cluster without role configurations, where nothing reads it.
+    headroom: Option<Headroom>,
+    pub(crate) attempts: Attempts<'a>,
+    /// The stored assured claims that were added, by their owners.
+    pub(crate) assured: BTreeMap<&'a str, (Tenant<'a>, Parts)>,
+    pub(crate) waiting: BTreeMap<PoolName<'a>, WaitingClaim>,
+    /// The offers of outside frameworks that a demand of a higher pool has awaited for long enough to rescind them.
+    pub(crate) overdue_offers: BTreeSet<OfferId>,
+    /// The nodes whose room is not what the state alone gives.
+    pub(crate) changed_nodes: BTreeSet<usize>,
+}
+
+impl<'a> Cluster<'a> {
+    /// A model without attempts and claims.
+    #[must_use]
+    pub fn new(state: &'a State, hosts: &'a Hosts, conditions: Conditions<'_>) -> Self {
+        let agents = state
+            .agents()
+            .filter(|it| it.is_active() && it.spec.faults().next().is_none());
+        let nodes = agents.filter_map(|agent| {
+            let host = hosts.get(&agent.id)?;
+            let mut node = Node::new(NodeKind::Active, agent, host, host.group());
+            node.is_in_use = agent.suspect_since.is_none() && !agent.inventory_due;
+            node.is_attached = (conditions.is_attached)(&agent.id);
+            Some(node)
+        });
+        let nodes: Vec<_> = nodes.collect();
+        let mut cluster = Self {
+            state,
+            n_agents: nodes.len(),
+            nodes,
+            reserved_nodes: OnceCell::new(),
+            accounts: BTreeMap::new(),
+            unconfigured: Account::default(),
+            capacity: state.capacity(),
+            headroom: None,
+            attempts: Attempts::default(),
+            assured: BTreeMap::new(),
+            waiting: BTreeMap::new(),
+            overdue_offers: BTreeSet::new(),
+            changed_nodes: BTreeSet::new(),
+        };
+        let wanted = wanted_pools(state);
+        let pools = state
+            .role_configs()
+            .filter(|it| role::parent(&it.role).is_none());
+        for config in pools {
+            let name = config.role.as_str();
+            let account = cluster.account_mut(PoolName::from_role(name));
+            account.lends =
+                account.policy.lend && !wanted.contains(name) && (conditions.is_idle)(name);
+        }
+        if !cluster.accounts.is_empty() {
+            let mut headroom = Headroom::default();
+            for node in cluster.nodes.iter().filter(|it| it.is_in_use) {
+                headroom.add_agent(node.agent, node.is_attached);
+            }
+            cluster.headroom = Some(headroom);
+        }
+        cluster
+    }
+
+    /// The model that explains a state: with its attempts, all taken as old enough to be preempted, and no claims yet.
+    #[must_use]
+    pub fn survey(
+        state: &'a State,
+        hosts: &'a Hosts,
+        conditions: Conditions<'_>,
+        runs: &[ActiveRun<'a>],
+    ) -> Self {
+        let mut cluster = Self::new(state, hosts, conditions);
+        cluster.add_runs(runs, ClusterTime(u64::MAX));
+        cluster
+    }
+
+    /// The node of an agent, unless that takes no tasks.
+    pub(crate) fn node_of(&self, agent: &AgentId) -> Option<usize> {
+        let agents = &self.nodes[..self.n_agents];
+        agents.binary_search_by(|it| it.agent.id.cmp(agent)).ok()
+    }
+
+    /// The same if it is in use.
+    pub(crate) fn usable_node_of(&self, agent: &AgentId) -> Option<usize> {
+        self.node_of(agent).filter(|at| self.nodes[*at].is_in_use)
+    }
+
+    /// The nodes on which a pool at the end of its allowance may still have room.
+    pub(crate) fn reserved_nodes(&self) -> &[usize] {
+        self.reserved_nodes.get_or_init(|| {
+            let all = 0..self.nodes.len();
+            all.filter(|at| self.nodes[*at].has_reservations())
+                .collect()
+        })
+    }
+
+    pub(crate) fn add_node(&mut self, mut node: Node<'a>) {
+        let is_in_use = std::mem::take(&mut node.is_in_use);
+        self.nodes.push(node);
+        self.reserved_nodes.take();
+        self.set_in_use(self.nodes.len() - 1, is_in_use);
+    }
+
+    pub(crate) fn set_in_use(&mut self, at: usize, is_in_use: bool) {
+        let node = &mut self.nodes[at];
+        if std::mem::replace(&mut node.is_in_use, is_in_use) != is_in_use
+            && let Some(headroom) = &mut self.headroom
+        {
+            let sign = if is_in_use { Sign::Plus } else { Sign::Minus };
+            count(&mut headroom.soon, sign, &node.room_at(Horizon::Soon));
+        }
+    }
+
+    pub(crate) fn account(&self, pool: PoolName<'_>) -> &Account {
+        self.accounts
+            .get(pool.as_str())
+            .unwrap_or(&self.unconfigured)
+    }
+
+    pub(crate) fn account_mut(&mut self, pool: PoolName<'a>) -> &mut Account {
+        self.accounts
+            .entry(pool)
+            .or_insert_with(|| Account::new(self.state, pool))
+    }
+
+    /// The room of all nodes in use, as far as it counts against quotas.
+    pub(crate) fn headroom(&self, horizon: Horizon) -> Quantities {
+        let Some(headroom) = &self.headroom else {
+            return Quantities::new();
+        };
+        if horizon == Horizon::Now {
+            return headroom.now.quantities();
+        }
+        let mut sum = headroom.soon.quantities();
+        if horizon == Horizon::AfterJobs {
+            sum.add_all(&self.attempts.on_nodes);
+        }
+        sum
+    }
+
+    /// The place of a pool in the order of the allocator: by guarantee, priority and share. Greater is first.
+    pub(crate) fn rank(&self, pool: PoolName<'_>) -> (Class, Reverse<u64>) {
+        let account = self.account(pool);
+        let mut held = account.used.clone();
+        held.add_all(&account.offered);
+        let share = dominant_share(&held, &self.capacity, account.weight);
+        // Bits order as numbers do that are not negative.
+        (account.class(), Reverse(share.to_bits()))
+    }
+
+    /// The outstanding offers of a node to outside frameworks.
+    pub(crate) fn outside_offers(&self, at: usize) -> impl Iterator<Item = &'a Offer> + use<'a> {
+        let state = self.state;
+        let offers = self.nodes[at].agent.offers.iter();
+        offers
+            .filter_map(move |id| state.offer(*id).map(AsRef::as_ref))
+            .filter(|it| !framework::is_reserved(it.framework.as_str()))
+    }
+
+    /// Counts the launch of one task in room that is there now.
+    pub(crate) fn launch(&mut self, tenant: Tenant<'a>, at: usize, resources: &Resources) {
+        self.take_idle(at, resources);
+        self.occupy(Sign::Plus, tenant, at, resources);
+        self.nodes[at].n_placed += 1;
+    }
+
+    /// Counts an outstanding offer that an engine will launch tasks on.
+    pub(crate) fn count_assigned(&mut self, offer: &'a Offer, n_tasks: usize) {
+        let tenant = Tenant {
+            pool: PoolName::from_role(&offer.role),
+            is_run: framework::JOBS.has_id(offer.framework.as_str()),
+        };
+        if let Some(at) = self.usable_node_of(&offer.agent) {
+            self.occupy(Sign::Plus, tenant, at, &offer.resources);
+            self.nodes[at].n_placed += n_tasks;
+            let account = self.account_mut(tenant.pool);
+            account.offered = account.offered.less(&charged(&offer.resources));
+        }
+    }
+
+    /// Counts an offer that this pass makes to an outside framework.
+    pub(crate) fn count_new_offer(&mut self, role: &str, agent: &AgentId, offer: &Resources) {
+        if let Some(account) = self.accounts.get_mut(role::top(role)) {
+            account.offered.add_all(&charged(offer));
+        }
+        if let Some(at) = self.usable_node_of(agent) {
+            self.take_idle(at, offer);
+            self.nodes[at].room_mut().newly_offered += offer;
+        }
+    }
+
+    pub(crate) fn take_idle(&mut self, at: usize, resources: &Resources) {
+        let room = self.nodes[at].room_mut();
+        room.idle = room.idle.less(resources);
+        if let Some(headroom) = &mut self.headroom {
+            count(&mut headroom.now, Sign::Minus, resources);
+        }
+    }
+
+    /// Gives a tenant room that comes soon, or with [`Sign::Minus`] takes that back.
+    pub(crate) fn occupy(
+        &mut self,
+        sign: Sign,
+        tenant: Tenant<'a>,
+        at: usize,
+        resources: &Resources,
+    ) {
+        change(
+            &mut self.nodes[at].room_mut().coming,
+            opposite(sign),
+            resources,
+        );
+        self.count_use(sign, tenant, Some(at), resources);
+    }
+
+    /// Keeps room for a tenant, or with [`Sign::Minus`] no longer.
+    pub(crate) fn hold(
+        &mut self,
+        sign: Sign,
+        tenant: Tenant<'a>,
+        at: usize,
+        resources: &Resources,
+    ) {
+        let node = &mut self.nodes[at];
+        change(&mut node.room_mut().claimed, sign, resources);
+        if let Some(headroom) = self.headroom.as_mut().filter(|_| node.is_attached) {
+            count(&mut headroom.now, opposite(sign), resources);
+        }
+        self.count_use(sign, tenant, Some(at), resources);
+    }
+
+    /// Counts a task as being killed, or with [`Sign::Minus`] no longer.
+    pub(crate) fn vacate(&mut self, sign: Sign, task: &'a Task) {
+        let tenant = Tenant {
+            pool: PoolName::from_role(&task.role),
+            is_run: framework::JOBS.has_id(task.key.framework.as_str()),
+        };
+        let at = self.usable_node_of(&task.agent);
+        if let Some(at) = at {
+            let node = &mut self.nodes[at];
+            change(&mut node.room_mut().coming, sign, &task.resources);
+            match sign {
+                Sign::Plus => node::raise(&mut node.bounds, &task.resources),
+                Sign::Minus => node::lower(&mut node.bounds, &task.resources),
+            }
+        }
+        self.count_use(opposite(sign), tenant, at, &task.resources);
+        let ending = &mut self.account_mut(tenant.pool).ending;
+        change_amounts(ending, sign, &charged(&task.resources));
+    }
+
+    /// Counts resources that a tenant has soon. Without a node they matter only to its quota.
+    fn count_use(
+        &mut self,
+        sign: Sign,
+        tenant: Tenant<'a>,
+        at: Option<usize>,
+        resources: &Resources,
+    ) {
+        let used = &mut self.account_mut(tenant.pool).used;
+        change_amounts(used, sign, &charged(resources));
+        if tenant.is_run {
+            self.count_run(sign, tenant.pool, at, resources);
+        }
+        let Some(at) = at else { return };
+        self.changed_nodes.insert(at);
+        if let Some(headroom) = &mut self.headroom {
+            count(&mut headroom.soon, opposite(sign), resources);
+        }
+    }
+
+    /// Counts resources that return when all runs have ended.
+    fn count_run(
+        &mut self,
+        sign: Sign,
+        pool: PoolName<'a>,
+        at: Option<usize>,
+        resources: &Resources,
+    ) {
+        let amounts = charged(resources);
+        change_amounts(&mut self.account_mut(pool).of_runs, sign, &amounts);
+        let Some(at) = at else { return };
+        change_amounts(&mut self.attempts.on_nodes, sign, &amounts);
+        let node = &mut self.nodes[at];
+        change(&mut node.room_mut().of_runs, sign, resources);
+        match sign {
+            Sign::Plus => node::raise(&mut node.bounds_of_runs, resources),
+            Sign::Minus => node::lower(&mut node.bounds_of_runs, resources),
+        }
+    }
+}
+
+impl Headroom {
+    fn add_agent(&mut self, agent: &Agent, is_attached: bool) {
+        count(&mut self.soon, Sign::Plus, &agent.total);
+        count(&mut self.soon, Sign::Minus, &agent.allocated);
+        if is_attached {
+            count(&mut self.now, Sign::Plus, &agent.total);
+            count(&mut self.now, Sign::Minus, &agent.allocated);
+            count(&mut self.now, Sign::Minus, &agent.offered);
+        }
+    }
+}
+
+fn count(tally: &mut Tally, sign: Sign, resources: &Resources) {
+    let entries = resources.entries().iter().filter(|it| is_charged(it));
+    tally.count(sign, entries.filter_map(Resource::scalar_sum));
+}
+
+const fn opposite(sign: Sign) -> Sign {
+    match sign {
+        Sign::Plus => Sign::Minus,
+        Sign::Minus => Sign::Plus,
+    }
+}
+
+fn change(sum: &mut Resources, sign: Sign, resources: &Resources) {
+    match sign {
+        Sign::Plus => *sum += resources,
+        Sign::Minus => *sum = sum.less(resources),
+    }
+}
+
+fn change_amounts(sum: &mut Quantities, sign: Sign, amounts: &Quantities) {
+    match sign {
+        Sign::Plus => sum.add_all(amounts),
+        Sign::Minus => *sum = sum.less(amounts),
+    }
+}

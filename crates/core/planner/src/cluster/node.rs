@@ -1,0 +1,167 @@
+//! One agent in the model, with its room.
+
+use std::cell::OnceCell;
+
+use regency_resources::{Milli, Resources};
+use regency_state::model::Agent;
+use regency_workload::constraint::Host;
+use regency_workload::fit::{Mismatch, SCALARS};
+
+use super::Horizon;
+use crate::shape::Shape;
+
+/// The kinds of node, in the order in which they are used. Only a trial has others than the first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum NodeKind {
+    /// An agent in use.
+    Active,
+    /// A machine that is requested.
+    Booting,
+    /// An agent that is scaled in, and could be taken back.
+    Leaving,
+    /// A machine that could be requested.
+    New,
+}
+
+/// The resources of a node that tasks could get.
+#[derive(Debug)]
+pub(crate) struct Room {
+    /// Neither used nor offered.
+    pub(crate) idle: Resources,
+    /// Idle, in offers that no engine will launch on, or used by tasks that are being killed.
+    pub(crate) coming: Resources,
+    /// Used by attempts that are not being killed, or assured to runs.
+    pub(crate) of_runs: Resources,
+    /// In assured claims, or held for a demand until the end of the pass.
+    pub(crate) claimed: Resources,
+    /// Offered to outside frameworks in this pass.
+    pub(crate) newly_offered: Resources,
+}
+
+/// An agent, or a machine that could have one.
+#[derive(Debug)]
+pub struct Node<'a> {
+    /// Its kind.
+    pub kind: NodeKind,
+    /// The real or expected agent.
+    pub agent: &'a Agent,
+    /// Its properties for constraints.
+    pub host: &'a Host,
+    /// Its agent group.
+    pub group: Option<&'a str>,
+    /// The tasks that were placed on it in the model.
+    pub n_placed: usize,
+    /// Whether tasks may be placed on it, and its room counts for guarantees.
+    pub is_in_use: bool,
+    pub(crate) is_attached: bool,
+    pub(crate) has_gpus: bool,
+    /// Upper bounds of [`SCALARS`] in its room soon. They exclude most nodes before their room is computed.
+    pub(super) bounds: [Milli; 4],
+    /// The same for the resources of runs.
+    pub(super) bounds_of_runs: [Milli; 4],
+    room: OnceCell<Room>,
+}
+
+impl<'a> Node<'a> {
+    /// A node without claims.
+    #[must_use]
+    pub fn new(kind: NodeKind, agent: &'a Agent, host: &'a Host, group: Option<&'a str>) -> Self {
+        let unused = |name| {
+            let used = agent.allocated.entries().iter().filter(|it| !it.key.shared);
+            let used = used.filter_map(|it| it.scalar_sum().filter(|(it, _)| *it == name));
+            agent.total.scalar(name) - used.map(|(_, amount)| amount).sum()
+        };
+        Self {
+            kind,
+            agent,
+            host,
+            group,
+            n_placed: 0,
+            is_in_use: kind <= NodeKind::Booting,
+            is_attached: true,
+            has_gpus: !agent.total.scalar("gpus").is_zero(),
+            bounds: SCALARS.map(unused),
+            bounds_of_runs: [Milli::ZERO; 4],
+            room: OnceCell::new(),
+        }
+    }
+
+    /// Whether it has neither real nor placed tasks.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.n_tasks() == 0
+    }
+
+    pub(crate) fn n_tasks(&self) -> usize {
+        self.agent.tasks.len() + self.n_placed
+    }
+
+    /// Checks that one task has room on it soon, whatever pools allow.
+    ///
+    /// # Errors
+    /// The first requirement that is not met.
+    pub fn check(&self, shape: &Shape<'_>) -> Result<(), Mismatch> {
+        let room = self.room_at(Horizon::Soon);
+        shape.fit(self.agent, self.host, &room, 0).map(drop)
+    }
+
+    /// False if a task of these [`SCALARS`] certainly has no room.
+    pub(crate) fn may_hold(&self, amounts: &[Milli; 4], horizon: Horizon) -> bool {
+        (0..SCALARS.len()).all(|index| match horizon {
+            Horizon::Now | Horizon::Soon => amounts[index] <= self.bounds[index],
+            Horizon::AfterJobs => amounts[index] <= self.bounds[index] + self.bounds_of_runs[index],
+        })
+    }
+
+    /// Its room, with that of claims.
+    pub(crate) fn room_with_claims(&self, horizon: Horizon) -> Resources {
+        let room = self.room();
+        match horizon {
+            Horizon::Now => room.idle.clone(),
+            Horizon::Soon => room.coming.clone(),
+            Horizon::AfterJobs => &room.coming + &room.of_runs,
+        }
+    }
+
+    /// Its room outside assured claims.
+    pub(crate) fn room_at(&self, horizon: Horizon) -> Resources {
+        self.room_with_claims(horizon).less(&self.room().claimed)
+    }
+
+    pub(crate) fn room(&self) -> &Room {
+        self.room.get_or_init(|| {
+            let coming = self.agent.total.less(&self.agent.allocated).non_shared();
+            Room {
+                idle: coming.less(&self.agent.offered),
+                coming,
+                of_runs: Resources::new(),
+                claimed: Resources::new(),
+                newly_offered: Resources::new(),
+            }
+        })
+    }
+
+    pub(super) fn room_mut(&mut self) -> &mut Room {
+        self.room();
+        self.room.get_mut().expect("it was just computed")
+    }
+
+    pub(crate) fn has_reservations(&self) -> bool {
+        let mut keys = self.agent.total.iter();
+        keys.any(|(key, _)| !key.reservations.is_empty())
+    }
+}
+
+/// Adds the [`SCALARS`] of resources to bounds.
+pub(super) fn raise(bounds: &mut [Milli; 4], resources: &Resources) {
+    for (bound, name) in bounds.iter_mut().zip(SCALARS) {
+        *bound += resources.scalar(name);
+    }
+}
+
+/// Undoes [`raise`].
+pub(super) fn lower(bounds: &mut [Milli; 4], resources: &Resources) {
+    for (bound, name) in bounds.iter_mut().zip(SCALARS) {
+        *bound = *bound - resources.scalar(name);
+    }
+}

@@ -1,0 +1,108 @@
+//! The name of a pool, and its account in the model.
+
+use std::borrow::Borrow;
+use std::fmt;
+
+use regency_resources::{Milli, Quantities, role};
+use regency_state::State;
+use regency_state::model::{PoolPolicy, Quota};
+
+/// The name of a pool: a top-level role, never one below it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct PoolName<'a>(&'a str);
+
+impl<'a> PoolName<'a> {
+    /// The pool that a role belongs to.
+    #[must_use]
+    pub fn from_role(role: &'a str) -> Self {
+        Self(role::top(role))
+    }
+
+    /// Its text.
+    #[must_use]
+    pub const fn as_str(self) -> &'a str {
+        self.0
+    }
+}
+
+impl Borrow<str> for PoolName<'_> {
+    fn borrow(&self) -> &str {
+        self.0
+    }
+}
+
+impl fmt::Display for PoolName<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+/// The rank of a pool without its share. Greater is first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Class {
+    pub(crate) is_below_guarantee: bool,
+    pub(crate) priority: u32,
+}
+
+/// The configuration and use of one pool. Amounts are those that count against quotas.
+#[derive(Debug, Default)]
+pub(crate) struct Account {
+    pub(crate) policy: PoolPolicy,
+    pub(crate) quota: Quota,
+    pub(crate) weight: Milli,
+    /// Its use soon: with assured claims and the offers that engines will launch on, without tasks that are being killed.
+    pub(crate) used: Quantities,
+    /// Its other offers.
+    pub(crate) offered: Quantities,
+    /// Its tasks that are being killed.
+    pub(crate) ending: Quantities,
+    /// The part of `used` that returns when all runs have ended.
+    pub(crate) of_runs: Quantities,
+    pub(crate) preemptible: Quantities,
+    /// Whether others may borrow its unused guarantee now.
+    pub(crate) lends: bool,
+}
+
+impl Account {
+    pub(super) fn new(state: &State, pool: PoolName<'_>) -> Self {
+        let consumed = state.consumed_quota(pool.as_str());
+        Self {
+            policy: state.policy_of(pool.as_str()),
+            quota: state.quota_of(pool.as_str()),
+            weight: state.weight_of(pool.as_str()),
+            used: consumed.without_offers(),
+            offered: consumed.offered,
+            ..Self::default()
+        }
+    }
+
+    /// The unused part of its guarantee.
+    pub(crate) fn lack(&self) -> Quantities {
+        self.quota.guarantees.less(&self.used)
+    }
+
+    pub(crate) fn class(&self) -> Class {
+        let guarantees = &self.quota.guarantees;
+        Class {
+            is_below_guarantee: !guarantees.is_empty()
+                && guarantees.iter().all(|(name, it)| self.used.get(name) < it),
+            priority: self.policy.priority,
+        }
+    }
+
+    /// Its use above its limits.
+    pub(crate) fn overhang(&self) -> Quantities {
+        let limits = self.quota.limits.iter();
+        limits
+            .map(|(name, limit)| (name.clone(), self.used.get(name) - *limit))
+            .collect()
+    }
+
+    /// Whether its limits allow these further amounts.
+    pub(crate) fn allows(&self, amounts: &Quantities) -> bool {
+        amounts.iter().all(|(name, amount)| {
+            let limit = self.quota.limits.get(name);
+            limit.is_none_or(|it| self.used.get(name) + amount <= *it)
+        })
+    }
+}

@@ -1,0 +1,246 @@
+//! The input that the engines give the planner: what their apps and runs lack.
+
+use std::borrow::Borrow;
+use std::collections::BTreeMap;
+use std::fmt;
+
+use regency_resources::{Milli, Resources};
+use regency_state::State;
+use regency_state::model::{Claim, Task};
+use regency_types::{AgentId, ClusterTime, DurationMs};
+use regency_workload::constraint::Hosts;
+use regency_workload::framework::{BuiltinFramework, JOBS, SERVICES};
+
+use crate::cluster::ActiveRun;
+use crate::shape::Shape;
+
+const APP_PREFIX: &str = "app ";
+
+/// The app or run that room is for, in words for people. It is the key of a claim, and so a stored format.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Owner(String);
+
+impl Owner {
+    /// The app with this id.
+    #[must_use]
+    pub fn app(id: &str) -> Self {
+        Self(format!("{APP_PREFIX}{id}"))
+    }
+
+    /// A run of a job.
+    #[must_use]
+    pub fn run(id: &str, job: &str) -> Self {
+        Self(format!("run {id} of {job}"))
+    }
+
+    /// The owner with this text, as claims and records of preemptions have it.
+    #[must_use]
+    pub fn from_text(text: &str) -> Self {
+        Self(text.to_owned())
+    }
+
+    /// The id of the app, if it is one.
+    #[must_use]
+    pub fn as_app(&self) -> Option<&str> {
+        self.0.strip_prefix(APP_PREFIX)
+    }
+
+    /// The ids of the run and of its job, if it is one.
+    #[must_use]
+    pub fn as_run(&self) -> Option<(&str, &str)> {
+        self.0.strip_prefix("run ")?.split_once(" of ")
+    }
+
+    /// Its text.
+    #[must_use]
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+
+    pub(crate) fn framework(&self) -> BuiltinFramework {
+        self.as_app().map_or(JOBS, |_| SERVICES)
+    }
+}
+
+impl Borrow<str> for Owner {
+    fn borrow(&self) -> &str {
+        &self.0
+    }
+}
+
+impl fmt::Display for Owner {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+/// Demands of one shape, in their order: one app, or runs that differ only in their time of submission. When the first
+/// has no room, the others are not tried. A lane that is known to be too large is dropped before `shape` and `demands`
+/// are read, so only these may be costly.
+pub struct Lane<'a> {
+    /// Changes whenever `shape` does.
+    pub digest: u128,
+    /// The roles in which it may run, the preferred one first.
+    pub roles: &'a [String],
+    /// The amount of each of the scalars cpus, mem, disk and gpus that one task needs at least.
+    pub amounts: [Milli; 4],
+    /// Its priority in its pool; `None` for an app, which goes before all runs.
+    pub priority: Option<u8>,
+    /// The principal that submitted its runs.
+    pub submitter: Option<&'a str>,
+    /// No demand of it has a lower [`Demand::sequence`].
+    pub sequence: u64,
+    /// Builds its shape in one of its roles.
+    pub shape: Box<dyn Fn(&'a str) -> Option<Shape<'a>> + 'a>,
+    /// Its demands.
+    pub demands: Box<dyn Iterator<Item = Demand<'a>> + 'a>,
+}
+
+/// The tasks that one app or run lacks.
+#[derive(Default)]
+pub struct Demand<'a> {
+    /// The app or run.
+    pub owner: Owner,
+    /// Among equals, the lowest goes first.
+    pub sequence: u64,
+    /// The tasks that its engine would launch now.
+    pub count: usize,
+    /// The most tasks that one log entry launches for it.
+    pub batch_max: usize,
+    /// Whether all of `count` start together or none does. One of them then needs a port.
+    pub is_gang: bool,
+    /// Whether it may use the guarantees that other pools lend.
+    pub borrows: bool,
+    /// Whether attempts may be killed for it.
+    pub may_preempt: bool,
+    /// The agent on which it has just failed.
+    pub failed_on: Option<&'a str>,
+    /// The bytes that the record of a price adds to a log entry.
+    pub record_bytes: usize,
+    /// `None` if none of its pools has a price.
+    pub bidder: Option<Box<dyn Bidder + 'a>>,
+    /// Empty for a run.
+    pub restart: Restart<'a>,
+}
+
+impl Demand<'_> {
+    /// The least number of tasks that is of use.
+    pub(crate) fn n_required(&self) -> usize {
+        if self.is_gang { self.count } else { 1 }
+    }
+}
+
+/// The instances of an app that have a right to the room of their predecessors.
+#[derive(Debug, Default)]
+pub struct Restart<'a> {
+    /// The instances that it lacks, also those that cannot be launched yet.
+    pub n_lacking: usize,
+    /// The rest of its back-off.
+    pub delay: DurationMs,
+    /// The tasks that are being killed or have just ended, and have no successor yet.
+    pub vacated: Vec<&'a Task>,
+    /// A serving instance that the engine stops as soon as its successor has room.
+    pub predecessor: Option<&'a Task>,
+}
+
+/// The money of a run.
+pub trait Bidder {
+    /// Its terms in a role, for at least `required` and at most `wanted` tasks.
+    fn terms(&self, role: &str, required: usize, wanted: usize) -> Terms;
+
+    /// Deducts the deposits of tasks from the balance that later terms count on.
+    fn pay(&self, role: &str, rate: Milli, n_tasks: usize);
+}
+
+/// The terms on which a demand competes in a role.
+#[derive(Debug, Clone, Copy)]
+pub enum Terms {
+    /// It pays nothing there.
+    Free,
+    /// It bids.
+    Priced(Tender),
+    /// It cannot pay the floor.
+    Unaffordable,
+}
+
+/// A bid in a pool with a price.
+#[derive(Debug, Clone, Copy)]
+pub struct Tender {
+    /// The bid that counts; the floor for a run that goes first because it has waited.
+    pub rate: Milli,
+    /// Set if it goes first because it has waited: since when.
+    pub aged_since: Option<ClusterTime>,
+    /// The tasks that its budget covers at that rate.
+    pub n_tasks: usize,
+}
+
+/// Persistent volumes that the service engine needs an offer of, to destroy them.
+#[derive(Debug)]
+pub struct VolumeDemand<'a> {
+    /// Their app.
+    pub owner: Owner,
+    /// The role that they are reserved for.
+    pub role: &'a str,
+    /// Their agent.
+    pub agent: &'a AgentId,
+    /// The volumes.
+    pub resources: &'a Resources,
+}
+
+/// The input from the service engine.
+#[derive(Default)]
+pub struct AppDemands<'a> {
+    /// The hosts of all agents; `None` in a cluster without apps.
+    pub hosts: Option<&'a Hosts>,
+    /// One for each app that lacks instances.
+    pub lanes: Vec<Lane<'a>>,
+    /// The volumes to destroy.
+    pub volumes: Vec<VolumeDemand<'a>>,
+    /// The state on which the engine has decided them. It knows no instance that ended later.
+    pub decided_on: Option<&'a State>,
+}
+
+impl<'a> AppDemands<'a> {
+    /// Whether anything waits, or an instance has ended that the engine has not seen.
+    pub(crate) fn needs_pass(&self, state: &'a State) -> bool {
+        !self.lanes.is_empty()
+            || !self.volumes.is_empty()
+            || self.unseen_ends(state).next().is_some()
+    }
+
+    /// The instances that ended after the engine had decided, and that it had not killed before.
+    pub(crate) fn unseen_ends(&self, state: &'a State) -> impl Iterator<Item = &'a Task> + use<'a> {
+        let changes = self
+            .decided_on
+            .into_iter()
+            .flat_map(|it| state.tasks_since(it));
+        let ended = changes.filter(|change| {
+            change
+                .before
+                .is_none_or(|it| it.is_charged() && it.kill.is_none())
+                && change.after.is_none_or(|it| it.is_terminal())
+        });
+        ended
+            .filter_map(|change| change.after.or(change.before).map(AsRef::as_ref))
+            .filter(|task| SERVICES.has_id(task.key.framework.as_str()))
+    }
+}
+
+/// The input from the job engine.
+#[derive(Default)]
+pub struct RunDemands<'a> {
+    /// The hosts of all agents; `None` in a cluster without jobs.
+    pub hosts: Option<&'a Hosts>,
+    /// The runs that wait only for room.
+    pub lanes: Vec<Lane<'a>>,
+    /// Whether a new leader has yet to read some runs. Until then, no claim is made and nobody is preempted.
+    pub is_partial: bool,
+    /// Whether any job has a field of pools.
+    pub uses_pools: bool,
+    /// The running tasks of each submitter. It may be empty if all lanes have the same.
+    pub n_running: BTreeMap<Option<&'a str>, usize>,
+    /// Lists the runs that have tasks. It is called only in a cluster that uses pools.
+    pub active: Option<Box<dyn Fn() -> Vec<ActiveRun<'a>> + 'a>>,
+    /// The stored claims whose runs still wait.
+    pub claims: Vec<&'a Claim>,
+}

@@ -1,0 +1,82 @@
+//! The planner: the one place that decides where the instances of apps and the tasks of jobs get room. No I/O.
+//!
+//! # Terms
+//!
+//! | term | meaning |
+//! |---|---|
+//! | [`Shape`] | what one task needs of an agent: resources, ports, volumes and constraints |
+//! | [`Demand`] | the tasks of one shape that an app or a run lacks; its [`Owner`] is that app or run |
+//! | [`Lane`] | demands that differ only in their time of submission |
+//! | room | the resources that no task uses. It is there *now*, *soon* (when offers have returned and kills have taken effect), or *after jobs* |
+//! | allowance | the part of the room that limits, guarantees and loans leave to one pool |
+//! | claim | room on named agents that the state keeps for one owner. An *assured* one is there soon, a *waiting* one after jobs |
+//! | kept room | the assured claim of an app whose instance restarts |
+//! | victim | a preemptible attempt whose end makes room |
+//! | [`Cause`] | the reason why a demand gets no room |
+//!
+//! # One pass
+//!
+//! [`Planner::plan`] first gives restarting instances their kept room. Then the allocator says whose turn it is. An
+//! outside framework is offered an agent. For a role with demands, the planner takes the first demand of its pool, and
+//! does the first of these that is possible:
+//!
+//! 1. **Launch**: one task has room now. Exactly that is offered to its engine.
+//! 2. **Claim** or **await**: it has room soon. It gets an assured claim, or waits for the offers of others to return.
+//! 3. **Preempt**: it has room once victims have ended. Their kills and its assured claim are one transaction.
+//! 4. **Wait**: the first demand of a pool gets a waiting claim, so that later ones cannot starve it.
+//!
+//! # Example
+//!
+//! Two agents have four cpus each. Pool `ml` is guaranteed four cpus and lends them. The preemptible array `render` of
+//! pool `batch` runs three tasks of one cpu on the first agent and four on the second. The app `web` of `batch` then
+//! lacks an instance of one cpu, and the run `train` of `ml` a task of four.
+//!
+//! `ml` is below its guarantee, so it has the first turn. `train` has no room now or soon. It stays within its
+//! guarantee, so it may preempt. If the tasks on the first agent are the youngest, those three are the victims, and
+//! `train` gets an assured claim on that agent. In the turn of `batch`, `web` goes before `render`, because instances
+//! go before runs. The free cpu is claimed, so it preempts one task on the second agent. `render` waits, and preempts
+//! nobody. When the victims have ended, a later pass offers both claims, and the engines launch on those offers.
+//!
+//! # Reading order
+//!
+//! | module | job |
+//! |---|---|
+//! | `shape`, `demand` | the input |
+//! | `cluster` | the model of agents, pools, attempts and claims |
+//! | `ranking`, `allowance`, `placement` | where tasks fit on the model |
+//! | `preemption`, `loans` | which attempts lose their room, and what may be lent |
+//! | `pass` | one pass, with the four steps above |
+//! | `planner`, `assignments` | the leader's memory between passes, and what the engines read of it |
+//! | `cause`, `trial` | the same model, for status, `plan` and the scaler |
+//!
+//! Every guarantee rests on the state. A new leader finds the claims and the kills, and so preempts nobody twice.
+
+mod allowance;
+mod assignments;
+mod cause;
+mod cluster;
+mod demand;
+mod loans;
+mod pass;
+mod placement;
+mod planner;
+mod preemption;
+mod ranking;
+mod shape;
+mod trial;
+
+pub use assignments::{Assignments, OwnedOffers, Stop};
+pub use cause::{Cause, Diagnosis, WaitingApp};
+pub use cluster::{ActiveRun, Cluster, Conditions, Node, NodeKind, PoolName};
+pub use demand::{
+    AppDemands, Bidder, Demand, Lane, Owner, Restart, RunDemands, Tender, Terms, VolumeDemand,
+};
+pub use loans::{Loans, PREEMPTIBLE_LABEL, reclaimable, wanted_pools};
+pub use pass::{Award, Plan};
+pub use planner::{Inputs, Planner};
+pub use preemption::Preemption;
+pub use shape::{Fit, IdleVolume, Shape, VolumeChoice, VolumeNeeds};
+pub use trial::{Obstacle, PendingTasks, Trial};
+
+#[cfg(test)]
+mod fixture;

@@ -1,0 +1,144 @@
+//! The lending of guarantees: which pools lend now, and how much of a loan preemption can take back.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use prost::Message as _;
+use regency_allocator::ClusterView;
+use regency_resources::{Quantities, Sign, Tally, role};
+use regency_state::model::{Framework, Task};
+use regency_state::{State, charged};
+use regency_types::ClusterTime;
+use regency_wire::v1::TaskInfo;
+use regency_workload::framework::{self, JOBS};
+
+/// The label of the tasks of preemptible jobs. Running tasks keep it, so it is a stored format.
+pub const PREEMPTIBLE_LABEL: &str = "regency.preemptible";
+
+/// An outside framework in one of its pools.
+pub(crate) struct Membership<'a> {
+    pub(crate) framework: &'a Framework,
+    pub(crate) pool: &'a str,
+    pub(crate) wants_offers: bool,
+}
+
+/// The subscribed outside frameworks in each of their roles.
+pub(crate) fn memberships(state: &State) -> impl Iterator<Item = Membership<'_>> {
+    let frameworks = state.frameworks();
+    frameworks
+        .filter(|it| it.is_subscribed() && !framework::is_reserved(it.id.as_str()))
+        .flat_map(|framework| {
+            framework.spec.roles.iter().map(move |name| Membership {
+                framework,
+                pool: role::top(name),
+                wants_offers: !framework.suppressed.contains(name),
+            })
+        })
+}
+
+/// The pools in which an outside framework wants offers.
+#[must_use]
+pub fn wanted_pools(state: &State) -> BTreeSet<&str> {
+    let wanting = memberships(state).filter(|it| it.wants_offers);
+    wanting.map(|it| it.pool).collect()
+}
+
+/// The part of a pool's `preemptible` use that is above its guarantee. A resource that the guarantee does not name is
+/// all above it.
+#[must_use]
+pub fn reclaimable(
+    guarantee: &Quantities,
+    used: &Quantities,
+    preemptible: &Quantities,
+) -> Quantities {
+    preemptible.least(&used.less(guarantee))
+}
+
+/// The leader's memory of lenders and borrowers. Losing it only delays a loan. It costs nothing unless a pool lends.
+#[derive(Debug, Default)]
+pub struct Loans {
+    state: State,
+    /// The resources of preemptible tasks, by pool.
+    preemptible: BTreeMap<String, Tally>,
+    /// For each lender, the last time at which an outside framework wanted offers in it, or may have.
+    last_wanted: BTreeMap<String, ClusterTime>,
+    /// The lenders in which that is too recent.
+    paused: BTreeSet<String>,
+}
+
+impl Loans {
+    /// Follows a later state.
+    pub fn follow(&mut self, state: &State, now: ClusterTime) {
+        let lends = |pool: &str| state.policy_of(pool).lend;
+        if !state.role_configs().any(|it| lends(&it.role)) {
+            *self = Self::default();
+            return;
+        }
+        // Those that wanted offers in the last state have done so until now.
+        for pool in wanted_pools(&self.state) {
+            self.last_wanted.insert(pool.to_owned(), now);
+        }
+        // A framework that is first seen with suppressed offers may have wanted some under the last leader.
+        for member in memberships(state).filter(|it| lends(it.pool)) {
+            if member.wants_offers || !self.last_wanted.contains_key(member.pool) {
+                self.last_wanted.insert(member.pool.to_owned(), now);
+            }
+        }
+        self.last_wanted.retain(|pool, _| lends(pool));
+        let wanted = wanted_pools(state);
+        let recent = self.last_wanted.iter().filter(|(pool, time)| {
+            wanted.contains(pool.as_str()) || now.since(**time) < state.policy_of(pool).lend_after
+        });
+        self.paused = recent.map(|(pool, _)| pool.clone()).collect();
+        self.follow_tasks(state);
+    }
+
+    fn follow_tasks(&mut self, state: &State) {
+        let before = std::mem::replace(&mut self.state, state.clone());
+        for change in state.tasks_since(&before) {
+            for (sign, task) in [(Sign::Plus, change.after), (Sign::Minus, change.before)] {
+                if let Some(task) = task.filter(|it| it.is_charged() && is_preemptible(it)) {
+                    let pool = role::top(&task.role).to_owned();
+                    let tally = self.preemptible.entry(pool).or_default();
+                    tally.count(sign, charged(&task.resources).iter());
+                }
+            }
+        }
+        self.preemptible.retain(|_, tally| !tally.is_empty());
+    }
+
+    /// The pools that would lend if no outside framework had wanted offers in them lately.
+    #[must_use]
+    pub fn paused(&self) -> &BTreeSet<String> {
+        &self.paused
+    }
+
+    /// Lets the allocator hold back only the part of a lent guarantee that preemption cannot give back. Otherwise
+    /// borrowers would keep outside frameworks from room that nobody is guaranteed.
+    pub fn reduce_guarantees(&self, view: &mut ClusterView) {
+        let state = &self.state;
+        let mut cover = Quantities::new();
+        for (pool, tally) in &self.preemptible {
+            let guarantee = state.quota_of(pool).guarantees;
+            let used = state.consumed_quota(pool).without_offers();
+            cover.add_all(&reclaimable(&guarantee, &used, &tally.quantities()));
+        }
+        let lenders = view.roles.iter_mut();
+        for lender in lenders.filter(|it| state.policy_of(&it.role).lend) {
+            if !self.paused.contains(&lender.role) {
+                let unused = lender.guarantees.less(&state.committed_quota(&lender.role));
+                let covered = unused.least(&cover);
+                cover = cover.less(&covered);
+                lender.guarantees = lender.guarantees.less(&covered);
+            }
+        }
+    }
+}
+
+fn is_preemptible(task: &Task) -> bool {
+    let has_label = |info: TaskInfo| {
+        let mut labels = info.labels.iter().flat_map(|it| &it.labels);
+        labels.any(|it| it.key == PREEMPTIBLE_LABEL)
+    };
+    JOBS.has_id(task.key.framework.as_str())
+        && TaskInfo::decode(task.info.clone()).is_ok_and(has_label)
+}

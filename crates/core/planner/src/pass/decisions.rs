@@ -1,0 +1,543 @@
+//! The decisions of a pass, and their form for the log: offers, changes of claims, and kills.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use regency_allocator::OfferPlan;
+use regency_resources::{Milli, Quantities, Resources};
+use regency_state::model::Claim;
+use regency_state::{ClaimChange, ClaimRequest, State, bounds, charged};
+use regency_types::{AgentId, ClusterTime, DurationMs};
+use regency_workload::framework::{BuiltinFramework, SERVICES};
+
+use crate::assignments::{Assignment, Stop};
+use crate::cluster::{Cluster, Parts, PoolName};
+use crate::demand::{Demand, Owner, Tender};
+use crate::preemption::{Kills, Preemption};
+
+/// Most new claims and kills of one pass, and the agents of those claims, so that they fit into one log entry.
+const GRANTS_MAX: usize = 64;
+const KILLS_MAX: usize = 500;
+const PARTS_MAX: usize = 500;
+/// Most bytes of the records of prices and preemptions that a pass causes.
+const RECORD_BYTES_MAX: usize = 256 * 1024;
+/// Most apps that have kept room, and most instances of them. Others restart in their turn.
+const KEPT_ROOMS_MAX: usize = bounds::CLAIMS_MAX / 4;
+const KEPT_INSTANCES_MAX: usize = 1_000;
+/// Most assured claims of runs, and most waiting claims.
+const RUN_CLAIMS_MAX: usize = bounds::CLAIMS_MAX * 3 / 8;
+const WAITING_CLAIMS_MAX: usize = bounds::CLAIMS_MAX / 4;
+/// A claim is renewed when it has less than this left.
+const RENEWAL: DurationMs = DurationMs(bounds::CLAIM_LIFE.0 / 2);
+
+/// The price that a run has won, for one cpu and one hour.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Award {
+    /// What it pays.
+    pub price: Milli,
+    /// The part of its bid that counted.
+    pub bid: Milli,
+}
+
+/// The result of a pass. Its claims, preemptions and awards are committed in one transaction, and then its offers.
+#[derive(Debug, Default)]
+pub struct Plan {
+    /// The offers to engines, and then those to outside frameworks.
+    pub offers: Vec<OfferPlan>,
+    /// The changes of claims, in their order.
+    pub claims: Vec<ClaimChange>,
+    /// The attempts to kill.
+    pub preemptions: Vec<Preemption>,
+    /// The runs that got a claim, each with its price if it pays one.
+    pub awards: Vec<(Owner, Option<Award>)>,
+    /// The time after which the next pass is due if nothing changes; `None` for never.
+    pub pause: Option<DurationMs>,
+}
+
+impl Plan {
+    pub(crate) fn shorten_pause(&mut self, pause: DurationMs) {
+        self.pause = Some(self.pause.map_or(pause, |it| it.min(pause)));
+    }
+}
+
+/// A plan, with what the planner keeps of it.
+#[derive(Debug, Default)]
+pub(crate) struct PassResult {
+    pub(crate) plan: Plan,
+    /// The offers to engines that its transaction and then its entries of offers will make.
+    pub(crate) planned: Vec<(OfferPlan, Assignment)>,
+    pub(crate) stops: BTreeMap<Owner, Stop>,
+    pub(crate) awaited: BTreeSet<AgentId>,
+}
+
+/// Room of one owner in one role.
+struct Holding<'a> {
+    role: &'a str,
+    parts: Parts,
+    /// The tasks on each node.
+    n_tasks: BTreeMap<usize, usize>,
+}
+
+impl<'a> Holding<'a> {
+    fn new(role: &'a str, parts: Parts) -> Self {
+        Self {
+            role,
+            parts,
+            n_tasks: BTreeMap::new(),
+        }
+    }
+
+    fn add(&mut self, node: usize, resources: &Resources, n_tasks: usize) {
+        *self.parts.entry(node).or_default() += resources;
+        *self.n_tasks.entry(node).or_default() += n_tasks;
+    }
+
+    fn request(&self, cluster: &Cluster<'_>, owner: &Owner, is_assured: bool) -> ClaimRequest {
+        let parts = self.parts.iter();
+        ClaimRequest {
+            owner: owner.as_str().to_owned(),
+            framework: owner.framework().id(cluster.state),
+            role: self.role.to_owned(),
+            is_assured,
+            resources: parts
+                .map(|(node, it)| (cluster.nodes[*node].agent.id.clone(), it.clone()))
+                .collect(),
+        }
+    }
+
+    fn offers(&self, cluster: &Cluster<'_>, owner: &Owner) -> Vec<(OfferPlan, Assignment)> {
+        let framework = owner.framework().id(cluster.state);
+        let offer = |(node, resources): (&usize, &Resources)| {
+            let plan = OfferPlan {
+                framework: framework.clone(),
+                role: self.role.to_owned(),
+                agent: cluster.nodes[*node].agent.id.clone(),
+                resources: resources.clone(),
+            };
+            let assignment = Assignment {
+                owner: owner.clone(),
+                n_tasks: self.n_tasks[node],
+            };
+            (plan, assignment)
+        };
+        self.parts.iter().map(offer).collect()
+    }
+}
+
+/// An assured claim of these parts.
+pub(super) fn assured_claim(
+    cluster: &Cluster<'_>,
+    owner: &Owner,
+    role: &str,
+    parts: Parts,
+) -> ClaimRequest {
+    Holding::new(role, parts).request(cluster, owner, true)
+}
+
+/// An assured claim of a run that this pass has decided.
+struct Grant<'a> {
+    owner: Owner,
+    room: Holding<'a>,
+    tender: Option<Tender>,
+}
+
+#[derive(Default)]
+pub(super) struct Decisions<'a> {
+    pub(super) n_launches: usize,
+    pub(super) awaited: BTreeSet<AgentId>,
+    /// The pools whose limit, and `None` for the guarantees, that offers were awaited for.
+    pub(super) awaited_quotas: BTreeSet<Option<PoolName<'a>>>,
+    /// Whether the service engine and the job engine have too many offers to get more.
+    are_behind: [bool; 2],
+    /// In the order of their first turn.
+    launches: Vec<(Owner, Holding<'a>)>,
+    launch_of: BTreeMap<(Owner, &'a str), usize>,
+    /// The launches in kept room.
+    restarts: BTreeMap<Owner, Holding<'a>>,
+    kept_rooms: BTreeMap<Owner, Holding<'a>>,
+    n_kept_rooms: usize,
+    n_kept_instances: usize,
+    stops: BTreeMap<Owner, Stop>,
+    /// The stored assured claims of runs that stay.
+    retained: Vec<&'a Claim>,
+    /// The owners of stored claims that are neither renewed nor released.
+    untouched: BTreeSet<&'a str>,
+    has_offered_claims: bool,
+    grants: Vec<Grant<'a>>,
+    n_grants: usize,
+    n_parts: usize,
+    /// The waiting claims that this pass has confirmed or made.
+    waiting: Vec<(Owner, Holding<'a>)>,
+    preemptions: Vec<Preemption>,
+    /// The size of the record of each preempted run, by its number among the active ones.
+    preempted_bytes: BTreeMap<usize, usize>,
+    awarded_bytes: usize,
+    /// The bids that are left waiting.
+    losing: BTreeMap<Owner, BTreeMap<PoolName<'a>, Milli>>,
+}
+
+impl<'a> Decisions<'a> {
+    pub(super) fn set_behind(&mut self, engine: BuiltinFramework, is_behind: bool) {
+        self.are_behind[usize::from(engine.name != SERVICES.name)] = is_behind;
+    }
+
+    /// `priority` is that of a lane.
+    pub(super) fn is_behind(&self, priority: Option<u8>) -> bool {
+        self.are_behind[usize::from(priority.is_some())]
+    }
+
+    pub(super) fn launch(
+        &mut self,
+        owner: &Owner,
+        role: &'a str,
+        node: usize,
+        resources: &Resources,
+        n_tasks: usize,
+    ) {
+        let index = *self
+            .launch_of
+            .entry((owner.clone(), role))
+            .or_insert_with(|| {
+                self.launches
+                    .push((owner.clone(), Holding::new(role, Parts::new())));
+                self.launches.len() - 1
+            });
+        self.launches[index].1.add(node, resources, n_tasks);
+        self.n_launches += 1;
+    }
+
+    pub(super) fn restart(
+        &mut self,
+        owner: &Owner,
+        role: &'a str,
+        node: usize,
+        resources: &Resources,
+    ) {
+        let room = self.restarts.entry(owner.clone());
+        room.or_insert_with(|| Holding::new(role, Parts::new()))
+            .add(node, resources, 1);
+    }
+
+    /// Adds to the claim of an app, as far as one claim can have it.
+    pub(super) fn keep(&mut self, owner: &Owner, role: &'a str, parts: Parts) {
+        for (node, resources) in parts {
+            let room = self.kept_rooms.entry(owner.clone());
+            let room = room.or_insert_with(|| Holding::new(role, Parts::new()));
+            if room.parts.len() < bounds::CLAIM_AGENTS_MAX || room.parts.contains_key(&node) {
+                room.add(node, &resources, 0);
+            }
+        }
+    }
+
+    pub(super) fn count_kept_room(&mut self, n_instances: usize) {
+        self.n_kept_rooms += usize::from(n_instances > 0);
+        self.n_kept_instances += n_instances;
+    }
+
+    pub(super) fn has_too_much_kept_room(&self) -> bool {
+        self.n_kept_rooms >= KEPT_ROOMS_MAX || self.n_kept_instances >= KEPT_INSTANCES_MAX
+    }
+
+    /// Whether an app has an assured claim, which leaves no place for a waiting one.
+    pub(super) fn has_kept_room(&self, owner: &Owner) -> bool {
+        self.kept_rooms.contains_key(owner)
+            || self.restarts.contains_key(owner)
+            || self.stops.contains_key(owner)
+            || self.untouched.contains(owner.as_str())
+    }
+
+    pub(super) fn stop(&mut self, owner: &Owner, stop: Stop) {
+        self.stops.insert(owner.clone(), stop);
+    }
+
+    pub(super) fn retain(&mut self, claim: &'a Claim) {
+        self.retained.push(claim);
+    }
+
+    pub(super) fn leave_alone(&mut self, claim: &'a Claim) {
+        self.untouched.insert(&claim.owner);
+    }
+
+    /// Keeps the claim of an app until its offers are answered.
+    pub(super) fn leave_offered(&mut self, claim: &'a Claim) {
+        self.leave_alone(claim);
+        self.has_offered_claims = true;
+    }
+
+    /// Whether further claims and kills must wait for the next pass.
+    pub(super) fn is_full(&self) -> bool {
+        self.n_grants >= GRANTS_MAX
+            || self.n_parts >= PARTS_MAX
+            || self.retained.len() + self.grants.len() >= RUN_CLAIMS_MAX
+            || self
+                .preemptions
+                .iter()
+                .map(|it| it.tasks.len())
+                .sum::<usize>()
+                >= KILLS_MAX
+            || self.awarded_bytes + self.preempted_bytes.values().sum::<usize>() >= RECORD_BYTES_MAX
+    }
+
+    pub(super) fn kill(&mut self, cluster: &Cluster<'_>, kills: Kills, claimant: Option<&Owner>) {
+        for (victim, rule) in kills {
+            let victim = &cluster.attempts.victims[victim];
+            self.preempted_bytes.insert(victim.run, victim.record_bytes);
+            self.preemptions.push(Preemption {
+                tasks: victim.tasks.iter().map(|it| it.key.task.clone()).collect(),
+                claimant: claimant.cloned(),
+                rule,
+            });
+        }
+    }
+
+    /// Adds an assured claim. A full pass leaves out one that no task was killed for: it goes on only to find the bids
+    /// that lose.
+    pub(super) fn grant(
+        &mut self,
+        demand: &Demand<'_>,
+        role: &'a str,
+        parts: Parts,
+        tender: Option<Tender>,
+        has_victims: bool,
+    ) {
+        self.losing.remove(&demand.owner);
+        let is_app = demand.owner.as_app().is_some();
+        if !has_victims && (self.is_full() || (is_app && self.has_too_much_kept_room())) {
+            return;
+        }
+        self.n_grants += 1;
+        self.n_parts += parts.len();
+        if is_app {
+            self.count_kept_room(parts.len());
+            return self.keep(&demand.owner, role, parts);
+        }
+        self.awarded_bytes += tender.map_or(0, |_| demand.record_bytes);
+        self.grants.push(Grant {
+            owner: demand.owner.clone(),
+            room: Holding::new(role, parts),
+            tender,
+        });
+    }
+
+    pub(super) fn wait(&mut self, owner: &Owner, role: &'a str, parts: Parts) {
+        self.waiting
+            .push((owner.clone(), Holding::new(role, parts)));
+    }
+
+    pub(super) fn leave_waiting(&mut self, pool: PoolName<'a>, owner: &Owner, tender: Tender) {
+        let bids = self.losing.entry(owner.clone()).or_default();
+        bids.insert(pool, tender.rate);
+    }
+
+    pub(super) fn into_result(
+        self,
+        cluster: &Cluster<'_>,
+        now: ClusterTime,
+        outside_offers: Vec<OfferPlan>,
+    ) -> PassResult {
+        let restarts = self.restarts.iter();
+        let mut planned: Vec<_> = restarts
+            .flat_map(|(owner, it)| it.offers(cluster, owner))
+            .collect();
+        let mut plan = Plan {
+            claims: self.claim_changes(cluster, now),
+            awards: self
+                .grants
+                .iter()
+                .map(|it| (it.owner.clone(), self.award(cluster, it)))
+                .collect(),
+            preemptions: self.preemptions,
+            ..Plan::default()
+        };
+        for (owner, room) in &self.launches {
+            // The room of a role that is being revived goes to nobody else, and is offered by the next pass.
+            let framework = owner.framework().current(cluster.state);
+            if framework.is_some_and(|it| !it.suppressed.contains(room.role)) {
+                let offers = room.offers(cluster, owner);
+                plan.offers.extend(offers.iter().map(|(it, _)| it.clone()));
+                planned.extend(offers);
+            }
+        }
+        plan.offers.extend(outside_offers);
+        // A waiting claim frees nothing, and a pass that releases it again must not follow without a pause.
+        let is_waiting =
+            |it: &ClaimChange| matches!(it, ClaimChange::Put(claim) if !claim.is_assured);
+        if self.has_offered_claims || !plan.claims.iter().all(is_waiting) {
+            plan.shorten_pause(DurationMs(10));
+        }
+        PassResult {
+            plan,
+            planned,
+            stops: self.stops,
+            awaited: self.awaited,
+        }
+    }
+
+    /// A winner pays the highest bid that is left waiting, at least the floor, and never more than its own.
+    fn award(&self, cluster: &Cluster<'_>, grant: &Grant<'_>) -> Option<Award> {
+        let tender = grant.tender?;
+        let pool = PoolName::from_role(grant.room.role);
+        let floor = cluster.account(pool).policy.pricing?.floor;
+        let losing = self
+            .losing
+            .iter()
+            .filter(|(owner, _)| **owner != grant.owner);
+        let highest = losing
+            .filter_map(|(_, bids)| bids.get(&pool).copied())
+            .max();
+        Some(Award {
+            price: highest.unwrap_or_default().max(floor).min(tender.rate),
+            bid: tender.rate,
+        })
+    }
+
+    /// Turns the claims that should exist into changes: releases, the launches in kept room, new and renewed claims,
+    /// and then the offers of those of runs.
+    fn claim_changes(&self, cluster: &Cluster<'_>, now: ClusterTime) -> Vec<ClaimChange> {
+        let state = cluster.state;
+        let is_expiring = |claim: &Claim| claim.expires.since(now) < RENEWAL;
+        let is_stored = |request: &ClaimRequest| {
+            let stored = state.claim(&request.owner);
+            stored.is_some_and(|it| {
+                !is_expiring(it) && it.offers().next().is_none() && renewal(it) == *request
+            })
+        };
+        let kept_rooms = self.kept_rooms.iter();
+        let (unchanged, changed): (Vec<_>, Vec<_>) = kept_rooms
+            .map(|(owner, it)| it.request(cluster, owner, true))
+            .partition(|it| is_stored(it) && !self.restarts.contains_key(it.owner.as_str()));
+        let mut staying: BTreeSet<&str> = self.untouched.clone();
+        staying.extend(cluster.waiting.values().map(|it| it.owner.as_str()));
+        staying.extend(self.retained.iter().map(|it| it.owner.as_str()));
+        staying.extend(unchanged.iter().map(|it| it.owner.as_str()));
+        let released = state
+            .claims()
+            .filter(|it| !staying.contains(it.owner.as_str()));
+        let mut changes: Vec<_> = released
+            .map(|it| ClaimChange::Release(it.owner.clone()))
+            .collect();
+        let mut offered = OfferedClaims::default();
+        for claim in state
+            .claims()
+            .filter(|it| self.untouched.contains(it.owner.as_str()))
+        {
+            if claim.offers().next().is_some() {
+                offered.add(&claim.role, &renewal(claim).resources);
+            }
+        }
+        for (owner, room) in &self.restarts {
+            let request = room.request(cluster, owner, true);
+            offered.add(&request.role, &request.resources);
+            changes.push(ClaimChange::Put(request));
+            changes.push(ClaimChange::Offer(owner.as_str().to_owned()));
+        }
+        // The rest replaces the claim of a restart, whose offers stay.
+        changes.extend(changed.into_iter().map(ClaimChange::Put));
+        // The parts that have no offer after the changes so far. A renewal makes the offers of a claim ordinary ones.
+        let mut unoffered = Vec::new();
+        for claim in &self.retained {
+            let mut open = renewal(claim);
+            if is_expiring(claim) {
+                changes.push(ClaimChange::Put(open.clone()));
+            } else {
+                let is_open =
+                    |agent: &AgentId| state.unoffered_parts(claim).any(|(it, _)| it == agent);
+                let resources = open.resources.extract_if(.., |agent, _| !is_open(agent));
+                offered.add(&claim.role, &resources.collect());
+            }
+            unoffered.extend((!open.resources.is_empty()).then_some(open));
+        }
+        for grant in &self.grants {
+            let request = grant.room.request(cluster, &grant.owner, true);
+            changes.push(ClaimChange::Put(request.clone()));
+            unoffered.push(request);
+        }
+        let waiting = self
+            .waiting
+            .iter()
+            .filter(|(it, _)| staying.contains(it.as_str()));
+        let waiting = waiting.map(|(owner, it)| it.request(cluster, owner, false));
+        let (old, new): (Vec<_>, Vec<_>) = waiting
+            .filter(|it| !is_stored(it))
+            .partition(|it| state.claim(&it.owner).is_some());
+        let n_waiting = state.claims().filter(|it| !it.is_assured).count();
+        let new = new
+            .into_iter()
+            .take(WAITING_CLAIMS_MAX.saturating_sub(n_waiting));
+        changes.extend(
+            old.into_iter()
+                .chain(new)
+                .take(GRANTS_MAX)
+                .map(ClaimChange::Put),
+        );
+        for request in &unoffered {
+            let is_attached = |agent| {
+                cluster
+                    .node_of(agent)
+                    .is_some_and(|at| cluster.nodes[at].is_attached)
+            };
+            if offered.has_room_for(state, request) && request.resources.keys().all(is_attached) {
+                offered.add(&request.role, &request.resources);
+                changes.push(ClaimChange::Offer(request.owner.clone()));
+            }
+        }
+        changes
+    }
+}
+
+/// The sums of the claims that are offered, or will be by this transaction.
+#[derive(Default)]
+struct OfferedClaims {
+    by_agent: BTreeMap<AgentId, Resources>,
+    by_pool: BTreeMap<String, Quantities>,
+}
+
+impl OfferedClaims {
+    fn add(&mut self, role: &str, parts: &BTreeMap<AgentId, Resources>) {
+        let pool = PoolName::from_role(role).as_str();
+        for (agent, resources) in parts {
+            *self.by_agent.entry(agent.clone()).or_default() += resources;
+            let sum = self.by_pool.entry(pool.to_owned()).or_default();
+            sum.add_all(&charged(resources));
+        }
+    }
+
+    /// Whether the killed tasks have ended that a claim waits for, on its agents and below the limits of its pool.
+    fn has_room_for(&self, state: &State, claim: &ClaimRequest) -> bool {
+        let pool = PoolName::from_role(&claim.role).as_str();
+        let mut amounts = Quantities::new();
+        let is_free = claim.resources.iter().all(|(id, resources)| {
+            amounts.add_all(&charged(resources));
+            let unused = state.agent(id).map(|it| it.total.less(&it.allocated));
+            let offered = self.by_agent.get(id).cloned().unwrap_or_default();
+            unused
+                .unwrap_or_default()
+                .less(&offered)
+                .contains(resources)
+        });
+        let mut used = state.consumed_quota(pool).without_offers();
+        self.by_pool.get(pool).inspect(|it| used.add_all(it));
+        let limits = state.quota_of(pool).limits;
+        let is_allowed = |(name, amount)| {
+            limits
+                .get(name)
+                .is_none_or(|it| used.get(name) + amount <= *it)
+        };
+        let framework = state.framework(&claim.framework);
+        is_free
+            && amounts.iter().all(is_allowed)
+            && framework.is_some_and(|it| it.is_subscribed() && it.spec.roles.contains(&claim.role))
+    }
+}
+
+fn renewal(claim: &Claim) -> ClaimRequest {
+    let parts = claim.parts.iter();
+    ClaimRequest {
+        owner: claim.owner.clone(),
+        framework: claim.framework.clone(),
+        role: claim.role.clone(),
+        is_assured: claim.is_assured,
+        resources: parts
+            .map(|(agent, it)| (agent.clone(), it.resources.clone()))
+            .collect(),
+    }
+}

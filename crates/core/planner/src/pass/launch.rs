@@ -1,0 +1,214 @@
+//! The first step of a turn: the launch of one task in room that is there now.
+
+use regency_resources::Resources;
+use regency_state::charged;
+
+use super::queue::Choice;
+use super::{OFFER_PATIENCE, Pass, confirm};
+use crate::allowance::Allowance;
+use crate::cluster::{Cluster, PoolName};
+use crate::demand::VolumeDemand;
+use crate::placement::Access;
+use crate::ranking::{NodeQueue, NodeRank};
+use crate::shape::{Shape, quantities};
+
+pub(super) enum LaunchResult {
+    Launched,
+    /// An agent with fewer instances of the app would have room if its offers returned.
+    BetterAgentOffered,
+    NoRoom,
+}
+
+impl<'a> Pass<'_, 'a> {
+    pub(super) fn launch(&mut self, at: usize, role: &'a str) -> LaunchResult {
+        let access = self.access(at).now();
+        let contender = &mut self.queue.contenders[at];
+        if contender.needs_claim() || contender.choice(role).is_none_or(|it| it.misfit.is_some()) {
+            return LaunchResult::NoRoom;
+        }
+        let allowance = Allowance::new(&self.cluster, PoolName::from_role(role), access);
+        let is_allowed = allowance.check(&quantities(contender.amounts)).is_ok();
+        if !is_allowed && self.cluster.reserved_nodes().is_empty() {
+            return LaunchResult::NoRoom;
+        }
+        contender.prepare(&self.cluster);
+        let (Some(head), Some(choice)) = (&contender.head, contender.choices.first_mut()) else {
+            return LaunchResult::NoRoom;
+        };
+        let search = NodeSearch {
+            cluster: &self.cluster,
+            access,
+            allowance: &allowance,
+            is_reserved_only: !is_allowed,
+            failed_on: head.failed_on,
+            seed: self
+                .seed
+                .wrapping_mul(7919)
+                .wrapping_add(self.decisions.n_launches as u64),
+        };
+        let Some((node, resources)) = search.best(choice) else {
+            return LaunchResult::NoRoom;
+        };
+        if let Some(shape) = &choice.shape
+            && let Some(fewest) = choice.fewest_offered_siblings
+            && fewest < NodeRank::new(&self.cluster.nodes[node], shape, None, 0).n_siblings
+        {
+            let timers = &mut self.memory.timers.spreading;
+            let waited = confirm(&self.earlier.spreading, timers, &head.owner, self.now);
+            // For `hostname:GROUP_BY` only the hosts that have an instance are groups.
+            if waited < OFFER_PATIENCE || (shape.is_spread_over_hosts() && fewest > 0) {
+                return LaunchResult::BetterAgentOffered;
+            }
+        }
+        self.decisions
+            .launch(&head.owner, role, node, &resources, 1);
+        self.count_launch(at, role, node, &resources);
+        let head = self.queue.contenders[at].head.as_ref();
+        if head.is_some_and(|it| it.count == 0) {
+            self.queue.advance(at);
+        }
+        LaunchResult::Launched
+    }
+
+    /// Counts one task of the head of a lane as launched.
+    pub(super) fn count_launch(
+        &mut self,
+        at: usize,
+        role: &'a str,
+        node: usize,
+        resources: &Resources,
+    ) {
+        let contender = &mut self.queue.contenders[at];
+        self.cluster.launch(contender.tenant(role), node, resources);
+        contender.count_task(&self.cluster, node, resources);
+        if let Some(head) = &mut contender.head {
+            head.count -= 1;
+        }
+        self.charge(at, role, node, resources);
+    }
+
+    /// Counts one task of a lane towards the shares of its role and its submitter.
+    pub(super) fn charge(&mut self, at: usize, role: &str, node: usize, resources: &Resources) {
+        let contender = &self.queue.contenders[at];
+        if contender.priority.is_some() {
+            *self.queue.n_running.entry(contender.submitter).or_default() += 1;
+        }
+        let engine = contender.head.as_ref().map(|it| it.owner.framework());
+        if let Some(framework) = engine.and_then(|it| it.current(self.cluster.state)) {
+            let agent = &self.cluster.nodes[node].agent.id;
+            self.turns.charge(&framework.id, role, agent, resources);
+        }
+    }
+
+    /// Offers volumes to the service engine, or awaits them.
+    pub(super) fn offer_volumes(&mut self, volumes: &VolumeDemand<'a>) {
+        let cluster = &mut self.cluster;
+        let Some(at) = cluster.usable_node_of(volumes.agent) else {
+            return;
+        };
+        let node = &cluster.nodes[at];
+        if node.is_attached && node.room().idle.contains(volumes.resources) {
+            cluster.take_idle(at, volumes.resources);
+            self.turns.withhold(volumes.agent, volumes.resources);
+            self.decisions
+                .launch(&volumes.owner, volumes.role, at, volumes.resources, 0);
+        } else if cluster
+            .outside_offers(at)
+            .any(|it| it.resources.contains(volumes.resources))
+        {
+            self.await_node(at);
+        }
+    }
+}
+
+/// The search for the best node on which one task has room now.
+struct NodeSearch<'s, 'a> {
+    cluster: &'s Cluster<'a>,
+    access: Access<'s>,
+    allowance: &'s Allowance,
+    /// Whether the allowance leaves it only reserved resources.
+    is_reserved_only: bool,
+    failed_on: Option<&'s str>,
+    seed: u64,
+}
+
+impl<'a> NodeSearch<'_, 'a> {
+    fn best(&self, choice: &mut Choice<'a>) -> Option<(usize, Resources)> {
+        let cluster = self.cluster;
+        let shape = choice.shape.as_ref()?;
+        let pool = PoolName::from_role(choice.role);
+        let rank = |at: usize| NodeRank::new(&cluster.nodes[at], shape, self.failed_on, 0);
+        let queue = choice
+            .nodes
+            .get_or_insert_with(|| match self.is_reserved_only {
+                true => {
+                    let nodes = cluster.reserved_nodes().iter().copied();
+                    NodeQueue::new(cluster.candidates(nodes, shape, self.access), rank)
+                }
+                false => NodeQueue::new(
+                    cluster.candidates(0..cluster.nodes.len(), shape, self.access),
+                    rank,
+                ),
+            });
+        queue.best(shape, rank, |at| {
+            let room = cluster.room(at, pool, self.access);
+            let fit = cluster.fit(at, shape, &room, self.seed);
+            if fit.is_err()
+                && shape.instances.is_some()
+                && self.has_offered_room(at, choice.role, shape)
+            {
+                let n_siblings = rank(at).n_siblings;
+                let fewest = choice.fewest_offered_siblings.get_or_insert(n_siblings);
+                *fewest = n_siblings.min(*fewest);
+            }
+            let resources = fit?;
+            self.allowance
+                .check(&charged(&resources))
+                .map_err(|_| None)?;
+            Ok(resources)
+        })
+    }
+
+    /// Whether a task would have room on a node if the offers to outside frameworks returned.
+    fn has_offered_room(&self, at: usize, role: &str, shape: &Shape<'_>) -> bool {
+        let cluster = self.cluster;
+        let mut offered = cluster.nodes[at].room().newly_offered.clone();
+        cluster
+            .outside_offers(at)
+            .for_each(|it| offered += &it.resources);
+        !offered.is_empty() && {
+            let room = cluster.room(at, PoolName::from_role(role), self.access) + offered;
+            cluster.fit(at, shape, &room, 0).is_ok()
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use crate::fixture::{Site, Work};
+
+    #[test]
+    fn an_engine_is_offered_only_what_it_launches_and_waiting_writes_nothing() {
+        let mut site = Site::new(&["cpus:4"; 20]);
+        site.want(Work::app("web", 1, 1));
+        site.want(Work::app("large", 5, 1));
+        site.settle();
+        assert_eq!(site.state.counters().offer - site.first_offer, 1);
+        site.wait(600);
+        assert_eq!(site.state.counters().offer - site.first_offer, 1);
+        assert_eq!(site.state.claims().len(), 0);
+    }
+
+    #[test]
+    fn an_instance_awaits_an_offered_agent_for_a_second_before_it_joins_a_sibling() {
+        let mut site = Site::new(&["cpus:4", "cpus:4"]);
+        site.offer_outside(1);
+        site.want(Work::app("web", 1, 2));
+        site.settle();
+        assert_eq!(site.tasks_by_agent("web"), json!([1, 0]));
+        site.wait(1);
+        assert_eq!(site.tasks_by_agent("web"), json!([2, 0]));
+    }
+}

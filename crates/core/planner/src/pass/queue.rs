@@ -1,0 +1,386 @@
+//! The lanes of one pass, and their order in a pool: instances, then bids, priority, the submitter who has least
+//! running, and the time of submission.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BinaryHeap};
+use std::iter::Peekable;
+
+use regency_resources::{Milli, Resources};
+use regency_types::ClusterTime;
+
+use crate::cluster::{Cluster, Horizon, PoolName, Tenant};
+use crate::demand::{Demand, Lane, Owner, Terms};
+use crate::placement::{Placement, Request};
+use crate::ranking::{NodeQueue, NodeRank};
+use crate::shape::Shape;
+
+/// The room that an owner has been given, and has not launched on yet.
+#[derive(Debug, Default)]
+pub(super) struct Promise {
+    /// The node and the resources of its outstanding offers, once for each task.
+    pub(super) offered: Vec<(Option<usize>, Resources)>,
+    /// The cpus of a run's assured claim.
+    pub(super) claimed_cpus: Milli,
+}
+
+/// A lane in one of its roles.
+pub(super) struct Choice<'a> {
+    pub(super) role: &'a str,
+    /// The widest horizon at which it is known to fit no agent.
+    pub(super) misfit: Option<Horizon>,
+    /// Built when it is first needed.
+    pub(super) shape: Option<Shape<'a>>,
+    /// The nodes that may have room for it now.
+    pub(super) nodes: Option<NodeQueue<NodeRank>>,
+    /// The fewest siblings on a node that would have room if its offers returned.
+    pub(super) fewest_offered_siblings: Option<usize>,
+}
+
+/// A lane while it is being served.
+pub(super) struct Contender<'a> {
+    pub(super) digest: u128,
+    pub(super) roles: &'a [String],
+    pub(super) amounts: [Milli; 4],
+    pub(super) priority: Option<u8>,
+    pub(super) submitter: Option<&'a str>,
+    /// The roles in which it was not passed over yet.
+    pub(super) choices: Vec<Choice<'a>>,
+    /// Its first demand that lacks room, less what it has got. It is read when the lane first has its turn.
+    pub(super) head: Option<Demand<'a>>,
+    pub(super) promise: Promise,
+    /// The kept room of an app, by task.
+    pub(super) kept: Placement,
+    /// Whether its shapes count tasks that the state does not have.
+    pub(super) has_planned_tasks: bool,
+    is_started: bool,
+    sequence: u64,
+    build_shape: Box<dyn Fn(&'a str) -> Option<Shape<'a>> + 'a>,
+    demands: Peekable<Box<dyn Iterator<Item = Demand<'a>> + 'a>>,
+}
+
+/// The place of a lane in its pool. Greater is first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Rank {
+    urgency: Urgency,
+    n_running: Reverse<usize>,
+    sequence: Reverse<u64>,
+}
+
+/// The part of a rank that goes before the shares of the roles within a pool.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Urgency {
+    is_app: bool,
+    aged_since: Option<Reverse<ClusterTime>>,
+    bid: Milli,
+    priority: Option<u8>,
+}
+
+/// The lanes of one role. An entry may have a better rank than its lane has by now.
+type RoleQueue = BinaryHeap<(Rank, Reverse<usize>)>;
+
+#[derive(Default)]
+pub(super) struct Queue<'a> {
+    pub(super) contenders: Vec<Contender<'a>>,
+    pub(super) promises: BTreeMap<Owner, Promise>,
+    /// The tasks of each submitter, with those that were planned.
+    pub(super) n_running: BTreeMap<Option<&'a str>, usize>,
+    /// For each pool with a price, the highest bid of a run that can go nowhere else.
+    pub(super) going_rates: BTreeMap<PoolName<'a>, Milli>,
+    pools: BTreeMap<PoolName<'a>, BTreeMap<&'a str, RoleQueue>>,
+}
+
+impl<'a> Contender<'a> {
+    /// A lane without the roles that `is_open` excludes.
+    pub(super) fn new(lane: Lane<'a>, is_open: impl Fn(&str) -> bool) -> Self {
+        let choice = |role: &'a String| Choice {
+            role,
+            misfit: None,
+            shape: None,
+            nodes: None,
+            fewest_offered_siblings: None,
+        };
+        Self {
+            digest: lane.digest,
+            roles: lane.roles,
+            amounts: lane.amounts,
+            priority: lane.priority,
+            submitter: lane.submitter,
+            choices: lane
+                .roles
+                .iter()
+                .filter(|it| is_open(it))
+                .map(choice)
+                .collect(),
+            head: None,
+            promise: Promise::default(),
+            kept: Placement::new(),
+            has_planned_tasks: false,
+            is_started: false,
+            sequence: lane.sequence,
+            build_shape: lane.shape,
+            demands: lane.demands.peekable(),
+        }
+    }
+
+    pub(super) fn tenant(&self, role: &'a str) -> Tenant<'a> {
+        Tenant {
+            pool: PoolName::from_role(role),
+            is_run: self.priority.is_some(),
+        }
+    }
+
+    pub(super) fn choice(&self, role: &str) -> Option<&Choice<'a>> {
+        self.choices.iter().find(|it| it.role == role)
+    }
+
+    /// Its shape in a role, without any task that is planned.
+    pub(super) fn bare_shape(&self, role: &'a str) -> Option<Shape<'a>> {
+        (self.build_shape)(role)
+    }
+
+    /// Builds its shapes, and drops the roles that have none.
+    pub(super) fn prepare(&mut self, cluster: &Cluster<'a>) {
+        for choice in self.choices.iter_mut().filter(|it| it.shape.is_none()) {
+            choice.shape = (self.build_shape)(choice.role);
+            let Some(shape) = choice.shape.as_mut().filter(|it| it.instances.is_some()) else {
+                continue;
+            };
+            for (at, resources) in &self.promise.offered {
+                if let Some(node) = at.map(|at| &cluster.nodes[at]) {
+                    shape.placed(node.agent, node.host, resources);
+                    self.has_planned_tasks = true;
+                }
+            }
+        }
+        self.choices.retain(|it| it.shape.is_some());
+    }
+
+    /// Lets its shapes count a task that was planned.
+    pub(super) fn count_task(&mut self, cluster: &Cluster<'a>, at: usize, resources: &Resources) {
+        let node = &cluster.nodes[at];
+        for shape in self.choices.iter_mut().filter_map(|it| it.shape.as_mut()) {
+            shape.placed(node.agent, node.host, resources);
+        }
+        self.has_planned_tasks |= self.priority.is_none();
+    }
+
+    /// The terms of its head in a role.
+    pub(super) fn terms(&self, role: &str) -> Terms {
+        let bidder = self
+            .head
+            .as_ref()
+            .and_then(|it| Some((it, it.bidder.as_ref()?)));
+        bidder.map_or(Terms::Free, |(head, bidder)| {
+            bidder.terms(role, head.n_required(), n_wanted(head))
+        })
+    }
+
+    /// The tasks that its head could claim in a role, as far as its budget covers them. It must be prepared.
+    pub(super) fn request(&self, role: &str) -> Option<Request<'_, 'a>> {
+        let head = self.head.as_ref()?;
+        Some(Request {
+            shape: self.choice(role)?.shape.as_ref()?,
+            required: head.n_required(),
+            wanted: match self.terms(role) {
+                Terms::Free => n_wanted(head),
+                Terms::Priced(tender) => tender.n_tasks,
+                Terms::Unaffordable => return None,
+            },
+            is_gang: head.is_gang,
+            failed_on: head.failed_on,
+            // The same in each pass, so that claims keep their ports.
+            seed: self.digest as u64,
+        })
+    }
+
+    /// Whether its head starts only out of a claim: as a gang, at a price, or after a choice among pools.
+    pub(super) fn needs_claim(&self) -> bool {
+        let head = self.head.as_ref();
+        self.roles.len() > 1
+            || head.is_some_and(|it| {
+                it.is_gang || it.bidder.is_some() || it.restart.predecessor.is_some()
+            })
+    }
+
+    pub(super) fn has_further_demands(&mut self) -> bool {
+        self.demands.peek().is_some()
+    }
+}
+
+/// The tasks of a demand that one claim can have.
+fn n_wanted(demand: &Demand<'_>) -> usize {
+    match demand.is_gang {
+        true => demand.count,
+        false => demand
+            .count
+            .min(demand.batch_max.max(1))
+            .min(regency_state::bounds::CLAIM_AGENTS_MAX),
+    }
+}
+
+impl<'a> Queue<'a> {
+    /// Passes on to the next demand of a lane that lacks more than it was promised.
+    pub(super) fn advance(&mut self, at: usize) {
+        let contender = &mut self.contenders[at];
+        let failed_on = contender.head.take().and_then(|it| it.failed_on);
+        contender.is_started = true;
+        for mut demand in contender.demands.by_ref() {
+            let promise = self.promises.remove(&demand.owner).unwrap_or_default();
+            let n_claimed = promise.claimed_cpus.0 / contender.amounts[0].0.max(1);
+            let n_promised = promise.offered.len() + n_claimed as usize;
+            if contender.priority.is_some() {
+                *self.n_running.entry(contender.submitter).or_default() += promise.offered.len();
+            }
+            demand.count = demand.count.saturating_sub(n_promised);
+            demand.restart.n_lacking = demand.restart.n_lacking.saturating_sub(n_promised);
+            if demand.count > 0 || contender.priority.is_none() {
+                if demand.failed_on != failed_on {
+                    contender.choices.iter_mut().for_each(|it| it.nodes = None);
+                }
+                contender.head = Some(demand);
+                contender.promise = promise;
+                return;
+            }
+        }
+    }
+
+    /// Lets a lane compete in its roles. `is_priced` is whether a role has a price.
+    pub(super) fn enter(&mut self, at: usize, is_priced: impl Fn(&str) -> bool) {
+        let roles: Vec<&'a str> = self.contenders[at]
+            .choices
+            .iter()
+            .map(|it| it.role)
+            .collect();
+        for role in roles.iter().copied() {
+            if is_priced(role) && !self.contenders[at].is_started {
+                self.advance(at);
+            }
+            let Some(rank) = self.rank(at, role) else {
+                continue;
+            };
+            let pool = PoolName::from_role(role);
+            let queue = self.pools.entry(pool).or_default().entry(role).or_default();
+            queue.push((rank, Reverse(at)));
+            if roles.len() == 1 && is_priced(role) {
+                let rate = self.going_rates.entry(pool).or_default();
+                *rate = rank.urgency.bid.max(*rate);
+            }
+        }
+    }
+
+    /// `None` if the lane does not compete in this role any more. Before its head is read, the best rank it can have.
+    fn rank(&self, at: usize, role: &str) -> Option<Rank> {
+        let contender = &self.contenders[at];
+        contender.choice(role)?;
+        let sequence = match contender.is_started {
+            true => contender.head.as_ref().filter(|it| it.count > 0)?.sequence,
+            false => contender.sequence,
+        };
+        let tender = match contender.terms(role) {
+            Terms::Free => None,
+            Terms::Priced(tender) => Some(tender),
+            Terms::Unaffordable => return None,
+        };
+        let n_running = contender
+            .priority
+            .and(self.n_running.get(&contender.submitter));
+        Some(Rank {
+            urgency: Urgency {
+                is_app: contender.priority.is_none(),
+                aged_since: tender.and_then(|it| it.aged_since).map(Reverse),
+                bid: tender.map_or(Milli::ZERO, |it| it.rate),
+                priority: contender.priority,
+            },
+            n_running: Reverse(n_running.copied().unwrap_or(0)),
+            sequence: Reverse(sequence),
+        })
+    }
+
+    /// Whether a role has lanes that were not passed over yet.
+    pub(super) fn has_lanes(&self, role: &str) -> bool {
+        let roles = self.pools.get(PoolName::from_role(role).as_str());
+        roles
+            .and_then(|it| it.get(role))
+            .is_some_and(|it| !it.is_empty())
+    }
+
+    /// The pools that have such lanes.
+    pub(super) fn open_pools(&self) -> impl Iterator<Item = PoolName<'a>> {
+        let pools = self.pools.iter();
+        pools
+            .filter(|(_, roles)| roles.values().any(|it| !it.is_empty()))
+            .map(|(pool, _)| *pool)
+    }
+
+    /// The lane that gets the turn of a role, with its own role: the most urgent one of the pool, and among equals that
+    /// of the role itself. Lanes that `is_hopeless` selects are dropped unread.
+    pub(super) fn first(
+        &mut self,
+        role: &str,
+        is_hopeless: &dyn Fn(&Contender<'a>, &'a str) -> bool,
+    ) -> Option<(usize, &'a str)> {
+        let pool = self.pools.get(PoolName::from_role(role).as_str())?;
+        let roles: Vec<&'a str> = pool.keys().copied().collect();
+        let firsts = roles.into_iter().filter_map(|other| {
+            let (rank, at) = self.first_in_role(other, is_hopeless)?;
+            Some(((rank.urgency, other == role, rank), (at, other)))
+        });
+        firsts.max_by_key(|(key, _)| *key).map(|(_, first)| first)
+    }
+
+    fn first_in_role(
+        &mut self,
+        role: &'a str,
+        is_hopeless: &dyn Fn(&Contender<'a>, &'a str) -> bool,
+    ) -> Option<(Rank, usize)> {
+        loop {
+            let (listed, Reverse(at)) = *self.role_queue(role)?.peek()?;
+            let is_dropped = is_hopeless(&self.contenders[at], role);
+            if !is_dropped && !self.contenders[at].is_started {
+                self.advance(at);
+            }
+            let rank = self.rank(at, role).filter(|_| !is_dropped);
+            if rank == Some(listed) {
+                return Some((listed, at));
+            }
+            let queue = self.role_queue(role)?;
+            queue.pop();
+            queue.extend(rank.map(|rank| (rank, Reverse(at))));
+        }
+    }
+
+    fn role_queue(&mut self, role: &'a str) -> Option<&mut RoleQueue> {
+        self.pools
+            .get_mut(&PoolName::from_role(role))?
+            .get_mut(role)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use crate::fixture::{Pool, Site, Work};
+
+    #[test]
+    fn an_instance_goes_before_an_earlier_run_also_in_another_role_of_its_pool() {
+        let mut site = Site::new(&["cpus:2"]);
+        site.want(Work::run("array", 1, 9).in_role("team/a"));
+        site.want(Work::app("web", 1, 2).in_role("team/b"));
+        site.settle();
+        assert_eq!(site.running(), json!({"web": 2}));
+    }
+
+    #[test]
+    fn pools_are_ordered_again_after_each_task() {
+        let mut site = Site::new(&["cpus:6", "cpus:6"]);
+        site.set_pool(Pool {
+            weight: 2,
+            ..Pool::new("heavy")
+        });
+        site.want(Work::run("a", 1, 99).in_role("heavy"));
+        site.want(Work::run("b", 1, 99).in_role("light"));
+        site.settle();
+        assert_eq!(site.running(), json!({"a": 8, "b": 4}));
+    }
+}

@@ -1,0 +1,435 @@
+//! Kept room: an instance that restarts has the room of its predecessor, out of turn.
+//!
+//! The room is held in three ways, one after another. Until the service engine has seen the end of an instance, each
+//! pass withholds it. Then the app's demand names the task that it has vacated. What cannot be launched in that pass
+//! becomes the app's assured claim.
+
+use std::collections::BTreeSet;
+
+use regency_resources::{Quantities, Resources, Sign};
+use regency_state::model::{Claim, Task};
+use regency_state::{bounds, charged};
+use regency_types::DurationMs;
+use regency_workload::framework::SERVICES;
+
+use super::decisions::assured_claim;
+use super::{Pass, confirm};
+use crate::assignments::Stop;
+use crate::cluster::{Parts, PoolName, Tenant, sum_by_node};
+use crate::demand::AppDemands;
+use crate::placement::{Access, ClaimRules, Placement, QuotaRules, Request};
+use crate::ranking::NodeRank;
+
+/// The longest back-off through which an app keeps its room, unless it has preempted.
+const DELAY_MAX: DurationMs = DurationMs::from_secs(60);
+/// The longest time for which room is withheld before the service engine has seen the end of its instance.
+pub(super) const UNSEEN_END_MAX: DurationMs = DurationMs::from_secs(1);
+/// An app that has lacked no instance for this long is no longer known to have preempted.
+const PREEMPTOR_MEMORY: DurationMs = DurationMs::from_secs(3600);
+
+/// The room that an app has a right to.
+#[derive(Default)]
+struct Entitlement {
+    nodes: BTreeSet<usize>,
+    /// Up to these amounts, the guarantees of other pools do not count against it.
+    credit: Quantities,
+}
+
+impl Entitlement {
+    fn add<'r>(&mut self, parts: impl IntoIterator<Item = (usize, &'r Resources)>) {
+        for (node, resources) in parts {
+            self.nodes.insert(node);
+            self.credit.add_all(&charged(resources));
+        }
+    }
+}
+
+impl<'a> Pass<'_, 'a> {
+    /// Adds the claims of apps to the model, launches the successors that are due, and keeps the room of the others.
+    pub(super) fn keep_rooms(&mut self, apps: Option<&AppDemands<'a>>) {
+        let lanes = self.add_app_claims(apps.is_some());
+        let Some(apps) = apps else { return };
+        let unseen_ends = apps.unseen_ends(self.cluster.state);
+        unseen_ends.for_each(|task| self.withhold_unseen_end(task));
+        apps.volumes.iter().for_each(|it| self.offer_volumes(it));
+        let mut stored = Vec::new();
+        for at in lanes {
+            let contender = &mut self.queue.contenders[at];
+            contender.prepare(&self.cluster);
+            let (Some(head), Some(choice)) = (&contender.head, contender.choices.first()) else {
+                continue;
+            };
+            let role = choice.role;
+            let parts = self.cluster.remove_claim(&head.owner);
+            if self.has_claims && !self.decisions.has_too_much_kept_room() {
+                self.keep_room(at, role, &parts);
+            }
+            self.check_predecessor(at, role, &parts);
+            stored.push((at, role, parts));
+        }
+        // Only now, so that no successor starts in the room of another app.
+        for (at, role, parts) in stored {
+            self.launch_successors(at, role);
+            self.record_kept_room(at, role, &parts);
+        }
+        let now = self.now;
+        self.memory
+            .preemptors
+            .retain(|_, time| now.since(*time) < PREEMPTOR_MEMORY);
+    }
+
+    /// Returns the lanes of the apps that have a claim, or a right to one.
+    fn add_app_claims(&mut self, are_apps_known: bool) -> Vec<usize> {
+        let state = self.cluster.state;
+        let claims = state.claims().map(AsRef::as_ref);
+        let claims: Vec<&Claim> = claims
+            .filter(|it| SERVICES.has_id(it.framework.as_str()))
+            .collect();
+        let mut agents: Vec<_> = claims.iter().flat_map(|it| it.parts.keys()).collect();
+        let mut lanes = Vec::new();
+        let mut owners = BTreeSet::new();
+        for (at, contender) in self.queue.contenders.iter().enumerate() {
+            let Some(head) = contender
+                .head
+                .as_ref()
+                .filter(|_| !contender.choices.is_empty())
+            else {
+                continue;
+            };
+            let restart = &head.restart;
+            let claim = state.claim(head.owner.as_str());
+            owners.extend(claim.map(|it| it.owner.as_str()));
+            agents.extend(restart.vacated.iter().map(|it| &it.agent));
+            if claim.is_some() || restart.predecessor.is_some() || !restart.vacated.is_empty() {
+                lanes.push(at);
+            }
+            if let Some(time) = self.memory.preemptors.get_mut(&head.owner) {
+                *time = self.now;
+            }
+        }
+        self.cluster.vacate_ending_instances(agents.into_iter());
+        for claim in claims {
+            if claim.offers().next().is_some() {
+                // It has done its work when its offers are answered.
+                if state.unoffered_parts(claim).next().is_none() {
+                    self.decisions.leave_offered(claim);
+                }
+            } else if !are_apps_known {
+                self.cluster.add_claim(claim);
+                self.decisions.leave_alone(claim);
+            } else if owners.contains(claim.owner.as_str()) {
+                self.cluster.add_claim(claim);
+            }
+        }
+        lanes
+    }
+
+    fn withhold_unseen_end(&mut self, task: &'a Task) {
+        let timers = &mut self.memory.timers.unseen_ends;
+        if let Some(node) = self.cluster.usable_node_of(&task.agent)
+            && confirm(&self.earlier.unseen_ends, timers, &task.key, self.now) < UNSEEN_END_MAX
+        {
+            let tenant = Tenant {
+                pool: PoolName::from_role(&task.role),
+                is_run: false,
+            };
+            self.cluster.hold(Sign::Plus, tenant, node, &task.resources);
+            self.turns.withhold(&task.agent, &task.resources);
+        }
+    }
+
+    /// Holds room for the instances that an app's stored claim and its vacated tasks stand for.
+    fn keep_room(&mut self, at: usize, role: &'a str, stored: &Parts) -> Option<()> {
+        let contender = &self.queue.contenders[at];
+        let head = contender.head.as_ref()?;
+        let restart = &head.restart;
+        if restart.delay > DELAY_MAX && !self.memory.preemptors.contains_key(&head.owner) {
+            return None;
+        }
+        let request = contender.request(role)?;
+        let n_most = restart.n_lacking.min(bounds::CLAIM_AGENTS_MAX);
+        let claimed = self.divide(stored, request, n_most);
+        let vacated = restart.vacated.iter();
+        let vacated =
+            vacated.filter_map(|it| Some((self.cluster.usable_node_of(&it.agent)?, &it.resources)));
+        let n_vacated = vacated
+            .clone()
+            .count()
+            .saturating_sub(contender.promise.offered.len());
+        let n_kept = claimed.len().max(n_vacated).min(n_most);
+        let mut entitlement = Entitlement::default();
+        entitlement.add(stored.iter().map(|(node, it)| (*node, it)).chain(vacated));
+        let tenant = contender.tenant(role);
+        let is_allowed = self.cluster.account_mut(tenant.pool).allows(&sum(&claimed));
+        let kept = match n_kept == claimed.len() && is_allowed {
+            true => claimed,
+            false => self.place_entitled(&entitlement, request, n_kept, soon())?,
+        };
+        self.decisions.count_kept_room(kept.len());
+        self.cluster
+            .hold_parts(Sign::Plus, tenant, &sum_by_node(&kept));
+        self.queue.contenders[at].kept = kept;
+        Some(())
+    }
+
+    /// Divides the parts of a claim into the room of single tasks.
+    fn divide(&self, parts: &Parts, request: Request<'_, 'a>, n_most: usize) -> Placement {
+        let mut shape = request.shape.clone();
+        let mut tasks = Placement::new();
+        for (node, part) in parts {
+            let mut rest = part.clone();
+            while tasks.len() < n_most
+                && let Ok(resources) = self.cluster.fit(*node, &shape, &rest, request.seed)
+            {
+                let host = &self.cluster.nodes[*node];
+                shape.placed(host.agent, host.host, &resources);
+                rest = rest.less(&resources);
+                tasks.push((*node, resources));
+            }
+        }
+        tasks
+    }
+
+    /// Places up to `wanted` tasks on the nodes of an entitlement, past all waiting claims.
+    fn place_entitled(
+        &self,
+        entitlement: &Entitlement,
+        request: Request<'_, 'a>,
+        wanted: usize,
+        access: Access<'_>,
+    ) -> Option<Placement> {
+        let place = |quota| {
+            let access = Access {
+                claims: ClaimRules::Assured,
+                quota,
+                ..access
+            };
+            let nodes = entitlement.nodes.iter().copied();
+            self.cluster
+                .place_on(nodes, Request { wanted, ..request }, access)
+                .ok()
+        };
+        let on_credit = place(QuotaRules::Limits)?;
+        match entitlement.credit.contains(&sum(&on_credit)) {
+            true => Some(on_credit),
+            false => place(QuotaRules::All),
+        }
+    }
+
+    /// Lets the engine stop a serving instance if its successor has room in its place or in the app's claim. Otherwise
+    /// that successor looks for room in its turn.
+    fn check_predecessor(&mut self, at: usize, role: &'a str, stored: &Parts) -> Option<()> {
+        let contender = &mut self.queue.contenders[at];
+        let head = contender.head.as_mut()?;
+        let task = head.restart.predecessor?;
+        let is_free = contender.kept.is_empty() && contender.promise.offered.is_empty();
+        let is_stopped = is_free && self.allow_stop(at, role, task, stored).is_some();
+        let head = self.queue.contenders[at].head.as_mut()?;
+        if is_free && !is_stopped && head.count == 0 && self.has_claims {
+            head.count = 1;
+        } else {
+            head.restart.predecessor = None;
+        }
+        Some(())
+    }
+
+    fn allow_stop(
+        &mut self,
+        at: usize,
+        role: &'a str,
+        task: &'a Task,
+        stored: &Parts,
+    ) -> Option<()> {
+        let contender = &self.queue.contenders[at];
+        let request = contender.request(role)?;
+        let owner = &contender.head.as_ref()?.owner;
+        let mut entitlement = Entitlement::default();
+        let own_node = self.cluster.usable_node_of(&task.agent);
+        entitlement.add(own_node.map(|node| (node, &task.resources)));
+        entitlement.add(stored.iter().map(|(node, it)| (*node, it)));
+        if !self.has_claims {
+            entitlement.nodes.extend(0..self.cluster.nodes.len());
+        }
+        self.cluster.vacate(Sign::Plus, task);
+        let placement = self.place_entitled(&entitlement, request, 1, Access::default());
+        self.cluster.vacate(Sign::Minus, task);
+        let placement = placement?;
+        let claim = assured_claim(&self.cluster, owner, role, sum_by_node(&placement));
+        let stop = Stop {
+            task: task.key.task.clone(),
+            digest: contender.digest,
+            claim: self.has_claims.then_some(claim),
+        };
+        self.decisions.stop(owner, stop);
+        self.decisions.keep(owner, role, stored.clone());
+        let held = self.beside_predecessor(at, &placement);
+        self.cluster
+            .hold_parts(Sign::Plus, contender.tenant(role), &held);
+        self.withhold_new_parts(&held, stored);
+        Some(())
+    }
+
+    /// Launches the due instances that have kept room: there, or on a better agent.
+    fn launch_successors(&mut self, at: usize, role: &'a str) -> Option<()> {
+        let contender = &mut self.queue.contenders[at];
+        let head = contender.head.as_ref()?;
+        let owner = head.owner.clone();
+        let n_due = head.count.min(contender.kept.len());
+        if n_due == 0 {
+            return None;
+        }
+        let tenant = contender.tenant(role);
+        let mut kept = std::mem::take(&mut contender.kept);
+        self.cluster
+            .hold_parts(Sign::Minus, tenant, &sum_by_node(&kept));
+        let mut entitlement = Entitlement::default();
+        entitlement.add(kept.iter().map(|(node, it)| (*node, it)));
+        let mut n_launched = 0;
+        while n_launched < n_due
+            && let Some((node, resources)) = self.best_for_successor(at, role, &entitlement)
+        {
+            self.decisions.restart(&owner, role, node, &resources);
+            self.count_launch(at, role, node, &resources);
+            n_launched += 1;
+        }
+        if n_launched > 0 {
+            let request = self.queue.contenders[at].request(role)?;
+            let rest = self.place_entitled(&entitlement, request, kept.len() - n_launched, soon());
+            kept = rest.unwrap_or_default();
+        }
+        self.cluster
+            .hold_parts(Sign::Plus, tenant, &sum_by_node(&kept));
+        self.queue.contenders[at].kept = kept;
+        Some(())
+    }
+
+    fn best_for_successor(
+        &self,
+        at: usize,
+        role: &str,
+        entitlement: &Entitlement,
+    ) -> Option<(usize, Resources)> {
+        let request = self.queue.contenders[at].request(role)?.smallest();
+        let now = Access::default().now();
+        let in_place = self.place_entitled(entitlement, request, 1, now);
+        let anywhere = self.cluster.place(request, now).ok();
+        let options = in_place.into_iter().chain(anywhere).flatten();
+        options.min_by_key(|(node, _)| {
+            NodeRank::new(
+                &self.cluster.nodes[*node],
+                request.shape,
+                request.failed_on,
+                0,
+            )
+        })
+    }
+
+    /// Makes the rest of an app's kept room its claim, and leaves its other instances to their turn.
+    fn record_kept_room(&mut self, at: usize, role: &'a str, stored: &Parts) {
+        let contender = &mut self.queue.contenders[at];
+        let kept = std::mem::take(&mut contender.kept);
+        for (node, resources) in &kept {
+            contender.count_task(&self.cluster, *node, resources);
+        }
+        let Some(head) = contender.head.as_mut().filter(|_| !kept.is_empty()) else {
+            return;
+        };
+        head.count = head.count.saturating_sub(kept.len());
+        let parts = sum_by_node(&kept);
+        self.decisions.keep(&head.owner, role, parts.clone());
+        self.withhold_new_parts(&parts, stored);
+    }
+}
+
+/// Kept room stays on an agent that has not attached to a new leader yet.
+fn soon() -> Access<'static> {
+    Access {
+        uses_detached: true,
+        ..Access::default()
+    }
+}
+
+fn sum(placement: &Placement) -> Quantities {
+    let mut sum = Quantities::new();
+    placement
+        .iter()
+        .for_each(|(_, it)| sum.add_all(&charged(it)));
+    sum
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use crate::fixture::{Pool, Site, Work};
+
+    /// An app fills the cluster, and a run of a higher pool waits.
+    fn contested() -> Site {
+        let mut site = Site::new(&["cpus:1"]);
+        site.set_pool(Pool {
+            priority: 90,
+            ..Pool::new("high")
+        });
+        site.want(Work::app("web", 1, 1));
+        site.settle();
+        site.want(Work::run("batch", 1, 9).in_role("high"));
+        site
+    }
+
+    #[test]
+    fn a_crashed_instance_keeps_its_room_through_a_back_off_of_a_minute_and_a_failover() {
+        let mut site = contested();
+        site.crash("web", 60);
+        site.wait(30);
+        site.planner = Default::default();
+        site.wait(29);
+        assert_eq!(site.running(), json!({}));
+        site.wait(1);
+        assert_eq!(site.running(), json!({"web": 1}));
+        assert_eq!(site.state.claims().len(), 0);
+    }
+
+    #[test]
+    fn a_longer_back_off_gives_the_room_away() {
+        let mut site = contested();
+        site.crash("web", 61);
+        site.settle();
+        assert_eq!(site.running(), json!({"batch": 1}));
+    }
+
+    #[test]
+    fn an_app_that_has_preempted_keeps_its_room_through_every_back_off() {
+        let mut site = Site::new(&["cpus:1"]);
+        site.set_pool(Pool::new("p"));
+        site.want(Work::run("batch", 1, 9).in_role("p").preemptible());
+        site.settle();
+        site.want(Work::app("broken", 1, 1).in_role("p"));
+        site.settle();
+        site.crash("broken", 300);
+        site.wait(300);
+        assert_eq!(site.running(), json!({"broken": 1}));
+        assert_eq!(site.n_killed, 1);
+    }
+
+    #[test]
+    fn room_is_withheld_for_a_second_while_the_engine_has_not_seen_the_end() {
+        let mut site = contested();
+        site.decided_on = Some(site.state.clone());
+        site.end("web");
+        site.settle();
+        assert_eq!(site.running(), json!({}));
+        site.wait(1);
+        assert_eq!(site.running(), json!({"batch": 1}));
+    }
+
+    #[test]
+    fn an_instance_is_stopped_only_if_its_successor_has_room() {
+        for (cpus, may_stop) in [(1, true), (2, false)] {
+            let mut site = contested();
+            site.replace("web", cpus);
+            site.settle();
+            assert_eq!(site.n_killed, usize::from(may_stop));
+            assert_eq!(site.running(), json!({"web": 1}));
+        }
+    }
+}

@@ -1,0 +1,263 @@
+//! The beginning and the end of a pass: the model with what earlier passes have promised, and the lanes.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use regency_allocator::{ClusterView, Cycle, FrameworkRole, Options, Turns};
+use regency_state::model::{Claim, Framework};
+use regency_state::{FEATURE_LEVEL_POOLS, State};
+use regency_types::{ClusterTime, DurationMs};
+use regency_workload::framework::{BuiltinFramework, JOBS, SERVICES};
+
+use super::decisions::{Decisions, PassResult};
+use super::queue::{Contender, Queue};
+use super::restart::UNSEEN_END_MAX;
+use super::{LAUNCHES_MAX, Memory, OFFER_PATIENCE, Pass, PoolProgress};
+use crate::assignments::Assignments;
+use crate::cluster::{Cluster, PoolName};
+use crate::demand::{AppDemands, Lane, Owner, RunDemands};
+use crate::loans::memberships;
+
+/// An engine whose offers have this many tasks gets no more until it has launched them.
+const BACKLOG_MAX: usize = 2 * LAUNCHES_MAX;
+/// For so long after the last launch, the room of an engine with a backlog is not given to lower outside frameworks.
+const BACKLOG_PATIENCE: DurationMs = DurationMs::from_secs(1);
+/// Most victims of lower limits and of guarantees that frameworks want back, in one log entry.
+const SHED_MAX: usize = 200;
+
+/// The input of a pass.
+pub(crate) struct Setup<'p, 'a> {
+    pub(crate) cluster: Cluster<'a>,
+    /// `None` while an engine's demands are unknown. Its claims then stay as they are.
+    pub(crate) apps: Option<AppDemands<'a>>,
+    pub(crate) runs: Option<RunDemands<'a>>,
+    pub(crate) uses_pools: bool,
+    pub(crate) assignments: &'p Assignments,
+    pub(crate) memory: &'p mut Memory,
+    pub(crate) view: &'p mut ClusterView,
+    pub(crate) options: &'p Options,
+    pub(crate) cycle: Cycle,
+}
+
+/// Makes one pass.
+pub(crate) fn run(setup: Setup<'_, '_>) -> PassResult {
+    let Setup {
+        cluster,
+        mut apps,
+        mut runs,
+        view,
+        memory,
+        cycle,
+        ..
+    } = setup;
+    let state = cluster.state;
+    let app_lanes = apps.as_mut().map(|it| std::mem::take(&mut it.lanes));
+    let run_lanes = runs.as_mut().map(|it| std::mem::take(&mut it.lanes));
+    let lanes = [(SERVICES, app_lanes), (JOBS, run_lanes)].map(|(engine, lanes)| {
+        let lanes = lanes.unwrap_or_default();
+        activate_roles(view, state, engine, &lanes);
+        (engine, lanes)
+    });
+    let are_runs_known = runs.as_ref().is_some_and(|it| !it.is_partial);
+    let mut pass = Pass {
+        now: cycle.now,
+        seed: cycle.seed,
+        has_claims: state.feature_level() >= FEATURE_LEVEL_POOLS,
+        may_claim: setup.uses_pools && are_runs_known,
+        cluster,
+        turns: Turns::new(view, setup.options, &cycle),
+        queue: Queue::default(),
+        pools: BTreeMap::new(),
+        searches_max: 0,
+        earlier: std::mem::take(&mut memory.timers),
+        memory,
+        decisions: Decisions::default(),
+    };
+    let backlogs = pass.count_offers(setup.assignments);
+    pass.add_runs(runs.as_mut(), setup.uses_pools);
+    let mut kills = pass.cluster.preempt_overhang();
+    let mut has_backlog = false;
+    for ((engine, lanes), backlog) in lanes.into_iter().zip(backlogs) {
+        let framework = engine.current(state);
+        let is_behind = backlog >= BACKLOG_MAX && !lanes.is_empty();
+        has_backlog |= is_behind;
+        pass.add_lanes(lanes, framework.map(AsRef::as_ref));
+        pass.decisions.set_behind(engine, is_behind);
+    }
+    pass.keep_rooms(apps.as_ref());
+    kills.extend(pass.cluster.preempt_for_frameworks());
+    // The model counts all of them as killed, so nothing else is decided before the next pass has done the rest.
+    let may_go_on = kills.len() <= SHED_MAX;
+    kills.truncate(SHED_MAX);
+    pass.decisions.kill(&pass.cluster, kills, None);
+    pass.enter_lanes();
+    let is_complete = may_go_on && pass.take_turns();
+    pass.finish(is_complete, has_backlog, are_runs_known)
+}
+
+/// Makes an engine a client of the allocator in the roles of its lanes.
+fn activate_roles(
+    view: &mut ClusterView,
+    state: &State,
+    engine: BuiltinFramework,
+    lanes: &[Lane<'_>],
+) {
+    let Some(id) = engine.current(state).map(|it| &it.id) else {
+        return;
+    };
+    let Some(framework) = view.frameworks.iter_mut().find(|it| it.id == *id) else {
+        return;
+    };
+    let mut roles = BTreeSet::new();
+    for role in lanes.iter().flat_map(|it| it.roles) {
+        roles.insert(role.as_str());
+    }
+    framework.active = true;
+    for role in &mut framework.roles {
+        role.active = roles.remove(role.role.as_str());
+    }
+    framework
+        .roles
+        .extend(roles.into_iter().map(FrameworkRole::new));
+}
+
+impl<'a> Pass<'_, 'a> {
+    /// Counts the offers that the engines have yet to launch on. Returns their tasks, for services and for jobs.
+    fn count_offers(&mut self, assignments: &Assignments) -> [usize; 2] {
+        let state = self.cluster.state;
+        let mut backlogs = [0; 2];
+        for (id, assignment) in &assignments.offers {
+            let Some(offer) = state.offer(*id) else {
+                continue;
+            };
+            self.cluster.count_assigned(offer, assignment.n_tasks);
+            let task = (self.cluster.node_of(&offer.agent), offer.resources.clone());
+            let promise = self
+                .queue
+                .promises
+                .entry(assignment.owner.clone())
+                .or_default();
+            promise
+                .offered
+                .extend(std::iter::repeat_n(task, assignment.n_tasks));
+            backlogs[usize::from(assignment.owner.as_app().is_none())] += assignment.n_tasks;
+        }
+        let awaited = self.earlier.awaited.iter();
+        let overdue = awaited.filter(|(_, since)| self.now.since(**since) >= OFFER_PATIENCE);
+        self.cluster.overdue_offers = overdue.map(|(id, _)| *id).collect();
+        backlogs
+    }
+
+    /// Adds the attempts and the claims of runs, and the outside frameworks that compete with them.
+    fn add_runs(&mut self, runs: Option<&mut RunDemands<'a>>, uses_pools: bool) {
+        let state = self.cluster.state;
+        let is_of_run = |claim: &&'a Claim| JOBS.has_id(claim.framework.as_str());
+        let Some(runs) = runs else {
+            for claim in state.claims().map(AsRef::as_ref).filter(is_of_run) {
+                self.cluster.add_claim(claim);
+                self.decisions.leave_alone(claim);
+            }
+            return;
+        };
+        self.queue.n_running = std::mem::take(&mut runs.n_running);
+        if let Some(active) = runs.active.as_ref().filter(|_| uses_pools) {
+            self.cluster.add_runs(&active(), self.now);
+        }
+        for claim in runs.claims.iter().copied() {
+            let framework = state.framework(&claim.framework);
+            let has_role = framework.is_some_and(|it| it.spec.roles.contains(&claim.role));
+            if has_role && self.cluster.add_claim(claim) && claim.is_assured {
+                self.decisions.retain(claim);
+                let cpus = claim.parts.values().map(|it| it.resources.scalar("cpus"));
+                let promise = self.queue.promises.entry(Owner::from_text(&claim.owner));
+                promise.or_default().claimed_cpus = cpus.sum();
+            }
+        }
+        for member in memberships(state).filter(|_| uses_pools) {
+            let pool = PoolName::from_role(member.pool);
+            self.cluster.account_mut(pool);
+            // A framework that has declined nothing may take whatever becomes free.
+            if member.wants_offers && member.framework.filters.is_empty() {
+                self.pools.entry(pool).or_default().unserved = Some(None);
+            }
+        }
+    }
+
+    /// Adds the lanes of an engine in the roles that it has subscribed to.
+    fn add_lanes(&mut self, lanes: Vec<Lane<'a>>, framework: Option<&Framework>) {
+        let is_open = |role: &str| framework.is_some_and(|it| it.spec.roles.contains(role));
+        for lane in lanes {
+            let is_app = lane.priority.is_none();
+            self.queue.contenders.push(Contender::new(lane, is_open));
+            if is_app {
+                self.queue.advance(self.queue.contenders.len() - 1);
+            }
+        }
+    }
+
+    /// Lets the lanes compete that are not known to be too large.
+    fn enter_lanes(&mut self) {
+        let earlier = std::mem::take(&mut self.memory.misfits);
+        let agents = self.memory.changed_agents.iter();
+        let mut changed: BTreeSet<usize> =
+            agents.filter_map(|it| self.cluster.node_of(it)).collect();
+        changed.extend(&self.cluster.changed_nodes);
+        for at in 0..self.queue.contenders.len() {
+            let contender = &mut self.queue.contenders[at];
+            let head = contender.head.as_ref();
+            if head.is_none_or(|it| it.restart.predecessor.is_none()) {
+                let misfits = &mut self.memory.misfits;
+                misfits.carry_over(&earlier, contender, &self.cluster, &changed);
+            }
+            contender
+                .choices
+                .retain(|it| it.misfit.is_none() || self.may_claim);
+            if contender.choices.is_empty() || self.decisions.is_behind(contender.priority) {
+                continue;
+            }
+            for choice in &contender.choices {
+                self.cluster.account_mut(PoolName::from_role(choice.role));
+            }
+            let policy = |role: &str| self.cluster.account(PoolName::from_role(role)).policy;
+            self.queue.enter(at, |role| policy(role).pricing.is_some());
+        }
+    }
+
+    fn finish(mut self, is_complete: bool, has_backlog: bool, are_runs_known: bool) -> PassResult {
+        let has_seen_all = is_complete && !has_backlog && are_runs_known;
+        // A pool that has not had its turn keeps its claim.
+        self.cluster.waiting.retain(|pool, claim| {
+            let is_open = |it: &PoolProgress| it.has_skipped && !it.is_decided;
+            claim.is_confirmed || !has_seen_all || self.pools.get(pool).is_some_and(is_open)
+        });
+        let nodes = self.cluster.changed_nodes.iter();
+        self.memory.changed_agents = nodes
+            .map(|at| self.cluster.nodes[*at].agent.id.clone())
+            .collect();
+        if self.decisions.n_launches > 0 {
+            self.memory.last_launch = self.now;
+        }
+        let is_backlog_moving =
+            has_backlog && self.now.since(self.memory.last_launch) < BACKLOG_PATIENCE;
+        let outside_offers = match is_complete && !is_backlog_moving {
+            true => self.turns.finish(),
+            false => self.turns.stop(),
+        };
+        let timers = &self.memory.timers;
+        let mut result = self
+            .decisions
+            .into_result(&self.cluster, self.now, outside_offers);
+        let is_withheld = |since: &ClusterTime| self.now.since(*since) < UNSEEN_END_MAX;
+        let is_urgent =
+            !is_complete || is_backlog_moving || timers.unseen_ends.values().any(is_withheld);
+        let is_patient = |since| self.now.since(since) < OFFER_PATIENCE;
+        let mut patience = timers.awaited.values().chain(timers.spreading.values());
+        result
+            .plan
+            .shorten_pause(match (is_urgent, patience.any(|it| is_patient(*it))) {
+                (true, _) => DurationMs(10),
+                (false, true) => DurationMs(OFFER_PATIENCE.0 / 4),
+                (false, false) => DurationMs::from_secs(1),
+            });
+        result
+    }
+}

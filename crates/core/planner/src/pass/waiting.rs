@@ -1,0 +1,277 @@
+//! The last step of a turn: a demand waits, and the first of each pool does so with a claim.
+
+use std::cmp::Reverse;
+
+use regency_resources::{Quantities, Resources};
+use regency_state::charged;
+use regency_types::{ClusterTime, DurationMs};
+
+use super::{Pass, confirm};
+use crate::allowance::{Allowance, Shortage};
+use crate::cluster::{Horizon, Parts, PoolName, WaitingClaim};
+use crate::demand::Terms;
+use crate::loans::wanted_pools;
+use crate::placement::{Access, ClaimRules};
+
+/// After this time as the first of its pool, a run may wait with a claim against smaller runs of pools with lower shares.
+const STARVATION: DurationMs = DurationMs::from_secs(300);
+/// The time at which room is free that no timeout frees.
+const NEVER: ClusterTime = ClusterTime(u64::MAX);
+
+impl<'a> Pass<'_, 'a> {
+    /// Records that the head of a lane waits in a role, and gives it the waiting claim of the pool if that is its due.
+    pub(super) fn wait(&mut self, at: usize, role: &'a str) {
+        let pool = PoolName::from_role(role);
+        let access = self.access(at);
+        let contender = &mut self.queue.contenders[at];
+        let Some(request) = contender.request(role).filter(|_| self.may_claim) else {
+            return;
+        };
+        // One that can never fit claims nothing, and raises no price.
+        let Ok(smallest) = self.cluster.place(request.smallest(), access.after_jobs()) else {
+            let misfits = &mut self.memory.misfits;
+            return misfits.record(contender, role, &self.cluster, Horizon::AfterJobs);
+        };
+        let wants_more = request.wanted > request.required || contender.has_further_demands();
+        if let (Terms::Priced(tender), Some(head)) = (contender.terms(role), &contender.head) {
+            self.decisions.leave_waiting(pool, &head.owner, tender);
+        }
+        let mut amounts = Quantities::new();
+        smallest
+            .iter()
+            .for_each(|(_, it)| amounts.add_resources(it));
+        let unclaimed = Access {
+            claims: ClaimRules::Assured,
+            ..access
+        };
+        let shortage = Allowance::new(&self.cluster, pool, unclaimed).check(&amounts);
+        let is_decided = self.pools.get(&pool).is_some_and(|it| it.is_decided);
+        let has_claim = !is_decided && self.wait_with_claim(at, role, &amounts).is_some();
+        if (wants_more || !has_claim) && !matches!(shortage, Err(Shortage::Limit(_))) {
+            let progress = self.pools.entry(pool).or_default();
+            progress.unserved.get_or_insert(Some(amounts));
+        }
+    }
+
+    /// Confirms, moves or makes the waiting claim of the first demand of a pool. `None` if it gets none.
+    fn wait_with_claim(&mut self, at: usize, role: &'a str, amounts: &Quantities) -> Option<()> {
+        let pool = PoolName::from_role(role);
+        let owner = self.queue.contenders[at].head.as_ref()?.owner.clone();
+        let mut claims = self.cluster.waiting.iter();
+        if claims.any(|(holder, it)| *holder != pool && it.owner == owner) {
+            return None;
+        }
+        self.pools.entry(pool).or_default().is_decided = true;
+        let old = self
+            .cluster
+            .waiting
+            .remove(&pool)
+            .filter(|it| it.owner == owner);
+        // If the end of any attempt makes room for it, nothing can starve it, and a claim would only keep room idle.
+        let smallest = self.cluster.attempts.smallest.as_ref();
+        if smallest.is_some_and(|it| it.contains(amounts)) || self.decisions.has_kept_room(&owner) {
+            return None;
+        }
+        let waited = confirm(
+            &self.earlier.first,
+            &mut self.memory.timers.first,
+            &owner,
+            self.now,
+        );
+        if old.is_none() && self.is_outranked(pool, amounts, waited >= STARVATION) {
+            return None;
+        }
+        let access = self.access(at);
+        let stored = old.as_ref().map(|it| it.parts.clone()).unwrap_or_default();
+        let old = old.filter(|it| self.is_valid(pool, it, access));
+        // The agents with the most free are soonest ready. Those with the least take nothing from a guarantee.
+        let new = [true, false].into_iter().find_map(|is_readiest_first| {
+            let parts = self.place_after_jobs(at, role, is_readiest_first)?;
+            Some(WaitingClaim::new(owner.clone(), parts))
+                .filter(|it| self.spares_guarantees(pool, it))
+        });
+        let ready_time = |claim: &WaitingClaim| {
+            let parts = claim.parts.iter();
+            parts
+                .map(|(node, it)| self.ready_time(*node, it, pool, access))
+                .max()
+        };
+        // Of two that are ready at the same time, the first stays.
+        let mut claim = old.into_iter().chain(new).min_by_key(ready_time)?;
+        claim.is_confirmed = true;
+        self.withhold_new_parts(&claim.parts, &stored);
+        self.decisions.wait(&owner, role, claim.parts.clone());
+        self.cluster.waiting.insert(pool, claim);
+        Some(())
+    }
+
+    /// Keeps from outside frameworks what the allocator does not know yet to be claimed.
+    pub(super) fn withhold_new_parts(&mut self, parts: &Parts, stored: &Parts) {
+        for (node, part) in parts {
+            let new = stored
+                .get(node)
+                .map_or_else(|| part.clone(), |it| part.less(it));
+            self.turns
+                .withhold(&self.cluster.nodes[*node].agent.id, &new);
+        }
+    }
+
+    fn is_valid(&self, pool: PoolName<'_>, claim: &WaitingClaim, access: Access<'_>) -> bool {
+        let has_room = |(node, part): (&usize, &Resources)| {
+            self.cluster.nodes[*node].agent.evacuation.is_none()
+                && self.cluster.room(*node, pool, later(access)).contains(part)
+        };
+        claim.parts.iter().all(has_room) && self.spares_guarantees(pool, claim)
+    }
+
+    /// Places a demand that has to wait for attempts to end. It begins with the agents on which timeouts make room
+    /// first, and then with those that have the largest part of it free; or in the opposite order.
+    fn place_after_jobs(&self, at: usize, role: &'a str, is_readiest_first: bool) -> Option<Parts> {
+        let cluster = &self.cluster;
+        let request = self.queue.contenders[at].request(role)?.smallest();
+        let access = self.access(at);
+        let pool = request.pool();
+        let readiness = |node: usize| {
+            let room = cluster.room(node, pool, later(access));
+            let one = cluster.fit(node, request.shape, &room, request.seed).ok()?;
+            let free = Quantities::from(&cluster.room(node, pool, access));
+            let wanted = Quantities::from(&one);
+            let thousandths = wanted
+                .iter()
+                .map(|(name, it)| free.get(name).0.saturating_mul(1000) / it.0);
+            Some((
+                self.ready_time(node, &one, pool, access),
+                Reverse(thousandths.min()),
+                node,
+            ))
+        };
+        let nodes = cluster.candidates(0..cluster.nodes.len(), request.shape, later(access));
+        let mut order: Vec<_> = nodes.filter_map(readiness).collect();
+        order.sort_unstable();
+        if !is_readiest_first {
+            order.reverse();
+        }
+        let mut positions = vec![0; cluster.nodes.len()];
+        for (position, (.., node)) in order.iter().enumerate() {
+            positions[*node] = position;
+        }
+        let nodes = order.iter().map(|(.., node)| *node);
+        let placement =
+            cluster.place_ranked(nodes, request, later(access), |node, _| positions[node]);
+        Some(self.beside_predecessor(at, &placement.ok()?)).filter(|it| !it.is_empty())
+    }
+
+    /// The time by which the timeouts of the attempts on a node have made room for `part`.
+    fn ready_time(
+        &self,
+        node: usize,
+        part: &Resources,
+        pool: PoolName<'_>,
+        access: Access<'_>,
+    ) -> ClusterTime {
+        let mut room = self.cluster.room(node, pool, access);
+        if room.contains(part) {
+            return ClusterTime(0);
+        }
+        let timeouts = self.cluster.attempts.timeouts.get(&node);
+        let mut timeouts = timeouts.cloned().unwrap_or_default();
+        timeouts.sort_by_key(|(time, _)| *time);
+        let last_needed = timeouts.into_iter().find(|(_, resources)| {
+            room += *resources;
+            room.contains(part)
+        });
+        last_needed.map_or(NEVER, |(time, _)| time)
+    }
+
+    /// Whether the claim leaves enough free for the guarantees of the other pools in which outside frameworks want
+    /// offers. Unlike runs and apps, these cannot take from a claim.
+    fn spares_guarantees(&self, pool: PoolName<'_>, claim: &WaitingClaim) -> bool {
+        let cluster = &self.cluster;
+        let mut owed = Quantities::new();
+        let wanted = wanted_pools(cluster.state)
+            .into_iter()
+            .map(PoolName::from_role);
+        for other in wanted.filter(|it| *it != pool) {
+            owed.add_all(&cluster.account(other).lack());
+        }
+        let held = |claim: &WaitingClaim| {
+            let mut sum = Quantities::new();
+            for (node, part) in &claim.parts {
+                let free = cluster.nodes[*node].room_at(Horizon::Soon);
+                sum.add_all(&charged(part).least(&charged(&free)));
+            }
+            sum
+        };
+        let confirmed = cluster.waiting.values().filter(|it| it.is_confirmed);
+        let open = confirmed.fold(cluster.headroom(Horizon::Soon), |open, it| {
+            open.less(&held(it))
+        });
+        cluster.class_of_claim(pool, claim).is_below_guarantee
+            || open.less(&held(claim)).contains(&owed.least(&open))
+    }
+
+    /// Whether a new claim would take what a pool that ranks before this one is waiting for. Without this, pools would
+    /// take turns, whatever their weights and priorities are.
+    fn is_outranked(&self, pool: PoolName<'_>, amounts: &Quantities, is_starving: bool) -> bool {
+        let rank = self.cluster.rank(pool);
+        self.pools.iter().any(|(other, progress)| {
+            progress.unserved.as_ref().is_some_and(|theirs| {
+                let is_larger = theirs.as_ref().is_none_or(|it| !it.contains(amounts));
+                let other = self.cluster.rank(*other);
+                other > rank && (other.0 > rank.0 || !(is_starving && is_larger))
+            })
+        })
+    }
+}
+
+/// The room of a waiting claim: what runs will give back, outside the claims of pools that are not lower.
+fn later(access: Access<'_>) -> Access<'_> {
+    Access {
+        claims: ClaimRules::ByRank,
+        ..access.after_jobs()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use regency_types::DurationMs;
+    use serde_json::json;
+
+    use crate::fixture::{Pool, Site, Work};
+
+    #[test]
+    fn the_first_of_a_pool_claims_the_agent_on_which_timeouts_make_room_first() {
+        let mut site = Site::new(&["cpus:3"]);
+        site.set_pool(Pool::new("p"));
+        let with_timeout = |seconds, work: Work| Work {
+            timeout: Some(DurationMs::from_secs(seconds)),
+            ..work.in_role("p")
+        };
+        site.want(with_timeout(500_000, Work::run("long", 1, 1)));
+        site.settle();
+        site.add_agent("cpus:3");
+        site.want(with_timeout(30, Work::run("short", 1, 1)));
+        site.settle();
+        site.want(with_timeout(30, Work::run("other", 2, 1)));
+        site.settle();
+        site.want(Work::run("large", 3, 1).in_role("p"));
+        site.settle();
+        let claim = site.state.claims().next().unwrap();
+        assert!(!claim.is_assured && claim.parts.keys().eq([&site.agent(1)]));
+    }
+
+    #[test]
+    fn later_runs_pass_the_first_but_not_into_its_claim() {
+        let mut site = Site::new(&["cpus:3"]);
+        site.set_pool(Pool::new("p"));
+        site.want(Work::run("blocker", 1, 1).in_role("p"));
+        site.settle();
+        site.want(Work::run("large", 3, 1).in_role("p"));
+        site.want(Work::run("small", 1, 1).in_role("p"));
+        site.settle();
+        assert_eq!(site.running(), json!({"blocker": 1}));
+        site.end("blocker");
+        site.settle();
+        assert_eq!(site.running(), json!({"large": 1}));
+    }
+}

@@ -1,0 +1,316 @@
+//! The placement of tasks on the model. Launches, claims, preemptions, trials and causes all use it, so nothing is
+//! killed unless what waits then fits, and a reported cause is the real one.
+
+use std::collections::BTreeMap;
+
+use regency_resources::{Quantities, Ranges, Resources, Value};
+use regency_state::charged;
+use regency_workload::fit::Mismatch;
+use regency_workload::offers::ip_address;
+
+use crate::allowance::{Allowance, Shortage};
+use crate::cluster::{Cluster, Horizon, PoolName, WaitingClaim};
+use crate::ranking::{NodeQueue, NodeRank};
+use crate::shape::{Shape, quantities};
+
+/// The resources of each task, with the index of its node.
+pub(crate) type Placement = Vec<(usize, Resources)>;
+
+/// Tasks of one shape to place.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Request<'r, 'a> {
+    pub(crate) shape: &'r Shape<'a>,
+    /// Fewer are of no use.
+    pub(crate) required: usize,
+    pub(crate) wanted: usize,
+    /// Whether one of them needs a port.
+    pub(crate) is_gang: bool,
+    pub(crate) failed_on: Option<&'r str>,
+    /// Chooses among the free ports.
+    pub(crate) seed: u64,
+}
+
+impl<'r, 'a> Request<'r, 'a> {
+    /// One to `wanted` tasks that start independently.
+    pub(crate) fn up_to(wanted: usize, shape: &'r Shape<'a>) -> Self {
+        Self {
+            shape,
+            required: 1,
+            wanted,
+            is_gang: false,
+            failed_on: None,
+            seed: 0,
+        }
+    }
+
+    /// Only the tasks that it requires.
+    pub(crate) fn smallest(self) -> Self {
+        Self {
+            wanted: self.required,
+            ..self
+        }
+    }
+
+    pub(crate) fn pool(&self) -> PoolName<'a> {
+        PoolName::from_role(self.shape.role())
+    }
+}
+
+/// The claims whose room a placement leaves alone.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum ClaimRules {
+    None,
+    Assured,
+    /// Also the waiting claim of its own pool if that is confirmed, and those of pools whose class is not lower.
+    #[default]
+    ByRank,
+    All,
+}
+
+/// The offers of outside frameworks whose room a placement leaves alone.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum OfferRules {
+    #[default]
+    None,
+    /// All but the overdue ones of lower pools, which a claim rescinds.
+    ByRank,
+}
+
+/// The quotas that a placement keeps.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum QuotaRules {
+    None,
+    Limits,
+    /// Also the guarantees of other pools.
+    #[default]
+    All,
+}
+
+/// The room that a placement may use. The default is all that comes soon, on attached agents.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Access<'r> {
+    pub(crate) horizon: Horizon,
+    pub(crate) claims: ClaimRules,
+    pub(crate) offers: OfferRules,
+    pub(crate) quota: QuotaRules,
+    /// Whether it may use the guarantees that others lend.
+    pub(crate) borrows: bool,
+    /// Whether it counts on agents that have not attached to this leader yet.
+    pub(crate) uses_detached: bool,
+    /// Set if the pool must stay within its own guarantee: the resources that are short.
+    pub(crate) bound_by_guarantee: Option<&'r [String]>,
+}
+
+impl Access<'_> {
+    /// The room that the state lets an offer take.
+    pub(crate) fn now(self) -> Self {
+        Self {
+            horizon: Horizon::Now,
+            claims: ClaimRules::All,
+            ..self
+        }
+    }
+
+    /// The most room that waiting could ever give.
+    pub(crate) fn after_jobs(self) -> Self {
+        Self {
+            horizon: Horizon::AfterJobs,
+            claims: ClaimRules::Assured,
+            uses_detached: true,
+            ..self
+        }
+    }
+
+    /// Whether a placement in `pool` leaves the waiting claim of the pool `holder` alone.
+    pub(crate) fn respects(
+        self,
+        cluster: &Cluster<'_>,
+        pool: PoolName<'_>,
+        holder: PoolName<'_>,
+        claim: &WaitingClaim,
+    ) -> bool {
+        match self.claims {
+            ClaimRules::None | ClaimRules::Assured => false,
+            ClaimRules::All => true,
+            ClaimRules::ByRank if holder == pool => claim.is_confirmed,
+            ClaimRules::ByRank => {
+                cluster.class_of_claim(holder, claim) >= cluster.account(pool).class()
+            }
+        }
+    }
+}
+
+impl<'a> Cluster<'a> {
+    /// Places as many tasks as fit, up to those that are wanted. The model stays as it is.
+    pub(crate) fn place(
+        &self,
+        request: Request<'_, 'a>,
+        access: Access<'_>,
+    ) -> Result<Placement, Shortage> {
+        let one = quantities(request.shape.needs.amounts());
+        match Allowance::new(self, request.pool(), access).check(&one) {
+            Ok(()) => self.place_on(0..self.nodes.len(), request, access),
+            Err(shortage) => self
+                .place_on(self.reserved_nodes().iter().copied(), request, access)
+                .map_err(|_| shortage),
+        }
+    }
+
+    /// The same on some nodes.
+    pub(crate) fn place_on(
+        &self,
+        nodes: impl Iterator<Item = usize>,
+        request: Request<'_, 'a>,
+        access: Access<'_>,
+    ) -> Result<Placement, Shortage> {
+        self.place_ranked(nodes, request, access, |_, rank| rank)
+    }
+
+    /// The same with another order of nodes, made of the index and the rank of each.
+    pub(crate) fn place_ranked<R: Ord + Copy>(
+        &self,
+        nodes: impl Iterator<Item = usize>,
+        request: Request<'_, 'a>,
+        access: Access<'_>,
+        order: impl Fn(usize, NodeRank) -> R,
+    ) -> Result<Placement, Shortage> {
+        let allowance = Allowance::new(self, request.pool(), access);
+        let nodes: Vec<usize> = self.candidates(nodes, request.shape, access).collect();
+        let mut shape = request.shape.clone();
+        let mut taken: BTreeMap<usize, (usize, Resources)> = BTreeMap::new();
+        let mut total = Quantities::new();
+        let mut placement = Placement::new();
+        let mut shortage = Shortage::Agents;
+        let mut queue = None;
+        while placement.len() < request.wanted {
+            let needs_port = request.is_gang && placement.is_empty();
+            let rank = |at: usize| {
+                let n_more = taken.get(&at).map_or(0, |(n, _)| *n);
+                order(
+                    at,
+                    NodeRank::new(&self.nodes[at], &shape, request.failed_on, n_more),
+                )
+            };
+            let try_node = |at: usize| {
+                let mut room = self.room(at, request.pool(), access);
+                taken.get(&at).inspect(|(_, it)| room = room.less(it));
+                let seed = request.seed.wrapping_add(placement.len() as u64);
+                let mut resources = self.fit(at, &shape, &room, seed)?;
+                let mut sum = total.clone();
+                sum.add_all(&charged(&resources));
+                if let Err(why) = allowance.check(&sum) {
+                    shortage = why;
+                    return Err(None);
+                }
+                if needs_port {
+                    resources += &self.gang_port(at, &room, shape.role()).ok_or(None)?;
+                }
+                Ok((resources, sum))
+            };
+            let best = queue
+                .get_or_insert_with(|| NodeQueue::new(nodes.iter().copied(), rank))
+                .best(&shape, rank, try_node);
+            let Some((at, (resources, sum))) = best else {
+                break;
+            };
+            if needs_port {
+                // The nodes without a port may take the other members.
+                queue = None;
+            }
+            shape.placed(self.nodes[at].agent, self.nodes[at].host, &resources);
+            let (n_tasks, on_node) = taken.entry(at).or_default();
+            *n_tasks += 1;
+            *on_node += &resources;
+            total = sum;
+            placement.push((at, resources));
+        }
+        match placement.len() >= request.required {
+            true => Ok(placement),
+            false => Err(shortage),
+        }
+    }
+
+    /// Those of `nodes` on which a shape may have room.
+    pub(crate) fn candidates(
+        &self,
+        nodes: impl Iterator<Item = usize>,
+        shape: &Shape<'_>,
+        access: Access<'_>,
+    ) -> impl Iterator<Item = usize> {
+        let amounts = shape.needs.amounts();
+        nodes.filter(move |at| {
+            let node = &self.nodes[*at];
+            node.is_in_use
+                && (node.is_attached || access.uses_detached)
+                && node.may_hold(&amounts, access.horizon)
+        })
+    }
+
+    /// All that one task takes of `room` on a node.
+    pub(crate) fn fit(
+        &self,
+        at: usize,
+        shape: &Shape<'_>,
+        room: &Resources,
+        seed: u64,
+    ) -> Result<Resources, Mismatch> {
+        let node = &self.nodes[at];
+        Ok(shape.fit(node.agent, node.host, room, seed)?.total())
+    }
+
+    /// The room of a node that a pool may use.
+    pub(crate) fn room(&self, at: usize, pool: PoolName<'_>, access: Access<'_>) -> Resources {
+        let node = &self.nodes[at];
+        let mut room = match access.claims {
+            ClaimRules::None => node.room_with_claims(access.horizon),
+            _ => node.room_at(access.horizon),
+        };
+        for (holder, claim) in &self.waiting {
+            if let Some(part) = claim.parts.get(&at)
+                && access.respects(self, pool, *holder, claim)
+            {
+                room = room.less(part);
+            }
+        }
+        if access.offers == OfferRules::ByRank {
+            room = room.less(&node.room().newly_offered);
+            for offer in self.outside_offers(at) {
+                let may_rescind = self.overdue_offers.contains(&offer.id)
+                    && self.rank(PoolName::from_role(&offer.role)) <= self.rank(pool);
+                if !may_rescind {
+                    room = room.less(&offer.resources);
+                }
+            }
+        }
+        room
+    }
+
+    /// A port of `room`. Agents on one machine may list the same ports, so it avoids those that the others use.
+    fn gang_port(&self, at: usize, room: &Resources, role: &str) -> Option<Resources> {
+        let own = self.nodes[at].agent;
+        let any = first_port(room, role)?;
+        let neighbours = self
+            .nodes
+            .iter()
+            .filter(|it| ip_address(it.agent) == ip_address(own) && it.agent.id != own.id);
+        let unused = neighbours.fold(room.named("ports"), |unused, it| {
+            let ports = it.agent.total.named("ports");
+            unused.less(&ports.less(&it.room_at(Horizon::Soon)))
+        });
+        first_port(&unused, role).or(Some(any))
+    }
+}
+
+/// One port that a role may use.
+fn first_port(room: &Resources, role: &str) -> Option<Resources> {
+    room.iter().find_map(|(key, value)| match value {
+        Value::Ranges(ranges) if key.name == "ports" && key.is_allocatable_to(role) => {
+            let first = ranges.iter().next()?.begin;
+            let one = Ranges::from_pairs([(first, first)])
+                .ok()
+                .filter(|_| first <= u16::MAX.into())?;
+            Some([(key.clone(), Value::Ranges(one))].into_iter().collect())
+        }
+        _ => None,
+    })
+}

@@ -1,0 +1,162 @@
+//! The planner at the leader: its memory between passes, and when a round of the allocator needs a pass at all.
+
+use std::collections::BTreeSet;
+
+use regency_allocator::{ClusterView, Cycle, OfferPlan, Options, allocate};
+use regency_state::{FEATURE_LEVEL_POOLS, State};
+use regency_types::{AgentId, ClusterTime, DurationMs};
+use regency_workload::framework::{self, BuiltinFramework, JOBS, SERVICES};
+
+use crate::assignments::{Assignment, Assignments};
+use crate::cluster::{Cluster, Conditions};
+use crate::demand::{AppDemands, RunDemands};
+use crate::loans::Loans;
+use crate::pass::{self, Memory, Plan, Setup};
+
+/// The time between two passes while nothing waits. They look only for attempts above limits and on lent guarantees.
+const IDLE_INTERVAL: DurationMs = DurationMs(500);
+
+/// The input of one round.
+pub struct Inputs<'a> {
+    /// The newest state.
+    pub state: &'a State,
+    /// Whether an agent is attached to this leader.
+    pub is_attached: &'a dyn Fn(&AgentId) -> bool,
+    /// `None` while the demands of the service engine are unknown.
+    pub apps: Option<AppDemands<'a>>,
+    /// `None` while the demands of the job engine are unknown.
+    pub runs: Option<RunDemands<'a>>,
+}
+
+impl Inputs<'_> {
+    /// Whether an app or run waits.
+    #[must_use]
+    pub fn has_lanes(&self) -> bool {
+        self.apps.as_ref().is_some_and(|it| !it.lanes.is_empty())
+            || self.runs.as_ref().is_some_and(|it| !it.lanes.is_empty())
+    }
+}
+
+/// The leader's memory between rounds. No guarantee depends on it.
+#[derive(Debug, Default)]
+pub struct Planner {
+    /// The state of the last round, if that had a pass.
+    state: Option<State>,
+    loans: Loans,
+    memory: Memory,
+    assignments: Assignments,
+    /// The offers of the last plan that were not found in the state yet.
+    planned: Vec<(OfferPlan, Assignment)>,
+    awaited: BTreeSet<AgentId>,
+    last_pass: Option<ClusterTime>,
+}
+
+impl Planner {
+    /// Plans one round of offers for engines and outside frameworks. `view` is that of the same state; it may show only
+    /// some agents, which limits only the offers to outside frameworks. The caller commits the plan, calls
+    /// [`Self::assign`], and only then plans again.
+    pub fn plan(
+        &mut self,
+        inputs: Inputs<'_>,
+        mut view: ClusterView,
+        options: &Options,
+        cycle: Cycle,
+    ) -> Plan {
+        let state = inputs.state;
+        self.assign(state);
+        self.planned.clear();
+        self.assignments.stops.clear();
+        self.awaited.clear();
+        self.loans.follow(state, cycle.now);
+        self.loans.reduce_guarantees(&mut view);
+        // An engine that cannot launch now is offered nothing, and its claims stay.
+        let can_launch = |engine: BuiltinFramework| {
+            let mut clients = view.frameworks.iter();
+            clients.any(|it| it.active && engine.has_id(it.id.as_str()))
+        };
+        let apps = inputs
+            .apps
+            .filter(|it| it.lanes.is_empty() || can_launch(SERVICES));
+        let runs = inputs
+            .runs
+            .filter(|it| it.lanes.is_empty() || can_launch(JOBS));
+        for client in &mut view.frameworks {
+            client.is_planned = framework::is_reserved(client.id.as_str());
+            client.active &= !client.is_planned;
+        }
+        let uses_pools = state.feature_level() >= FEATURE_LEVEL_POOLS
+            && (runs.as_ref().is_some_and(|it| it.uses_pools)
+                || state.role_configs().any(|it| it.pool.is_some()));
+        let has_demands = state.claims().len() > 0
+            || apps.as_ref().is_some_and(|it| it.needs_pass(state))
+            || runs.as_ref().is_some_and(|it| !it.lanes.is_empty());
+        let may_shed = uses_pools && JOBS.current(state).is_some_and(|it| !it.tasks.is_empty());
+        let is_shedding_due = self
+            .last_pass
+            .is_none_or(|it| cycle.now.since(it) >= IDLE_INTERVAL);
+        let hosts = apps.as_ref().and_then(|it| it.hosts);
+        let hosts = hosts.or_else(|| runs.as_ref()?.hosts);
+        let Some(hosts) = hosts.filter(|_| has_demands || (may_shed && is_shedding_due)) else {
+            self.memory.forget_demands();
+            self.state = None;
+            return Plan {
+                offers: allocate(&view, options, &cycle),
+                pause: may_shed.then_some(IDLE_INTERVAL),
+                ..Plan::default()
+            };
+        };
+        self.follow(state);
+        self.last_pass = Some(cycle.now);
+        let conditions = Conditions {
+            is_attached: inputs.is_attached,
+            is_idle: &|pool| !self.loans.paused().contains(pool),
+        };
+        let result = pass::run(Setup {
+            cluster: Cluster::new(state, hosts, conditions),
+            apps,
+            runs,
+            uses_pools,
+            assignments: &self.assignments,
+            memory: &mut self.memory,
+            view: &mut view,
+            options,
+            cycle,
+        });
+        self.planned = result.planned;
+        self.assignments.stops = result.stops;
+        self.awaited = result.awaited;
+        result.plan
+    }
+
+    fn follow(&mut self, state: &State) {
+        if let Some(before) = self.state.replace(state.clone()) {
+            let changed = state.agents_since(&before).filter_map(|it| it.after);
+            self.memory
+                .changed_agents
+                .extend(changed.map(|it| it.id.clone()));
+        }
+    }
+
+    /// Finds the offers of the last plan in a state that has all that was committed of it.
+    pub fn assign(&mut self, state: &State) {
+        self.assignments.follow(state, &mut self.planned);
+    }
+
+    /// What the engines need to carry out the plans so far.
+    #[must_use]
+    pub fn assignments(&self) -> &Assignments {
+        &self.assignments
+    }
+
+    /// The agents on which demands wait for the offers of outside frameworks to return.
+    #[must_use]
+    pub fn awaited_agents(&self) -> &BTreeSet<AgentId> {
+        &self.awaited
+    }
+
+    /// The pools that do not lend now, although they are set to.
+    #[must_use]
+    pub fn paused_lenders(&self) -> &BTreeSet<String> {
+        self.loans.paused()
+    }
+}

@@ -1,0 +1,127 @@
+//! The one ranking of agents, for launches, claims, preemptions and trials alike.
+
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+
+use regency_workload::fit::Mismatch;
+
+use crate::cluster::Node;
+use crate::shape::Shape;
+
+/// The rank of a node for one task. The least is taken first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct NodeRank {
+    /// It has GPUs that the task does not need.
+    wastes_gpus: bool,
+    /// Moving an instance to an empty agent of a group would undo the scale-in that displaced it.
+    moves_to_spare: bool,
+    /// The instances of the same app on it.
+    pub(crate) n_siblings: usize,
+    /// The same work has just failed on it.
+    has_failed: bool,
+    /// Tasks are spread over permanent agents, and after those packed on the agents of groups, so that others become
+    /// empty and can be given back.
+    crowding: usize,
+}
+
+impl NodeRank {
+    /// `n_more` tasks are on the node that the model does not count yet.
+    pub(crate) fn new(
+        node: &Node<'_>,
+        shape: &Shape<'_>,
+        failed_on: Option<&str>,
+        n_more: usize,
+    ) -> Self {
+        let n_tasks = node.n_tasks() + n_more;
+        let siblings = shape.instances.as_ref();
+        Self {
+            wastes_gpus: node.has_gpus && !shape.needs_gpus(),
+            moves_to_spare: shape.is_moving && node.group.is_some() && n_tasks == 0,
+            n_siblings: siblings
+                .and_then(|it| it.get(&node.agent.id).copied())
+                .unwrap_or(0),
+            has_failed: failed_on == Some(node.agent.id.as_str()),
+            crowding: node.group.map_or(n_tasks, |_| usize::MAX - n_tasks),
+        }
+    }
+}
+
+/// The nodes that a shape may still fit, the best first. Room only shrinks while it is used.
+#[derive(Debug)]
+pub(crate) struct NodeQueue<R> {
+    heap: BinaryHeap<Reverse<(R, usize)>>,
+    /// The nodes that GROUP_BY may admit after the next task was placed elsewhere.
+    deferred: Vec<Reverse<(R, usize)>>,
+}
+
+impl<R: Ord + Copy> NodeQueue<R> {
+    pub(crate) fn new(nodes: impl Iterator<Item = usize>, rank: impl Fn(usize) -> R) -> Self {
+        Self {
+            heap: nodes.map(|at| Reverse((rank(at), at))).collect(),
+            deferred: Vec::new(),
+        }
+    }
+
+    /// The best node that `try_node` accepts, with its result. The nodes before it are dropped. `try_node` fails with
+    /// `None` for a reason that is not the agent's.
+    pub(crate) fn best<T>(
+        &mut self,
+        shape: &Shape<'_>,
+        rank: impl Fn(usize) -> R,
+        mut try_node: impl FnMut(usize) -> Result<T, Option<Mismatch>>,
+    ) -> Option<(usize, T)> {
+        while let Some(entry @ Reverse((listed, at))) = self.heap.pop() {
+            let current = rank(at);
+            if current != listed {
+                self.heap.push(Reverse((current, at)));
+                continue;
+            }
+            match try_node(at) {
+                Ok(result) => {
+                    self.heap.push(entry);
+                    self.heap.extend(self.deferred.drain(..));
+                    return Some((at, result));
+                }
+                Err(Some(mismatch)) if shape.may_admit_later(&mismatch) => {
+                    self.deferred.push(entry)
+                }
+                Err(_) => {}
+            }
+        }
+        None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use crate::fixture::{Site, Work};
+
+    #[test]
+    fn instances_are_spread_and_avoid_gpus() {
+        let mut site = Site::new(&["cpus:4;gpus:1", "cpus:4", "cpus:4"]);
+        site.want(Work::app("web", 1, 3));
+        site.settle();
+        assert_eq!(site.tasks_by_agent("web"), json!([0, 2, 1]));
+    }
+
+    #[test]
+    fn runs_fill_permanent_agents_evenly_and_are_then_packed_in_a_group() {
+        let mut site = Site::new(&["cpus:4 group", "cpus:4 group", "cpus:1", "cpus:1"]);
+        site.want(Work::run("array", 1, 5));
+        site.settle();
+        assert_eq!(site.tasks_by_agent("array"), json!([3, 0, 1, 1]));
+    }
+
+    #[test]
+    fn work_avoids_the_agent_on_which_it_has_just_failed() {
+        let mut site = Site::new(&["cpus:4", "cpus:4"]);
+        site.want(Work {
+            failed_on: Some(site.agent(0)),
+            ..Work::run("retry", 1, 1)
+        });
+        site.settle();
+        assert_eq!(site.tasks_by_agent("retry"), json!([0, 1]));
+    }
+}

@@ -1,0 +1,203 @@
+//! The needs of one task, and whether it fits into given resources of an agent.
+
+use std::collections::BTreeMap;
+
+use regency_resources::{Milli, Quantities, ResourceKey, Resources};
+use regency_state::model::Agent;
+use regency_types::AgentId;
+use regency_workload::constraint::Host;
+use regency_workload::fit::{Mismatch, Requirements, SCALARS};
+
+/// The index of `disk` in [`SCALARS`].
+const DISK: usize = 2;
+/// The index of `gpus` in [`SCALARS`].
+const GPUS: usize = 3;
+
+/// The needs of the next task of an app or run in one role.
+#[derive(Debug, Clone)]
+pub struct Shape<'a> {
+    /// Its scalars and constraints.
+    pub needs: Requirements<'a>,
+    /// Its host ports, as for [`Requirements::take_ports`].
+    pub ports: Vec<Option<u16>>,
+    /// `None` without persistent volumes.
+    pub volumes: Option<VolumeNeeds>,
+    /// The instances of its app on each agent; `None` for a run.
+    pub instances: Option<BTreeMap<&'a AgentId, usize>>,
+    /// Whether it replaces an instance on an agent that is being emptied.
+    pub is_moving: bool,
+}
+
+/// The persistent volumes that the instances of an app return to or get.
+#[derive(Debug, Clone, Default)]
+pub struct VolumeNeeds {
+    /// Those that no instance uses.
+    pub idle: Vec<IdleVolume>,
+    /// The number of instances that may get new ones.
+    pub n_new: usize,
+    /// The disk of the volumes of one instance.
+    pub size: Milli,
+}
+
+/// The volumes of one instance that has no task.
+#[derive(Debug, Clone)]
+pub struct IdleVolume {
+    /// Their agent.
+    pub agent: AgentId,
+    /// The volumes.
+    pub resources: Resources,
+}
+
+/// What one task gets.
+#[derive(Debug)]
+pub struct Fit {
+    /// Its scalars and ports.
+    pub resources: Resources,
+    /// The ports in the order of [`Shape::ports`].
+    pub host_ports: Vec<Option<u16>>,
+    /// Its volumes.
+    pub volumes: VolumeChoice,
+}
+
+/// The volumes of a [`Fit`].
+#[derive(Debug)]
+pub enum VolumeChoice {
+    /// It needs none.
+    None,
+    /// It returns to these.
+    Existing(Resources),
+    /// They are to be made of this unreserved disk.
+    New(Resources),
+}
+
+impl Fit {
+    /// All that it takes of its agent.
+    #[must_use]
+    pub fn total(&self) -> Resources {
+        match &self.volumes {
+            VolumeChoice::None => self.resources.clone(),
+            VolumeChoice::Existing(more) | VolumeChoice::New(more) => &self.resources + more,
+        }
+    }
+}
+
+impl<'a> Shape<'a> {
+    /// The shape of the tasks of a run.
+    #[must_use]
+    pub fn for_run(needs: Requirements<'a>) -> Self {
+        Self {
+            needs,
+            ports: Vec::new(),
+            volumes: None,
+            instances: None,
+            is_moving: false,
+        }
+    }
+
+    /// The role that its resources are allocated to.
+    #[must_use]
+    pub fn role(&self) -> &'a str {
+        self.needs.demand.role
+    }
+
+    /// The amount of each of [`SCALARS`] that it needs on an agent without its volumes.
+    #[must_use]
+    pub fn amounts_with_new_volumes(&self) -> [Milli; 4] {
+        let mut amounts = self.needs.amounts();
+        if let Some(volumes) = self.volumes.as_ref().filter(|it| it.n_new > 0) {
+            amounts[DISK] += volumes.size;
+        }
+        amounts
+    }
+
+    pub(crate) fn needs_gpus(&self) -> bool {
+        self.needs.demand.amounts[GPUS] > 0.0
+    }
+
+    /// Selects what a task would get of `free`. `seed` chooses among the free ports.
+    ///
+    /// # Errors
+    /// The first requirement that is not met.
+    pub fn fit(
+        &self,
+        agent: &Agent,
+        host: &Host,
+        free: &Resources,
+        seed: u64,
+    ) -> Result<Fit, Mismatch> {
+        let existing = self.volumes.as_ref().and_then(|volumes| {
+            let mut idle = volumes.idle.iter();
+            idle.find(|it| it.agent == agent.id && free.contains(&it.resources))
+        });
+        if existing.is_none() {
+            if self.volumes.as_ref().is_some_and(|it| it.n_new == 0) {
+                return Err(Mismatch::Volumes);
+            }
+            self.needs.admits(agent, host)?;
+        }
+        let mut resources = self.needs.take_scalars(agent, free)?;
+        let volumes = match (existing, &self.volumes) {
+            (Some(idle), _) => VolumeChoice::Existing(idle.resources.clone()),
+            (None, Some(needs)) => VolumeChoice::New(disk_for(needs.size, free, &resources)?),
+            (None, None) => VolumeChoice::None,
+        };
+        let host_ports = match self.ports.is_empty() {
+            true => Vec::new(),
+            false => self
+                .needs
+                .take_ports(&self.ports, free, seed, &mut resources)?,
+        };
+        Ok(Fit {
+            resources,
+            host_ports,
+            volumes,
+        })
+    }
+
+    /// Records that a task got `taken` on an agent.
+    pub fn placed(&mut self, agent: &'a Agent, host: &'a Host, taken: &Resources) {
+        if let Some(instances) = &mut self.instances {
+            *instances.entry(&agent.id).or_default() += 1;
+        }
+        if let Some(volumes) = &mut self.volumes {
+            let is_taken = |it: &IdleVolume| it.agent == agent.id && taken.contains(&it.resources);
+            if let Some(index) = volumes.idle.iter().position(is_taken) {
+                // Constraints have counted its volumes already.
+                volumes.idle.remove(index);
+                return;
+            }
+            volumes.n_new = volumes.n_new.saturating_sub(1);
+        }
+        self.needs.placed(host);
+    }
+
+    /// Whether an agent that `mismatch` excludes may be admitted once other tasks are placed.
+    pub(crate) fn may_admit_later(&self, mismatch: &Mismatch) -> bool {
+        matches!(mismatch, Mismatch::Constraint(index) if self.needs.demand.constraints[*index].is_group_by())
+    }
+
+    /// Whether it has the constraint `hostname:GROUP_BY`, which only the ranking of agents enforces.
+    pub(crate) fn is_spread_over_hosts(&self) -> bool {
+        let mut constraints = self.needs.demand.constraints.iter();
+        constraints.any(|it| it.is_spread_over_hosts())
+    }
+}
+
+/// Amounts of [`SCALARS`] by name.
+pub(crate) fn quantities(amounts: [Milli; 4]) -> Quantities {
+    SCALARS
+        .map(str::to_owned)
+        .into_iter()
+        .zip(amounts)
+        .collect()
+}
+
+/// Volumes are made of unreserved disk: what is reserved for the role cannot be reserved for it again.
+fn disk_for(size: Milli, free: &Resources, taken: &Resources) -> Result<Resources, Mismatch> {
+    let disk = ResourceKey::new("disk");
+    let amount = |resources: &Resources| resources.filter(|it| it.key == disk).scalar("disk");
+    match amount(free) >= amount(taken) + size {
+        true => Ok(Resources::from_scalar("disk", size)),
+        false => Err(Mismatch::Scalar(DISK, amount(free))),
+    }
+}

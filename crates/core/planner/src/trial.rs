@@ -1,0 +1,320 @@
+//! A changed copy of the model, for questions about what would fit: `plan` asks about other tasks, and the scaler about
+//! other agents.
+
+use regency_resources::{Resources, Sign};
+use regency_state::charged;
+use regency_state::model::Task;
+
+use crate::allowance::{Allowance, Shortage};
+use crate::cluster::{Cluster, Node, NodeKind, PoolName, Tenant};
+use crate::demand::Owner;
+use crate::placement::{Access, QuotaRules, Request};
+use crate::ranking::{NodeQueue, NodeRank};
+use crate::shape::{Shape, quantities};
+
+/// The budget of one trial, in looks at a node: some tenths of a second.
+const VISITS_MAX: usize = 20_000_000;
+/// The cost of matching a task against a node, in looks.
+const FIT_VISITS: usize = 40;
+
+/// Tasks of one shape that need room.
+#[derive(Debug, Clone)]
+pub struct PendingTasks<'a> {
+    /// Their app, or their job as in `job train`.
+    pub owner: Owner,
+    /// Their shape in each role that they may run in.
+    pub shapes: Vec<Shape<'a>>,
+    /// Their number.
+    pub count: usize,
+    /// So many start together or not at all; 1 unless they are gangs.
+    pub gang_size: usize,
+    /// Whether they may use the guarantees that other pools lend.
+    pub borrows: bool,
+    /// The instance that stops before one of them starts.
+    pub predecessor: Option<&'a Task>,
+}
+
+/// The reason why tasks are left over.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Obstacle {
+    /// Their pool is at its limit.
+    Limit,
+    /// No node has room.
+    Nodes,
+    /// The trial has used up its budget of work, so it is unknown whether they fit.
+    Budget,
+}
+
+/// A change of the model, with what is needed to undo it.
+#[derive(Debug)]
+enum Step<'a> {
+    Toggled(usize),
+    Placed(Tenant<'a>, usize, Resources),
+    Vacated(&'a Task),
+}
+
+/// The order of nodes in a trial. A machine is added only if none in use has room.
+type TrialRank = (NodeKind, bool, NodeRank);
+
+/// A cluster as it would be with more tasks, or with other agents.
+#[derive(Debug)]
+pub struct Trial<'a> {
+    cluster: Cluster<'a>,
+    steps: Vec<Step<'a>>,
+    visits_left: usize,
+}
+
+impl<'a> Trial<'a> {
+    /// A trial in which nothing is placed yet. Agents that are only silent count as in use.
+    #[must_use]
+    pub fn new(mut cluster: Cluster<'a>) -> Self {
+        (0..cluster.nodes.len()).for_each(|at| cluster.set_in_use(at, true));
+        Self {
+            cluster,
+            steps: Vec::new(),
+            visits_left: VISITS_MAX,
+        }
+    }
+
+    /// The agents, and then the nodes that were added.
+    #[must_use]
+    pub fn nodes(&self) -> &[Node<'a>] {
+        &self.cluster.nodes
+    }
+
+    /// Adds a machine that could have an agent.
+    pub fn add_node(&mut self, node: Node<'a>) {
+        self.cluster.add_node(node);
+    }
+
+    /// Sets the group of each agent.
+    pub fn set_groups(&mut self, group_of: impl Fn(&Node<'a>) -> Option<&'a str>) {
+        for node in &mut self.cluster.nodes {
+            node.group = group_of(node);
+        }
+    }
+
+    /// Takes a node into use, or out of it.
+    pub fn set_in_use(&mut self, at: usize, is_in_use: bool) {
+        if self.cluster.nodes[at].is_in_use != is_in_use {
+            self.cluster.set_in_use(at, is_in_use);
+            self.steps.push(Step::Toggled(at));
+        }
+    }
+
+    /// Frees the room of a task that would be stopped.
+    pub fn vacate(&mut self, task: &'a Task) {
+        self.cluster.vacate(Sign::Plus, task);
+        self.steps.push(Step::Vacated(task));
+    }
+
+    /// Keeps the changes of `attempt` only if it succeeds.
+    ///
+    /// # Errors
+    /// That of `attempt`.
+    pub fn all_or_none<E>(
+        &mut self,
+        attempt: impl FnOnce(&mut Self) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let n_steps = self.steps.len();
+        attempt(self).inspect_err(|_| {
+            let steps = self.steps.split_off(n_steps);
+            steps.into_iter().rev().for_each(|it| self.undo(it));
+        })
+    }
+
+    fn undo(&mut self, step: Step<'a>) {
+        let cluster = &mut self.cluster;
+        match step {
+            Step::Toggled(at) => cluster.set_in_use(at, !cluster.nodes[at].is_in_use),
+            Step::Vacated(task) => cluster.vacate(Sign::Minus, task),
+            Step::Placed(tenant, at, resources) => {
+                cluster.occupy(Sign::Minus, tenant, at, &resources);
+                cluster.nodes[at].n_placed -= 1;
+            }
+        }
+    }
+
+    /// Places as many tasks as possible on the nodes that are `usable`, gangs as a whole.
+    ///
+    /// # Errors
+    /// The reason why the rest has no room.
+    pub fn place(
+        &mut self,
+        tasks: &PendingTasks<'a>,
+        usable: impl Fn(&Node<'_>) -> bool,
+    ) -> Result<(), Obstacle> {
+        let mut shapes = tasks.shapes.clone();
+        match tasks.predecessor {
+            None => self.place_shapes(tasks, &mut shapes, &usable).1,
+            Some(task) => self.all_or_none(|trial| {
+                trial.vacate(task);
+                trial.place_shapes(tasks, &mut shapes, &usable).1
+            }),
+        }
+    }
+
+    /// Also returns the number of tasks that were placed. `shapes` count them afterwards.
+    fn place_shapes(
+        &mut self,
+        tasks: &PendingTasks<'a>,
+        shapes: &mut [Shape<'a>],
+        usable: &dyn Fn(&Node<'_>) -> bool,
+    ) -> (usize, Result<(), Obstacle>) {
+        self.cluster.confirm_claims_before(&tasks.owner);
+        let mut n_placed = 0;
+        let mut obstacle = Obstacle::Limit;
+        for shape in shapes {
+            let nodes = &self.cluster.nodes;
+            let Some(visits_left) = self.visits_left.checked_sub(nodes.len()) else {
+                return (n_placed, Err(Obstacle::Budget));
+            };
+            self.visits_left = visits_left;
+            let candidates: Vec<usize> =
+                (0..nodes.len()).filter(|at| usable(&nodes[*at])).collect();
+            let amounts = shape.needs.amounts();
+            let may_hold = |at: &usize| nodes[*at].may_hold(&amounts, access(tasks).horizon);
+            let large = candidates.iter().copied().filter(may_hold);
+            let mut queue = NodeQueue::new(large, |at| rank(&nodes[at], shape));
+            while n_placed + tasks.gang_size <= tasks.count {
+                let gang = self.all_or_none(|trial| {
+                    let mut members = 0..tasks.gang_size;
+                    members.try_for_each(|_| trial.place_one(tasks, shape, &mut queue, &candidates))
+                });
+                if let Err(why) = gang {
+                    obstacle = obstacle.max(why);
+                    break;
+                }
+                n_placed += tasks.gang_size;
+            }
+        }
+        (
+            n_placed,
+            if n_placed == tasks.count {
+                Ok(())
+            } else {
+                Err(obstacle)
+            },
+        )
+    }
+
+    fn place_one(
+        &mut self,
+        tasks: &PendingTasks<'a>,
+        shape: &mut Shape<'a>,
+        queue: &mut NodeQueue<TrialRank>,
+        candidates: &[usize],
+    ) -> Result<(), Obstacle> {
+        let access = access(tasks);
+        let tenant = Tenant {
+            pool: PoolName::from_role(shape.role()),
+            // What a trial places is to stay.
+            is_run: false,
+        };
+        self.cluster.account_mut(tenant.pool);
+        let cluster = &self.cluster;
+        let within_limits = Access {
+            quota: QuotaRules::Limits,
+            ..access
+        };
+        let limits = Allowance::new(cluster, tenant.pool, within_limits);
+        let is_at_limit = limits
+            .check(&quantities(shape.amounts_with_new_volumes()))
+            .is_err();
+        let mut n_fits = 1;
+        let try_node = |at: usize| {
+            if is_at_limit && !cluster.nodes[at].has_reservations() {
+                return Err(None);
+            }
+            n_fits += 1;
+            let resources = cluster.fit(at, shape, &cluster.room(at, tenant.pool, access), 0)?;
+            limits.check(&charged(&resources)).map_err(|_| None)?;
+            Ok(resources)
+        };
+        let best = queue.best(shape, |at| rank(&cluster.nodes[at], shape), try_node);
+        let visits_left = self.visits_left.checked_sub(n_fits * FIT_VISITS);
+        self.visits_left = visits_left.unwrap_or(0);
+        visits_left.ok_or(Obstacle::Budget)?;
+        let (at, resources) = best.ok_or(if is_at_limit {
+            Obstacle::Limit
+        } else {
+            Obstacle::Nodes
+        })?;
+        self.set_in_use(at, true);
+        // Room that is kept for guarantees needs further machines.
+        while let Err(Shortage::Guarantees(name)) =
+            Allowance::new(&self.cluster, tenant.pool, access).check(&charged(&resources))
+        {
+            let nodes = &self.cluster.nodes;
+            let adds = |at: &&usize| {
+                !nodes[**at].is_in_use && !nodes[**at].agent.total.scalar(&name).is_zero()
+            };
+            let next = candidates
+                .iter()
+                .filter(adds)
+                .min_by_key(|at| nodes[**at].kind);
+            self.set_in_use(*next.ok_or(Obstacle::Nodes)?, true);
+        }
+        let node = &mut self.cluster.nodes[at];
+        node.n_placed += 1;
+        shape.placed(node.agent, node.host, &resources);
+        self.cluster.occupy(Sign::Plus, tenant, at, &resources);
+        self.steps.push(Step::Placed(tenant, at, resources));
+        Ok(())
+    }
+
+    /// Places tasks one by one on the agents in use. If not all fit, returns how many do and the cause. `may_see` is
+    /// whether the reader may know the owner of a claim.
+    pub fn preview(
+        &mut self,
+        tasks: &PendingTasks<'a>,
+        may_see: &dyn Fn(&Owner) -> bool,
+    ) -> Option<String> {
+        let singly = PendingTasks {
+            gang_size: 1,
+            ..tasks.clone()
+        };
+        let mut shapes = tasks.shapes.clone();
+        let (n_placed, result) = self.place_shapes(&singly, &mut shapes, &|it| it.is_in_use);
+        let why = match result.err()? {
+            Obstacle::Budget => {
+                "the others were not tried, because the request is too large".to_owned()
+            }
+            Obstacle::Limit | Obstacle::Nodes => {
+                let request = Request::up_to(1, shapes.first()?);
+                let diagnosis = self
+                    .cluster
+                    .diagnose_request(request, &tasks.owner, access(tasks));
+                diagnosis.cause.describe(may_see)
+            }
+        };
+        Some(format!("{n_placed} of {} fit; {why}", tasks.count))
+    }
+
+    /// The same, without keeping them.
+    pub fn probe(
+        &mut self,
+        tasks: &PendingTasks<'a>,
+        may_see: &dyn Fn(&Owner) -> bool,
+    ) -> Option<String> {
+        self.all_or_none(|trial| Err(trial.preview(tasks, may_see)))
+            .err()
+            .flatten()
+    }
+}
+
+fn access(tasks: &PendingTasks<'_>) -> Access<'static> {
+    Access {
+        borrows: tasks.borrows,
+        uses_detached: true,
+        ..Access::default()
+    }
+}
+
+fn rank(node: &Node<'_>, shape: &Shape<'_>) -> TrialRank {
+    (
+        node.kind,
+        !node.is_in_use,
+        NodeRank::new(node, shape, None, 0),
+    )
+}

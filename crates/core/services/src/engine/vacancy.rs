@@ -1,0 +1,96 @@
+//! The part of a demand that lasts from round to round: the room that an app's instances have left.
+
+use std::sync::Arc;
+
+use regency_state::model::Task;
+use regency_types::{ClusterTime, DurationMs};
+use xxhash_rust::xxh3::Xxh3;
+
+use super::demand::DeploymentDirectives;
+use super::{Demand, Inputs};
+use crate::instance::instance_of;
+use crate::volume::Ownership;
+use crate::{Instance, Service};
+
+/// For how long after its end a demand names a task. It makes a claim of the room in its next pass.
+const VACANCY_LIFE: DurationMs = DurationMs::from_secs(10);
+
+/// A task that is being killed or has just ended, and has no successor yet.
+#[derive(Debug, Clone)]
+pub(super) struct Vacancy {
+    pub(super) task: Arc<Task>,
+    until: ClusterTime,
+}
+
+impl Demand {
+    /// Adds the room that instances have left, in this round and since the demand `before`.
+    pub(super) fn add_vacancies(
+        &mut self,
+        inputs: Inputs<'_>,
+        orders: &DeploymentDirectives<'_>,
+        service: &Service,
+        before: Option<&Self>,
+    ) {
+        let is_leaving =
+            |it: &&Arc<Instance>| it.task.is_terminal() || (it.is_present() && !it.is_active());
+        let leaving = service
+            .instances
+            .values()
+            .filter(is_leaving)
+            .map(|it| Vacancy {
+                task: Arc::clone(&it.task),
+                until: inputs.now + VACANCY_LIFE,
+            });
+        let earlier = before
+            .into_iter()
+            .flat_map(|it| it.vacated.iter().skip(it.n_launched_since(inputs.catalog)));
+        let ended = earlier.filter(|it| {
+            inputs.now < it.until && !service.instances.contains_key(&it.task.key.task)
+        });
+        self.vacated = ended.cloned().chain(leaving).take(self.n_lacking).collect();
+        if self.definition.app.is_resident() {
+            let tasks = self
+                .vacated
+                .iter()
+                .map(|it| &it.task)
+                .chain(&self.predecessor);
+            // The volumes of a task that is acknowledged are among the idle ones, if an instance is to return to them.
+            let tasks = tasks.filter(|it| service.instances.contains_key(&it.key.task));
+            let users: Vec<&str> = tasks.map(|it| instance_of(&it.key.task)).collect();
+            let sets = service.volumes.values().filter(|set| {
+                users.contains(&set.instance.as_str())
+                    && !self.idle_volumes.contains(set)
+                    && service.ownership(set, &orders.wiped) == Ownership::Owned
+            });
+            self.returning_volumes = sets.cloned().collect();
+        }
+        self.digest = self.shape_digest(service);
+    }
+
+    /// A digest of all that its shape depends on.
+    fn shape_digest(&self, service: &Service) -> u128 {
+        let app = &self.definition.app;
+        let mut digest = Xxh3::new();
+        digest.update(
+            format!(
+                "{} {} {}",
+                app.id, self.definition.version, self.n_new_volumes
+            )
+            .as_bytes(),
+        );
+        for set in self.idle_volumes.iter().chain(&self.returning_volumes) {
+            digest.update(set.instance.as_bytes());
+        }
+        if !app.constraints.is_empty() {
+            digest.update(&service.volumes.len().to_le_bytes());
+            for instance in service
+                .instances
+                .values()
+                .filter(|it| it.is_present() && !it.is_displaced)
+            {
+                digest.update(&instance.task.generation.0.to_le_bytes());
+            }
+        }
+        digest.digest128()
+    }
+}

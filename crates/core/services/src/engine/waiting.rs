@@ -1,0 +1,308 @@
+//! The link to the planner: what apps lack, as the engine has last decided it.
+
+use std::cell::{LazyCell, RefCell};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use regency_planner::{
+    AppDemands, Cluster, IdleVolume, Lane, Owner, PendingTasks, Restart, Shape, VolumeDemand,
+    WaitingApp,
+};
+use regency_resources::{Milli, Quantities, role};
+use regency_state::State;
+use regency_state::model::Task;
+use regency_types::{AgentId, ClusterTime, DurationMs, Generation};
+use regency_workload::fit::SCALARS;
+
+use super::{Demand, LaunchHold};
+use crate::volume::VolumeSet;
+use crate::{Catalog, Rights, shape};
+
+/// Most apps of one pool for which its status asks the planner.
+const DIAGNOSES_MAX: usize = 8;
+
+/// The result of the engine's last round that concerns room.
+#[derive(Debug, Clone, Default)]
+pub struct WaitingApps {
+    pub(super) demands: Vec<Demand>,
+    /// The volumes that are to be destroyed.
+    pub(super) obsolete: Vec<Arc<VolumeSet>>,
+    pub(super) decided_on: State,
+}
+
+impl WaitingApps {
+    /// The apps that wait to launch instances.
+    pub fn queue(&self) -> impl Iterator<Item = &Demand> {
+        self.demands.iter().filter(|it| it.n_wanted() > 0)
+    }
+
+    /// Whether the planner has anything new to do, compared with an `earlier` round.
+    #[must_use]
+    pub fn differs_from(&self, earlier: &Self) -> bool {
+        let summary = |it: &Demand| {
+            let predecessor = it.predecessor.as_ref().map(|task| task.generation);
+            (
+                it.digest,
+                it.n_due(),
+                it.n_lacking,
+                it.vacated.len(),
+                predecessor,
+                it.hold.is_some(),
+            )
+        };
+        self.obsolete != earlier.obsolete
+            || !self
+                .demands
+                .iter()
+                .map(summary)
+                .eq(earlier.demands.iter().map(summary))
+    }
+
+    /// The tasks for which agent groups may grow. `region` is that of the masters.
+    #[must_use]
+    pub fn pending_tasks<'a>(
+        &'a self,
+        catalog: &'a Catalog,
+        region: Option<&'a str>,
+    ) -> Vec<PendingTasks<'a>> {
+        let due = self.queue().filter(|it| it.hold.is_none());
+        let pending = due.filter_map(|demand| {
+            let count = demand
+                .n_wanted()
+                .checked_sub(demand.n_launched_since(catalog))?;
+            let shape = demand.shape(catalog, region);
+            Some(PendingTasks {
+                predecessor: demand.predecessor.as_deref().filter(|_| demand.count == 0),
+                ..shape::pending(&demand.definition.app.id, shape, count)
+            })
+        });
+        pending.filter(|it| it.count > 0).collect()
+    }
+
+    /// The apps that wait only for room in configured pools, for the status of those.
+    #[must_use]
+    pub fn in_pools<'a>(
+        &'a self,
+        catalog: &'a Catalog,
+        region: Option<&'a str>,
+        rights: &dyn Rights,
+        survey: impl FnOnce() -> Cluster<'a>,
+    ) -> Vec<WaitingApp> {
+        let cluster = LazyCell::new(|| RefCell::new(survey()));
+        let mut n_diagnoses: BTreeMap<&str, usize> = BTreeMap::new();
+        let apps = self
+            .queue()
+            .filter(|it| it.hold.is_none())
+            .filter_map(|demand| {
+                let app = &demand.definition.app;
+                let pool = catalog.state.role_config(role::top(&app.role))?;
+                let n_earlier = n_diagnoses.entry(&pool.role).or_default();
+                *n_earlier += 1;
+                let is_diagnosed = !pool.quota.guarantees.is_empty() && *n_earlier <= DIAGNOSES_MAX;
+                let times = |n: usize| -> Quantities {
+                    let sums = demand
+                        .amounts()
+                        .map(|it| Milli(it.0.saturating_mul(n as i64)));
+                    SCALARS.map(str::to_owned).into_iter().zip(sums).collect()
+                };
+                Some(WaitingApp {
+                    id: rights
+                        .may_view(Some(&app.run_as()))
+                        .then(|| app.id.to_string()),
+                    role: app.role.clone(),
+                    each: times(1),
+                    amounts: times(demand.n_wanted()),
+                    cause: is_diagnosed.then(|| {
+                        demand
+                            .diagnose(catalog, region, &mut cluster.borrow_mut())
+                            .cause
+                    }),
+                })
+            });
+        apps.collect()
+    }
+}
+
+/// The demands of apps. `waiting` may be older than the catalog, and is `None` before the engine's first round. Without
+/// it, only a cluster without apps has known demands. `region` is that of the masters.
+#[must_use]
+pub fn demands<'a>(
+    catalog: &'a Catalog,
+    waiting: Option<&'a WaitingApps>,
+    region: Option<&'a str>,
+    now: ClusterTime,
+) -> Option<AppDemands<'a>> {
+    if !catalog.is_used() {
+        return Some(AppDemands::default());
+    }
+    let waiting = waiting?;
+    let lanes = waiting
+        .demands
+        .iter()
+        .filter_map(|it| it.lane(catalog, region, now));
+    let volumes = waiting.obsolete.iter().map(|set| VolumeDemand {
+        owner: Owner::app(set.app.as_str()),
+        role: &set.role,
+        agent: &set.agent,
+        resources: &set.resources,
+    });
+    Some(AppDemands {
+        hosts: Some(&catalog.hosts),
+        lanes: lanes.collect(),
+        volumes: volumes.collect(),
+        decided_on: Some(&waiting.decided_on),
+    })
+}
+
+impl Demand {
+    /// The instances that it waits to launch, also one for which another has to stop first.
+    #[must_use]
+    pub fn n_wanted(&self) -> usize {
+        self.count.max(usize::from(self.predecessor.is_some()))
+    }
+
+    /// The instances that the engine would launch now.
+    pub(super) fn n_due(&self) -> usize {
+        match self.definition.app.is_resident() {
+            _ if self.hold.is_some() || self.is_deferred => 0,
+            true => self.count.min(self.idle_volumes.len() + self.n_new_volumes),
+            false => self.count,
+        }
+    }
+
+    pub(super) fn owner(&self) -> Owner {
+        Owner::app(self.definition.app.id.as_str())
+    }
+
+    fn amounts(&self) -> [Milli; 4] {
+        let app = &self.definition.app;
+        let amounts = [app.cpus, app.mem, app.disk, app.gpus.into()];
+        amounts.map(|it| Milli::from_f64(it).unwrap_or(Milli::INPUT_MAX))
+    }
+
+    /// The instances of `catalog` that were launched since it was counted.
+    pub(super) fn n_launched_since(&self, catalog: &Catalog) -> usize {
+        let has_launches = Generation(catalog.state.counters().generation) > self.counted_at;
+        let service = catalog
+            .services
+            .get(&self.definition.app.id)
+            .filter(|_| has_launches);
+        let instances = service.into_iter().flat_map(|it| it.instances.values());
+        instances
+            .filter(|it| it.task.generation > self.counted_at)
+            .count()
+    }
+
+    /// The shape of an instance that can be launched now.
+    pub(super) fn launch_shape<'a>(
+        &'a self,
+        catalog: &'a Catalog,
+        region: Option<&'a str>,
+    ) -> Shape<'a> {
+        let mut shape = shape::beside(
+            catalog,
+            &self.definition,
+            self.default_roles,
+            region,
+            |_| true,
+        );
+        if let Some(volumes) = &mut shape.volumes {
+            volumes.idle = self.idle_volumes.iter().map(|it| idle_volume(it)).collect();
+            volumes.n_new = self.n_new_volumes;
+        }
+        shape
+    }
+
+    /// The same with the volumes that stopping instances will leave.
+    pub(crate) fn shape<'a>(&'a self, catalog: &'a Catalog, region: Option<&'a str>) -> Shape<'a> {
+        let mut shape = self.launch_shape(catalog, region);
+        if let Some(volumes) = &mut shape.volumes {
+            volumes
+                .idle
+                .extend(self.returning_volumes.iter().map(|it| idle_volume(it)));
+        }
+        shape
+    }
+
+    /// What keeps its next instance from its room.
+    pub(crate) fn diagnose<'a>(
+        &'a self,
+        catalog: &'a Catalog,
+        region: Option<&'a str>,
+        cluster: &mut Cluster<'a>,
+    ) -> regency_planner::Diagnosis {
+        let demand = regency_planner::Demand {
+            owner: self.owner(),
+            count: 1,
+            restart: Restart {
+                predecessor: self.predecessor.as_deref().filter(|_| self.count == 0),
+                ..Restart::default()
+            },
+            ..regency_planner::Demand::default()
+        };
+        cluster.diagnose(&self.shape(catalog, region), &demand, None)
+    }
+
+    /// `None` while it waits for something else than room and the end of its back-off.
+    fn lane<'a>(
+        &'a self,
+        catalog: &'a Catalog,
+        region: Option<&'a str>,
+        now: ClusterTime,
+    ) -> Option<Lane<'a>> {
+        let delay = match &self.hold {
+            None => DurationMs(0),
+            Some(LaunchHold::Backoff { until, .. }) => until.since(now),
+            Some(LaunchHold::Dependency(_) | LaunchHold::Refused(_)) => return None,
+        };
+        let app = &self.definition.app;
+        let service = catalog.services.get(&app.id)?;
+        let n_launched = self.n_launched_since(catalog);
+        let is_running = |task: &&Task| {
+            service
+                .instances
+                .get(&task.key.task)
+                .is_some_and(|it| it.is_active())
+        };
+        let predecessor = self.predecessor.as_deref();
+        let stopped = predecessor.filter(|it| !is_running(it));
+        let vacated = self.vacated.iter().map(|it| &*it.task).skip(n_launched);
+        // No job is killed for an instance that only moves.
+        let counts = service.counts();
+        let only_moves = counts.displaced > 0 && counts.up_to_date >= app.instances as usize;
+        let demand = regency_planner::Demand {
+            owner: self.owner(),
+            sequence: self.since.0,
+            count: self.n_due().saturating_sub(n_launched),
+            batch_max: usize::MAX,
+            may_preempt: !only_moves,
+            failed_on: self.failed_on.as_ref().map(AgentId::as_str),
+            restart: Restart {
+                n_lacking: (self.n_lacking + usize::from(stopped.is_some()))
+                    .saturating_sub(n_launched),
+                delay,
+                vacated: vacated.chain(stopped).collect(),
+                predecessor: predecessor
+                    .filter(|it| is_running(it) && self.hold.is_none() && !self.is_deferred),
+            },
+            ..regency_planner::Demand::default()
+        };
+        Some(Lane {
+            digest: self.digest,
+            roles: std::slice::from_ref(&app.role),
+            amounts: self.amounts(),
+            priority: None,
+            submitter: None,
+            sequence: self.since.0,
+            shape: Box::new(move |_| Some(self.shape(catalog, region))),
+            demands: Box::new(std::iter::once(demand)),
+        })
+    }
+}
+
+fn idle_volume(set: &VolumeSet) -> IdleVolume {
+    IdleVolume {
+        agent: set.agent.clone(),
+        resources: set.resources.clone(),
+    }
+}

@@ -1,0 +1,90 @@
+//! The shape of an app's next instance for the planner: that of any task, its ports and its persistent volumes.
+
+use std::collections::BTreeMap;
+
+use regency_planner::{Owner, PendingTasks, Shape, VolumeNeeds};
+use regency_resources::Milli;
+use regency_wire::abilities;
+use regency_workload::constraint::Host;
+use regency_workload::fit::{Requirements, TaskDemand};
+
+use crate::{AcceptedRoles, Catalog, Definition, Instance, PathId, task_info};
+
+/// The shape beside those instances that stay, without any volumes to choose from. `region` is that of the masters.
+pub(crate) fn beside<'a>(
+    catalog: &'a Catalog,
+    definition: &'a Definition,
+    default_roles: AcceptedRoles,
+    region: Option<&'a str>,
+    stays: impl Fn(&Instance) -> bool,
+) -> Shape<'a> {
+    let app = &definition.app;
+    // A demand whose constraints do not compile is held.
+    let constraints = definition.constraints().unwrap_or_default();
+    let service = catalog.services.get(&app.id);
+    // Instances of other configurations do not count, or `hostname:UNIQUE` would stop an upgrade.
+    let all = service.into_iter().flat_map(|it| it.instances.values());
+    let current: Vec<&Instance> = all
+        .map(AsRef::as_ref)
+        .filter(|it| it.marks.config == definition.config && stays(it))
+        .collect();
+    let placed: Vec<&Host> = if app.is_resident() {
+        let sets = service
+            .into_iter()
+            .flat_map(|it| it.volumes.values().filter(|set| it.owns(set)));
+        sets.filter_map(|it| catalog.hosts.get(&it.agent))
+            .map(AsRef::as_ref)
+            .collect()
+    } else {
+        let present = current
+            .iter()
+            .filter(|it| it.is_present() && !it.is_displaced);
+        present.map(|it| &*it.host).collect()
+    };
+    let mut instances = BTreeMap::new();
+    for instance in current.iter().filter(|it| it.is_active()) {
+        *instances.entry(&instance.task.agent).or_default() += 1;
+    }
+    let task = TaskDemand {
+        role: &app.role,
+        amounts: [app.cpus, app.mem, app.disk, app.gpus.into()],
+        accepted_roles: &app.accepted_resource_roles,
+        default_roles,
+        constraints,
+        abilities: abilities::needed_by_task(&task_info::sample(app)),
+        count: app.instances as usize,
+    };
+    let sizes = app
+        .persistent_volumes()
+        .map(|(_, size)| Milli::from_units(size.into()));
+    Shape {
+        needs: Requirements::new(task, placed.into_iter(), region),
+        ports: app.ports().iter().map(|port| port.host).collect(),
+        volumes: app.is_resident().then(|| VolumeNeeds {
+            size: sizes.sum(),
+            ..VolumeNeeds::default()
+        }),
+        instances: Some(instances),
+        is_moving: service.is_some_and(|it| it.counts().displaced > 0),
+    }
+}
+
+/// Up to `count` instances for a trial; none that return to their volumes.
+pub(crate) fn pending<'a>(
+    app: &PathId,
+    mut shape: Shape<'a>,
+    mut count: usize,
+) -> PendingTasks<'a> {
+    if let Some(volumes) = &mut shape.volumes {
+        volumes.idle.clear();
+        count = count.min(volumes.n_new);
+    }
+    PendingTasks {
+        owner: Owner::app(app.as_str()),
+        shapes: vec![shape],
+        count,
+        gang_size: 1,
+        borrows: false,
+        predecessor: None,
+    }
+}

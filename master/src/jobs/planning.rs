@@ -1,0 +1,117 @@
+//! The link of both engines to the planner: its input, the commit of its plans, and its model for explanations.
+
+use std::sync::Arc;
+
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use regency_jobs::planning::{active_runs, transaction};
+use regency_planner::{Cluster, Conditions, Plan, WaitingApp};
+use regency_state::Command;
+use regency_workload::Rights;
+
+use super::Jobs;
+use crate::leader::{EngineSnapshot, Engines};
+use crate::metrics::jobs::TRANSACTIONS_REFUSED;
+use crate::metrics::pools::PREEMPTED;
+
+/// The engines of one master.
+#[derive(Debug)]
+pub(crate) struct BuiltinEngines(pub(crate) Arc<Jobs>);
+
+impl Engines for BuiltinEngines {
+    fn snapshot(&self) -> EngineSnapshot {
+        let jobs = Arc::clone(&self.0);
+        let waiting_apps = jobs.services.waiting();
+        let waiting_runs = jobs
+            .last_round
+            .borrow()
+            .as_ref()
+            .map(|it| it.waiting.clone());
+        EngineSnapshot {
+            waiting_apps,
+            waiting_runs,
+            apps: jobs.services.catalog(&jobs.consensus),
+            jobs: jobs.catalog(),
+            default_roles: jobs.default_roles,
+            region: jobs.region.clone(),
+            authorize_job: Box::new(move |definition| jobs.authorize(definition)),
+        }
+    }
+
+    fn commit<'a>(&'a self, plan: &'a Plan) -> BoxFuture<'a, bool> {
+        self.0.commit_plan(plan).boxed()
+    }
+
+    fn wake(&self) {
+        self.0.changed.notify_one();
+        self.0.services.assigned.notify_one();
+    }
+}
+
+impl Jobs {
+    async fn commit_plan(&self, plan: &Plan) -> bool {
+        let draft = || transaction(&self.catalog(), plan, self.clock.wall());
+        let mut transaction = draft();
+        // Writes of jobs refuse each other unless they take turns.
+        let mut engine = None;
+        if transaction.as_ref().is_some_and(|it| !it.writes.is_empty()) {
+            engine = Some(self.engine.lock().await);
+            transaction = draft();
+        }
+        let Some(transaction) = transaction else {
+            return true;
+        };
+        let n_kills = transaction.kills.len();
+        let verdict = self
+            .consensus
+            .propose(Command::Transaction(transaction))
+            .await;
+        drop(engine);
+        match verdict {
+            Ok(Ok(_)) => {
+                ::metrics::counter!(PREEMPTED).increment(n_kills as u64);
+                return true;
+            }
+            Ok(Err(refusal)) => {
+                tracing::debug!(%refusal, "transaction of planner refused");
+                ::metrics::counter!(TRANSACTIONS_REFUSED).increment(1);
+            }
+            Err(error) => tracing::debug!(%error, "cannot commit transaction of planner"),
+        }
+        false
+    }
+
+    /// Reads with what the leader knows of agents and loans, or with what a follower has to assume.
+    pub(super) fn with_conditions<T>(&self, read: impl FnOnce(Conditions<'_>) -> T) -> T {
+        let leader = self.leader.borrow().clone();
+        match leader {
+            Some(leader) => leader.with_conditions(read),
+            None => read(Conditions::ASSUMED),
+        }
+    }
+
+    /// The planner's model of the state of a catalog of apps, with the attempts of `jobs` and all claims.
+    pub(crate) fn survey<'a>(
+        &self,
+        apps: &'a regency_services::Catalog,
+        jobs: &'a regency_jobs::Catalog,
+    ) -> Cluster<'a> {
+        let runs = active_runs(jobs);
+        let mut cluster =
+            self.with_conditions(|it| Cluster::survey(apps.state(), apps.hosts(), it, &runs));
+        cluster.add_claims(|_| true);
+        cluster
+    }
+
+    /// The apps that wait for room in pools. Only the leader knows them.
+    pub(super) fn waiting_apps(&self, rights: &dyn Rights) -> Vec<WaitingApp> {
+        let Some(waiting) = self.services.waiting() else {
+            return Vec::new();
+        };
+        let apps = self.services.catalog(&self.consensus);
+        let jobs = self.catalog();
+        waiting.in_pools(&apps, self.region.as_deref(), rights, || {
+            self.survey(&apps, &jobs)
+        })
+    }
+}

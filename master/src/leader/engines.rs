@@ -1,0 +1,113 @@
+//! What the allocation loop and the two built-in engines exchange: demands one way, assignments the other.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use regency_jobs::Definition;
+use regency_jobs::engine::WaitingRuns;
+use regency_planner::{Assignments, Conditions, Inputs, Plan, Planner};
+use regency_services::engine::WaitingApps;
+use regency_state::State;
+use regency_types::{AgentId, ClusterTime};
+use regency_workload::fit::AcceptedRoles;
+
+use super::Leader;
+
+/// The hosts of the engines, which are in a higher layer.
+pub(crate) trait Engines: fmt::Debug + Send + Sync {
+    /// Their last reports, and catalogs that are no newer than any state that is read afterwards.
+    fn snapshot(&self) -> EngineSnapshot;
+
+    /// Commits the claims, kills and prices of a plan. Returns whether that succeeded.
+    fn commit<'a>(&'a self, plan: &'a Plan) -> BoxFuture<'a, bool>;
+
+    /// Ends their pauses.
+    fn wake(&self);
+}
+
+/// Whether the author of a job may still run it, or why not.
+type JobAuthorizer = dyn Fn(&Definition) -> Result<(), String> + Send;
+
+/// The input of one round of the planner.
+pub(crate) struct EngineSnapshot {
+    pub(crate) apps: regency_services::Catalog,
+    pub(crate) waiting_apps: Option<Arc<WaitingApps>>,
+    pub(crate) jobs: regency_jobs::Catalog,
+    pub(crate) waiting_runs: Option<WaitingRuns>,
+    pub(crate) authorize_job: Box<JobAuthorizer>,
+    pub(crate) default_roles: AcceptedRoles,
+    pub(crate) region: Option<String>,
+}
+
+impl EngineSnapshot {
+    /// The demands in `state`.
+    pub(super) fn inputs<'a>(
+        &'a mut self,
+        state: &'a State,
+        is_attached: &'a dyn Fn(&AgentId) -> bool,
+        now: ClusterTime,
+    ) -> Inputs<'a> {
+        self.apps.advance(state);
+        self.jobs.advance(state);
+        let region = self.region.as_deref();
+        let jobs = regency_jobs::planning::Inputs {
+            catalog: &self.jobs,
+            authorize: &*self.authorize_job,
+            region,
+            default_roles: self.default_roles,
+            now,
+        };
+        Inputs {
+            state,
+            is_attached,
+            apps: regency_services::engine::demands(
+                &self.apps,
+                self.waiting_apps.as_deref(),
+                region,
+                now,
+            ),
+            runs: regency_jobs::planning::demands(jobs, self.waiting_runs.as_ref()),
+        }
+    }
+}
+
+/// The planner's status after a round.
+#[derive(Debug, Default)]
+pub(crate) struct PlannerReport {
+    pub(crate) assignments: Assignments,
+    pub(crate) awaited_agents: BTreeSet<AgentId>,
+    pub(crate) paused_lenders: BTreeSet<String>,
+}
+
+impl Leader {
+    /// The status of the planner's last round.
+    pub(crate) fn planner_report(&self) -> Arc<PlannerReport> {
+        Arc::clone(&self.planner.borrow())
+    }
+
+    /// Publishes the status of the planner, and wakes the engines if that gives them work.
+    pub(super) fn publish_planner(&self, planner: &Planner, state: &State) {
+        let earlier = self.planner.send_replace(Arc::new(PlannerReport {
+            assignments: planner.assignments().clone(),
+            awaited_agents: planner.awaited_agents().clone(),
+            paused_lenders: planner.paused_lenders().clone(),
+        }));
+        if let Some(engines) = &self.config.engines
+            && planner.assignments().has_work(state)
+            && earlier.assignments != *planner.assignments()
+        {
+            engines.wake();
+        }
+    }
+
+    /// Reads with what this leader knows of agents and loans.
+    pub(crate) fn with_conditions<T>(&self, read: impl FnOnce(Conditions<'_>) -> T) -> T {
+        let report = self.planner_report();
+        read(Conditions {
+            is_attached: &|agent| self.attachments.is_attached(agent),
+            is_idle: &|pool| !report.paused_lenders.contains(pool),
+        })
+    }
+}
