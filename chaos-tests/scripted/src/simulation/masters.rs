@@ -85,11 +85,12 @@ impl Masters {
         self.job_view_under(Conditions::ASSUMED, wall)
     }
 
-    pub(super) fn job_view_under<'a>(
-        &'a self,
-        conditions: Conditions<'a>,
-        wall: WallTime,
-    ) -> View<'a> {
+    /// Reads the jobs as the leader shows them.
+    pub(super) fn read_jobs<T>(&self, wall: WallTime, read: impl FnOnce(&View<'_>) -> T) -> T {
+        self.with_conditions(|conditions| read(&self.job_view_under(conditions, wall)))
+    }
+
+    fn job_view_under<'a>(&'a self, conditions: Conditions<'a>, wall: WallTime) -> View<'a> {
         let reader = Reader {
             rights: &Unrestricted,
             may_read_sandbox: &|_| true,

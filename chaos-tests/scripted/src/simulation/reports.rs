@@ -1,9 +1,11 @@
 //! The product's reports on waiting work, as an administrator reads them, and the causes that their texts name.
 
 use regency_api::pools::Amounts;
+use regency_jobs::planning::active_runs;
 use regency_jobs::request::{Request as JobRequest, Subject};
+use regency_planner::Cluster;
 use regency_services::request::Request as AppRequest;
-use regency_services::view::queue::AgentSurvey;
+use regency_services::view::queue::QueueView;
 use regency_services::{AcceptedRoles, view};
 use regency_workload::Unrestricted;
 use regency_workload::preview::state_after;
@@ -64,21 +66,32 @@ impl World {
     /// The reason in `/v2/queue`; `None` if the app is not listed.
     pub(super) fn queue_reason(&self, name: AppName) -> Option<String> {
         let masters = &self.masters;
-        let mut queue = masters.leader.services.queue();
+        let mut queue = masters.leader.services.waiting()?.queue();
         let demand = queue.find(|it| it.definition.app.id.as_str() == name.path())?;
-        let attached = &masters.leader.attached;
-        let survey = AgentSurvey::new(&masters.apps, attached, None, masters.now, self.wall);
-        let item = survey.item(demand, false, &mut |_| None);
-        Some(
-            item["processedOffersSummary"]["reason"]
-                .as_str()?
-                .to_owned(),
-        )
+        let mut view = QueueView {
+            catalog: &masters.apps,
+            cluster: self.survey(),
+            rights: &Unrestricted,
+            region: None,
+            now: masters.now,
+            wall: self.wall,
+        };
+        Some(view.reason(demand))
+    }
+
+    fn survey(&self) -> Cluster<'_> {
+        let masters = &self.masters;
+        let runs = active_runs(&masters.jobs);
+        let mut cluster = masters
+            .with_conditions(|it| Cluster::survey(&masters.state, masters.apps.hosts(), it, &runs));
+        cluster.add_claims(|_| true);
+        cluster
     }
 
     pub(super) fn run_reason(&self, job: &str, id: &str) -> Option<String> {
-        let view = self.masters.job_view(self.wall);
-        view.run(&job_id(job), &id.into()).unwrap().reason
+        self.masters.read_jobs(self.wall, |view| {
+            view.run(&job_id(job), &id.into()).unwrap().reason
+        })
     }
 
     /// The obstacle in the `plan` of a new app with one instance of one cpu.
@@ -91,14 +104,22 @@ impl World {
             .unwrap();
         let mut after = masters.apps.clone();
         after.advance(&state_after(&masters.state, plan.writes).unwrap());
-        let changes = view::plan::changes(
-            [&masters.apps, &after],
-            &plan.deployment,
-            &Unrestricted,
-            AcceptedRoles::Any,
-            None,
-            &|_| Ok(()),
-        );
+        let changes = masters.with_conditions(|conditions| {
+            let surroundings = view::plan::Surroundings {
+                conditions,
+                runs: &active_runs(&masters.jobs),
+                default_roles: AcceptedRoles::Any,
+                region: None,
+            };
+            let catalogs = [&masters.apps, &after];
+            view::plan::changes(
+                catalogs,
+                &plan.deployment,
+                &Unrestricted,
+                surroundings,
+                &|_| Ok(()),
+            )
+        });
         changes[0].obstacle.clone()
     }
 
@@ -123,9 +144,9 @@ impl World {
             unreachable!("it applies jobs");
         };
         let after = state_after(&masters.state, plan.writes).unwrap();
-        let changes = masters
-            .job_view(self.wall)
-            .changes(&applied, &after, &|_| Ok(()));
+        let changes = masters.read_jobs(self.wall, |view| {
+            view.changes(&applied, &after, &|_| Ok(()))
+        });
         changes[0].obstacle.clone()
     }
 
@@ -138,7 +159,13 @@ impl World {
 
     /// `None` if the pool was never set.
     pub(super) fn pool_status(&self, name: &str) -> Option<PoolStatus> {
-        let list = self.masters.job_view(self.wall).pools(&self.masters.state);
+        let masters = &self.masters;
+        let waiting = masters.leader.services.waiting();
+        let apps =
+            waiting.map(|it| it.in_pools(&masters.apps, None, &Unrestricted, || self.survey()));
+        let list = masters.read_jobs(self.wall, |view| {
+            view.pools(&masters.state, &apps.unwrap_or_default())
+        });
         let pool = list.pools.into_iter().find(|it| it.name == name)?;
         let cpus = |amounts: &Amounts| amounts.get("cpus").map_or(0.0, |it| *it);
         Some(PoolStatus {

@@ -1,4 +1,4 @@
-//! The `regency explain` commands: why a role or framework gets no offers, why a job waits, and why a task is in its state.
+//! The `regency explain` commands: why a role or framework gets no offers, why an app or job waits, and why a task is in its state.
 //!
 //! The masters compose the explanation; this module only prints it.
 
@@ -26,6 +26,13 @@ enum Subject {
     Job {
         /// Id of the job.
         job: String,
+        #[command(flatten)]
+        common: QueryFlags,
+    },
+    /// Explain why the instances of an app wait: for a pool, a claim, agents, a back-off or another app.
+    Service {
+        /// Id of the app.
+        app: String,
         #[command(flatten)]
         common: QueryFlags,
     },
@@ -67,6 +74,7 @@ pub(crate) fn run(flags: Flags) -> anyhow::Result<ExitCode> {
 async fn explain(subject: Subject) -> anyhow::Result<()> {
     let (query, common) = match subject {
         Subject::Job { job, common } => return super::job::explain(&job, &common).await,
+        Subject::Service { app, common } => return super::service::explain(&common, &app).await,
         Subject::Role { name, common } => (ExplainQuery::Role(name), common),
         Subject::Framework { name, common } => (ExplainQuery::Framework(name), common),
         Subject::Task {

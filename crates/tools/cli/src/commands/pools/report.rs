@@ -4,9 +4,13 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use regency_api::pools::{Amounts, BudgetList, Pool, PoolList};
+use regency_telemetry::printable;
 
 use crate::commands::job::time;
 use crate::commands::table::table;
+
+/// Most waiting apps that are named for one pool.
+const APPS_MAX: usize = 3;
 
 pub(super) fn list(list: &PoolList) -> String {
     match &list.pools[..] {
@@ -73,7 +77,7 @@ fn text(amounts: &Amounts) -> String {
         .join(", ")
 }
 
-/// The price, the unmet guarantee and the claims of a pool.
+/// The price, the unmet guarantee, the waiting apps and the claims of a pool.
 fn notes(pool: &Pool) -> Vec<String> {
     let name = &pool.name;
     let price = pool.price.iter().map(|price| {
@@ -86,8 +90,28 @@ fn notes(pool: &Pool) -> Vec<String> {
             price.current, price.floor
         )
     });
-    let unmet = (!pool.unmet.is_empty())
-        .then(|| format!("{name}: waits for {} of its guarantee", text(&pool.unmet)));
+    let unmet = (!pool.unmet.is_empty()).then(|| {
+        let cause = pool
+            .unmet_cause
+            .as_ref()
+            .map(|it| format!("; {}", printable(it)));
+        format!(
+            "{name}: waits for {} of its guarantee{}",
+            text(&pool.unmet),
+            cause.unwrap_or_default()
+        )
+    });
+    let apps = (!pool.waiting_apps.is_empty()).then(|| {
+        let ids = pool.waiting_apps.iter().take(APPS_MAX);
+        let ids: Vec<&str> = ids
+            .map(|it| if it.is_empty() { "another user's" } else { it })
+            .collect();
+        format!(
+            "{name}: {} app(s) wait, such as {}; see 'regency explain service APP'",
+            pool.waiting_apps.len(),
+            ids.join(", ")
+        )
+    });
     let claims = pool.claims.iter().map(|it| {
         let owner = if it.owner.is_empty() {
             "another user"
@@ -100,7 +124,7 @@ fn notes(pool: &Pool) -> Vec<String> {
             it.agents.len()
         )
     });
-    price.chain(unmet).chain(claims).collect()
+    price.chain(unmet).chain(apps).chain(claims).collect()
 }
 
 pub(super) fn pool(pool: &Pool) -> String {

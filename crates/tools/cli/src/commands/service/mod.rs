@@ -4,6 +4,7 @@ mod api;
 mod autoscale;
 mod deletions;
 mod deploy;
+mod explain;
 mod file;
 mod list;
 mod progress;
@@ -20,6 +21,7 @@ use serde_json::{Value, json};
 
 use self::api::{DeploymentRequest, MarathonClient, app_path};
 use self::deploy::{DeployFlags, deploy, rollback};
+pub(super) use self::explain::explain;
 use super::confirmation::ConfirmationFlags;
 use super::execute::{block_on, print};
 use super::tasks::logs;
