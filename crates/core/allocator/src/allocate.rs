@@ -196,10 +196,13 @@ impl<'a> Run<'a> {
             .unwrap_or_else(|| Remainder::new(self.setting.view.agents[agent].available.clone()))
     }
 
-    /// Keeps resources of an agent out of the offers of this run, as far as they are left.
-    pub(crate) fn withhold(&mut self, agent: usize, resources: &Resources) {
-        let rest = self.take_remainder(agent).all().less(resources);
+    /// Keeps resources of an agent out of the offers of this run. Returns the part of them that was left.
+    pub(crate) fn withhold(&mut self, agent: usize, resources: &Resources) -> Resources {
+        let before = self.take_remainder(agent);
+        let rest = before.all().less(resources);
+        let withheld = before.all().less(&rest);
         self.remainders.insert(agent, Remainder::new(rest));
+        withheld
     }
 
     /// Offers what is left of one agent to the clients that `serve` tries. Returns the resources of the last offer.

@@ -217,11 +217,24 @@ impl Quotas {
 
     /// Counts what a role was given.
     pub(crate) fn commit(&mut self, role: usize, offer: &Resources, names: &ScalarNames<'_>) {
+        self.commit_coming(role, offer, offer, names);
+    }
+
+    /// The same for resources of which only a part is available now.
+    pub(crate) fn commit_coming(
+        &mut self,
+        role: usize,
+        all: &Resources,
+        available: &Resources,
+        names: &ScalarNames<'_>,
+    ) {
         if self.quotas.is_empty() {
             return;
         }
-        let charged = names.amounts_from_resources(&offer.filter(is_subject_to_quota));
-        self.headroom = self.headroom.less(&charged);
+        let amounts =
+            |it: &Resources| names.amounts_from_resources(&it.filter(is_subject_to_quota));
+        let charged = amounts(all);
+        self.headroom = self.headroom.less(&amounts(available));
         if let Some((quota, _)) = self.of_role[role] {
             let quota = &mut self.quotas[quota];
             let before = quota.lack();

@@ -158,22 +158,21 @@ impl<'a> Turns<'a> {
         agent: &AgentId,
         resources: &Resources,
     ) {
-        self.withhold(agent, resources);
-        let run = &mut self.run;
-        if let Some(client) = self.planned_clients.get(&(framework, role)).copied()
-            && let Ok(role) = run.tree.roles().binary_search(&role)
-        {
-            let names = &run.setting.names;
-            run.quotas.commit(role, resources, names);
-            run.tree
-                .allocate(client, &names.amounts_from_resources(resources));
+        self.withhold(role, agent, resources);
+        if let Some(client) = self.planned_clients.get(&(framework, role)) {
+            let amounts = self.run.setting.names.amounts_from_resources(resources);
+            self.run.tree.allocate(*client, &amounts);
         }
     }
 
-    /// Offers these resources to nobody in this run.
-    pub fn withhold(&mut self, agent: &AgentId, resources: &Resources) {
-        if let Some(agent) = self.agent_numbers.get(agent) {
-            self.run.withhold(*agent, resources);
+    /// Keeps resources for a role: they are offered to nobody in this run, and count against its quota.
+    pub fn withhold(&mut self, role: &str, agent: &AgentId, resources: &Resources) {
+        let run = &mut self.run;
+        let agent = self.agent_numbers.get(agent);
+        let available = agent.map_or_else(|| resources.clone(), |it| run.withhold(*it, resources));
+        if let Ok(role) = run.tree.roles().binary_search(&role) {
+            run.quotas
+                .commit_coming(role, resources, &available, &run.setting.names);
         }
     }
 

@@ -101,7 +101,7 @@ impl Assignments {
         // Offers of equal resources on one agent are interchangeable, but that of a run's claim is not planned here.
         let matches = |(plan, assignment): &(OfferPlan, Assignment), offer: &Offer| {
             let is_own = |owner: &&str| {
-                assignment.owner.as_app().is_some() && *owner == assignment.owner.as_str()
+                assignment.owner.as_app().is_some() && Owner::from_text(owner) == assignment.owner
             };
             claimants.get(&offer.id).is_none_or(is_own)
                 && plan.framework == offer.framework

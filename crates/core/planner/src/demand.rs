@@ -15,6 +15,7 @@ use crate::cluster::ActiveRun;
 use crate::shape::Shape;
 
 const APP_PREFIX: &str = "app ";
+const STARTING_SUFFIX: &str = " (starting)";
 
 /// The app or run that room is for, in words for people. It is the key of a claim, and so a stored format.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -36,7 +37,17 @@ impl Owner {
     /// The owner with this text, as claims and records of preemptions have it.
     #[must_use]
     pub fn from_text(text: &str) -> Self {
-        Self(text.to_owned())
+        Self(
+            text.strip_suffix(STARTING_SUFFIX)
+                .unwrap_or(text)
+                .to_owned(),
+        )
+    }
+
+    /// The key of the claim by which the kept room of an app is offered. It stands beside the claim for the rest of that
+    /// room, since the state rescinds offers outside claims for any claim that they cut into.
+    pub(crate) fn starting_key(&self) -> String {
+        format!("{self}{STARTING_SUFFIX}")
     }
 
     /// The id of the app, if it is one.

@@ -202,7 +202,9 @@ impl<'a> GroupSizer<'a, '_> {
             all.extend(booting.map(|it| expected(NodeKind::Booting, &it.name)));
             let leaving = members()
                 .filter_map(|it| it.agent)
-                .filter(|it| it.is_registered() && it.evacuation == Some(Evacuation::ScaleIn));
+                .filter(|it| it.is_registered() && it.evacuation == Some(Evacuation::ScaleIn))
+                // Its maintenance would empty it again, so a new machine takes its place.
+                .filter(|it| self.inputs.state.unavailability_of(&it.spec).is_none());
             for agent in leaving.take(max.saturating_sub(members().filter(|it| it.stays()).count()))
             {
                 all.push((

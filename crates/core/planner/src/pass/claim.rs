@@ -84,7 +84,7 @@ impl<'a> Pass<'_, 'a> {
             self.await_node(node);
             self.cluster.hold(Sign::Plus, tenant, node, &resources);
             self.turns
-                .withhold(&self.cluster.nodes[node].agent.id, &resources);
+                .withhold(role, &self.cluster.nodes[node].agent.id, &resources);
         }
         true
     }
@@ -229,7 +229,7 @@ impl<'a> Pass<'_, 'a> {
         }
         for (node, resources) in &placement[n_tasks..] {
             self.turns
-                .withhold(&self.cluster.nodes[*node].agent.id, resources);
+                .withhold(role, &self.cluster.nodes[*node].agent.id, resources);
         }
         for (node, resources) in &granted {
             self.charge(at, role, *node, resources);

@@ -20,8 +20,8 @@ const KILLS_MAX: usize = 500;
 const PARTS_MAX: usize = 500;
 /// Most bytes of the records of prices and preemptions that a pass causes.
 const RECORD_BYTES_MAX: usize = 256 * 1024;
-/// Most apps that have kept room, and most instances of them. Others restart in their turn.
-const KEPT_ROOMS_MAX: usize = bounds::CLAIMS_MAX / 4;
+/// Most apps that have kept room, with up to two claims each, and most instances of them. Others restart in their turn.
+const KEPT_ROOMS_MAX: usize = bounds::CLAIMS_MAX / 8;
 const KEPT_INSTANCES_MAX: usize = 1_000;
 /// Most assured claims of runs, and most waiting claims.
 const RUN_CLAIMS_MAX: usize = bounds::CLAIMS_MAX * 3 / 8;
@@ -240,7 +240,6 @@ impl<'a> Decisions<'a> {
     /// Whether an app has an assured claim, which leaves no place for a waiting one.
     pub(super) fn has_kept_room(&self, owner: &Owner) -> bool {
         self.kept_rooms.contains_key(owner)
-            || self.restarts.contains_key(owner)
             || self.stops.contains_key(owner)
             || self.untouched.contains(owner.as_str())
     }
@@ -404,7 +403,7 @@ impl<'a> Decisions<'a> {
         let kept_rooms = self.kept_rooms.iter();
         let (unchanged, changed): (Vec<_>, Vec<_>) = kept_rooms
             .map(|(owner, it)| it.request(cluster, owner, true))
-            .partition(|it| is_stored(it) && !self.restarts.contains_key(it.owner.as_str()));
+            .partition(is_stored);
         let mut staying: BTreeSet<&str> = self.untouched.clone();
         staying.extend(cluster.waiting.values().map(|it| it.owner.as_str()));
         staying.extend(self.retained.iter().map(|it| it.owner.as_str()));
@@ -425,12 +424,14 @@ impl<'a> Decisions<'a> {
             }
         }
         for (owner, room) in &self.restarts {
-            let request = room.request(cluster, owner, true);
+            let request = ClaimRequest {
+                owner: owner.starting_key(),
+                ..room.request(cluster, owner, true)
+            };
             offered.add(&request.role, &request.resources);
             changes.push(ClaimChange::Put(request));
-            changes.push(ClaimChange::Offer(owner.as_str().to_owned()));
+            changes.push(ClaimChange::Offer(owner.starting_key()));
         }
-        // The rest replaces the claim of a restart, whose offers stay.
         changes.extend(changed.into_iter().map(ClaimChange::Put));
         // The parts that have no offer after the changes so far. A renewal makes the offers of a claim ordinary ones.
         let mut unoffered = Vec::new();

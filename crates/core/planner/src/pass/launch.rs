@@ -109,7 +109,8 @@ impl<'a> Pass<'_, 'a> {
         let node = &cluster.nodes[at];
         if node.is_attached && node.room().idle.contains(volumes.resources) {
             cluster.take_idle(at, volumes.resources);
-            self.turns.withhold(volumes.agent, volumes.resources);
+            self.turns
+                .withhold(volumes.role, volumes.agent, volumes.resources);
             self.decisions
                 .launch(&volumes.owner, volumes.role, at, volumes.resources, 0);
         } else if cluster

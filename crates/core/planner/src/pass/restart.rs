@@ -78,6 +78,18 @@ impl<'a> Pass<'_, 'a> {
             .retain(|_, time| now.since(*time) < PREEMPTOR_MEMORY);
     }
 
+    /// Counts on the instances that are being killed wherever a claim or a successor may.
+    pub(super) fn vacate_ending_instances(&mut self) {
+        let claimed = self.cluster.state.claims().flat_map(|it| it.parts.keys());
+        let heads = self
+            .queue
+            .contenders
+            .iter()
+            .filter_map(|it| it.head.as_ref());
+        let vacated = heads.flat_map(|it| &it.restart.vacated).map(|it| &it.agent);
+        self.cluster.vacate_ending_instances(claimed.chain(vacated));
+    }
+
     /// Returns the lanes of the apps that have a claim, or a right to one.
     fn add_app_claims(&mut self, are_apps_known: bool) -> Vec<usize> {
         let state = self.cluster.state;
@@ -85,7 +97,6 @@ impl<'a> Pass<'_, 'a> {
         let claims: Vec<&Claim> = claims
             .filter(|it| SERVICES.has_id(it.framework.as_str()))
             .collect();
-        let mut agents: Vec<_> = claims.iter().flat_map(|it| it.parts.keys()).collect();
         let mut lanes = Vec::new();
         let mut owners = BTreeSet::new();
         for (at, contender) in self.queue.contenders.iter().enumerate() {
@@ -99,7 +110,6 @@ impl<'a> Pass<'_, 'a> {
             let restart = &head.restart;
             let claim = state.claim(head.owner.as_str());
             owners.extend(claim.map(|it| it.owner.as_str()));
-            agents.extend(restart.vacated.iter().map(|it| &it.agent));
             if claim.is_some() || restart.predecessor.is_some() || !restart.vacated.is_empty() {
                 lanes.push(at);
             }
@@ -107,7 +117,6 @@ impl<'a> Pass<'_, 'a> {
                 *time = self.now;
             }
         }
-        self.cluster.vacate_ending_instances(agents.into_iter());
         for claim in claims {
             if claim.offers().next().is_some() {
                 // It has done its work when its offers are answered.
@@ -134,7 +143,8 @@ impl<'a> Pass<'_, 'a> {
                 is_run: false,
             };
             self.cluster.hold(Sign::Plus, tenant, node, &task.resources);
-            self.turns.withhold(&task.agent, &task.resources);
+            self.turns
+                .withhold(&task.role, &task.agent, &task.resources);
         }
     }
 
@@ -265,42 +275,32 @@ impl<'a> Pass<'_, 'a> {
         let held = self.beside_predecessor(at, &placement);
         self.cluster
             .hold_parts(Sign::Plus, contender.tenant(role), &held);
-        self.withhold_new_parts(&held, stored);
+        self.withhold_new_parts(role, &held, stored);
         Some(())
     }
 
-    /// Launches the due instances that have kept room: there, or on a better agent.
-    fn launch_successors(&mut self, at: usize, role: &'a str) -> Option<()> {
-        let contender = &mut self.queue.contenders[at];
-        let head = contender.head.as_ref()?;
-        let owner = head.owner.clone();
-        let n_due = head.count.min(contender.kept.len());
-        if n_due == 0 {
-            return None;
+    /// Launches the due instances that have kept room: there, or on a better agent. The room of the others stays held,
+    /// since the state would rescind an offer that cuts into it.
+    fn launch_successors(&mut self, at: usize, role: &'a str) {
+        let tenant = self.queue.contenders[at].tenant(role);
+        for (node, room) in std::mem::take(&mut self.queue.contenders[at].kept) {
+            self.cluster.hold(Sign::Minus, tenant, node, &room);
+            let mut entitlement = Entitlement::default();
+            entitlement.add([(node, &room)]);
+            let head = self.queue.contenders[at]
+                .head
+                .as_ref()
+                .filter(|it| it.count > 0);
+            let launch = head
+                .and_then(|head| Some((head, self.best_for_successor(at, role, &entitlement)?)));
+            if let Some((head, (node, resources))) = launch {
+                self.decisions.restart(&head.owner, role, node, &resources);
+                self.count_launch(at, role, node, &resources);
+            } else {
+                self.cluster.hold(Sign::Plus, tenant, node, &room);
+                self.queue.contenders[at].kept.push((node, room));
+            }
         }
-        let tenant = contender.tenant(role);
-        let mut kept = std::mem::take(&mut contender.kept);
-        self.cluster
-            .hold_parts(Sign::Minus, tenant, &sum_by_node(&kept));
-        let mut entitlement = Entitlement::default();
-        entitlement.add(kept.iter().map(|(node, it)| (*node, it)));
-        let mut n_launched = 0;
-        while n_launched < n_due
-            && let Some((node, resources)) = self.best_for_successor(at, role, &entitlement)
-        {
-            self.decisions.restart(&owner, role, node, &resources);
-            self.count_launch(at, role, node, &resources);
-            n_launched += 1;
-        }
-        if n_launched > 0 {
-            let request = self.queue.contenders[at].request(role)?;
-            let rest = self.place_entitled(&entitlement, request, kept.len() - n_launched, soon());
-            kept = rest.unwrap_or_default();
-        }
-        self.cluster
-            .hold_parts(Sign::Plus, tenant, &sum_by_node(&kept));
-        self.queue.contenders[at].kept = kept;
-        Some(())
     }
 
     fn best_for_successor(
@@ -337,7 +337,7 @@ impl<'a> Pass<'_, 'a> {
         head.count = head.count.saturating_sub(kept.len());
         let parts = sum_by_node(&kept);
         self.decisions.keep(&head.owner, role, parts.clone());
-        self.withhold_new_parts(&parts, stored);
+        self.withhold_new_parts(role, &parts, stored);
     }
 }
 

@@ -73,8 +73,6 @@ pub(crate) fn run(setup: Setup<'_, '_>) -> PassResult {
         decisions: Decisions::default(),
     };
     let backlogs = pass.count_offers(setup.assignments);
-    pass.add_runs(runs.as_mut(), setup.uses_pools);
-    let mut kills = pass.cluster.preempt_overhang();
     let mut has_backlog = false;
     for ((engine, lanes), backlog) in lanes.into_iter().zip(backlogs) {
         let framework = engine.current(state);
@@ -83,6 +81,10 @@ pub(crate) fn run(setup: Setup<'_, '_>) -> PassResult {
         pass.add_lanes(lanes, framework.map(AsRef::as_ref));
         pass.decisions.set_behind(engine, is_behind);
     }
+    pass.vacate_ending_instances();
+    pass.add_runs(runs.as_mut(), setup.uses_pools);
+    // Before kept room is added, which may count on the quota of an instance that still runs.
+    let mut kills = pass.cluster.preempt_overhang();
     pass.keep_rooms(apps.as_ref());
     kills.extend(pass.cluster.preempt_for_frameworks());
     // The model counts all of them as killed, so nothing else is decided before the next pass has done the rest.

@@ -99,20 +99,20 @@ impl<'a> Pass<'_, 'a> {
         // Of two that are ready at the same time, the first stays.
         let mut claim = old.into_iter().chain(new).min_by_key(ready_time)?;
         claim.is_confirmed = true;
-        self.withhold_new_parts(&claim.parts, &stored);
+        self.withhold_new_parts(role, &claim.parts, &stored);
         self.decisions.wait(&owner, role, claim.parts.clone());
         self.cluster.waiting.insert(pool, claim);
         Some(())
     }
 
     /// Keeps from outside frameworks what the allocator does not know yet to be claimed.
-    pub(super) fn withhold_new_parts(&mut self, parts: &Parts, stored: &Parts) {
+    pub(super) fn withhold_new_parts(&mut self, role: &str, parts: &Parts, stored: &Parts) {
         for (node, part) in parts {
             let new = stored
                 .get(node)
                 .map_or_else(|| part.clone(), |it| part.less(it));
             self.turns
-                .withhold(&self.cluster.nodes[*node].agent.id, &new);
+                .withhold(role, &self.cluster.nodes[*node].agent.id, &new);
         }
     }
 
