@@ -1,4 +1,4 @@
-//! What the allocation loop and the two built-in engines exchange: demands one way, assignments the other.
+//! The exchange between the allocation loop and the two built-in engines: demands one way, assignments the other.
 
 use std::collections::BTreeSet;
 use std::fmt;

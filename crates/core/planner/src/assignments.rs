@@ -1,4 +1,4 @@
-//! What the engines read of the planner's decisions: whose each of their offers is, and which instances may stop.
+//! The planner's decisions for the engines: the owner of each of their offers, and the instances that may stop.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -216,7 +216,7 @@ impl<'a> Cluster<'a> {
         access: Access<'_>,
     ) -> Diagnosis {
         let later = Access {
-            uses_detached: access.uses_detached,
+            is_awaiting: access.is_awaiting,
             ..access.after_jobs()
         };
         let ever = self.place(request, later);
@@ -432,7 +432,7 @@ impl<'a> Cluster<'a> {
         access: Access<'_>,
     ) -> Vec<(Mismatch, &Node<'a>, Resources)> {
         let nodes = self.nodes.iter();
-        let nodes = nodes.filter(|it| it.is_in_use && (it.is_attached || access.uses_detached));
+        let nodes = nodes.filter(|it| it.is_in_use && (it.is_attached || access.is_awaiting));
         let misses = nodes.filter_map(|node| {
             let room = node.room_with_claims(Horizon::Soon);
             Some((

@@ -95,8 +95,8 @@ pub(crate) struct Access<'r> {
     pub(crate) quota: QuotaRules,
     /// Whether it may use the guarantees that others lend.
     pub(crate) borrows: bool,
-    /// Whether it counts on agents that have not attached to this leader yet.
-    pub(crate) uses_detached: bool,
+    /// Whether it only waits, and so counts on agents that have yet to attach and on room that claims have abandoned.
+    pub(crate) is_awaiting: bool,
     /// Set if the pool must stay within its own guarantee: the resources that are short.
     pub(crate) bound_by_guarantee: Option<&'r [String]>,
 }
@@ -116,7 +116,7 @@ impl Access<'_> {
         Self {
             horizon: Horizon::AfterJobs,
             claims: ClaimRules::Assured,
-            uses_detached: true,
+            is_awaiting: true,
             ..self
         }
     }
@@ -241,7 +241,7 @@ impl<'a> Cluster<'a> {
         nodes.filter(move |at| {
             let node = &self.nodes[*at];
             node.is_in_use
-                && (node.is_attached || access.uses_detached)
+                && (node.is_attached || access.is_awaiting)
                 && node.may_hold(&amounts, access.horizon)
         })
     }
@@ -265,7 +265,9 @@ impl<'a> Cluster<'a> {
             ClaimRules::None => node.room_with_claims(access.horizon),
             _ => node.room_at(access.horizon),
         };
-        for (holder, claim) in &self.waiting {
+        let abandoned = self.abandoned.iter().map(|(holder, it)| (holder, it));
+        let abandoned = abandoned.filter(|(holder, _)| **holder != pool && !access.is_awaiting);
+        for (holder, claim) in self.waiting.iter().chain(abandoned) {
             if let Some(part) = claim.parts.get(&at)
                 && access.respects(self, pool, *holder, claim)
             {

@@ -306,7 +306,7 @@ impl<'a> Trial<'a> {
 fn access(tasks: &PendingTasks<'_>) -> Access<'static> {
     Access {
         borrows: tasks.borrows,
-        uses_detached: true,
+        is_awaiting: true,
         ..Access::default()
     }
 }

@@ -23,7 +23,7 @@ pub(crate) fn sum_by_node<'r>(tasks: impl IntoIterator<Item = &'r (usize, Resour
 }
 
 /// A claim that waits for attempts to end. A pool has one at most.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct WaitingClaim {
     pub(crate) owner: Owner,
     pub(crate) parts: Parts,
@@ -87,7 +87,7 @@ impl<'a> Cluster<'a> {
     /// Adds a stored claim. Returns false, and changes nothing, if one of its agents is out of use, or if it is assured
     /// and no longer fits them or the limits of its pool.
     pub(crate) fn add_claim(&mut self, claim: &'a Claim) -> bool {
-        let tenant = Tenant::of_claim(claim);
+        let tenant = Tenant::from_claim(claim);
         let Some(parts) = self.parts_of(claim) else {
             return false;
         };
@@ -119,6 +119,19 @@ impl<'a> Cluster<'a> {
         parts
     }
 
+    /// Records the parts of a waiting claim that its pool no longer holds, now that it holds `kept`.
+    pub(crate) fn abandon(&mut self, pool: PoolName<'a>, mut claim: WaitingClaim, kept: &Parts) {
+        claim.parts.retain(|at, part| {
+            if let Some(kept) = kept.get(at) {
+                *part = part.less(kept);
+            }
+            !part.is_empty()
+        });
+        if !claim.parts.is_empty() {
+            self.abandoned.push((pool, claim));
+        }
+    }
+
     pub(crate) fn hold_parts(&mut self, sign: Sign, tenant: Tenant<'a>, parts: &Parts) {
         for (at, resources) in parts {
             self.hold(sign, tenant, *at, resources);
@@ -140,7 +153,7 @@ impl<'a> Cluster<'a> {
 }
 
 impl<'a> Tenant<'a> {
-    pub(crate) fn of_claim(claim: &'a Claim) -> Self {
+    pub(crate) fn from_claim(claim: &'a Claim) -> Self {
         Self {
             pool: PoolName::from_role(&claim.role),
             is_run: JOBS.has_id(claim.framework.as_str()),

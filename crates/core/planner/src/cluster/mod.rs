@@ -85,6 +85,9 @@ pub struct Cluster<'a> {
     /// The stored assured claims that were added, by their owners.
     pub(crate) assured: BTreeMap<&'a str, (Tenant<'a>, Parts)>,
     pub(crate) waiting: BTreeMap<PoolName<'a>, WaitingClaim>,
+    /// The parts that waiting claims have left in this pass. The demands that came before could not use them, so the
+    /// later ones may only await them.
+    pub(crate) abandoned: Vec<(PoolName<'a>, WaitingClaim)>,
     /// The offers of outside frameworks that a demand of a higher pool has awaited for long enough to rescind them.
     pub(crate) overdue_offers: BTreeSet<OfferId>,
     /// The nodes whose room is not what the state alone gives.
@@ -118,6 +121,7 @@ impl<'a> Cluster<'a> {
             attempts: Attempts::default(),
             assured: BTreeMap::new(),
             waiting: BTreeMap::new(),
+            abandoned: Vec::new(),
             overdue_offers: BTreeSet::new(),
             changed_nodes: BTreeSet::new(),
         };

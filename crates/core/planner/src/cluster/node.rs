@@ -25,7 +25,7 @@ pub enum NodeKind {
 
 /// The resources of a node that tasks could get.
 #[derive(Debug)]
-pub(crate) struct Room {
+pub(crate) struct Availability {
     /// Neither used nor offered.
     pub(crate) idle: Resources,
     /// Idle, in offers that no engine will launch on, or used by tasks that are being killed.
@@ -59,7 +59,7 @@ pub struct Node<'a> {
     pub(super) bounds: [Milli; 4],
     /// The same for the resources of runs.
     pub(super) bounds_of_runs: [Milli; 4],
-    room: OnceCell<Room>,
+    room: OnceCell<Availability>,
 }
 
 impl<'a> Node<'a> {
@@ -128,10 +128,10 @@ impl<'a> Node<'a> {
         self.room_with_claims(horizon).less(&self.room().claimed)
     }
 
-    pub(crate) fn room(&self) -> &Room {
+    pub(crate) fn room(&self) -> &Availability {
         self.room.get_or_init(|| {
             let coming = self.agent.total.less(&self.agent.allocated).non_shared();
-            Room {
+            Availability {
                 idle: coming.less(&self.agent.offered),
                 coming,
                 of_runs: Resources::new(),
@@ -141,7 +141,7 @@ impl<'a> Node<'a> {
         })
     }
 
-    pub(super) fn room_mut(&mut self) -> &mut Room {
+    pub(super) fn room_mut(&mut self) -> &mut Availability {
         self.room();
         self.room.get_mut().expect("it was just computed")
     }

@@ -59,7 +59,7 @@ impl<'a> Pass<'_, 'a> {
     /// that room goes to no lower demand or framework.
     pub(super) fn await_offers(&mut self, at: usize, roles: &[&'a str]) -> bool {
         let access = Access {
-            uses_detached: true,
+            is_awaiting: true,
             ..self.access(at)
         };
         let mut options = roles
@@ -136,7 +136,7 @@ impl<'a> Pass<'_, 'a> {
         };
         let access = self.access(at);
         let anywhere = Access {
-            uses_detached: true,
+            is_awaiting: true,
             ..access
         };
         // Room in a pool where its turn is still to come is no reason to kill.
@@ -219,9 +219,13 @@ impl<'a> Pass<'_, 'a> {
         // What it leaves is decided by the next pass, and is not for lower pools.
         let held = self.beside_predecessor(at, placement);
         self.cluster.hold_parts(Sign::Plus, tenant, &held);
-        self.cluster
-            .waiting
-            .retain(|_, claim| claim.owner != head.owner);
+        let waiting = &mut self.cluster.waiting;
+        let served = waiting
+            .extract_if(.., |_, it| it.owner == head.owner)
+            .next();
+        if let Some((pool, claim)) = served {
+            self.cluster.abandon(pool, claim, &held);
+        }
         self.decisions.grant(head, role, parts, tender, has_victims);
         if let Some(tender) = tender.filter(|it| n_tasks < it.n_tasks) {
             self.decisions
@@ -244,7 +248,7 @@ mod tests {
     use crate::fixture::{Pool, Site, Work};
 
     #[test]
-    fn room_that_is_only_offered_is_awaited_and_kills_nobody() {
+    fn room_that_is_only_offered_is_awaited_without_preemption() {
         let mut site = Site::new(&["cpus:2"]);
         site.set_pool(Pool::new("p"));
         site.want(Work::run("low", 2, 1).in_role("p").preemptible());

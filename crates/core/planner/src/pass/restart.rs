@@ -344,7 +344,7 @@ impl<'a> Pass<'_, 'a> {
 /// Kept room stays on an agent that has not attached to a new leader yet.
 fn soon() -> Access<'static> {
     Access {
-        uses_detached: true,
+        is_awaiting: true,
         ..Access::default()
     }
 }

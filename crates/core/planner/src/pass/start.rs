@@ -249,8 +249,10 @@ impl<'a> Pass<'_, 'a> {
             .decisions
             .into_result(&self.cluster, self.now, outside_offers);
         let is_withheld = |since: &ClusterTime| self.now.since(*since) < UNSEEN_END_MAX;
-        let is_urgent =
-            !is_complete || is_backlog_moving || timers.unseen_ends.values().any(is_withheld);
+        let is_urgent = !is_complete
+            || is_backlog_moving
+            || !self.cluster.abandoned.is_empty()
+            || timers.unseen_ends.values().any(is_withheld);
         let is_patient = |since| self.now.since(since) < OFFER_PATIENCE;
         let mut patience = timers.awaited.values().chain(timers.spreading.values());
         result

@@ -62,11 +62,35 @@ impl<'a> Pass<'_, 'a> {
             return None;
         }
         self.pools.entry(pool).or_default().is_decided = true;
-        let old = self
-            .cluster
-            .waiting
-            .remove(&pool)
-            .filter(|it| it.owner == owner);
+        let stored = self.cluster.waiting.remove(&pool);
+        let old = stored.clone().filter(|it| it.owner == owner);
+        let stored_parts = old.as_ref().map(|it| it.parts.clone()).unwrap_or_default();
+        let claim = self.best_claim(at, role, amounts, old);
+        if let Some(stored) = stored {
+            let kept = claim
+                .as_ref()
+                .map(|it| it.parts.clone())
+                .unwrap_or_default();
+            self.cluster.abandon(pool, stored, &kept);
+        }
+        let mut claim = claim?;
+        claim.is_confirmed = true;
+        self.withhold_new_parts(role, &claim.parts, &stored_parts);
+        self.decisions.wait(&owner, role, claim.parts.clone());
+        self.cluster.waiting.insert(pool, claim);
+        Some(())
+    }
+
+    /// The old claim of the head of a lane, or one that is ready sooner.
+    fn best_claim(
+        &mut self,
+        at: usize,
+        role: &'a str,
+        amounts: &Quantities,
+        old: Option<WaitingClaim>,
+    ) -> Option<WaitingClaim> {
+        let pool = PoolName::from_role(role);
+        let owner = self.queue.contenders[at].head.as_ref()?.owner.clone();
         // If the end of any attempt makes room for it, nothing can starve it, and a claim would only keep room idle.
         let smallest = self.cluster.attempts.smallest.as_ref();
         if smallest.is_some_and(|it| it.contains(amounts)) || self.decisions.has_kept_room(&owner) {
@@ -82,7 +106,6 @@ impl<'a> Pass<'_, 'a> {
             return None;
         }
         let access = self.access(at);
-        let stored = old.as_ref().map(|it| it.parts.clone()).unwrap_or_default();
         let old = old.filter(|it| self.is_valid(pool, it, access));
         // The agents with the most free are soonest ready. Those with the least take nothing from a guarantee.
         let new = [true, false].into_iter().find_map(|is_readiest_first| {
@@ -97,12 +120,7 @@ impl<'a> Pass<'_, 'a> {
                 .max()
         };
         // Of two that are ready at the same time, the first stays.
-        let mut claim = old.into_iter().chain(new).min_by_key(ready_time)?;
-        claim.is_confirmed = true;
-        self.withhold_new_parts(role, &claim.parts, &stored);
-        self.decisions.wait(&owner, role, claim.parts.clone());
-        self.cluster.waiting.insert(pool, claim);
-        Some(())
+        old.into_iter().chain(new).min_by_key(ready_time)
     }
 
     /// Keeps from outside frameworks what the allocator does not know yet to be claimed.
