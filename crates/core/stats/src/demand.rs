@@ -9,6 +9,7 @@ use std::sync::Arc;
 use regency_state::model::{Framework, Offer};
 use regency_state::{Difference, State};
 use regency_types::{ClusterTime, DurationMs, FrameworkId};
+use regency_workload::framework::is_reserved;
 
 use crate::offers::OfferEnd;
 
@@ -49,8 +50,10 @@ struct RoleDemand {
     since: Option<ClusterTime>,
 }
 
+/// A built-in framework never waits for offers: it gets one when the planner has found room for its work.
 fn wants(framework: &Framework, role: &str) -> bool {
     framework.is_subscribed()
+        && !is_reserved(framework.id.as_str())
         && framework.spec.roles.contains(role)
         && !framework.suppressed.contains(role)
 }

@@ -1,6 +1,7 @@
 //! Explanations of offers: whether the next allocation makes a framework an offer in a role, and which rules prevent
 //! it.
 
+use std::cell::LazyCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -12,7 +13,7 @@ use regency_api::explain::{
 use regency_leader_core::allocation::{self, WithholdReason};
 use regency_resources::{Quantities, role};
 use regency_state::model::{AgentPhase, Framework};
-use regency_workload::framework::JOBS;
+use regency_workload::framework::{BuiltinFramework, JOBS, SERVICES, is_reserved};
 
 use super::ExplainInput;
 use super::formatting::{amounts, count, escape_control};
@@ -21,8 +22,17 @@ use super::reason::{DECLINE_ADVICE, Reason, reason};
 
 /// Maximum number of entries in one explanation: each takes several runs of the allocator.
 const ENTRIES_MAX: usize = 20;
-/// The framework of jobs has no scheduler that an operator could look at or change.
-const JOBS_ADVICE: &str = "It runs the jobs; 'regency explain job ID' says why one of them waits.";
+/// The built-in frameworks have no scheduler that an operator could look at or change.
+const BUILTIN_ADVICE: [(BuiltinFramework, &str); 2] = [
+    (
+        JOBS,
+        "It runs the jobs; 'regency explain job ID' says why one of them waits.",
+    ),
+    (
+        SERVICES,
+        "It runs the apps; 'regency explain service APP' says why one of them waits.",
+    ),
+];
 
 /// The explanation for all frameworks that subscribe to a role.
 pub(super) fn explain_role(outlook: &ExplainInput, name: &str) -> Result<Explanation, NotFound> {
@@ -91,23 +101,41 @@ pub(super) fn explain_pairs(
 ) -> Explanation {
     let n_left_out = asked.len().saturating_sub(ENTRIES_MAX);
     asked.truncate(ENTRIES_MAX);
-    let offers = outstanding_offers(outlook);
-    let explainer = Explainer::new(AllocationSnapshot {
-        view: &outlook.view,
-        options: &outlook.options,
-        cycle: outlook.cycle,
-        offers: &offers,
+    let offers = &outstanding_offers(outlook);
+    // The planner has placed all built-in work that fits, so the built-in frameworks compete for nothing that is free.
+    let mut outside_view = outlook.view.clone();
+    for client in &mut outside_view.frameworks {
+        client.active &= !is_reserved(client.id.as_str());
+    }
+    let [builtin_explainer, outside_explainer] = [&outlook.view, &outside_view].map(|view| {
+        LazyCell::new(move || {
+            Explainer::new(AllocationSnapshot {
+                view,
+                options: &outlook.options,
+                cycle: outlook.cycle,
+                offers,
+            })
+        })
     });
     let answers = asked.into_iter().filter_map(|(framework, role)| {
+        let mut advices = BUILTIN_ADVICE.iter();
+        let builtin = advices.find(|(it, _)| it.has_id(framework.id.as_str()));
+        let explainer = builtin.map_or(&outside_explainer, |_| &builtin_explainer);
         let verdict = explainer.explain(&framework.id, role)?;
         let mut answer = match verdict {
             Verdict::Offered(plans) => explain_offered(outlook, framework, role, &plans),
             Verdict::Stopped(stopped) => explain_blocked(outlook, framework, role, &stopped),
         };
-        if JOBS.has_id(framework.id.as_str())
+        if let Some((_, advice)) = builtin
             && matches!(&*answer.rule, "offered" | "declined" | "suppressed")
         {
-            answer.advice = JOBS_ADVICE.to_owned();
+            answer.advice = (*advice).to_owned();
+            if answer.offered {
+                answer.summary = format!(
+                    "Framework {} gets offers for role '{role}' as far as its waiting work fits.",
+                    outlook.framework_label(&framework.id)
+                );
+            }
         }
         Some(answer)
     });
