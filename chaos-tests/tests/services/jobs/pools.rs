@@ -350,3 +350,32 @@ async fn a_principal_runs_jobs_only_in_the_pools_that_the_acls_give_it_and_sees_
     );
     admin.until_contains("/regency/audit", "set_budget").await;
 }
+
+#[tokio::test]
+async fn an_app_at_the_limit_of_its_pool_is_explained_and_listed_until_the_limit_is_raised() {
+    let (cluster, client) = one_master(&[]).await;
+    client.set_pool("web", json!({"limit": {"cpus": 1}})).await;
+    let app = crate::client::app(json!({"role": "web", "cpus": 1, "instances": 2}));
+    client.ok("PUT /v2/apps/shop", app).await;
+    eventually(async || {
+        assert_contains(
+            &regency(&cluster, "explain service shop", 0).await,
+            &["/shop: 1 of 2 serving", "at the limit of pool 'web'"],
+        );
+        assert_contains(
+            &regency(&cluster, "pool list", 0).await,
+            &["web: 1 app(s) wait, such as /shop"],
+        );
+    })
+    .await;
+
+    client.set_pool("web", json!({"limit": {"cpus": 2}})).await;
+    eventually(async || {
+        let explanation = regency(&cluster, "explain service shop --json", 0).await;
+        assert_eq!(
+            serde_json::from_str::<Value>(&explanation).unwrap(),
+            json!({"app": "/shop", "instances": 2, "serving": 2, "waiting": null})
+        );
+    })
+    .await;
+}
