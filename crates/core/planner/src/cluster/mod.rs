@@ -88,6 +88,8 @@ pub struct Cluster<'a> {
     /// The parts that waiting claims have left in this pass. The demands that came before could not use them, so the
     /// later ones may only await them.
     pub(crate) abandoned: Vec<(PoolName<'a>, WaitingClaim)>,
+    /// The nodes and pools of the offers that the engines have yet to launch on, also those of this pass.
+    pub(crate) pending_launches: BTreeSet<(usize, PoolName<'a>)>,
     /// The offers of outside frameworks that a demand of a higher pool has awaited for long enough to rescind them.
     pub(crate) overdue_offers: BTreeSet<OfferId>,
     /// The nodes whose room is not what the state alone gives.
@@ -122,6 +124,7 @@ impl<'a> Cluster<'a> {
             assured: BTreeMap::new(),
             waiting: BTreeMap::new(),
             abandoned: Vec::new(),
+            pending_launches: BTreeSet::new(),
             overdue_offers: BTreeSet::new(),
             changed_nodes: BTreeSet::new(),
         };
@@ -246,6 +249,7 @@ impl<'a> Cluster<'a> {
         self.take_idle(at, resources);
         self.occupy(Sign::Plus, tenant, at, resources);
         self.nodes[at].n_placed += 1;
+        self.pending_launches.insert((at, tenant.pool));
     }
 
     /// Counts an outstanding offer that an engine will launch tasks on.
@@ -257,6 +261,7 @@ impl<'a> Cluster<'a> {
         if let Some(at) = self.usable_node_of(&offer.agent) {
             self.occupy(Sign::Plus, tenant, at, &offer.resources);
             self.nodes[at].n_placed += n_tasks;
+            self.pending_launches.insert((at, tenant.pool));
             let account = self.account_mut(tenant.pool);
             account.offered = account.offered.less(&charged(&offer.resources));
         }

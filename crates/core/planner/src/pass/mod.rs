@@ -54,6 +54,8 @@ pub(crate) struct Timers {
     awaited: BTreeMap<OfferId, ClusterTime>,
     /// A demand is the first of its pool.
     first: BTreeMap<Owner, ClusterTime>,
+    /// The waiting claim of a demand is not stored yet, because it would cut into launches.
+    postponed: BTreeMap<Owner, ClusterTime>,
     /// This instance has ended, and the service engine has not seen it.
     unseen_ends: BTreeMap<TaskKey, ClusterTime>,
 }

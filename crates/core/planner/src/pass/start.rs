@@ -252,6 +252,7 @@ impl<'a> Pass<'_, 'a> {
         let is_urgent = !is_complete
             || is_backlog_moving
             || !self.cluster.abandoned.is_empty()
+            || !timers.postponed.is_empty()
             || timers.unseen_ends.values().any(is_withheld);
         let is_patient = |since| self.now.since(since) < OFFER_PATIENCE;
         let mut patience = timers.awaited.values().chain(timers.spreading.values());

@@ -9,12 +9,14 @@ use regency_types::{ClusterTime, DurationMs};
 use super::{Pass, confirm};
 use crate::allowance::{Allowance, Shortage};
 use crate::cluster::{Horizon, Parts, PoolName, WaitingClaim};
-use crate::demand::Terms;
+use crate::demand::{Owner, Terms};
 use crate::loans::wanted_pools;
 use crate::placement::{Access, ClaimRules};
 
 /// After this time as the first of its pool, a run may wait with a claim against smaller runs of pools with lower shares.
 const STARVATION: DurationMs = DurationMs::from_secs(300);
+/// After this time a new claim is stored although launches keep coming in its way.
+const POSTPONEMENT_MAX: DurationMs = DurationMs::from_secs(1);
 /// The time at which room is free that no timeout frees.
 const NEVER: ClusterTime = ClusterTime(u64::MAX);
 
@@ -76,9 +78,21 @@ impl<'a> Pass<'_, 'a> {
         let mut claim = claim?;
         claim.is_confirmed = true;
         self.withhold_new_parts(role, &claim.parts, &stored_parts);
-        self.decisions.wait(&owner, role, claim.parts.clone());
+        if claim.parts == stored_parts || !self.postpone(&owner, pool, &claim.parts) {
+            self.decisions.wait(&owner, role, claim.parts.clone());
+        }
         self.cluster.waiting.insert(pool, claim);
         Some(())
+    }
+
+    /// Whether a new claim is left to a later pass. Apply would take the offers of earlier turns for it: those on its
+    /// agents, and those that use the limit of its pool.
+    fn postpone(&mut self, owner: &Owner, pool: PoolName<'_>, parts: &Parts) -> bool {
+        let has_limits = !self.cluster.account(pool).quota.limits.is_empty();
+        let mut launches = self.cluster.pending_launches.iter();
+        let timers = &mut self.memory.timers.postponed;
+        launches.any(|(node, other)| parts.contains_key(node) || (has_limits && *other == pool))
+            && confirm(&self.earlier.postponed, timers, owner, self.now) < POSTPONEMENT_MAX
     }
 
     /// The old claim of the head of a lane, or one that is ready sooner.
@@ -276,6 +290,18 @@ mod tests {
         site.settle();
         let claim = site.state.claims().next().unwrap();
         assert!(!claim.is_assured && claim.parts.keys().eq([&site.agent(1)]));
+    }
+
+    #[test]
+    fn a_new_claim_does_not_take_the_offer_of_an_earlier_turn() {
+        let mut site = Site::new(&["cpus:3"]);
+        site.set_pool(Pool::new("p"));
+        site.want(Work::run("first", 2, 1).in_role("p"));
+        site.want(Work::run("large", 3, 1).in_role("p"));
+        site.settle();
+        assert_eq!(site.running(), json!({"first": 1}));
+        let claims: Vec<_> = site.state.claims().map(|it| it.is_assured).collect();
+        assert_eq!(claims, [false]);
     }
 
     #[test]
