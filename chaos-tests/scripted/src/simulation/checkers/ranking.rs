@@ -94,7 +94,12 @@ impl RankingChecker {
             return Ok(());
         }
         let is_new = |task: &Task| before.tasks.iter().all(|it| it.pid != task.pid);
-        let earlier = after.without(is_new);
+        let is_signalled = |task: &Task| {
+            let mut processes = world.machines.iter().flat_map(|it| &it.processes);
+            processes.any(|it| it.pid == task.pid && it.signalled.is_some())
+        };
+        // A pool whose tasks are preempted may fall below its guarantee.
+        let earlier = after.without(|it| is_new(it) || is_signalled(it));
         let has_passed = |task: &Task| {
             let is_judged = match task.workload {
                 // It may be a successor in the room of its predecessor.
@@ -142,6 +147,13 @@ fn precedes(earlier: &Cluster, after: &Cluster, demand: &Demand, task: &Task) ->
     let pool = &task.allocation.pool;
     if pool == demand.pool {
         return demand.precedes_in_pool(task);
+    }
+    // A run of several pools may have had the turn of the demand's pool.
+    if let (Workload::Job(job), Origin::Run { spec, .. }) = (task.workload, &demand.origin)
+        && [job.pool, job.second_pool].contains(&Some(demand.pool))
+        && job.priority >= spec.priority
+    {
+        return false;
     }
     let has_priority = after.pool(demand.pool).priority > after.pool(pool).priority;
     earlier.unused_guarantee(pool) == 0 && (has_priority || after.is_within_guarantee(demand))

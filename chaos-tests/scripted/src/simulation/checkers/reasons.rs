@@ -117,7 +117,12 @@ fn wrong_scaler(world: &World, cluster: &Cluster, demand: &Demand) -> Option<Str
     };
     let text = world.unserved_reason(&owner)?;
     let is_limit = Cause::classify(&text) == Some(Cause::Limit);
-    (is_limit && !holds(world, cluster, demand, Cause::Limit)).then_some(text)
+    // It plans for all waiting work at once, so the rest of the limit may be that of other work.
+    let has_rivals = cluster.pool(demand.pool).limit.is_some()
+        && demands(world)
+            .iter()
+            .any(|it| it.pool == demand.pool && it.owner != demand.owner);
+    (is_limit && !has_rivals && !holds(world, cluster, demand, Cause::Limit)).then_some(text)
 }
 
 fn wrong_status(world: &World, cluster: &Cluster, demand: &Demand) -> Option<String> {
