@@ -222,7 +222,7 @@ mod tests {
     use crate::query::fixture::resources;
 
     #[tokio::test]
-    async fn only_an_offer_of_an_earlier_subscription_is_declined_without_a_filter() {
+    async fn old_and_new_offers_are_declined_without_a_filter() {
         let master = TestMaster::start().await;
         let leader = &master.leader;
         let ids: Arc<dyn IdGenerator> = Arc::new(RandomIds);
@@ -261,6 +261,6 @@ mod tests {
         });
         leader.consensus.propose(issue).await.unwrap().unwrap();
         decline_all().await.unwrap();
-        assert_eq!(framework().filters.len(), 1);
+        assert!(framework().filters.is_empty());
     }
 }
