@@ -266,7 +266,10 @@ impl<'a> Cluster<'a> {
             _ => node.room_at(access.horizon),
         };
         let abandoned = self.abandoned.iter().map(|(holder, it)| (holder, it));
-        let abandoned = abandoned.filter(|(holder, _)| **holder != pool && !access.is_awaiting);
+        // The state may still have them, and then refuses the offers of their own pool too.
+        let is_launch = access.claims == ClaimRules::All;
+        let abandoned =
+            abandoned.filter(|(holder, _)| is_launch || (**holder != pool && !access.is_awaiting));
         for (holder, claim) in self.waiting.iter().chain(abandoned) {
             if let Some(part) = claim.parts.get(&at)
                 && access.respects(self, pool, *holder, claim)

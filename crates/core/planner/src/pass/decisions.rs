@@ -405,7 +405,14 @@ impl<'a> Decisions<'a> {
             .map(|(owner, it)| it.request(cluster, owner, true))
             .partition(is_stored);
         let mut staying: BTreeSet<&str> = self.untouched.clone();
-        staying.extend(cluster.waiting.values().map(|it| it.owner.as_str()));
+        let waiting_owners: BTreeSet<&str> = cluster
+            .waiting
+            .values()
+            .map(|it| it.owner.as_str())
+            .collect();
+        // An assured claim that the model no longer has goes first, although its owner now waits with another.
+        let is_assured = |owner: &str| state.claim(owner).is_some_and(|it| it.is_assured);
+        staying.extend(waiting_owners.iter().filter(|it| !is_assured(it)));
         staying.extend(self.retained.iter().map(|it| it.owner.as_str()));
         staying.extend(unchanged.iter().map(|it| it.owner.as_str()));
         let released = state
@@ -455,7 +462,7 @@ impl<'a> Decisions<'a> {
         let waiting = self
             .waiting
             .iter()
-            .filter(|(it, _)| staying.contains(it.as_str()));
+            .filter(|(it, _)| waiting_owners.contains(it.as_str()));
         let waiting = waiting.map(|(owner, it)| it.request(cluster, owner, false));
         let (old, new): (Vec<_>, Vec<_>) = waiting
             .filter(|it| !is_stored(it))
