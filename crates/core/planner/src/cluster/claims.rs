@@ -31,6 +31,8 @@ pub(crate) struct WaitingClaim {
     pub(crate) amounts: Quantities,
     /// Whether its owner is known to go before the rest of its pool.
     pub(crate) is_confirmed: bool,
+    /// Whether it is a stored claim, or the move of one.
+    pub(crate) has_stored_form: bool,
 }
 
 impl WaitingClaim {
@@ -42,6 +44,7 @@ impl WaitingClaim {
             parts,
             amounts,
             is_confirmed: false,
+            has_stored_form: false,
         }
     }
 }
@@ -51,7 +54,8 @@ impl<'a> Cluster<'a> {
     pub fn add_claims(&mut self, is_wanted: impl Fn(&Claim) -> bool) {
         let claims = self.state.claims().filter(|it| is_wanted(it));
         let claims: Vec<&Claim> = claims.map(AsRef::as_ref).collect();
-        self.vacate_ending_instances(claims.iter().flat_map(|it| it.parts.keys()));
+        let assured = claims.iter().filter(|it| it.is_assured);
+        self.vacate_ending_instances(assured.flat_map(|it| it.parts.keys()));
         for claim in claims {
             self.add_claim(claim);
         }
@@ -95,7 +99,10 @@ impl<'a> Cluster<'a> {
             let is_first = !self.waiting.contains_key(&tenant.pool);
             self.waiting
                 .entry(tenant.pool)
-                .or_insert_with(|| WaitingClaim::new(Owner::from_text(&claim.owner), parts));
+                .or_insert_with(|| WaitingClaim {
+                    has_stored_form: true,
+                    ..WaitingClaim::new(Owner::from_text(&claim.owner), parts)
+                });
             return is_first;
         }
         // Kept room may count on the quota of an instance that still runs.

@@ -167,6 +167,8 @@ pub(super) struct Decisions<'a> {
     n_parts: usize,
     /// The waiting claims that this pass has confirmed or made.
     waiting: Vec<(Owner, Holding<'a>)>,
+    /// The room that is withheld for instances whose end the service engine has not seen.
+    pub(super) unseen_ends: Parts,
     preemptions: Vec<Preemption>,
     /// The size of the record of each preempted run, by its number among the active ones.
     preempted_bytes: BTreeMap<usize, usize>,
@@ -410,9 +412,9 @@ impl<'a> Decisions<'a> {
             .values()
             .map(|it| it.owner.as_str())
             .collect();
-        // An assured claim that the model no longer has goes first, although its owner now waits with another.
-        let is_assured = |owner: &str| state.claim(owner).is_some_and(|it| it.is_assured);
-        staying.extend(waiting_owners.iter().filter(|it| !is_assured(it)));
+        // A stored claim that the model has dropped goes first, although its owner now waits with another.
+        let continued = cluster.waiting.values().filter(|it| it.has_stored_form);
+        staying.extend(continued.map(|it| it.owner.as_str()));
         staying.extend(self.retained.iter().map(|it| it.owner.as_str()));
         staying.extend(unchanged.iter().map(|it| it.owner.as_str()));
         let released = state
@@ -477,6 +479,12 @@ impl<'a> Decisions<'a> {
                 .take(GRANTS_MAX)
                 .map(ClaimChange::Put),
         );
+        // A run waits for its own victims. It does not take the room of an instance and leave those to the app.
+        let kept = self.kept_rooms.values().flat_map(|it| &it.parts);
+        for (node, resources) in kept.chain(&self.unseen_ends) {
+            let agent = cluster.nodes[*node].agent.id.clone();
+            *offered.by_agent.entry(agent).or_default() += resources;
+        }
         for request in &unoffered {
             let is_attached = |agent| {
                 cluster

@@ -78,9 +78,11 @@ impl<'a> Pass<'_, 'a> {
             .retain(|_, time| now.since(*time) < PREEMPTOR_MEMORY);
     }
 
-    /// Counts on the instances that are being killed wherever a claim or a successor may.
+    /// Counts on the instances that are being killed wherever an assured claim or a successor may. A waiting claim must
+    /// not change the room that it was made for.
     pub(super) fn vacate_ending_instances(&mut self) {
-        let claimed = self.cluster.state.claims().flat_map(|it| it.parts.keys());
+        let assured = self.cluster.state.claims().filter(|it| it.is_assured);
+        let claimed = assured.flat_map(|it| it.parts.keys());
         let heads = self
             .queue
             .contenders
@@ -143,6 +145,7 @@ impl<'a> Pass<'_, 'a> {
                 is_run: false,
             };
             self.cluster.hold(Sign::Plus, tenant, node, &task.resources);
+            *self.decisions.unseen_ends.entry(node).or_default() += &task.resources;
             self.turns
                 .withhold(&task.role, &task.agent, &task.resources);
         }

@@ -77,6 +77,7 @@ impl<'a> Pass<'_, 'a> {
         }
         let mut claim = claim?;
         claim.is_confirmed = true;
+        claim.has_stored_form = !stored_parts.is_empty();
         self.withhold_new_parts(role, &claim.parts, &stored_parts);
         if claim.parts == stored_parts || !self.postpone(&owner, pool, &claim.parts) {
             self.decisions.wait(&owner, role, claim.parts.clone());
