@@ -56,6 +56,8 @@ pub(crate) struct Timers {
     first: BTreeMap<Owner, ClusterTime>,
     /// The waiting claim of a demand is not stored yet, because it would cut into launches.
     postponed: BTreeMap<Owner, ClusterTime>,
+    /// The room of these tasks counts towards the claims of their apps.
+    vacancies: BTreeSet<TaskKey>,
     /// This instance has ended, and the service engine has not seen it.
     unseen_ends: BTreeMap<TaskKey, ClusterTime>,
 }

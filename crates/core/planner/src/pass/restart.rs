@@ -169,7 +169,16 @@ impl<'a> Pass<'_, 'a> {
             .clone()
             .count()
             .saturating_sub(contender.promise.offered.len());
-        let n_kept = claimed.len().max(n_vacated).min(n_most);
+        // A demand names a vacated task for several passes. Only in the first is it not yet in the claim.
+        let keys = restart.vacated.iter().map(|it| &it.key);
+        let n_new = keys
+            .clone()
+            .filter(|it| !self.earlier.vacancies.contains(*it))
+            .count();
+        self.memory.timers.vacancies.extend(keys.cloned());
+        let n_kept = (claimed.len() + n_new.min(n_vacated))
+            .max(n_vacated)
+            .min(n_most);
         let mut entitlement = Entitlement::default();
         entitlement.add(stored.iter().map(|(node, it)| (*node, it)).chain(vacated));
         let tenant = contender.tenant(role);
