@@ -79,7 +79,6 @@ const CONTENTION_FLOORS: Floors = &[
     ("W4: a run has no room", 290),
     ("W4: a successor waits with room", 160),
     ("W4: an instance has no room", 150),
-    ("W4: lower-ranked work starts while other work waits", 50),
     ("W4: the outside framework has no room", 40),
     ("W5: a claim is the cause", 10),
     ("W5: a guarantee is the cause", 50),
@@ -102,6 +101,7 @@ const fn floors(profile: Profile) -> Floors {
         ],
         Profile::Contention => CONTENTION_FLOORS,
         Profile::Preemption => &[
+            ("W4: lower-ranked work starts while other work waits", 200),
             ("a new leader finds a claim", 260),
             ("a pool is at its limit", 130),
             ("a run is preempted", 260),
