@@ -3,53 +3,22 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use bytes::Bytes;
 use regency_leader_core::agent_conflict::ContactHistory;
 use regency_leader_core::last_contact::LastContact;
-use regency_state::model::ExecutorKey;
 use regency_types::AgentId;
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::Notify;
 
 use crate::metrics;
 use crate::metrics::mesos::{Count, count_either};
 
-use super::Notices;
-
-/// A signal to the task that serves an attached agent.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum AttachmentSignal {
-    /// The agent may have commands it was not sent.
-    Sync,
-    /// A newer attachment of the agent took over.
-    Superseded,
-    /// The agent was removed.
-    Removed,
-    /// This master does not lead any more.
-    TermEnded,
-}
-
-/// A message from a framework to one of its executors.
-#[derive(Debug)]
-pub(crate) struct FrameworkMessage {
-    pub(crate) executor: ExecutorKey,
-    pub(crate) data: Bytes,
-}
+use super::{AttachmentEnd, FrameworkMessage, Mailbox, Notices};
 
 /// One attachment as the leader knows it.
 #[derive(Debug)]
 struct Attachment {
     /// A number that distinguishes attachments of the same agent.
     generation: u64,
-    signals: mpsc::Sender<AttachmentSignal>,
-    messages: mpsc::Sender<Box<FrameworkMessage>>,
-}
-
-impl Attachment {
-    /// Signals the attachment's task. A full queue already holds a `Sync`; the other signals are final, and a task
-    /// whose sender is dropped ends too.
-    fn signal(&self, signal: AttachmentSignal) {
-        let _ = self.signals.try_send(signal);
-    }
+    mailbox: Arc<Mailbox>,
 }
 
 #[derive(Debug, Default)]
@@ -59,6 +28,8 @@ struct Inner {
     ids: Option<Arc<BTreeSet<AgentId>>>,
     /// Agents that attached (`true`) or detached since the allocator last checked.
     changes: BTreeMap<AgentId, bool>,
+    /// Agents whose attachments have ended since their silence was last judged.
+    departures: BTreeSet<AgentId>,
     last_heard: LastContact,
     /// The notices of the attached agents that have any.
     notices: BTreeMap<AgentId, Notices>,
@@ -89,13 +60,7 @@ impl Attachments {
 
     /// Attaches an agent and gives the attachment its number; an older one of the agent ends.
     /// `None` when the term is over.
-    pub(crate) fn attach(
-        &self,
-        agent: AgentId,
-        signals: mpsc::Sender<AttachmentSignal>,
-        messages: mpsc::Sender<Box<FrameworkMessage>>,
-        now_ms: u64,
-    ) -> Option<u64> {
+    pub(crate) fn attach(&self, agent: AgentId, mailbox: Arc<Mailbox>, now_ms: u64) -> Option<u64> {
         let mut inner = self.lock();
         if inner.closed {
             return None;
@@ -108,11 +73,10 @@ impl Attachments {
             agent,
             Attachment {
                 generation,
-                signals,
-                messages,
+                mailbox,
             },
         ) {
-            old.signal(AttachmentSignal::Superseded);
+            old.mailbox.end(AttachmentEnd::Superseded);
         }
         inner.changed();
         self.arrivals.notify_one();
@@ -127,6 +91,7 @@ impl Attachments {
         if is_last {
             inner.attached.remove(agent);
             inner.notices.remove(agent);
+            inner.departures.insert(agent.clone());
             inner.changes.insert(agent.clone(), false);
             inner.changed();
         }
@@ -185,6 +150,11 @@ impl Attachments {
         std::mem::take(&mut self.lock().changes)
     }
 
+    /// Agents whose attachments have ended since the last call.
+    pub(super) fn take_departures(&self) -> BTreeSet<AgentId> {
+        std::mem::take(&mut self.lock().departures)
+    }
+
     /// The agents attached.
     pub(crate) fn attached(&self) -> Arc<BTreeSet<AgentId>> {
         let Inner { ids, attached, .. } = &mut *self.lock();
@@ -195,7 +165,7 @@ impl Attachments {
     /// keep up.
     pub(crate) fn send_to_executor(&self, agent: &AgentId, message: FrameworkMessage) {
         let sent = match self.lock().attached.get(agent) {
-            Some(attachment) => attachment.messages.try_send(Box::new(message)).is_ok(),
+            Some(attachment) => attachment.mailbox.send(message),
             None => false,
         };
         count_either(
@@ -211,14 +181,14 @@ impl Attachments {
     /// Has the agent's commands sent.
     pub(crate) fn sync(&self, agent: &AgentId) {
         if let Some(attachment) = self.lock().attached.get(agent) {
-            attachment.signal(AttachmentSignal::Sync);
+            attachment.mailbox.request_sync();
         }
     }
 
     /// Has the commands of all agents sent.
     pub(crate) fn sync_all(&self) {
         for attachment in self.lock().attached.values() {
-            attachment.signal(AttachmentSignal::Sync);
+            attachment.mailbox.request_sync();
         }
     }
 
@@ -226,9 +196,10 @@ impl Attachments {
     pub(crate) fn remove(&self, agent: &AgentId) {
         let mut inner = self.lock();
         inner.last_heard.removed(agent);
+        inner.departures.insert(agent.clone());
         if let Some(attachment) = inner.attached.remove(agent) {
             inner.changes.insert(agent.clone(), false);
-            attachment.signal(AttachmentSignal::Removed);
+            attachment.mailbox.end(AttachmentEnd::Removed);
         }
         inner.changed();
     }
@@ -238,7 +209,7 @@ impl Attachments {
         let mut inner = self.lock();
         inner.closed = true;
         for (_, attachment) in std::mem::take(&mut inner.attached) {
-            attachment.signal(AttachmentSignal::TermEnded);
+            attachment.mailbox.end(AttachmentEnd::TermEnded);
         }
         inner.changed();
     }
@@ -246,6 +217,8 @@ impl Attachments {
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
+
     use super::*;
     use crate::query::fixture::{Cluster, resources};
     use regency_leader_core::agent_conflict::{AddressConflict, Claim, ConflictingAgent};
@@ -319,8 +292,7 @@ mod tests {
         };
         let attached = || {
             let attachments = Attachments::default();
-            let (signals, messages) = (mpsc::channel(1).0, mpsc::channel(1).0);
-            let generation = attachments.attach(agent.clone(), signals, messages, 2_000);
+            let generation = attachments.attach(agent.clone(), Arc::default(), 2_000);
             (attachments, generation.expect("the term goes on"))
         };
         for claim in [Claim::Id, Claim::IdAfterReboot, Claim::Address] {

@@ -1,4 +1,5 @@
-//! The leader's duty that lets reports, acknowledgements, declines and revives share log entries.
+//! The leader's duty that lets reports, acknowledgements, declines and revives share log entries, and
+//! registrations of agents others.
 //!
 //! Nothing waits for a batch to fill. A command is proposed at once unless enough such entries are in flight; those that
 //! arrive in the meantime go into the next entry together, in their order.
@@ -11,12 +12,15 @@ use futures::StreamExt as _;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use regency_leader_core::batching::BatchRoom;
-use regency_raft_store::{Consensus, ProposeError};
+use regency_raft_store::ProposeError;
 use regency_runtime::run_to_completion;
-use regency_state::{Batch, BatchedCommand, Command, FEATURE_LEVEL_SCALE, Outcome, Verdict};
+use regency_state::{
+    BatchedCommand, Command, FEATURE_LEVEL_SCALE, FEATURE_LEVEL_SHARED_STORE, Verdict,
+};
 use tokio::sync::{Notify, OwnedSemaphorePermit, oneshot};
 
 use super::Leader;
+use super::batchable::Batchable;
 
 /// With two, one entry is replicated while the other is applied.
 const ENTRIES_IN_FLIGHT_MAX: usize = 2;
@@ -24,18 +28,31 @@ const ENTRIES_IN_FLIGHT_MAX: usize = 2;
 type Reply = oneshot::Sender<Result<Verdict, ProposeError>>;
 
 /// The commands that wait for an entry. Each holds the turn of a report, or the place of a framework's call.
-#[derive(Debug, Default)]
-pub(super) struct Batcher {
-    waiting: Mutex<VecDeque<(BatchedCommand, Reply)>>,
+#[derive(Debug)]
+pub(super) struct Batcher<C> {
+    waiting: Mutex<VecDeque<(C, Reply)>>,
     /// Changed only under the lock of `waiting`, or downwards.
     n_in_flight: AtomicUsize,
     changed: Notify,
 }
 
-/// One of the entries in flight.
-struct Slot(Arc<Batcher>);
+impl<C> Default for Batcher<C> {
+    fn default() -> Self {
+        Self {
+            waiting: Mutex::default(),
+            n_in_flight: AtomicUsize::default(),
+            changed: Notify::new(),
+        }
+    }
+}
 
-impl Drop for Slot {
+/// One of the entries in flight.
+struct Slot<C: Batchable>(Arc<Batcher<C>>);
+
+/// The commands of one entry.
+type Entry<C> = (Vec<(C, Reply)>, Slot<C>);
+
+impl<C: Batchable> Drop for Slot<C> {
     fn drop(&mut self) {
         self.0.n_in_flight.fetch_sub(1, Relaxed);
         if self.0.n_waiting() > 0 {
@@ -45,13 +62,13 @@ impl Drop for Slot {
 }
 
 /// The way of a command into the log.
-enum Admission {
-    Alone(BatchedCommand, Slot),
+enum Admission<C: Batchable> {
+    Alone(C, Slot<C>),
     Queued(oneshot::Receiver<Result<Verdict, ProposeError>>),
 }
 
-impl Batcher {
-    fn waiting(&self) -> MutexGuard<'_, VecDeque<(BatchedCommand, Reply)>> {
+impl<C: Batchable> Batcher<C> {
+    fn waiting(&self) -> MutexGuard<'_, VecDeque<(C, Reply)>> {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -59,14 +76,14 @@ impl Batcher {
         self.waiting().len()
     }
 
-    fn take_slot(self: &Arc<Self>) -> Option<Slot> {
+    fn take_slot(self: &Arc<Self>) -> Option<Slot<C>> {
         (self.n_in_flight.load(Relaxed) < ENTRIES_IN_FLIGHT_MAX).then(|| {
             self.n_in_flight.fetch_add(1, Relaxed);
             Slot(Arc::clone(self))
         })
     }
 
-    fn admit(self: &Arc<Self>, command: BatchedCommand) -> Admission {
+    fn admit(self: &Arc<Self>, command: C) -> Admission<C> {
         let mut waiting = self.waiting();
         if waiting.is_empty()
             && let Some(slot) = self.take_slot()
@@ -79,51 +96,75 @@ impl Batcher {
     }
 
     /// The commands of the next entry, if any wait and it may be proposed now.
-    fn next_entry(
-        self: &Arc<Self>,
-        mut room: BatchRoom,
-    ) -> Option<(Vec<(BatchedCommand, Reply)>, Slot)> {
+    fn next_entry(self: &Arc<Self>, mut room: BatchRoom) -> Option<Entry<C>> {
         let mut waiting = self.waiting();
         waiting.front()?;
         let slot = self.take_slot()?;
         let n_fitting = waiting
             .iter()
-            .take_while(|(command, _)| room.take(command))
+            .take_while(|(command, _)| command.take_room(&mut room))
             .count();
         Some((waiting.drain(..n_fitting.max(1)).collect(), slot))
     }
 }
 
 impl Leader {
-    /// As [`Consensus::propose`], but the command may share its entry with others.
+    /// As `Consensus::propose`, but the command may share its entry with others.
     /// `turn` is held until the verdict, also if the caller stops waiting.
     pub(crate) async fn propose_batched(
         &self,
         command: Command,
         turn: Option<OwnedSemaphorePermit>,
     ) -> Result<Verdict, ProposeError> {
-        let batchable = match self.state().state.feature_level() >= FEATURE_LEVEL_SCALE {
-            true => BatchedCommand::try_from(command),
-            false => Err(Box::new(command)),
-        };
-        let (command, slot) = match batchable.map(|it| self.batcher.admit(it)) {
-            Err(command) => (*command, None),
-            Ok(Admission::Alone(command, slot)) => (command.into(), Some(slot)),
-            Ok(Admission::Queued(verdict)) => {
-                let verdict = run_to_completion(async move {
-                    let _turn = turn;
-                    verdict.await.unwrap_or(Err(ProposeError::Unknown))
-                });
-                return tokio::select! {
-                    biased;
-                    verdict = verdict => verdict,
-                    () = self.term_ended() => Err(ProposeError::Unknown),
-                };
+        let level = self.state().state.feature_level();
+        match command {
+            Command::RegisterAgent(registration) if level >= FEATURE_LEVEL_SHARED_STORE => {
+                let verdict = self
+                    .propose_through(&self.registration_batcher, registration, turn)
+                    .await?;
+                self.load.registrations().count(self.clock.monotonic_ms());
+                Ok(verdict)
             }
+            command if level >= FEATURE_LEVEL_SCALE => match BatchedCommand::try_from(command) {
+                Ok(command) => self.propose_through(&self.batcher, command, turn).await,
+                Err(command) => self.propose_alone(*command, turn).await,
+            },
+            command => self.propose_alone(command, turn).await,
+        }
+    }
+
+    async fn propose_through<C: Batchable>(
+        &self,
+        batcher: &Arc<Batcher<C>>,
+        command: C,
+        turn: Option<OwnedSemaphorePermit>,
+    ) -> Result<Verdict, ProposeError> {
+        let verdict = match batcher.admit(command) {
+            Admission::Alone(command, slot) => {
+                return self
+                    .propose_alone(command.into_command(), (turn, slot))
+                    .await;
+            }
+            Admission::Queued(verdict) => run_to_completion(async move {
+                let _turn = turn;
+                verdict.await.unwrap_or(Err(ProposeError::Unknown))
+            }),
         };
+        tokio::select! {
+            biased;
+            verdict = verdict => verdict,
+            () = self.term_ended() => Err(ProposeError::Unknown),
+        }
+    }
+
+    async fn propose_alone(
+        &self,
+        command: Command,
+        guards: impl Send + 'static,
+    ) -> Result<Verdict, ProposeError> {
         let consensus = self.consensus.clone();
         let verdict = run_to_completion(async move {
-            let _guards = (turn, slot);
+            let _guards = guards;
             consensus.propose(command).await
         });
         verdict.await
@@ -132,53 +173,58 @@ impl Leader {
 
 /// Until the term ends.
 pub(super) async fn run(leader: Arc<Leader>) {
+    tokio::join!(biased; serve(&leader, &leader.batcher), serve(&leader, &leader.registration_batcher));
+}
+
+async fn serve<C: Batchable>(leader: &Leader, batcher: &Arc<Batcher<C>>) {
     let room = BatchRoom::new(leader.consensus.proposal_bytes_max());
     let mut in_flight = FuturesUnordered::new();
     loop {
-        while let Some((commands, slot)) = leader.batcher.next_entry(room) {
-            in_flight.push(commit(&leader.consensus, commands, slot));
+        while let Some((commands, slot)) = batcher.next_entry(room) {
+            in_flight.push(commit(leader, commands, slot));
         }
         tokio::select! {
-            () = leader.batcher.changed.notified() => {}
+            () = batcher.changed.notified() => {}
             Some(()) = in_flight.next() => {}
         }
     }
 }
 
-async fn commit(consensus: &Consensus, commands: Vec<(BatchedCommand, Reply)>, _slot: Slot) {
+async fn commit<C: Batchable>(leader: &Leader, commands: Vec<(C, Reply)>, _slot: Slot<C>) {
     let (commands, replies): (Vec<_>, Vec<_>) = commands.into_iter().unzip();
-    for (reply, result) in replies
-        .into_iter()
-        .zip(propose_all(consensus, commands).await)
-    {
+    for (reply, result) in replies.into_iter().zip(propose_all(leader, commands).await) {
         // The caller may have gone.
         let _ = reply.send(result);
     }
 }
 
-async fn propose_all(
-    consensus: &Consensus,
-    commands: Vec<BatchedCommand>,
+async fn propose_all<C: Batchable>(
+    leader: &Leader,
+    commands: Vec<C>,
 ) -> Vec<Result<Verdict, ProposeError>> {
+    let consensus = &leader.consensus;
     if commands.len() > 1 {
-        let batch = Batch {
-            commands: commands.clone(),
-        };
-        match consensus.propose(Command::Batch(batch)).await {
-            Ok(Ok(Outcome::Batch(verdicts))) => return verdicts.into_iter().map(Ok).collect(),
-            // It changed nothing. A command that breaks an invariant must not take the others with it.
-            Ok(_) | Err(ProposeError::TooLarge { .. }) => {}
+        match consensus.propose(C::batch(commands.clone())).await {
+            Ok(Ok(outcome)) => return C::results(&commands, outcome, &leader.state().state),
+            // It changed nothing. A command that is refused or breaks an invariant must not take the others with it.
+            Ok(Err(_)) | Err(ProposeError::TooLarge { .. }) => {}
             Err(error) => return vec![Err(error); commands.len()],
         }
     }
-    join_all(commands.into_iter().map(|it| consensus.propose(it.into()))).await
+    join_all(
+        commands
+            .into_iter()
+            .map(|it| consensus.propose(it.into_command())),
+    )
+    .await
 }
 
 #[cfg(test)]
 mod tests {
     use futures::FutureExt as _;
-    use regency_state::DeclineOffers;
-    use regency_types::{ClusterId, DurationMs, OfferId};
+    use regency_state::model::AgentSpec;
+    use regency_state::{DeclineOffers, Outcome, RegisterAgent};
+    use regency_types::{AgentEpoch, BootId, ClusterId, DurationMs, OfferId};
 
     use super::*;
 
@@ -251,5 +297,33 @@ mod tests {
         let freed = tokio::time::timeout(regency_testkit::wait::PATIENCE, turns.acquire()).await;
         assert!(freed.is_ok());
         assert_eq!(leader.batcher.n_in_flight.load(Relaxed), 0);
+    }
+
+    #[tokio::test]
+    async fn each_registration_of_a_batch_gets_its_own_id_unless_another_has_superseded_it() {
+        let master = crate::api::testing::TestMaster::start().await;
+        let leader = &master.leader;
+        let registration = |(epoch, host): (u128, u8)| RegisterAgent {
+            epoch: AgentEpoch(epoch),
+            boot: BootId(1),
+            spec: AgentSpec {
+                info: bytes::Bytes::new(),
+                hostname: format!("host{host}"),
+                address: format!("10.0.9.{host}:5051"),
+                total: crate::query::fixture::resources("cpus:1"),
+                version: String::new(),
+                abilities: Vec::new(),
+            },
+        };
+        let registrations = [(101, 1), (102, 2), (103, 1)].map(registration);
+        let results = propose_all(leader, registrations.to_vec()).await;
+        let applied = leader.state();
+        let epochs = results.iter().map(|result| match result {
+            Ok(Ok(Outcome::AgentRegistered { agent })) => Some(applied.state.agent(agent)?.epoch),
+            _ => None,
+        });
+        let expected = [None, Some(AgentEpoch(102)), Some(AgentEpoch(103))];
+        assert_eq!(epochs.collect::<Vec<_>>(), expected);
+        assert!(matches!(results[0], Err(ProposeError::Unknown)));
     }
 }

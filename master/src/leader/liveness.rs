@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use regency_leader_core::liveness::{RETURN_WAIT_MIN, clear_suspicions, judge};
+use regency_leader_core::liveness::{RETURN_WAIT_MIN, clear_suspicions};
+use regency_leader_core::liveness_schedule::{LivenessRound, LivenessSchedule};
 use regency_state::Command;
 use regency_workload::restore;
 
@@ -62,6 +63,7 @@ async fn judge_periodically(leader: &Leader) {
         period.tick().await;
         expected_since_ms = leader.clock.monotonic_ms();
     }
+    let mut schedule = LivenessSchedule::new(leader.config.agent_timeout);
     loop {
         period.tick().await;
         let now_ms = leader.clock.monotonic_ms();
@@ -73,10 +75,13 @@ async fn judge_periodically(leader: &Leader) {
             expected_since_ms = now_ms;
         }
         let expected_for = Duration::from_millis(now_ms.saturating_sub(expected_since_ms));
-        let commands = judge(
-            &leader.state().state,
-            now,
-            leader.config.agent_timeout,
+        let commands = schedule.judge(
+            LivenessRound {
+                state: &leader.state().state,
+                now,
+                now_ms,
+                departures: leader.attachments.take_departures(),
+            },
             |agent| leader.presence(agent, now_ms).within(expected_for),
         );
         commit(leader, commands).await;
@@ -85,9 +90,12 @@ async fn judge_periodically(leader: &Leader) {
 
 #[cfg(test)]
 mod tests {
+    use std::cell::Cell;
+    use std::collections::{BTreeMap, BTreeSet};
+
     use super::*;
     use crate::query::fixture::Cluster;
-    use regency_leader_core::liveness::{Presence, marked_max, silence};
+    use regency_leader_core::liveness::{Presence, judge, marked_max, silence};
     use regency_state::model::Capabilities;
     use regency_state::{
         BeginTerm, ClearSuspicion, MarkAgentUnreachable, RescindOffers, SuspectAgents,
@@ -235,6 +243,67 @@ mod tests {
         });
         assert_eq!(commands.len(), 20);
         assert_eq!(marked_max(40_000), 400);
+    }
+
+    #[test]
+    fn the_schedule_gives_the_commands_of_a_look_at_every_agent_with_far_fewer_looks() {
+        let mut cluster = Cluster::new();
+        let framework = cluster.subscribe("eng", Capabilities::default());
+        let mut schedule = LivenessSchedule::new(TIMEOUT);
+        let mut agents = Vec::new();
+        let mut contacts = BTreeMap::new();
+        let mut left = BTreeSet::new();
+        let mut kinds = BTreeSet::new();
+        let n_looks = Cell::new(0);
+        for second in 1..=300_u64 {
+            let now_ms = second * 1000;
+            cluster.at = now_ms;
+            if second <= 100 {
+                let address = format!("10.0.1.{second}:5051");
+                let agent = cluster.agent_at(second.into(), &address, "cpus:1");
+                cluster.offer(&framework, "eng", &agent, "cpus:1");
+                agents.push(agent);
+            }
+            let mut departures = BTreeSet::new();
+            for (index, agent) in agents.iter().enumerate() {
+                let is_heard = match index {
+                    // It never attaches; it freezes; it freezes for a while; its stream ends.
+                    50 => false,
+                    51 => second < 110,
+                    52 => !(120..160).contains(&second),
+                    53 => second < 130,
+                    _ => true,
+                };
+                if is_heard {
+                    contacts.insert(agent.clone(), now_ms);
+                } else if index == 53 && left.insert(agent.clone()) {
+                    departures.insert(agent.clone());
+                }
+            }
+            let presence = |agent: &AgentId| Presence {
+                left: left.contains(agent),
+                ..silence(contacts.get(agent).copied(), 0, now_ms, |_| 0)
+            };
+            let round = LivenessRound {
+                state: &cluster.state,
+                now: ClusterTime(now_ms),
+                now_ms,
+                departures,
+            };
+            let expected = judge(&cluster.state, round.now, TIMEOUT, presence);
+            let commands = schedule.judge(round, |agent| {
+                n_looks.set(n_looks.get() + 1);
+                presence(agent)
+            });
+            assert_eq!(commands, expected, "{second}");
+            for command in commands {
+                kinds.insert(command.name());
+                cluster.ok(command);
+            }
+        }
+        assert_eq!(kinds.len(), 4, "{kinds:?}");
+        // A look at every agent would make 25,050.
+        assert!(n_looks.get() < 1_500, "{n_looks:?}");
     }
 
     /// One more term of an idle cluster, with the rounds of [`judge_periodically`].

@@ -124,10 +124,11 @@ impl Leader {
 
     fn backlog(&self) -> Backlog {
         let consensus = self.consensus.backlog();
+        let n_unproposed = self.batcher.n_waiting() + self.registration_batcher.n_waiting();
         Backlog {
             attachments: self.load.attaching.n_waiting(),
             reports: self.load.reporting.n_waiting(),
-            commits: (consensus.proposals + self.batcher.n_waiting()).max(consensus.effect_batches),
+            commits: (consensus.proposals + n_unproposed).max(consensus.effect_batches),
         }
     }
 

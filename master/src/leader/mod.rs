@@ -8,6 +8,7 @@ mod admission_queue;
 mod agents;
 mod allocation;
 mod allocation_requests;
+mod batchable;
 mod batcher;
 mod call_queue;
 mod duty;
@@ -21,6 +22,7 @@ mod frameworks;
 mod isolation;
 mod liveness;
 mod load;
+mod mailbox;
 mod maintenance;
 mod member_addresses;
 mod notices;
@@ -58,7 +60,7 @@ use regency_types::DurationMs;
 use regency_types::{AgentId, ClusterId, ClusterTime, NodeId, Term};
 use tokio::sync::watch;
 
-pub(crate) use agents::{AttachmentSignal, Attachments, FrameworkMessage};
+pub(crate) use agents::Attachments;
 pub(crate) use allocation::fits;
 #[cfg(test)]
 pub(crate) use allocation::view;
@@ -67,6 +69,7 @@ pub(crate) use duty::{Duty, Restartable};
 pub(crate) use engines::{EngineSnapshot, Engines};
 pub(crate) use isolation::{AgentReachability, monitor as monitor_isolation};
 pub(crate) use load::monitor as monitor_load;
+pub(crate) use mailbox::{AttachmentEnd, FrameworkMessage, Mail, Mailbox};
 pub(crate) use notices::{NOTICE_KINDS, Notices};
 pub(crate) use reconciliation::Reconciliation;
 pub(crate) use stream::{EventBody, FrameworkStream, Subscription};
@@ -193,7 +196,8 @@ pub(crate) struct Leader {
     /// A master that agents reach, while none reaches this one.
     pub(crate) reached_instead: watch::Sender<Option<NodeId>>,
     pub(crate) load: load::LeaderLoad,
-    batcher: Arc<batcher::Batcher>,
+    batcher: Arc<batcher::Batcher<regency_state::BatchedCommand>>,
+    registration_batcher: Arc<batcher::Batcher<regency_state::RegisterAgent>>,
     pub(crate) calls: call_queue::CallQueue,
     /// Frameworks that held offers for too long while others waited.
     pub(crate) held_offers: Mutex<HeldOffers>,

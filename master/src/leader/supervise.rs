@@ -109,6 +109,7 @@ async fn lead(
         reached_instead: watch::Sender::new(None),
         load: LeaderLoad::new(config.admission, state.state.n_agents(), began_ms),
         batcher: Arc::default(),
+        registration_batcher: Arc::default(),
         calls: super::call_queue::CallQueue::default(),
         held_offers: Mutex::default(),
         turns: Mutex::new(DeclineHistory::new(config.remembered_declines_max)),

@@ -1,6 +1,7 @@
 //! The I/O driver of an agent's session; the decisions are made in [`regency_leader_core::session`].
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use futures::FutureExt as _;
 use regency_leader_core::reports;
@@ -21,7 +22,7 @@ use regency_telemetry::ClusterEvent;
 use regency_types::{AgentId, DurationMs};
 use regency_wire::v1::scheduler::Event;
 use regency_workload::framework::is_reserved;
-use tokio::sync::{OwnedSemaphorePermit, mpsc};
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::sleep_until;
 
 use super::attach::{MESSAGE_ROOM, Outbox, SessionEnded};
@@ -30,15 +31,9 @@ use super::resync::ResyncParts;
 use super::send_queue::SendQueue;
 use super::{authorize, convert, executor, incoming, notices, outgoing};
 use crate::failpoint::failpoint;
-use crate::leader::{AttachmentSignal, FrameworkMessage, Leader};
+use crate::leader::{AttachmentEnd, Leader, Mail, Mailbox};
 use crate::metrics::mesos::{self, Count, count_either};
 use crate::secrets::delivery;
-
-/// Capacity of the signal queue. A full queue already holds a `Sync`, and a final signal is never lost, because its
-/// sender is dropped too.
-const SIGNALS_MAX: usize = 4;
-/// Messages of frameworks to executors that may wait; more of them are dropped.
-const MESSAGES_MAX: usize = 64;
 
 /// The request of an agent that may attach now.
 pub(super) struct Admission {
@@ -56,11 +51,7 @@ pub(super) struct SessionDriver<'a> {
     name: Option<&'a str>,
     session: Session,
     pings: Pinger,
-    /// The senders for the attachment registry, held here until they are handed over.
-    senders: Option<(
-        mpsc::Sender<AttachmentSignal>,
-        mpsc::Sender<Box<FrameworkMessage>>,
-    )>,
+    mailbox: Arc<Mailbox>,
     registered: Option<RegistrationGuard<'a>>,
     parts: ResyncParts,
     unsent: SendQueue,
@@ -112,8 +103,7 @@ impl<'a> SessionDriver<'a> {
                 .filter(|its| leader.config.adopt_agents_of.contains(its)),
             entry_bytes_max: reports::entry_bytes_max(leader.consensus.proposal_bytes_max()),
         };
-        let (signals, mut signalled) = mpsc::channel(SIGNALS_MAX);
-        let (messages, mut spoken) = mpsc::channel(MESSAGES_MAX);
+        let mailbox = Arc::new(Mailbox::default());
         let beginning = Box::pin(async {
             let Admission {
                 attach,
@@ -127,7 +117,7 @@ impl<'a> SessionDriver<'a> {
                 name,
                 session,
                 pings,
-                senders: Some((signals, messages)),
+                mailbox: Arc::clone(&mailbox),
                 registered: None,
                 parts: ResyncParts::default(),
                 unsent: SendQueue::default(),
@@ -148,24 +138,21 @@ impl<'a> SessionDriver<'a> {
                     room?;
                     driver.flush().boxed()
                 }
-                signal = signalled.recv() => {
-                    let input = match signal {
-                        Some(AttachmentSignal::Sync) => Input::Sync,
-                        Some(AttachmentSignal::Superseded) | None => Input::Superseded,
-                        Some(AttachmentSignal::Removed) => Input::Removed,
-                        Some(AttachmentSignal::TermEnded) => return Ok(()),
-                    };
-                    driver.input(input).boxed()
-                }
-                Some(message) = spoken.recv(), if driver.unsent.is_empty() => {
-                    let message = wire::ExecutorMessage {
-                        framework_id: message.executor.framework.to_string(),
-                        executor_id: message.executor.executor.to_string(),
-                        data: message.data,
-                    };
-                    driver.unsent.push(ToAgent::ExecutorMessage(message));
-                    driver.flush().boxed()
-                }
+                mail = mailbox.next(driver.unsent.is_empty()) => match mail {
+                    Mail::Sync => driver.input(Input::Sync).boxed(),
+                    Mail::End(AttachmentEnd::Superseded) => driver.input(Input::Superseded).boxed(),
+                    Mail::End(AttachmentEnd::Removed) => driver.input(Input::Removed).boxed(),
+                    Mail::End(AttachmentEnd::TermEnded) => return Ok(()),
+                    Mail::Message(message) => {
+                        let message = wire::ExecutorMessage {
+                            framework_id: message.executor.framework.to_string(),
+                            executor_id: message.executor.executor.to_string(),
+                            data: message.data,
+                        };
+                        driver.unsent.push(ToAgent::ExecutorMessage(message));
+                        driver.flush().boxed()
+                    }
+                },
                 () = sleep_until(driver.pings.next()) => {
                     if driver.is_silent() {
                         return Ok(());
@@ -323,7 +310,6 @@ impl<'a> SessionDriver<'a> {
 
     /// Enters the session into the registry, unless the term is over.
     fn join(&mut self, agent: AgentId) -> Result<(), SessionEnded> {
-        let (signals, messages) = self.senders.take().ok_or(SessionEnded)?;
         let now_ms = self.leader.clock.monotonic_ms();
         let attachments = &self.leader.attachments;
         let heard_ms = attachments.last_contact_ms(&agent);
@@ -332,7 +318,7 @@ impl<'a> SessionDriver<'a> {
         let timeout_ms = self.leader.config.agent_timeout.as_millis();
         let was_brief =
             heard_ms.is_some_and(|at| u128::from(now_ms.saturating_sub(at)) < timeout_ms);
-        let generation = attachments.attach(agent.clone(), signals, messages, now_ms);
+        let generation = attachments.attach(agent.clone(), Arc::clone(&self.mailbox), now_ms);
         self.leader.returns.attached(&agent, now_ms);
         if was_brief
             && generation.is_some()

@@ -1,6 +1,6 @@
 //! The limits of a [`Batch`](regency_state::Batch): one entry must stay small, and quick to apply.
 
-use regency_state::BatchedCommand;
+use regency_state::{BatchedCommand, RegisterAgent};
 
 use crate::reports;
 
@@ -10,6 +10,8 @@ const BYTES_MAX: usize = 256 << 10;
 /// Upper estimate of the bytes that a command or an offer id takes beside its texts.
 const FIXED_BYTES: usize = 64;
 const OFFER_BYTES: usize = 10;
+/// Estimate of the bytes of one resource of an agent.
+const RESOURCE_BYTES: usize = 128;
 
 /// The room that is left in a batch.
 #[derive(Debug, Clone, Copy)]
@@ -31,6 +33,19 @@ impl BatchRoom {
     /// Takes the room for a command, and returns whether there was enough. If not, none is left.
     pub fn take(&mut self, command: &BatchedCommand) -> bool {
         let (items, bytes) = size(command);
+        self.take_size(items, bytes)
+    }
+
+    /// As [`take`](Self::take), for a batch of registrations.
+    pub fn take_registration(&mut self, registration: &RegisterAgent) -> bool {
+        let spec = &registration.spec;
+        let texts = [&spec.hostname, &spec.address, &spec.version].into_iter();
+        let text_bytes: usize = texts.chain(&spec.abilities).map(String::len).sum();
+        let resource_bytes = spec.total.iter().count() * RESOURCE_BYTES;
+        self.take_size(1, spec.info.len() + text_bytes + resource_bytes)
+    }
+
+    fn take_size(&mut self, items: usize, bytes: usize) -> bool {
         let left = self
             .items
             .checked_sub(items.max(1))

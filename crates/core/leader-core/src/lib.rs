@@ -41,6 +41,7 @@ pub mod isolation;
 pub mod last_contact;
 pub mod listening;
 pub mod liveness;
+pub mod liveness_schedule;
 pub mod maintenance;
 pub mod outboxes;
 pub mod overload;

@@ -70,6 +70,11 @@ enum Judgement {
     Mark(ClusterTime),
 }
 
+/// The silence at this leader after which an agent that it has heard is suspected.
+pub(crate) fn grace(timeout: Duration) -> Duration {
+    timeout / 3
+}
+
 /// The thresholds of silence for one round.
 struct Thresholds {
     timeout: Duration,
@@ -81,7 +86,7 @@ struct Thresholds {
 
 impl Thresholds {
     fn new(state: &State, timeout: Duration, n_unheard: usize) -> Self {
-        let grace = timeout / 3;
+        let grace = grace(timeout);
         let grace_min = match is_leadership_unsteady(state) {
             // Many agents need longer to return.
             true => (retry_after(n_unheard) - retry_after(0) + RETURN_WAIT_MIN).min(grace),
@@ -174,7 +179,8 @@ fn clear_commands(agents: Vec<AgentId>) -> Vec<Command> {
         .collect()
 }
 
-/// The commands to propose about silent agents.
+/// The commands to propose about silent agents, from a look at each. A leader gets the same from its
+/// [`LivenessSchedule`](crate::liveness_schedule::LivenessSchedule).
 #[must_use]
 pub fn judge(
     state: &State,
@@ -183,7 +189,17 @@ pub fn judge(
     presence: impl Fn(&AgentId) -> Presence,
 ) -> Vec<Command> {
     let registered = state.agents().filter(|it| it.is_registered());
-    let agents: Vec<_> = registered.map(|it| (it, presence(&it.id))).collect();
+    let agents = registered.map(|it| (it.as_ref(), presence(&it.id)));
+    judge_agents(state, now, timeout, agents.collect())
+}
+
+/// As [`judge`], for some registered agents. All that this leader has not heard must be among them.
+pub(crate) fn judge_agents(
+    state: &State,
+    now: ClusterTime,
+    timeout: Duration,
+    agents: Vec<(&Agent, Presence)>,
+) -> Vec<Command> {
     let n_unheard = agents.iter().filter(|(_, it)| !it.was_heard).count();
     let thresholds = Thresholds::new(state, timeout, n_unheard);
     let mut suspect = Vec::new();

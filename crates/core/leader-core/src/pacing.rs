@@ -12,8 +12,9 @@ const PINGS_PER_SECOND: usize = 500;
 const PINGS_PER_AGENT_TIMEOUT: u32 = 12;
 /// Agents of a lost leader look for the next one at this rate.
 const RETURNS_PER_SECOND: usize = 5000;
-/// Deferred registrations return at this interval.
-const REGISTRATION_INTERVAL: Duration = Duration::from_micros(600);
+/// Deferred registrations return at half of the rate at which the leader has lately registered agents, and at least at
+/// this interval.
+const REGISTRATION_INTERVAL_MAX: Duration = Duration::from_micros(600);
 /// The longest retry delay that agents accept.
 const REGISTRATION_DELAY_MAX: Duration = Duration::from_secs(30);
 /// Offers of one round while the leader is overloaded.
@@ -59,14 +60,36 @@ pub fn retry_after(n_absent: usize) -> Duration {
 #[derive(Debug, Default)]
 pub struct RegistrationSchedule {
     last_retry: Duration,
+    /// The second of the leader's clock that `counts[1]` belongs to.
+    second: u64,
+    /// The registrations of the second before it, and of that one.
+    counts: [u32; 2],
 }
 
 impl RegistrationSchedule {
+    /// Counts a committed registration.
+    pub fn count(&mut self, now_ms: u64) {
+        self.advance(now_ms);
+        self.counts[1] += 1;
+    }
+
+    fn advance(&mut self, now_ms: u64) {
+        let second = self.second.max(now_ms / 1000);
+        self.counts = match second - self.second {
+            0 => self.counts,
+            1 => [self.counts[1], 0],
+            _ => [0, 0],
+        };
+        self.second = second;
+    }
+
     /// Returns the maximum retry delay of one more agent.
     pub fn defer(&mut self, now_ms: u64) -> Duration {
         let now = Duration::from_millis(now_ms);
-        let delay = (self.last_retry.saturating_sub(now) + REGISTRATION_INTERVAL)
-            .min(REGISTRATION_DELAY_MAX);
+        self.advance(now_ms);
+        let per_second = self.counts[0].max(self.counts[1]).max(1);
+        let interval = (Duration::from_secs(2) / per_second).min(REGISTRATION_INTERVAL_MAX);
+        let delay = (self.last_retry.saturating_sub(now) + interval).min(REGISTRATION_DELAY_MAX);
         self.last_retry = now + delay;
         delay
     }
@@ -84,6 +107,14 @@ mod tests {
         assert_eq!(longest_ms(1, 4_000), Some(2_000));
         assert_eq!(longest_ms(100_000, 4_000), Some(30_000));
         assert_eq!(longest_ms(1, 34_000), Some(0));
+    }
+
+    #[test]
+    fn new_agents_return_sooner_while_the_leader_is_fast() {
+        let mut schedule = RegistrationSchedule::default();
+        (0..10_000).for_each(|_| schedule.count(500));
+        assert_eq!(schedule.defer(1_500), Duration::from_micros(200));
+        assert_eq!(schedule.defer(2_500), REGISTRATION_INTERVAL_MAX);
     }
 
     #[test]

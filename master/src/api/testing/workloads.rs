@@ -11,7 +11,6 @@ use regency_workload::document;
 use regency_workload::store::{CAPACITY_KIND, StoreSize};
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use tokio::sync::mpsc;
 
 use super::{TestMaster, propose};
 use crate::context::MasterContext;
@@ -255,12 +254,9 @@ impl WorkloadMaster {
         let teardown =
             json!({"type": "TEARDOWN", "teardown": {"framework_id": {"value": ids.framework}}});
         self.ok("POST /api/v1", teardown).await;
-        let (signals, _signal_receiver) = mpsc::channel(100);
-        let (messages, _message_receiver) = mpsc::channel(1);
         leader.attachments.attach(
             ids.agent.parse().expect("an id"),
-            signals,
-            messages,
+            Default::default(),
             leader.clock.monotonic_ms(),
         );
         let mut engines = TaskSet::default();

@@ -1,0 +1,112 @@
+//! The times at which the silence of each agent must be judged, so that a round does not visit every agent.
+//!
+//! An agent that is attached and not suspected is *settled*: nothing can be decided about it before its silence reaches
+//! the grace, unless its stream ends or its record changes. All others are judged in every round.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeSet, BinaryHeap};
+use std::sync::Arc;
+use std::time::Duration;
+
+use regency_state::model::Agent;
+use regency_state::{Command, State};
+use regency_types::{AgentId, ClusterTime};
+
+use crate::liveness::{Presence, grace, judge_agents};
+
+/// The input of one round.
+#[derive(Debug)]
+pub struct LivenessRound<'a> {
+    /// The newest state.
+    pub state: &'a State,
+    /// The cluster's time.
+    pub now: ClusterTime,
+    /// The leader's monotonic clock.
+    pub now_ms: u64,
+    /// The agents whose streams have ended since the last round.
+    pub departures: BTreeSet<AgentId>,
+}
+
+/// The agents that one leader has to judge, and when.
+#[derive(Debug)]
+pub struct LivenessSchedule {
+    timeout: Duration,
+    last_state: Option<State>,
+    unsettled: BTreeSet<AgentId>,
+    /// One for each agent in `scheduled`. It stays when the agent is heard again, which only postpones the real one.
+    deadlines: BinaryHeap<Reverse<(u64, AgentId)>>,
+    scheduled: BTreeSet<AgentId>,
+}
+
+impl LivenessSchedule {
+    /// For a leader that marks agents unreachable after `timeout`.
+    #[must_use]
+    pub fn new(timeout: Duration) -> Self {
+        Self {
+            timeout,
+            last_state: None,
+            unsettled: BTreeSet::new(),
+            deadlines: BinaryHeap::new(),
+            scheduled: BTreeSet::new(),
+        }
+    }
+
+    /// The commands that [`judge`](crate::liveness::judge) gives.
+    pub fn judge(
+        &mut self,
+        round: LivenessRound<'_>,
+        presence: impl Fn(&AgentId) -> Presence,
+    ) -> Vec<Command> {
+        let state = round.state;
+        let mut due = round.departures;
+        due.append(&mut self.unsettled);
+        due.extend(self.take_changed(state));
+        due.extend(std::iter::from_fn(|| self.pop_due(round.now_ms)));
+        let mut judged = Vec::new();
+        let agents = due.iter().filter_map(|id| state.agent(id));
+        for agent in agents.filter(|it| it.is_registered()) {
+            let presence = presence(&agent.id);
+            match self.settled_for(agent, presence) {
+                Some(time) => self.schedule(&agent.id, round.now_ms + time.as_millis() as u64),
+                None => {
+                    self.unsettled.insert(agent.id.clone());
+                    judged.push((agent.as_ref(), presence));
+                }
+            }
+        }
+        judge_agents(state, round.now, self.timeout, judged)
+    }
+
+    /// The agents that have registered, returned or become suspected since the last round.
+    fn take_changed(&mut self, state: &State) -> Vec<AgentId> {
+        let Some(last_state) = self.last_state.replace(state.clone()) else {
+            return state.agents().map(|it| it.id.clone()).collect();
+        };
+        let standing = |agent: &Arc<Agent>| (agent.is_registered(), agent.suspect_since);
+        state
+            .agents_since(&last_state)
+            .filter(|it| it.before.map(standing) != it.after.map(standing))
+            .filter_map(|it| Some(it.after?.id.clone()))
+            .collect()
+    }
+
+    fn pop_due(&mut self, now_ms: u64) -> Option<AgentId> {
+        self.deadlines.peek().filter(|it| it.0.0 <= now_ms)?;
+        let Reverse((_, agent)) = self.deadlines.pop()?;
+        self.scheduled.remove(&agent);
+        Some(agent)
+    }
+
+    fn settled_for(&self, agent: &Agent, presence: Presence) -> Option<Duration> {
+        let is_attached = presence.was_heard && !presence.left;
+        // Time that counts as missed now may count as silence later.
+        let rest = grace(self.timeout).saturating_sub(presence.silent + presence.missed);
+        (is_attached && agent.suspect_since.is_none() && !rest.is_zero()).then_some(rest)
+    }
+
+    fn schedule(&mut self, agent: &AgentId, deadline_ms: u64) {
+        if self.scheduled.insert(agent.clone()) {
+            self.deadlines.push(Reverse((deadline_ms, agent.clone())));
+        }
+    }
+}
