@@ -68,6 +68,23 @@ pub(crate) async fn supervise(
     }
 }
 
+/// Shows a leader in the [`LeaderWatch`] until it is dropped. The engines hold that watch and the leader holds them, so
+/// a leader that stayed in it when its task is cancelled would never be freed, nor the lock of its data directory.
+struct Publication<'a>(&'a watch::Sender<Option<Arc<Leader>>>);
+
+impl<'a> Publication<'a> {
+    fn new(current: &'a watch::Sender<Option<Arc<Leader>>>, leader: &Arc<Leader>) -> Self {
+        current.send_replace(Some(Arc::clone(leader)));
+        Self(current)
+    }
+}
+
+impl Drop for Publication<'_> {
+    fn drop(&mut self) {
+        self.0.send_replace(None);
+    }
+}
+
 /// One term: from the moment leadership was seen to the moment it is seen to be over.
 async fn lead(
     consensus: &Consensus,
@@ -139,7 +156,7 @@ async fn lead(
     }
     .log();
     leader.allocate.notify_one();
-    current.send_replace(Some(Arc::clone(&leader)));
+    let publication = Publication::new(current, &leader);
 
     let mut gate = consensus.gate();
     let mut failed = false;
@@ -162,7 +179,7 @@ async fn lead(
             }
         }
     }
-    current.send_replace(None);
+    drop(publication);
     let served_seconds = leader.serving_ms() / 1000;
     leader.close();
     tasks.stop().await;
