@@ -224,11 +224,23 @@ impl<'a> Cluster<'a> {
             claims: ClaimRules::None,
             ..access
         };
+        let unbounded = Access {
+            quota: QuotaRules::None,
+            ..unclaimed
+        };
+        let emptied = Access {
+            horizon: Horizon::AfterJobs,
+            ..unbounded
+        };
         let cause = match (self.place(request, access), self.place(request, unclaimed)) {
             (Ok(placement), _) => self.room_or_offers(request, &placement, access),
             (Err(_), Ok(placement)) => self.claims_in_the_way(&placement, owner, request.pool()),
             (Err(_), Err(shortage)) => match ever.clone().err().unwrap_or(shortage) {
                 Shortage::Limit(resource) => self.limit(request, resource, ever.is_err()),
+                // Without the guarantees it would be no better off.
+                Shortage::Guarantees(_) if self.place(request, emptied).is_err() => {
+                    self.agents(request, unbounded)
+                }
                 Shortage::Guarantees(resource) => self.guarantees(request, resource, unclaimed),
                 Shortage::Agents | Shortage::OwnGuarantee => self.agents(request, unclaimed),
             },
