@@ -153,14 +153,14 @@ impl AttachService {
     pub(super) fn attach(
         self: Arc<Self>,
         transport: &Transport,
-        incoming: AgentMessages,
+        mut incoming: AgentMessages,
     ) -> MasterMessages {
         let (outgoing, receiver) = mpsc::channel(OUTGOING_MAX);
         let name = match transport.identity() {
             Some(Identity::Agent(name)) => Some(name.clone()),
             _ => None,
         };
-        regency_runtime::spawn(async move {
+        incoming.take_task().start(async move {
             let caller = outgoing.clone();
             tokio::select! {
                 biased;

@@ -15,6 +15,8 @@ use crate::leader::Leader;
 
 /// Agents that attach together are pinged at this many different moments of the interval.
 const PHASES: u32 = 64;
+/// Pings are due at multiples of this on the leader's clock, so that one expiry of the runtime's timer sends many.
+const SLOT_MS: u64 = 50;
 
 #[derive(Debug)]
 pub(super) struct Pinger {
@@ -46,7 +48,7 @@ impl Pinger {
         self.retrying = Some(agent.clone());
         self.schedule = self.current_schedule(leader);
         let phase = (generation % u64::from(PHASES)) as u32;
-        self.next = Instant::now() + self.schedule.interval * phase / PHASES;
+        self.next = slot_within(leader, self.schedule.interval * phase / PHASES);
     }
 
     /// Agents up to 0.3.0 time whole messages. So an attachment that begins with a large command gets the time for it.
@@ -99,7 +101,7 @@ impl Pinger {
     ) -> Result<(), SessionEnded> {
         if !outbox.has_room(PING_ROOM) {
             // The bytes ahead of it serve the same purpose.
-            self.next = Instant::now() + self.schedule.interval;
+            self.next = slot_within(leader, self.schedule.interval);
             return Ok(());
         }
         let schedule = self.current_schedule(leader);
@@ -116,9 +118,15 @@ impl Pinger {
             member_addresses: self.unsent_members(),
         });
         outbox.send(ping).await?;
-        self.next = Instant::now() + self.schedule.interval;
+        self.next = slot_within(leader, self.schedule.interval);
         Ok(())
     }
+}
+
+/// The last slot that begins within `delay`, or the present.
+fn slot_within(leader: &Leader, delay: Duration) -> Instant {
+    let excess_ms = (leader.clock.monotonic_ms() + ms(delay)) % SLOT_MS;
+    Instant::now() + delay.saturating_sub(Duration::from_millis(excess_ms))
 }
 
 pub(super) fn ms(duration: Duration) -> u64 {

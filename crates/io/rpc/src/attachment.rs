@@ -25,7 +25,7 @@ use crate::call_deadline::{CallGuard, OpenCalls};
 use crate::message_budget::HEADER_BYTES;
 use crate::metrics::HANDSHAKE_TIMEOUTS;
 use crate::proto::regency::agent::v1::{AgentMessage, MasterMessage, agent_attachment_server};
-use crate::{Arrivals, MESSAGE_BYTES_MAX};
+use crate::{Arrivals, CallTask, MESSAGE_BYTES_MAX};
 
 pub(crate) const METHOD: &str = "/regency.agent.v1.AgentAttachment/Attach";
 /// Messages that wait are written together until they have this size.
@@ -44,6 +44,7 @@ pub struct AgentMessages {
     /// The calls of its HTTP/2 connection, until it counts among them.
     calls: Option<OpenCalls>,
     _call: Option<CallGuard>,
+    task: CallTask,
 }
 
 impl AgentMessages {
@@ -52,6 +53,7 @@ impl AgentMessages {
             arrivals: request.extensions_mut().remove().unwrap_or_default(),
             calls: request.extensions_mut().remove(),
             _call: None,
+            task: CallTask(request.extensions_mut().remove()),
             body: request.into_body(),
             unread: Bytes::new(),
         }
@@ -61,6 +63,11 @@ impl AgentMessages {
     #[must_use]
     pub fn arrivals(&self) -> Arrivals {
         self.arrivals.clone()
+    }
+
+    /// The task that is to read these messages.
+    pub fn take_task(&mut self) -> CallTask {
+        std::mem::take(&mut self.task)
     }
 
     /// The message that ends the handshake. From then on the connection stays open for this call.

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::channel::mpsc;
-use futures::{SinkExt as _, TryStreamExt as _, stream};
+use futures::{FutureExt as _, SinkExt as _, TryStreamExt as _, stream};
 use http::{Request, Response};
 use http_body_util::{BodyExt as _, StreamBody};
 use hyper::body::Frame;
@@ -27,6 +27,7 @@ use tower::util::BoxCloneService;
 use tower::{BoxError, Service, ServiceExt as _};
 
 use crate::attachment::{METHOD, response};
+use crate::call_task::SessionSlot;
 use crate::channel::{self, AddressError, ChannelSettings};
 
 /// As long as the preface of HTTP/2, and a whole request for HTTP/1, so that servers of both refuse it immediately.
@@ -122,7 +123,7 @@ fn call(stream: Stream, request: Body) -> Response<Body> {
     response(data.map_err(|error| Status::from_error(error.into())))
 }
 
-/// The server's side of a call, from its preface on. The response is dropped as soon as the client has left.
+/// The server's side of a call, from its preface on. Session and response are dropped as soon as the client has left.
 pub(crate) async fn serve<S>(
     stream: Box<impl AsyncRead + AsyncWrite + Unpin>,
     transport: Transport,
@@ -151,17 +152,20 @@ where
     };
     // Boxed, so that an idle connection does not hold its memory.
     let responding = Box::pin(async {
+        let session = SessionSlot::default();
         let request = Request::post(METHOD)
             .extension(transport)
+            .extension(session.clone())
             .body(Body::new(StreamBody::new(received)));
         let Ok(response) = service
             .oneshot(request.expect("the method is a path"))
             .await;
-        response.into_body()
+        (response.into_body(), session)
     });
     let sending = async {
-        let response = responding.await;
-        write_body(writer, response).await?;
+        let (response, session) = responding.await;
+        // In this order one poll reads a message, handles it and writes the reply.
+        tokio::try_join!(biased; session.run().map(Ok), write_body(writer, response))?;
         tokio::time::sleep(LINGER).await;
         Ok(())
     };
