@@ -45,6 +45,7 @@ pub(super) fn step<'a>(
     let mut n_healthy = active.iter().filter(|it| counts(it)).count();
 
     let n_active = active.len();
+    let has_unconfirmed = active.iter().any(|it| it.is_serving() && !is_confirmed(it));
 
     // From the instance to keep longest to the one to kill first.
     active.sort_by_key(|it| it.task.generation);
@@ -76,7 +77,17 @@ pub(super) fn step<'a>(
         if instance.may_serve() && n_others < capacity.healthy_min {
             continue;
         }
-        if is_exclusive && instance.may_serve() && n_active - kills.len() <= wanted {
+        let is_surplus = n_active - kills.len() > wanted;
+        // The instance that would stay may be down, and its data older. Its agent soon attaches or is unreachable.
+        if app.is_resident()
+            && is_surplus
+            && has_unconfirmed
+            && counts(instance)
+            && n_others < wanted
+        {
+            break;
+        }
+        if is_exclusive && instance.may_serve() && !is_surplus {
             predecessor.get_or_insert(instance);
         } else {
             kills.push(instance);
