@@ -1,6 +1,6 @@
 //! A job: its versions, the record of its schedules and totals, and the index of its runs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 
 use imbl::{OrdMap, OrdSet};
@@ -30,6 +30,8 @@ pub struct Definition {
     pub(crate) version: u64,
     #[serde(skip)]
     pub(crate) compiled: OnceLock<Result<Vec<Constraint>, String>>,
+    #[serde(skip)]
+    pub(crate) abilities: OnceLock<BTreeSet<abilities::Ability>>,
 }
 
 /// A version never changes.
@@ -44,6 +46,12 @@ impl Definition {
     #[must_use]
     pub fn run_as(&self) -> RunAs {
         self.job.run.run_as()
+    }
+
+    /// What an agent must be able to do for its tasks.
+    pub(crate) fn needed_abilities(&self) -> &BTreeSet<abilities::Ability> {
+        self.abilities
+            .get_or_init(|| abilities::needed_by_task(&task_info::sample(&self.job)))
     }
 
     /// The requirements of its tasks in one of its roles. `region` is that of the masters.
@@ -71,7 +79,7 @@ impl Definition {
                 .get_or_init(compile)
                 .as_ref()
                 .map_err(Clone::clone)?,
-            abilities: abilities::needed_by_task(&task_info::sample(&self.job)),
+            abilities: self.needed_abilities().clone(),
             count: run.n_indexes() as usize,
         };
         Ok(Requirements::new(demand, std::iter::empty(), region))

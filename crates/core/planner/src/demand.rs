@@ -34,6 +34,19 @@ impl Owner {
         Self(format!("run {id} of {job}"))
     }
 
+    /// All runs of a job, which a trial places together.
+    #[must_use]
+    pub fn job(id: &str) -> Self {
+        Self(format!("job {id}"))
+    }
+
+    /// The app, or the job of the run.
+    #[must_use]
+    pub fn app_or_job(&self) -> Self {
+        self.as_run()
+            .map_or_else(|| self.clone(), |(_, job)| Self::job(job))
+    }
+
     /// The owner with this text, as claims and records of preemptions have it.
     #[must_use]
     pub fn from_text(text: &str) -> Self {

@@ -100,7 +100,10 @@ impl Planner {
             self.memory.forget_demands();
             self.state = None;
             return Plan {
-                offers: allocate(&view, options, &cycle),
+                offers: match view.frameworks.iter().any(|it| it.active) {
+                    true => allocate(&view, options, &cycle),
+                    false => Vec::new(),
+                },
                 pause: may_shed.then_some(IDLE_INTERVAL),
                 ..Plan::default()
             };

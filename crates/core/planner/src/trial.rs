@@ -108,6 +108,14 @@ impl<'a> Trial<'a> {
         self.steps.push(Step::Vacated(task));
     }
 
+    /// The number of victims that the guarantees of outside frameworks would need on the nodes in use.
+    pub fn n_victims_of_frameworks(&mut self) -> usize {
+        let kills = self.cluster.preempt_for_frameworks();
+        let victims: Vec<usize> = kills.into_iter().map(|(victim, _)| victim).collect();
+        self.cluster.set_chosen(&victims, false);
+        victims.len()
+    }
+
     /// Keeps the changes of `attempt` only if it succeeds.
     ///
     /// # Errors
@@ -144,6 +152,11 @@ impl<'a> Trial<'a> {
         tasks: &PendingTasks<'a>,
         usable: impl Fn(&Node<'_>) -> bool,
     ) -> Result<(), Obstacle> {
+        self.cluster.confirm_claims_before(&tasks.owner);
+        for claim in self.cluster.waiting.values_mut() {
+            // The tasks of a job include those that its runs have claims for.
+            claim.is_confirmed &= claim.owner.app_or_job() != tasks.owner;
+        }
         let mut shapes = tasks.shapes.clone();
         match tasks.predecessor {
             None => self.place_shapes(tasks, &mut shapes, &usable).1,
@@ -161,7 +174,6 @@ impl<'a> Trial<'a> {
         shapes: &mut [Shape<'a>],
         usable: &dyn Fn(&Node<'_>) -> bool,
     ) -> (usize, Result<(), Obstacle>) {
-        self.cluster.confirm_claims_before(&tasks.owner);
         let mut n_placed = 0;
         let mut obstacle = Obstacle::Limit;
         for shape in shapes {
@@ -270,6 +282,7 @@ impl<'a> Trial<'a> {
         tasks: &PendingTasks<'a>,
         may_see: &dyn Fn(&Owner) -> bool,
     ) -> Option<String> {
+        self.cluster.confirm_claims_before(&tasks.owner);
         let singly = PendingTasks {
             gang_size: 1,
             ..tasks.clone()

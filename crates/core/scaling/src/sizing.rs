@@ -1,9 +1,10 @@
 //! The size of each group: the machines that waiting work needs, and the agents that nothing needs.
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use regency_planner::{
-    Cluster, Conditions, Node, NodeKind, Obstacle, PendingTasks, PoolName, Trial,
+    Cluster, Conditions, Node, NodeKind, Obstacle, Owner, PendingTasks, PoolName, Trial,
 };
 use regency_state::model::{Agent, Evacuation};
 use regency_types::{AgentId, ClusterTime, DurationMs};
@@ -23,6 +24,11 @@ const STEP_MAX: usize = 100;
 /// Most reasons that are reported for work that gets no machine.
 const UNSERVED_MAX: usize = 20;
 
+/// An agent that is not in use but could be, with its group.
+type Prospect<'a> = (NodeKind, &'a GroupName, (Agent, Host));
+/// Waiting work of which some has no room even with further machines.
+type Leftover<'a> = (&'a PendingTasks<'a>, Obstacle);
+
 /// The changes that one round wants.
 #[derive(Debug, Default)]
 pub(crate) struct SizingPlan {
@@ -32,6 +38,8 @@ pub(crate) struct SizingPlan {
     pub(crate) withdrawn: BTreeSet<MachineName>,
     /// Leaving agents that are needed again.
     pub(crate) recalled: BTreeSet<AgentId>,
+    /// Agents that waiting work would use if no claim were in its way.
+    wanted: BTreeSet<AgentId>,
     /// Agents that may begin to leave.
     pub(crate) removable: BTreeSet<AgentId>,
     /// The reason why each other agent stays.
@@ -79,26 +87,20 @@ impl<'a> GroupSizer<'a, '_> {
     pub(crate) fn plan(&self) -> SizingPlan {
         let mut plan = SizingPlan::default();
         let prospects = self.prospects();
-        let mut trial = self.trial();
-        for (kind, group, (agent, host)) in &prospects {
-            trial.add_node(Node::new(*kind, agent, host, Some(group.as_str())));
+        let (mut trial, mut leftovers) = self.place_pending(&prospects, &BTreeSet::new());
+        let lasting_claims = self.waiting_claims_of(&leftovers);
+        if !lasting_claims.is_empty() {
+            // If such an agent left, the claim would end, and the work behind it would recall the agent.
+            let wanted = trial.nodes().iter().filter(|it| it.n_placed > 0);
+            plan.wanted = wanted.map(|it| it.agent.id.clone()).collect();
+            (trial, leftovers) = self.place_pending(&prospects, &lasting_claims);
         }
-        let mut unplaced = Vec::new();
-        for tasks in self.inputs.pending {
-            let spares_gpus = self.fits_template_without_gpus(tasks);
-            let placement = trial.place(tasks, |it| {
-                !(spares_gpus && it.kind == NodeKind::New && has_gpus(it.agent))
-            });
-            if placement == Err(Obstacle::Nodes) {
-                unplaced.push(tasks);
-            }
-            if let Err(obstacle) = placement
-                && plan.unserved.len() < UNSERVED_MAX
-            {
-                let why = self.explain(tasks, obstacle, &mut plan.at_maximum);
-                plan.unserved.push(format!("{}: {why}", tasks.owner));
-            }
+        for (tasks, obstacle) in leftovers.iter().take(UNSERVED_MAX) {
+            let why = self.explain(tasks, *obstacle, &mut plan.at_maximum);
+            plan.unserved.push(format!("{}: {why}", tasks.owner));
         }
+        let unplaced = leftovers.iter().filter(|(_, it)| *it == Obstacle::Nodes);
+        let unplaced: Vec<_> = unplaced.map(|(tasks, _)| *tasks).collect();
         for (name, group) in &self.snapshot.groups {
             self.fill(&mut trial, name, group);
             plan.withdrawn
@@ -119,8 +121,43 @@ impl<'a> GroupSizer<'a, '_> {
         plan
     }
 
-    /// The cluster as it is. Claims count only if they keep room for an app that is not pending, as in a back-off.
-    fn trial<'t>(&self) -> Trial<'t>
+    /// Places all waiting work on the agents and the machines that could be added.
+    fn place_pending<'t>(
+        &self,
+        prospects: &'t [Prospect<'a>],
+        lasting_claims: &BTreeSet<&str>,
+    ) -> (Trial<'t>, Vec<Leftover<'a>>)
+    where
+        'a: 't,
+    {
+        let mut trial = self.trial(lasting_claims);
+        for (kind, group, (agent, host)) in prospects {
+            trial.add_node(Node::new(*kind, agent, host, Some(group.as_str())));
+        }
+        let mut leftovers = Vec::new();
+        for tasks in self.inputs.pending {
+            let spares_gpus = LazyCell::new(|| self.fits_template_without_gpus(tasks));
+            let placement = trial.place(tasks, |it| {
+                !(it.kind == NodeKind::New && has_gpus(it.agent) && *spares_gpus)
+            });
+            leftovers.extend(placement.err().map(|obstacle| (tasks, obstacle)));
+        }
+        (trial, leftovers)
+    }
+
+    /// The owners of the waiting claims that no machine would end. Other work cannot count on their room.
+    fn waiting_claims_of(&self, leftovers: &[Leftover<'_>]) -> BTreeSet<&'a str> {
+        let owners: BTreeSet<&Owner> = leftovers.iter().map(|(it, _)| &it.owner).collect();
+        let waiting = self.inputs.state.claims().filter(|it| !it.is_assured);
+        waiting
+            .map(|it| it.owner.as_str())
+            .filter(|it| owners.contains(&Owner::from_text(it).app_or_job()))
+            .collect()
+    }
+
+    /// The cluster as it is. Beside `lasting_claims`, a claim counts only if it keeps room for an app that is not
+    /// pending, as in a back-off.
+    fn trial<'t>(&self, lasting_claims: &BTreeSet<&str>) -> Trial<'t>
     where
         'a: 't,
     {
@@ -133,10 +170,11 @@ impl<'a> GroupSizer<'a, '_> {
             Cluster::survey(inputs.state, self.snapshot.hosts, conditions, inputs.runs);
         let pending: BTreeSet<&str> = inputs.pending.iter().map(|it| it.owner.as_str()).collect();
         cluster.add_claims(|claim| {
-            claim.is_assured
+            let is_kept_room = claim.is_assured
                 && SERVICES.has_id(claim.framework.as_str())
                 && claim.offers().next().is_none()
-                && !pending.contains(claim.owner.as_str())
+                && !pending.contains(claim.owner.as_str());
+            is_kept_room || lasting_claims.contains(claim.owner.as_str())
         });
         let members = self.snapshot.members.iter();
         let groups: BTreeMap<_, _> = members
@@ -178,7 +216,7 @@ impl<'a> GroupSizer<'a, '_> {
     }
 
     /// The agents that are not in use but could be. Groups without GPUs come first, then those of smaller machines.
-    fn prospects(&self) -> Vec<(NodeKind, &'a GroupName, (Agent, Host))> {
+    fn prospects(&self) -> Vec<Prospect<'a>> {
         let mut groups: Vec<_> = self.snapshot.groups.iter().collect();
         groups.sort_by_cached_key(|(_, it)| {
             (
@@ -192,6 +230,15 @@ impl<'a> GroupSizer<'a, '_> {
             .iter()
             .map(|it| it.gang_size)
             .fold(STEP_MAX, usize::max);
+        let may_grow = !self.inputs.pending.is_empty()
+            || groups.iter().any(|(name, group)| {
+                let size = self
+                    .snapshot
+                    .members_in(name)
+                    .filter(|it| it.stays())
+                    .count();
+                group.spare > 0 || size < group.min as usize || size > group.max as usize
+            });
         let mut all = Vec::new();
         for (name, group) in groups {
             let (members, max) = (|| self.snapshot.members_in(name), group.max as usize);
@@ -219,7 +266,7 @@ impl<'a> GroupSizer<'a, '_> {
                     ),
                 ));
             }
-            if !self.backs_off(name, group) {
+            if may_grow && !self.backs_off(name, group) {
                 let n_new = self.snapshot.headroom(name).min(step);
                 all.extend(
                     (0..n_new).map(|n| {
@@ -424,6 +471,10 @@ impl<'a> GroupSizer<'a, '_> {
                     !is_surplus && at.is_some_and(|at| trial.nodes()[at].n_placed > 0),
                     "other work is about to use it",
                 ),
+                (
+                    !is_surplus && plan.wanted.contains(&agent.id),
+                    "other work waits for it",
+                ),
                 (!is_surplus && is_growing, "the group is growing"),
                 (
                     is_evacuating && !agent.tasks.is_empty(),
@@ -489,6 +540,7 @@ impl<'a> GroupSizer<'a, '_> {
                 .sum::<usize>()
         };
         let n_kept = kept(trial);
+        let n_victims = trial.n_victims_of_frameworks();
         at.into_iter().for_each(|at| trial.set_in_use(at, false));
         // Above the maximum, other groups may grow for its instances.
         let usable = |it: &Node<'_>| match it.kind {
@@ -510,6 +562,11 @@ impl<'a> GroupSizer<'a, '_> {
                         "too much else waits to try its instances elsewhere".to_owned()
                     }
                 })?;
+        }
+        if !is_surplus && trial.n_victims_of_frameworks() > n_victims {
+            return Err(
+                "without it, jobs would be preempted for the guarantee of a framework".to_owned(),
+            );
         }
         match is_surplus || kept(trial) == n_kept {
             true => Ok(()),

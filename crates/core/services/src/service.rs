@@ -52,6 +52,8 @@ pub struct Definition {
     pub(crate) compiled: OnceLock<Result<Vec<Constraint>, String>>,
     #[serde(skip)]
     pub(crate) digest: OnceLock<u64>,
+    #[serde(skip)]
+    pub(crate) abilities: OnceLock<BTreeSet<regency_wire::abilities::Ability>>,
 }
 
 impl Definition {

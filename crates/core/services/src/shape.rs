@@ -51,7 +51,10 @@ pub(crate) fn beside<'a>(
         accepted_roles: &app.accepted_resource_roles,
         default_roles,
         constraints,
-        abilities: abilities::needed_by_task(&task_info::sample(app)),
+        abilities: definition
+            .abilities
+            .get_or_init(|| abilities::needed_by_task(&task_info::sample(app)))
+            .clone(),
         count: app.instances as usize,
     };
     let sizes = app

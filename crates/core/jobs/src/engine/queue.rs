@@ -9,7 +9,7 @@ use serde_json::json;
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::run::Run;
-use crate::{Definition, RunKey, task_info};
+use crate::{Definition, RunKey};
 
 /// A digest of all that decides whether a task may run and where it fits.
 pub(crate) type Shape = u128;
@@ -111,9 +111,7 @@ impl Queue {
 
 pub(crate) fn shape(definition: &Definition) -> Shape {
     let spec = &definition.job.run;
-    let abilities = abilities::to_names(&abilities::needed_by_task(&task_info::sample(
-        &definition.job,
-    )));
+    let abilities = abilities::to_names(definition.needed_abilities());
     let all = json!([
         definition.author,
         spec.user,

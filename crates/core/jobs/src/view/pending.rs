@@ -94,7 +94,7 @@ impl<'a> View<'a> {
                 .ok()
         };
         PendingTasks {
-            owner: Owner::from_text(&format!("job {}", definition.job.id)),
+            owner: Owner::job(definition.job.id.as_str()),
             shapes: spec
                 .roles()
                 .iter()

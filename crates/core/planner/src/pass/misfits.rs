@@ -4,7 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::queue::Contender;
-use crate::cluster::{Cluster, Horizon};
+use crate::cluster::{Cluster, Horizon, Node};
+use crate::demand::Lane;
 use crate::shape::Shape;
 
 /// The digest of a lane, and the index of one of its roles.
@@ -15,6 +16,25 @@ type ShapeKey = (u128, usize);
 pub(crate) struct Misfits(BTreeMap<ShapeKey, Horizon>);
 
 impl Misfits {
+    /// Whether a lane is too large at least up to `horizon` in all its roles, and no changed node comes near it. If
+    /// so, that is taken over from `earlier`, and the pass need not build anything for the lane.
+    pub(super) fn carry_over_whole(
+        &mut self,
+        earlier: &Self,
+        lane: &Lane<'_>,
+        horizon: Horizon,
+        changed: &[&Node<'_>],
+    ) -> bool {
+        (0..lane.roles.len()).all(|index| {
+            let key = (lane.digest, index);
+            let known = earlier.0.get(&key).copied().filter(|known| {
+                *known >= horizon && !changed.iter().any(|it| it.may_hold(&lane.amounts, *known))
+            });
+            self.0.extend(known.map(|it| (key, it)));
+            known.is_some()
+        })
+    }
+
     /// Takes over from `earlier` what still holds of a lane, and marks its choices.
     pub(super) fn carry_over<'a>(
         &mut self,

@@ -47,7 +47,13 @@ impl Entitlement {
 impl<'a> Pass<'_, 'a> {
     /// Adds the claims of apps to the model, launches the successors that are due, and keeps the room of the others.
     pub(super) fn keep_rooms(&mut self, apps: Option<&AppDemands<'a>>) {
-        let lanes = self.add_app_claims(apps.is_some());
+        let mut lanes = self.add_app_claims(apps.is_some());
+        // The room of an earlier vacancy may be gone, and must not be made up for with what another app has just left.
+        lanes.sort_by_cached_key(|at| {
+            let head = self.queue.contenders[*at].head.iter();
+            let mut vacated = head.flat_map(|it| &it.restart.vacated);
+            vacated.all(|it| self.earlier.vacancies.contains(&it.key))
+        });
         let Some(apps) = apps else { return };
         let unseen_ends = apps.unseen_ends(self.cluster.state);
         unseen_ends.for_each(|task| self.withhold_unseen_end(task));
@@ -165,11 +171,8 @@ impl<'a> Pass<'_, 'a> {
         let vacated = restart.vacated.iter();
         let vacated =
             vacated.filter_map(|it| Some((self.cluster.usable_node_of(&it.agent)?, &it.resources)));
-        let n_vacated = vacated
-            .clone()
-            .count()
-            .saturating_sub(contender.promise.offered.len());
-        // A demand names a vacated task for several passes. Only in the first is it not yet in the claim.
+        let n_vacated = vacated.clone().count();
+        // A demand names a vacated task for several passes. Only in the first is it in neither claim nor offers.
         let keys = restart.vacated.iter().map(|it| &it.key);
         let n_new = keys
             .clone()
@@ -177,7 +180,7 @@ impl<'a> Pass<'_, 'a> {
             .count();
         self.memory.timers.vacancies.extend(keys.cloned());
         let n_kept = (claimed.len() + n_new.min(n_vacated))
-            .max(n_vacated)
+            .max(n_vacated.saturating_sub(contender.promise.offered.len()))
             .min(n_most);
         let mut entitlement = Entitlement::default();
         entitlement.add(stored.iter().map(|(node, it)| (*node, it)).chain(vacated));

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use regency_allocator::{ClusterView, Cycle, FrameworkRole, Options, Turns};
-use regency_state::model::{Claim, Framework};
+use regency_state::model::Claim;
 use regency_state::{FEATURE_LEVEL_POOLS, State};
 use regency_types::{ClusterTime, DurationMs};
 use regency_workload::framework::{BuiltinFramework, JOBS, SERVICES};
@@ -13,7 +13,7 @@ use super::queue::{Contender, Queue};
 use super::restart::UNSEEN_END_MAX;
 use super::{LAUNCHES_MAX, Memory, OFFER_PATIENCE, Pass, PoolProgress};
 use crate::assignments::Assignments;
-use crate::cluster::{Cluster, PoolName};
+use crate::cluster::{Cluster, Horizon, PoolName};
 use crate::demand::{AppDemands, Lane, Owner, RunDemands};
 use crate::loans::memberships;
 
@@ -74,13 +74,13 @@ pub(crate) fn run(setup: Setup<'_, '_>) -> PassResult {
     };
     let backlogs = pass.count_offers(setup.assignments);
     let mut has_backlog = false;
-    for ((engine, lanes), backlog) in lanes.into_iter().zip(backlogs) {
-        let framework = engine.current(state);
+    for ((engine, lanes), backlog) in lanes.iter().zip(backlogs) {
         let is_behind = backlog >= BACKLOG_MAX && !lanes.is_empty();
         has_backlog |= is_behind;
-        pass.add_lanes(lanes, framework.map(AsRef::as_ref));
-        pass.decisions.set_behind(engine, is_behind);
+        pass.decisions.set_behind(*engine, is_behind);
     }
+    let [(_, app_lanes), (_, run_lanes)] = lanes;
+    pass.add_lanes(app_lanes, SERVICES);
     pass.vacate_ending_instances();
     pass.add_runs(runs.as_mut(), setup.uses_pools);
     // Before kept room is added, which may count on the quota of an instance that still runs.
@@ -91,7 +91,7 @@ pub(crate) fn run(setup: Setup<'_, '_>) -> PassResult {
     let may_go_on = kills.len() <= SHED_MAX;
     kills.truncate(SHED_MAX);
     pass.decisions.kill(&pass.cluster, kills, None);
-    pass.enter_lanes();
+    pass.enter_lanes(run_lanes);
     let is_complete = may_go_on && pass.take_turns();
     pass.finish(is_complete, has_backlog, are_runs_known)
 }
@@ -185,7 +185,9 @@ impl<'a> Pass<'_, 'a> {
     }
 
     /// Adds the lanes of an engine in the roles that it has subscribed to.
-    fn add_lanes(&mut self, lanes: Vec<Lane<'a>>, framework: Option<&Framework>) {
+    fn add_lanes(&mut self, lanes: Vec<Lane<'a>>, engine: BuiltinFramework) {
+        let framework = engine.current(self.cluster.state);
+        self.queue.contenders.reserve(lanes.len());
         let is_open = |role: &str| framework.is_some_and(|it| it.spec.roles.contains(role));
         for lane in lanes {
             let is_app = lane.priority.is_none();
@@ -197,12 +199,21 @@ impl<'a> Pass<'_, 'a> {
     }
 
     /// Lets the lanes compete that are not known to be too large.
-    fn enter_lanes(&mut self) {
+    fn enter_lanes(&mut self, mut run_lanes: Vec<Lane<'a>>) {
         let earlier = std::mem::take(&mut self.memory.misfits);
         let agents = self.memory.changed_agents.iter();
         let mut changed: BTreeSet<usize> =
             agents.filter_map(|it| self.cluster.node_of(it)).collect();
         changed.extend(&self.cluster.changed_nodes);
+        let nodes: Vec<_> = changed.iter().map(|at| &self.cluster.nodes[*at]).collect();
+        let horizon = if self.may_claim {
+            Horizon::AfterJobs
+        } else {
+            Horizon::Soon
+        };
+        let misfits = &mut self.memory.misfits;
+        run_lanes.retain(|it| !misfits.carry_over_whole(&earlier, it, horizon, &nodes));
+        self.add_lanes(run_lanes, JOBS);
         for at in 0..self.queue.contenders.len() {
             let contender = &mut self.queue.contenders[at];
             let head = contender.head.as_ref();

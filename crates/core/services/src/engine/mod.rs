@@ -33,9 +33,10 @@ pub use self::waiting::{WaitingApps, demands};
 use crate::task_info::UPGRADE_WARM_UP_SECONDS;
 use crate::{AcceptedRoles, Catalog, Definition, Instance, PathId, Service};
 
-/// Most launches, kills and acknowledgements in one round, each. It bounds the proposals in flight, and so how long
-/// other writes wait behind them.
-const ROUND_MAX: usize = 64;
+/// Most launches, kills and acknowledgements in one round, each. It bounds how long other writes wait behind them.
+const ROUND_MAX: usize = 256;
+/// Most stops in one round. Each has a log entry of its own.
+const STOPS_MAX: usize = 64;
 
 /// The inputs of one round.
 #[derive(Clone, Copy)]
@@ -176,7 +177,7 @@ impl Engine {
             obsolete.iter().for_each(|set| placement.destroy(set));
             calls.extend(self.place(placement));
         }
-        let mut stops: Vec<Stop> = self.stops(inputs).take(ROUND_MAX).cloned().collect();
+        let mut stops: Vec<Stop> = self.stops(inputs).take(STOPS_MAX).cloned().collect();
         let unclaimed = stops.extract_if(.., |it| it.claim.is_none());
         kills.extend(unclaimed.map(|it| Call::Kill(it.task)));
         self.waiting = Some(Arc::new(WaitingApps {

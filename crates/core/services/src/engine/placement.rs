@@ -118,7 +118,7 @@ impl<'a> Placement<'a> {
                     continue;
                 }
                 let uuid = derived_uuid(seed, *n_launches);
-                if tasks.len() < demand.n_due()
+                if tasks.len() < demand.n_launchable()
                     && let Ok(fit) = shape.fit(
                         offered.agent,
                         offered.host,

@@ -1,5 +1,6 @@
 //! The part of a demand that lasts from round to round: the room that an app's instances have left.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use regency_state::model::Task;
@@ -20,6 +21,8 @@ const VACANCY_LIFE: DurationMs = DurationMs::from_secs(10);
 pub(super) struct Vacancy {
     pub(super) task: Arc<Task>,
     until: ClusterTime,
+    /// Whether no earlier demand has named it.
+    is_new: bool,
 }
 
 impl Demand {
@@ -31,6 +34,8 @@ impl Demand {
         service: &Service,
         before: Option<&Self>,
     ) {
+        let known = before.into_iter().flat_map(|it| &it.vacated);
+        let known: BTreeSet<_> = known.map(|it| it.task.generation).collect();
         let is_leaving =
             |it: &&Arc<Instance>| it.task.is_terminal() || (it.is_present() && !it.is_active());
         let leaving = service
@@ -40,14 +45,23 @@ impl Demand {
             .map(|it| Vacancy {
                 task: Arc::clone(&it.task),
                 until: inputs.now + VACANCY_LIFE,
+                is_new: !known.contains(&it.task.generation),
             });
         let earlier = before
             .into_iter()
-            .flat_map(|it| it.vacated.iter().skip(it.n_launched_since(inputs.catalog)));
+            .flat_map(|it| it.open_vacancies(it.n_launched_since(inputs.catalog)));
         let ended = earlier.filter(|it| {
             inputs.now < it.until && !service.instances.contains_key(&it.task.key.task)
         });
-        self.vacated = ended.cloned().chain(leaving).take(self.n_lacking).collect();
+        let ended = ended.map(|it| Vacancy {
+            is_new: false,
+            ..it.clone()
+        });
+        let mut vacated: Vec<Vacancy> = ended.chain(leaving).collect();
+        // If it needs fewer, it keeps the newest of those whose agents still take tasks.
+        let state = &inputs.catalog.state;
+        vacated.sort_by_key(|it| state.agent(&it.task.agent).is_some_and(|it| it.is_active()));
+        self.vacated = vacated.split_off(vacated.len().saturating_sub(self.n_lacking));
         if self.definition.app.is_resident() {
             let tasks = self
                 .vacated
@@ -65,6 +79,15 @@ impl Demand {
             self.returning_volumes = sets.cloned().collect();
         }
         self.digest = self.shape_digest(service);
+    }
+
+    /// Its vacancies without those that the launches of its round have filled. These were offered before a new one was
+    /// known, and so did not take its room.
+    pub(super) fn open_vacancies(&self, n_launched: usize) -> impl Iterator<Item = &Vacancy> {
+        let earlier = self.vacated.iter().filter(|it| !it.is_new);
+        earlier
+            .skip(n_launched)
+            .chain(self.vacated.iter().filter(|it| it.is_new))
     }
 
     /// A digest of all that its shape depends on.

@@ -36,6 +36,13 @@ impl WaitingApps {
         self.demands.iter().filter(|it| it.n_wanted() > 0)
     }
 
+    /// Whether an app waits for the end of a back-off.
+    #[must_use]
+    pub fn has_backoffs(&self) -> bool {
+        self.queue()
+            .any(|it| matches!(it.hold, Some(LaunchHold::Backoff { .. })))
+    }
+
     /// Whether the planner has anything new to do, compared with an `earlier` round.
     #[must_use]
     pub fn differs_from(&self, earlier: &Self) -> bool {
@@ -161,10 +168,22 @@ impl Demand {
         self.count.max(usize::from(self.predecessor.is_some()))
     }
 
-    /// The instances that the engine would launch now.
-    pub(super) fn n_due(&self) -> usize {
+    /// The instances for which it wants offers now.
+    fn n_due(&self) -> usize {
+        self.hold
+            .as_ref()
+            .map_or_else(|| self.n_launchable(), |_| 0)
+    }
+
+    /// The instances that it launches on offers. A back-off that began after an offer does not refuse that offer: the
+    /// app would lose room for which it may have preempted.
+    pub(super) fn n_launchable(&self) -> usize {
+        let is_held = matches!(
+            self.hold,
+            Some(LaunchHold::Dependency(_) | LaunchHold::Refused(_))
+        );
         match self.definition.app.is_resident() {
-            _ if self.hold.is_some() || self.is_deferred => 0,
+            _ if is_held || self.is_deferred => 0,
             true => self.count.min(self.idle_volumes.len() + self.n_new_volumes),
             false => self.count,
         }
@@ -266,7 +285,7 @@ impl Demand {
         };
         let predecessor = self.predecessor.as_deref();
         let stopped = predecessor.filter(|it| !is_running(it));
-        let vacated = self.vacated.iter().map(|it| &*it.task).skip(n_launched);
+        let vacated = self.open_vacancies(n_launched).map(|it| &*it.task);
         // No job is killed for an instance that only moves.
         let counts = service.counts();
         let only_moves = counts.displaced > 0 && counts.up_to_date >= app.instances as usize;
