@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use regency_state::model::{Agent, Task};
-use regency_state::{Command, DocumentWrite, Proposal, State, Verdict, WriteDocuments};
+use regency_state::{
+    ClaimChange, Command, DocumentWrite, Proposal, State, Verdict, WriteDocuments,
+};
 use regency_testkit::Rng;
 use regency_types::{DurationMs, WallTime};
 use regency_workload::{Call, Unrestricted};
@@ -228,6 +230,9 @@ impl World {
                 host(&it.agent),
                 it.evacuation
             )),
+            Command::Transaction(it) if self.outcome.borrow().trace.is_some() => {
+                it.claims.iter().for_each(|it| self.log_claim(it));
+            }
             Command::ExpireOffers(_) => self.count("a held offer expires"),
             _ => {}
         }
@@ -247,6 +252,32 @@ impl World {
             self.emit(Event::EntryRefused(proposal.command.name()));
         }
         verdict
+    }
+
+    fn log_claim(&self, change: &ClaimChange) {
+        let claim = match change {
+            ClaimChange::Put(claim) => claim,
+            ClaimChange::Offer(owner) => {
+                return self.log(format_args!("      {owner} is offered its claim"));
+            }
+            ClaimChange::Release(owner) => {
+                return self.log(format_args!("      {owner} releases its claim"));
+            }
+        };
+        let verb = if claim.is_assured {
+            "is assured"
+        } else {
+            "waits for"
+        };
+        for (agent, resources) in &claim.resources {
+            let agent = self.masters.state.agent(agent);
+            let host = agent.map_or("an agent", |it| &it.spec.hostname);
+            let cpus = resources.scalar("cpus");
+            self.log(format_args!(
+                "      {} {verb} {cpus} cpus on {host}",
+                claim.owner
+            ));
+        }
     }
 
     /// Commits writes that were planned on the newest state.

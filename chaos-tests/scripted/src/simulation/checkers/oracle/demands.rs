@@ -169,7 +169,9 @@ fn run_demand(world: &World, run: &Run, all: &[Run]) -> Option<Demand> {
         }
     };
     let backs_off = run.attempts.iter().any(|it| {
-        !matches!(it.state, RunState::Succeeded | RunState::Preempted)
+        // A gang also pauses after a preemption.
+        it.state != RunState::Succeeded
+            && (is_gang || it.state != RunState::Preempted)
             && it
                 .finished_ms
                 .is_some_and(|it| it + RETRY_DELAY_MS > world.wall.0)
