@@ -6,23 +6,28 @@
 use std::sync::Arc;
 
 use futures::StreamExt as _;
+use futures::future::{join, join_all};
 use regency_raft_store::ProposeError;
 use regency_runtime::IdGenerator;
 use regency_state::{
-    AcceptOffers, ClaimChange, Command, DocumentWrite, LaunchSpec, Operation, Outcome, Refusal,
-    State, Transaction,
+    AcceptOffers, ClaimChange, Command, DocumentWrite, FEATURE_LEVEL_TRANSACTIONS, LaunchSpec,
+    Operation, Outcome, Refusal, State, Transaction, Verdict,
 };
 use regency_types::FrameworkId;
 use regency_wire::ContentType;
 use regency_wire::v1::FrameworkInfo;
 use regency_wire::v1::scheduler::Call;
 use regency_wire::v1::scheduler::call::Subscribe;
+use regency_wire::v1::scheduler::call::Type as CallType;
 
 use super::call_counters::CountedCommand;
 use super::calls::{self, CallAction};
 use super::framework_info::{self, FrameworkRegistration, ParsedRegistration};
 use super::{call_counters, subscribe, update_framework};
 use crate::leader::Leader;
+
+/// Most calls with entries of their own that are in flight. It bounds how long other writes wait behind them.
+const PROPOSALS_MAX: usize = 64;
 
 /// The reason why a session cannot continue.
 #[derive(Debug, thiserror::Error)]
@@ -87,9 +92,7 @@ impl BuiltinSession {
     /// Carries out a call that changes the state. When it returns, the state shows what became of it.
     pub(crate) async fn call(&self, call: Call) -> Result<(), SessionError> {
         let Self {
-            framework,
-            ids,
-            leader,
+            framework, leader, ..
         } = self;
         let (applied, call_type) = (leader.state(), call.r#type());
         call_counters::call(framework, &applied.state, &call, call_type);
@@ -105,13 +108,54 @@ impl BuiltinSession {
                 .map(drop)
                 .map_err(|refusal| SessionError::Refused(refusal.to_string()));
         }
-        match calls::decide(&applied.state, &**ids, framework, call, call_type) {
-            CallAction::Propose(command) => Ok(calls::propose(leader, framework, command).await?),
-            _ => Err(SessionError::Refused(format!(
-                "{} changes nothing",
-                call_type.as_str_name()
-            ))),
+        let command = self.command(&applied.state, call)?;
+        Ok(calls::propose(leader, framework, command).await?)
+    }
+
+    /// Carries out calls that do not depend on each other. ACCEPTs, KILLs and acknowledgements share one log entry,
+    /// unless one of them is refused.
+    pub(crate) async fn call_all(&self, calls: Vec<Call>) -> Result<(), SessionError> {
+        let (shared, others): (Vec<_>, Vec<_>) = calls.into_iter().partition(|it| {
+            matches!(
+                it.r#type(),
+                CallType::Accept | CallType::Kill | CallType::Acknowledge
+            )
+        });
+        let others = join_all(others.into_iter().map(|it| self.call(it)));
+        let (others, shared) = join(others, self.call_together(shared)).await;
+        others.into_iter().chain([shared]).collect()
+    }
+
+    async fn call_together(&self, calls: Vec<Call>) -> Result<(), SessionError> {
+        let state = self.leader.state().state.clone();
+        let commands = self.commands(&state, calls)?;
+        if commands.len() > 1 && state.feature_level() >= FEATURE_LEVEL_TRANSACTIONS {
+            match self.commit(transaction(commands.clone())?).await {
+                Ok(verdict @ Ok(_)) => {
+                    for command in &commands {
+                        CountedCommand::from_command(command).count_verdict(
+                            &self.framework,
+                            &state,
+                            &verdict,
+                        );
+                    }
+                    return Ok(());
+                }
+                // It changed nothing, and each call gets a verdict of its own.
+                Ok(Err(_)) | Err(ProposeError::TooLarge { .. }) => {}
+                Err(error) => return Err(error.into()),
+            }
         }
+        for chunk in commands.chunks(PROPOSALS_MAX) {
+            let proposals = chunk
+                .iter()
+                .map(|it| calls::propose(&self.leader, &self.framework, it.clone()));
+            join_all(proposals)
+                .await
+                .into_iter()
+                .collect::<Result<(), _>>()?;
+        }
+        Ok(())
     }
 
     /// Commits ACCEPTs, KILLs and acknowledgements together with writes of documents and changes of claims, or nothing of them.
@@ -121,58 +165,79 @@ impl BuiltinSession {
         writes: Vec<DocumentWrite>,
         claims: Vec<ClaimChange>,
     ) -> Result<Result<(), TransactionFailure>, SessionError> {
-        let (leader, state) = (&self.leader, self.leader.state().state.clone());
-        let (mut all, mut counted) = (
-            Transaction {
-                writes,
-                claims,
-                ..Transaction::default()
-            },
-            Vec::new(),
-        );
-        for call in calls {
-            let call_type = call.r#type();
-            call_counters::call(&self.framework, &state, &call, call_type);
-            let unsupported = || {
-                SessionError::Refused(format!(
-                    "{} is no part of a transaction",
-                    call_type.as_str_name()
-                ))
-            };
-            let CallAction::Propose(command) =
-                calls::decide(&state, &*self.ids, &self.framework, call, call_type)
-            else {
-                return Err(unsupported());
-            };
-            counted.push(CountedCommand::from_command(&command));
-            match command {
-                Command::AcceptOffers(it) => all.accepts.push(it),
-                Command::KillTask(it) => all.kills.push(it),
-                Command::AcknowledgeUpdate(it) => all.acknowledgements.push(it),
-                _ => return Err(unsupported()),
-            }
-        }
-        if let Some(invalid) = first_invalid_task(&state, &all) {
+        let state = self.leader.state().state.clone();
+        let commands = self.commands(&state, calls)?;
+        let counted: Vec<_> = commands.iter().map(CountedCommand::from_command).collect();
+        let transaction = Transaction {
+            writes,
+            claims,
+            ..transaction(commands)?
+        };
+        if let Some(invalid) = first_invalid_task(&state, &transaction) {
             return Ok(Err(invalid));
         }
-        let used: Vec<_> = all
-            .accepts
-            .iter()
-            .flat_map(|it| it.offers.iter().flatten().copied())
-            .collect();
-        let verdict = leader.consensus.propose(Command::Transaction(all)).await?;
-        counted
-            .into_iter()
-            .for_each(|it| it.count_verdict(&self.framework, &state, &verdict));
-        if let Some(stream) = leader
-            .streams
-            .get(&self.framework)
-            .filter(|_| verdict.is_ok())
-        {
-            stream.forget_offers(used);
+        let verdict = self.commit(transaction).await?;
+        for command in counted {
+            command.count_verdict(&self.framework, &state, &verdict);
         }
         Ok(verdict.map(drop).map_err(TransactionFailure::Refused))
     }
+
+    /// Counts and converts calls.
+    fn commands(&self, state: &State, calls: Vec<Call>) -> Result<Vec<Command>, SessionError> {
+        let commands = calls.into_iter().map(|call| {
+            call_counters::call(&self.framework, state, &call, call.r#type());
+            self.command(state, call)
+        });
+        commands.collect()
+    }
+
+    fn command(&self, state: &State, call: Call) -> Result<Command, SessionError> {
+        let call_type = call.r#type();
+        match calls::decide(state, &*self.ids, &self.framework, call, call_type) {
+            CallAction::Propose(command) => Ok(command),
+            _ => Err(SessionError::Refused(format!(
+                "{} changes nothing",
+                call_type.as_str_name()
+            ))),
+        }
+    }
+
+    async fn commit(&self, transaction: Transaction) -> Result<Verdict, ProposeError> {
+        let accepts = transaction.accepts.iter();
+        let offers: Vec<_> = accepts
+            .flat_map(|it| it.offers.iter().flatten().copied())
+            .collect();
+        let verdict = self
+            .leader
+            .consensus
+            .propose(Command::Transaction(transaction))
+            .await?;
+        if verdict.is_ok()
+            && let Some(stream) = self.leader.streams.get(&self.framework)
+        {
+            stream.forget_offers(offers);
+        }
+        Ok(verdict)
+    }
+}
+
+fn transaction(commands: Vec<Command>) -> Result<Transaction, SessionError> {
+    let mut transaction = Transaction::default();
+    for command in commands {
+        match command {
+            Command::AcceptOffers(it) => transaction.accepts.push(it),
+            Command::KillTask(it) => transaction.kills.push(it),
+            Command::AcknowledgeUpdate(it) => transaction.acknowledgements.push(it),
+            other => {
+                let name = other.name();
+                return Err(SessionError::Refused(format!(
+                    "{name} is no part of a transaction"
+                )));
+            }
+        }
+    }
+    Ok(transaction)
 }
 
 /// The tasks of an offer that has ended cannot be validated, and are left to the refusal of that offer.

@@ -22,6 +22,10 @@ use crate::workload::{self, EngineError, WorkloadRights};
 /// Back-offs end and agents attach without an entry.
 const IDLE_MAX: Duration = Duration::from_millis(200);
 
+/// While apps wait only for room, which the planner reports, each of them lengthens that pause by this.
+const PAUSE_PER_APP: Duration = Duration::from_millis(2);
+const PAUSE_APPS_MAX: usize = 400;
+
 /// The handles that the engine's rounds need beside the leader.
 #[derive(Debug, Clone)]
 pub(crate) struct ServiceRounds {
@@ -40,8 +44,10 @@ impl Rounds for ServiceRounds {
     }
 
     fn pace(&self) -> Pace<'_> {
+        let waiting = self.services.waiting().filter(|it| !it.has_backoffs());
+        let n_apps = waiting.map_or(0, |it| it.queue().take(PAUSE_APPS_MAX).count());
         Pace {
-            pause_max: IDLE_MAX,
+            pause_max: IDLE_MAX + PAUSE_PER_APP * n_apps as u32,
             eager_rounds: Some(0),
             request: Some(&self.services.assigned),
         }
@@ -67,18 +73,13 @@ impl Rounds for ServiceRounds {
         let (round, _locked) = decision.await?;
         let mut has_work = !round.calls.is_empty() || !round.writes.is_empty() || round.needs_entry;
         let session = cx.session();
-        let calls = round.calls.into_iter().map(|call| {
-            session.call(call.into_wire(cx.leader.cluster, SERVICES, &session.framework))
-        });
-        join_all(calls)
-            .await
-            .into_iter()
-            .collect::<Result<(), _>>()?;
+        let wire = |call: Call| call.into_wire(cx.leader.cluster, SERVICES, &session.framework);
+        session
+            .call_all(round.calls.into_iter().map(wire).collect())
+            .await?;
         let stops = round.stops.into_iter().map(|stop| {
-            let kill =
-                Call::Kill(stop.task).into_wire(cx.leader.cluster, SERVICES, &session.framework);
             session.transact(
-                vec![kill],
+                vec![wire(Call::Kill(stop.task))],
                 Vec::new(),
                 stop.claim.into_iter().map(ClaimChange::Put).collect(),
             )

@@ -175,7 +175,6 @@ impl<E: Rounds> Restartable for Driver<E> {
 }
 
 async fn run_rounds<E: Rounds>(engine: &E, cx: RoundContext) -> Result<Infallible, EngineError> {
-    let pace = engine.pace();
     let mut states = cx.leader.consensus.state();
     let mut memory = E::Memory::default();
     let mut n_idle = 0_u32;
@@ -191,6 +190,7 @@ async fn run_rounds<E: Rounds>(engine: &E, cx: RoundContext) -> Result<Infallibl
             n_idle = 0;
             continue;
         }
+        let pace = engine.pace();
         n_idle = n_idle.saturating_add(1);
         n_pauses = n_pauses.saturating_add(1);
         let request = async {
