@@ -1,4 +1,4 @@
-//! A fleet of simulated agents for the scale benchmark, on a runtime of its own.
+//! A fleet of simulated agents, on a runtime of its own.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -12,13 +12,13 @@ use regency_tls::Connector;
 use tokio::runtime::Runtime;
 use tokio::task::{AbortHandle, JoinSet};
 
-use crate::simulated_agent::{AttachCounts, SimulatedAgent};
+use crate::simulated_agent::{AgentCounts, SimulatedAgent};
 
 /// Agents whose leader watches share a connection, if the limit of open files does not allow one for each.
 const WATCHES_PER_CONNECTION: u32 = 32;
 
 /// Raises the limit of open files, and returns how many agents share a connection: `wanted`, or more to stay below it.
-pub(super) fn agents_per_connection(n_agents: u32, wanted: u32) -> anyhow::Result<u32> {
+pub(crate) fn agents_per_connection(n_agents: u32, wanted: u32) -> anyhow::Result<u32> {
     let (_, files) = getrlimit(Resource::RLIMIT_NOFILE)?;
     setrlimit(Resource::RLIMIT_NOFILE, files, files)?;
     let (n_agents, connections_max) = (u64::from(n_agents), files / 4 * 3);
@@ -30,8 +30,15 @@ pub(super) fn agents_per_connection(n_agents: u32, wanted: u32) -> anyhow::Resul
     Ok(u32::try_from(per_connection)?.max(wanted))
 }
 
-pub(super) struct Fleet {
-    pub(super) counts: Arc<AttachCounts>,
+/// The addresses for agents of all members in a master's status.
+pub(crate) fn agent_ports(status: &serde_json::Value) -> anyhow::Result<Vec<String>> {
+    let members = status["members"].as_array().context("no members")?;
+    let ports = members.iter().filter_map(|it| it["agent"].as_str());
+    Ok(ports.map(str::to_owned).collect())
+}
+
+pub(crate) struct Fleet {
+    pub(crate) counts: Arc<AgentCounts>,
     agents: JoinSet<anyhow::Result<()>>,
     /// By number.
     handles: Vec<AbortHandle>,
@@ -41,7 +48,7 @@ pub(super) struct Fleet {
 
 impl Fleet {
     /// Starts all agents at the same time.
-    pub(super) fn start(
+    pub(crate) fn start(
         masters: &[String],
         n_agents: u32,
         cpus: f64,
@@ -49,7 +56,7 @@ impl Fleet {
     ) -> anyhow::Result<Self> {
         let mut runtime = tokio::runtime::Builder::new_multi_thread();
         let runtime = runtime.thread_name("simulated").enable_all().build()?;
-        let (counts, mut agents) = (Arc::<AttachCounts>::default(), JoinSet::new());
+        let (counts, mut agents) = (Arc::<AgentCounts>::default(), JoinSet::new());
         let mut shared = Arc::default();
         let mut shared_watches = Arc::default();
         let (files, _) = getrlimit(Resource::RLIMIT_NOFILE)?;
@@ -79,13 +86,13 @@ impl Fleet {
         })
     }
 
-    pub(super) fn kill(&self, number: u32) {
+    pub(crate) fn kill(&self, number: u32) {
         self.handles[number as usize].abort();
     }
 
     /// # Errors
     /// When an agent has ended that was not killed.
-    pub(super) fn check(&mut self) -> anyhow::Result<()> {
+    pub(crate) fn check(&mut self) -> anyhow::Result<()> {
         while let Some(ended) = self.agents.try_join_next() {
             if !ended.as_ref().is_err_and(|error| error.is_cancelled()) {
                 ended?.context("a simulated agent failed")?;

@@ -7,8 +7,11 @@
 
 mod cluster;
 mod failover;
+mod fleet;
 mod isolation;
+mod leader;
 mod pages;
+mod placement;
 mod raft;
 mod scale;
 mod scrape;
@@ -46,6 +49,8 @@ enum Command {
     Isolation(isolation::Flags),
     /// Measure the cost of the web pages in a cluster with many tasks.
     Pages(pages::Flags),
+    /// Measure what launches, waiting work and registrations cost as the cluster grows, beside another release.
+    Placement(placement::Flags),
     /// Measure the load that a thousand services on simulated agents put on the leader.
     Services(services::Flags),
     /// Measure failovers and commits with and without TLS, authentication and ACLs.
@@ -64,6 +69,7 @@ async fn main() -> anyhow::Result<()> {
         Command::Scrape(flags) => scrape::run(flags).await,
         Command::Isolation(flags) => isolation::run(flags).await,
         Command::Pages(flags) => pages::run(flags).await,
+        Command::Placement(flags) => raft::until_stopped(placement::run(flags)).await,
         Command::Services(flags) => services::run(flags).await,
         Command::Tls(flags) => tls::run(flags).await,
         Command::Raft(command) => raft::run(command).await,

@@ -6,18 +6,16 @@
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, bail, ensure};
-use regency_client::Http;
+use anyhow::{Context, ensure};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
-use tokio::time::sleep;
 
 use crate::cluster::Cluster;
+use crate::leader::Leader;
 use crate::scrape::commit_latencies;
 use crate::simulated_agent::SimulatedAgent;
 use crate::stats;
 
-const TIMEOUT: Duration = Duration::from_secs(300);
 /// CPUs of each instance.
 const CPUS: f64 = 0.1;
 /// Apps that are created before their deployments are waited for.
@@ -61,17 +59,7 @@ pub(crate) async fn run(flags: Flags) -> anyhow::Result<()> {
 }
 
 async fn with_agents(cluster: &Cluster, flags: &Flags) -> anyhow::Result<()> {
-    let (id, _) = cluster.whole().await?;
-    let master = cluster.masters.iter().find(|master| master.id == id);
-    let address = master
-        .context("the leader is not one of them")?
-        .http
-        .clone();
-    let leader = Leader {
-        http: Http::default(),
-        address,
-        pid: cluster.pid(id)?,
-    };
+    let leader = Leader::find(cluster).await?;
     let status = leader.get("/regency/status").await?;
     let port = status["leader"]["agent"]
         .as_str()
@@ -129,12 +117,6 @@ async fn measure(leader: &Leader, flags: &Flags) -> anyhow::Result<()> {
     Ok(())
 }
 
-struct Leader {
-    http: Http,
-    address: String,
-    pid: i32,
-}
-
 impl Leader {
     /// Measures and prints the current results, and returns the medians and the memory by name.
     async fn sample(&self, period: Duration) -> anyhow::Result<Vec<(&'static str, f64)>> {
@@ -185,61 +167,4 @@ impl Leader {
         }
         self.wait_for_deployments(LOOK_AGAIN * 10).await
     }
-
-    async fn wait_for_deployments(&self, pause: Duration) -> anyhow::Result<()> {
-        self.wait("/v2/deployments", pause, |running| *running == json!([]))
-            .await
-    }
-
-    async fn wait(
-        &self,
-        path: &str,
-        pause: Duration,
-        is_done: impl Fn(&Value) -> bool,
-    ) -> anyhow::Result<()> {
-        let begun = Instant::now();
-        loop {
-            match self.get(path).await? {
-                answer if is_done(&answer) => return Ok(()),
-                answer if begun.elapsed() > TIMEOUT => bail!("{path} still answers {answer}"),
-                _ => sleep(pause).await,
-            }
-        }
-    }
-
-    async fn get(&self, path: &str) -> anyhow::Result<Value> {
-        parsed(path, &self.http.get(&self.address, path, TIMEOUT).await?)
-    }
-
-    async fn post(&self, path: &str, body: &Value) -> anyhow::Result<Value> {
-        // Without one, a restart right after another counts as its repetition.
-        let key = rand::random::<u64>().to_string();
-        let headers = [
-            ("Content-Type", "application/json"),
-            ("Idempotency-Key", key.as_str()),
-        ];
-        parsed(
-            path,
-            &self
-                .http
-                .post(
-                    &self.address,
-                    path,
-                    &headers,
-                    body.to_string().into(),
-                    TIMEOUT,
-                )
-                .await?,
-        )
-    }
-}
-
-fn parsed(path: &str, answer: &regency_client::Answer) -> anyhow::Result<Value> {
-    ensure!(
-        answer.status.is_success(),
-        "{path} answers {}: {}",
-        answer.status,
-        answer.text()
-    );
-    Ok(serde_json::from_slice(&answer.body)?)
 }

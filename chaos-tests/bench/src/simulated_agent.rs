@@ -1,7 +1,7 @@
 //! A simulated agent for benchmarks, without processes or disk.
 //!
 //! It finds the leader with the code of the real agent and speaks the real protocol. Its tasks run as soon as they are
-//! launched, and end as soon as they are killed.
+//! launched, and end as soon as they are killed. The command `true` finishes immediately.
 
 mod tasks;
 
@@ -29,19 +29,20 @@ use self::tasks::{Tasks, uuid};
 /// The default of `--registration-backoff-factor`.
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
-/// Connection counters, summed over all agents.
+/// Counters, summed over all agents.
 #[derive(Debug, Default)]
-pub(crate) struct AttachCounts {
+pub(crate) struct AgentCounts {
     pub(crate) attached: AtomicU64,
     pub(crate) attempts: AtomicU64,
     /// Attempts that an overloaded leader deferred.
     pub(crate) deferred: AtomicU64,
     /// Established attachments that ended.
     pub(crate) detached: AtomicU64,
+    pub(crate) launches: AtomicU64,
 }
 
 pub(crate) struct SimulatedAgent {
-    counts: Arc<AttachCounts>,
+    counts: Arc<AgentCounts>,
     attach: rpc::Attach,
     tasks: Tasks,
     stream: Option<(StreamNo, mpsc::Sender<rpc::AgentMessage>)>,
@@ -55,7 +56,7 @@ pub(crate) fn hostname(number: u32) -> String {
 }
 
 impl SimulatedAgent {
-    pub(crate) fn new(number: u32, cpus: f64, counts: Arc<AttachCounts>) -> Self {
+    pub(crate) fn new(number: u32, cpus: f64, counts: Arc<AgentCounts>) -> Self {
         let info = AgentInfo {
             hostname: hostname(number),
             resources: vec![
@@ -189,7 +190,7 @@ impl SimulatedAgent {
                 None
             }
             ToAgent::Ping(_) => Some(self.tasks.pong()),
-            ToAgent::Commands(commands) => self.tasks.apply_commands(commands)?,
+            ToAgent::Commands(commands) => self.tasks.apply_commands(commands, &self.counts)?,
             ToAgent::ReportsCommitted(committed) => {
                 self.tasks.committed(committed.report_seq);
                 None

@@ -5,7 +5,6 @@
 //! death fails the run.
 #![allow(clippy::print_stderr, reason = "progress goes there")]
 
-mod fleet;
 mod framework;
 mod report;
 mod throttle;
@@ -19,11 +18,11 @@ use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
-use self::fleet::Fleet;
 use self::framework::{ROLE, Scheduler, TASK_CPUS};
 use self::report::{Phase, Report};
 use self::throttle::Throttle;
 use crate::cluster::Cluster;
+use crate::fleet::{self, Fleet};
 use crate::raft::resident_mib_of;
 use crate::simulated_agent::hostname;
 
@@ -145,11 +144,7 @@ impl<'a> Run<'a> {
         report: &'a mut Report,
     ) -> anyhow::Result<()> {
         let (_, term) = cluster.whole().await?;
-        let status = leader(cluster).await?;
-        let members = status["members"].as_array().context("no members")?.iter();
-        let ports: Vec<String> = members
-            .filter_map(|m| Some(m["agent"].as_str()?.to_owned()))
-            .collect();
+        let ports = fleet::agent_ports(&leader(cluster).await?)?;
         let cpus = f64::from(flags.tasks) * TASK_CPUS * 2.0;
         let mut run = Self {
             fleet: Fleet::start(&ports, flags.agents, cpus, report.agents_per_connection)?,

@@ -1,6 +1,7 @@
 //! The tasks of a simulated agent, and its numbered streams of commands and reports.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering::Relaxed;
 
 use anyhow::bail;
 use bytes::Bytes;
@@ -11,6 +12,8 @@ use regency_types::digest::DigestBuilder;
 use regency_types::{FrameworkId, Generation, TaskId, TaskKey, UpdateUuid};
 use rpc::agent_message::Message as ToMaster;
 use rpc::command::Command;
+
+use super::AgentCounts;
 
 #[derive(Default)]
 pub(super) struct Tasks {
@@ -45,6 +48,7 @@ impl Tasks {
         for (key, task) in &self.tasks {
             let state = match task.status.state() {
                 TaskState::TaskKilled => regency_types::TaskState::Killed,
+                TaskState::TaskFinished => regency_types::TaskState::Finished,
                 _ => regency_types::TaskState::Running,
             };
             let head = task.status.uuid.as_deref().and_then(UpdateUuid::from_bytes);
@@ -84,11 +88,14 @@ impl Tasks {
     pub(super) fn apply_commands(
         &mut self,
         commands: rpc::Commands,
+        counts: &AgentCounts,
     ) -> anyhow::Result<Option<ToMaster>> {
         let n_before = self.uncommitted.len();
         for numbered in commands.commands {
             if numbered.command_seq > self.command_seq {
                 self.command_seq = numbered.command_seq;
+                let is_launch = matches!(numbered.command, Some(Command::Launch(_)));
+                counts.launches.fetch_add(is_launch.into(), Relaxed);
                 let key = self.apply(numbered.command)?;
                 self.report(&key);
             }
@@ -114,7 +121,10 @@ impl Tasks {
                     generation: launch.generation,
                     status,
                     task_seq: 0,
-                    state: TaskState::TaskRunning,
+                    state: match info.command.and_then(|it| it.value).as_deref() {
+                        Some("true") => TaskState::TaskFinished,
+                        _ => TaskState::TaskRunning,
+                    },
                 };
                 self.tasks.insert(key.clone(), task);
                 Ok(key)
@@ -130,7 +140,10 @@ impl Tasks {
                 let key = key(&ack.framework_id, &ack.task_id)?;
                 if let Some(task) = self.tasks.get_mut(&key) {
                     task.status.uuid = None;
-                    if task.status.state() == TaskState::TaskKilled {
+                    if matches!(
+                        task.status.state(),
+                        TaskState::TaskKilled | TaskState::TaskFinished
+                    ) {
                         self.tasks.remove(&key);
                     }
                 }

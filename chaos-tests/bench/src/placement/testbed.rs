@@ -1,0 +1,145 @@
+//! Three real masters with a fleet of simulated agents, and the apps and runs that scenarios give them.
+
+use std::path::Path;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
+
+use anyhow::ensure;
+use serde_json::json;
+use tokio::time::sleep;
+
+use crate::cluster::Cluster;
+use crate::fleet::{self, Fleet};
+use crate::leader::Leader;
+use crate::raft::{cpu_of, table};
+use crate::simulated_agent::AgentCounts;
+
+pub(super) const AGENT_CPUS: f64 = 4.0;
+const PATIENCE: Duration = Duration::from_secs(1800);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
+
+pub(super) struct Testbed {
+    cluster: Cluster,
+    fleet: Fleet,
+    pub(super) leader: Leader,
+    /// From the start of all agents until the last was attached.
+    pub(super) registration: Duration,
+    term: u64,
+}
+
+impl Testbed {
+    pub(super) async fn start(program: &Path, n_agents: u32) -> anyhow::Result<Self> {
+        let per_connection = fleet::agents_per_connection(n_agents, 1)?;
+        let args = [
+            "--agents=0",
+            "--no-restart",
+            "--master-flag=--timing=wan",
+            "--master-flag=--max-running-deployments=1000",
+        ];
+        let cluster = Cluster::start(program, &args.map(str::to_owned)).await?;
+        let (_, term) = cluster.whole().await?;
+        let leader = Leader::find(&cluster).await?;
+        leader
+            .wait("/regency/status", POLL_INTERVAL, |it| {
+                it["feature_level"] == it["feature_level_max"]
+            })
+            .await?;
+        let ports = fleet::agent_ports(&leader.get("/regency/status").await?)?;
+        let began = Instant::now();
+        let mut testbed = Self {
+            fleet: Fleet::start(&ports, n_agents, AGENT_CPUS, per_connection)?,
+            cluster,
+            leader,
+            registration: Duration::ZERO,
+            term,
+        };
+        testbed
+            .wait_for("agents", n_agents.into(), |it| &it.attached)
+            .await?;
+        testbed.registration = began.elapsed();
+        Ok(testbed)
+    }
+
+    /// Fails if the figures are not those of one leader.
+    pub(super) async fn stop(self) -> anyhow::Result<()> {
+        let status = self.leader.get("/regency/status").await?;
+        drop(self.fleet);
+        self.cluster.stop().await?;
+        ensure!(status["term"] == self.term, "the leader has changed");
+        Ok(())
+    }
+
+    pub(super) fn n_launches(&self) -> u64 {
+        self.fleet.counts.launches.load(Relaxed)
+    }
+
+    pub(super) async fn wait_for_launches(&mut self, wanted: u64) -> anyhow::Result<()> {
+        self.wait_for("launches", wanted, |it| &it.launches).await
+    }
+
+    async fn wait_for(
+        &mut self,
+        name: &str,
+        wanted: u64,
+        counter: fn(&AgentCounts) -> &AtomicU64,
+    ) -> anyhow::Result<()> {
+        let began = Instant::now();
+        let mut next_report = PROGRESS_INTERVAL;
+        loop {
+            let count = counter(&self.fleet.counts).load(Relaxed);
+            if count >= wanted {
+                return Ok(());
+            }
+            self.fleet.check()?;
+            ensure!(
+                began.elapsed() < PATIENCE,
+                "only {count} of {wanted} {name}"
+            );
+            if began.elapsed() >= next_report {
+                table::progress(format_args!("  {count} of {wanted} {name}"));
+                next_report += PROGRESS_INTERVAL;
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    pub(super) fn leader_cpu_ms(&self) -> anyhow::Result<f64> {
+        Ok(cpu_of(&self.leader.pid.to_string())?.as_secs_f64() * 1000.0)
+    }
+
+    /// Creates apps with one request.
+    pub(super) async fn create_apps(
+        &self,
+        group: &str,
+        n_apps: u32,
+        instances: u32,
+        cpus: f64,
+    ) -> anyhow::Result<()> {
+        // Without a check, each deployment would wait five seconds.
+        let app = |number| {
+            json!({
+                "id": format!("app-{number}"), "cmd": "sleep 3600", "cpus": cpus, "mem": 32, "instances": instances,
+                "healthChecks": [{"protocol": "TCP"}],
+            })
+        };
+        let apps: Vec<_> = (0..n_apps).map(app).collect();
+        self.leader
+            .post("/v2/groups", &json!({"id": group, "apps": apps}))
+            .await
+            .map(drop)
+    }
+
+    pub(super) async fn define_job(&self, id: &str, cpus: f64, mem: u32) -> anyhow::Result<()> {
+        let job = json!({"id": id, "run": {"cmd": "true", "cpus": cpus, "mem": mem, "disk": 0}});
+        self.leader.post("/v1/jobs", &job).await.map(drop)
+    }
+
+    pub(super) async fn submit(&self, job: &str) -> anyhow::Result<()> {
+        self.leader
+            .post(&format!("/regency/jobs/{job}/runs"), &json!({}))
+            .await
+            .map(drop)
+    }
+}
