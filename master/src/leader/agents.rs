@@ -30,6 +30,8 @@ struct Inner {
     changes: BTreeMap<AgentId, bool>,
     /// Agents whose attachments have ended since their silence was last judged.
     departures: BTreeSet<AgentId>,
+    /// Agents that have attached since suspicions were last cleared.
+    arrivals: BTreeSet<AgentId>,
     last_heard: LastContact,
     /// The notices of the attached agents that have any.
     notices: BTreeMap<AgentId, Notices>,
@@ -50,7 +52,7 @@ impl Inner {
 pub(crate) struct Attachments {
     inner: Mutex<Inner>,
     /// Notified after each attachment.
-    pub(super) arrivals: Notify,
+    arrival: Notify,
 }
 
 impl Attachments {
@@ -69,6 +71,7 @@ impl Attachments {
         let generation = inner.next_generation;
         inner.last_heard.attached(agent.clone(), now_ms);
         inner.changes.insert(agent.clone(), true);
+        inner.arrivals.insert(agent.clone());
         if let Some(old) = inner.attached.insert(
             agent,
             Attachment {
@@ -79,7 +82,7 @@ impl Attachments {
             old.mailbox.end(AttachmentEnd::Superseded);
         }
         inner.changed();
-        self.arrivals.notify_one();
+        self.arrival.notify_one();
         Some(generation)
     }
 
@@ -148,6 +151,12 @@ impl Attachments {
     /// Agents that attached (`true`) or detached since the last call.
     pub(super) fn take_changes(&self) -> BTreeMap<AgentId, bool> {
         std::mem::take(&mut self.lock().changes)
+    }
+
+    /// Waits for an attachment, and returns the agents that have attached since the last call.
+    pub(super) async fn next_arrivals(&self) -> BTreeSet<AgentId> {
+        self.arrival.notified().await;
+        std::mem::take(&mut self.lock().arrivals)
     }
 
     /// Agents whose attachments have ended since the last call.

@@ -24,12 +24,16 @@ pub(crate) async fn run(leader: Arc<Leader>) {
 /// Commits a contact without waiting for the period: the next leader knows of it only from the log.
 async fn clear_on_attachment(leader: &Leader) {
     loop {
-        leader.attachments.arrivals.notified().await;
+        let arrivals = leader.attachments.next_arrivals().await;
         let now_ms = leader.clock.monotonic_ms();
-        let commands = clear_suspicions(&leader.state().state, |agent| {
-            let presence = leader.presence(agent, now_ms);
-            presence.was_heard && presence.silent < PERIOD
-        });
+        let commands = {
+            let applied = leader.state();
+            let heard = arrivals.iter().filter(|agent| {
+                let presence = leader.presence(agent, now_ms);
+                presence.was_heard && presence.silent < PERIOD
+            });
+            clear_suspicions(heard.filter_map(|it| applied.state.agent(it)))
+        };
         commit(leader, commands).await;
         tokio::time::sleep(CLEARING_INTERVAL).await;
     }
@@ -55,7 +59,7 @@ async fn judge_periodically(leader: &Leader) {
     let mut expected_since_ms = leader.began_ms;
     // The suspicions in a backup are outdated.
     while restore::is_idle(&leader.state().state) {
-        let commands = clear_suspicions(&leader.state().state, |_| true);
+        let commands = clear_suspicions(leader.state().state.agents());
         if commands.is_empty() {
             break;
         }

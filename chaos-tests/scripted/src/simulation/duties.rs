@@ -93,7 +93,7 @@ impl World {
         };
         let mut commands = liveness::judge(state, *now, AGENT_TIMEOUT, presence);
         if restore::is_idle(state) {
-            commands.extend(liveness::clear_suspicions(state, |_| true));
+            commands.extend(liveness::clear_suspicions(state.agents()));
         }
         commands.extend(expiry::due(
             state,

@@ -5,6 +5,7 @@
 //! agent has always waited for it too: for a third of the timeout, or, if terms keep ending sooner, for less the longer
 //! the agent is overdue. Time in which the leader could not receive does not count; see [`listening`](crate::listening).
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use regency_state::model::Agent;
@@ -160,12 +161,10 @@ fn is_leadership_unsteady(state: &State) -> bool {
     term - last_complete.unwrap_or(0) > INCOMPLETE_TERMS_MIN
 }
 
-/// The commands that clear the suspicion of each suspected agent for which `is_cleared` holds.
+/// The commands that clear the suspicion of those of these agents that are suspected.
 #[must_use]
-pub fn clear_suspicions(state: &State, is_cleared: impl Fn(&AgentId) -> bool) -> Vec<Command> {
-    let cleared = state
-        .agents()
-        .filter(|it| it.is_registered() && it.suspect_since.is_some() && is_cleared(&it.id));
+pub fn clear_suspicions<'a>(agents: impl Iterator<Item = &'a Arc<Agent>>) -> Vec<Command> {
+    let cleared = agents.filter(|it| it.is_registered() && it.suspect_since.is_some());
     clear_commands(cleared.map(|it| it.id.clone()).collect())
 }
 
