@@ -14,7 +14,7 @@ use regency_state::*;
 use regency_types::*;
 use regency_wire::resources::attributes_to_wire;
 use regency_wire::v1::AgentInfo;
-use regency_workload::constraint::{GROUP_ATTRIBUTE, Hosts};
+use regency_workload::constraint::{Constraint, GROUP_ATTRIBUTE, Hosts};
 use regency_workload::fit::{AcceptedRoles, Requirements, TaskDemand};
 use regency_workload::framework::{JOBS, SERVICES};
 use serde_json::{Value, json};
@@ -33,6 +33,7 @@ pub(crate) struct Work {
     pub(crate) roles: Vec<String>,
     pub(crate) cpus: u32,
     pub(crate) gpus: u32,
+    pub(crate) constraints: Vec<Constraint>,
     /// The tasks that it wants in all.
     pub(crate) count: usize,
     /// `None` for an app.
@@ -290,7 +291,7 @@ impl Site {
         self.work.push(work);
     }
 
-    fn work_mut(&mut self, name: &str) -> &mut Work {
+    pub(crate) fn work_mut(&mut self, name: &str) -> &mut Work {
         self.work.iter_mut().find(|it| it.name == name).unwrap()
     }
 
@@ -488,7 +489,7 @@ impl Site {
             amounts: [work.cpus.into(), 0.0, 0.0, work.gpus.into()],
             accepted_roles: &[],
             default_roles: AcceptedRoles::Any,
-            constraints: &[],
+            constraints: &work.constraints,
             abilities: BTreeSet::new(),
             count: work.count,
         };

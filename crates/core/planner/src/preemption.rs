@@ -135,7 +135,7 @@ impl<'a> Cluster<'a> {
     /// The scalars that keep a request from its room: those that its pool may not take, and those of which agents with
     /// victims have too little for a further task.
     fn short_resources(&self, request: Request<'_, 'a>, access: Access<'_>) -> Vec<String> {
-        let amounts = request.shape.needs.amounts();
+        let amounts = request.shape.amounts_with_new_volumes();
         let allowance = Allowance::new(self, request.pool(), access);
         let needed = || {
             SCALARS

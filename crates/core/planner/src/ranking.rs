@@ -11,6 +11,8 @@ use crate::shape::Shape;
 /// The rank of a node for one task. The least is taken first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct NodeRank {
+    /// With `hostname:GROUP_BY`, the instances of the same app on it.
+    n_in_group: usize,
     /// It has GPUs that the task does not need.
     wastes_gpus: bool,
     /// Moving an instance to an empty agent of a group would undo the scale-in that displaced it.
@@ -34,12 +36,18 @@ impl NodeRank {
     ) -> Self {
         let n_tasks = node.n_tasks() + n_more;
         let siblings = shape.instances.as_ref();
+        let n_siblings = siblings
+            .and_then(|it| it.get(&node.agent.id).copied())
+            .unwrap_or(0);
         Self {
+            n_in_group: if shape.is_spread_over_hosts() {
+                n_siblings
+            } else {
+                0
+            },
             wastes_gpus: node.has_gpus && !shape.needs_gpus(),
             moves_to_spare: shape.is_moving && node.group.is_some() && n_tasks == 0,
-            n_siblings: siblings
-                .and_then(|it| it.get(&node.agent.id).copied())
-                .unwrap_or(0),
+            n_siblings,
             has_failed: failed_on == Some(node.agent.id.as_str()),
             crowding: node.group.map_or(n_tasks, |_| usize::MAX - n_tasks),
         }
@@ -94,6 +102,7 @@ impl<R: Ord + Copy> NodeQueue<R> {
 
 #[cfg(test)]
 mod tests {
+    use regency_workload::constraint::Constraint;
     use serde_json::json;
 
     use crate::fixture::{Site, Work};
@@ -123,5 +132,17 @@ mod tests {
         });
         site.settle();
         assert_eq!(site.tasks_by_agent("retry"), json!([0, 1]));
+    }
+
+    #[test]
+    fn a_constraint_spreads_instances_over_agents_with_gpus_too() {
+        let mut site = Site::new(&["cpus:4;gpus:1", "cpus:4"]);
+        let words = ["hostname", "GROUP_BY"].map(str::to_owned);
+        site.want(Work {
+            constraints: vec![Constraint::new(&words).unwrap()],
+            ..Work::app("web", 1, 2)
+        });
+        site.settle();
+        assert_eq!(site.tasks_by_agent("web"), json!([1, 1]));
     }
 }

@@ -475,6 +475,10 @@ impl<'a> GroupSizer<'a, '_> {
                     !is_surplus && plan.wanted.contains(&agent.id),
                     "other work waits for it",
                 ),
+                (
+                    !is_surplus && self.has_assured_claim(agent),
+                    "its room is kept for work that is about to start",
+                ),
                 (!is_surplus && is_growing, "the group is growing"),
                 (
                     is_evacuating && !agent.tasks.is_empty(),
@@ -505,6 +509,11 @@ impl<'a> GroupSizer<'a, '_> {
                 Err(why) => drop(plan.reasons.insert(agent.id.clone(), why)),
             }
         }
+    }
+
+    fn has_assured_claim(&self, agent: &Agent) -> bool {
+        let mut claims = self.inputs.state.claims();
+        claims.any(|it| it.is_assured && it.parts.contains_key(&agent.id))
     }
 
     fn check_idle(&self, agent: &Agent, group: &Group) -> Result<(), String> {

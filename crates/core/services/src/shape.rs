@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use regency_planner::{Owner, PendingTasks, Shape, VolumeNeeds};
+use regency_planner::{IdleVolume, Owner, PendingTasks, Shape, VolumeNeeds};
 use regency_resources::Milli;
 use regency_wire::abilities;
 use regency_workload::constraint::Host;
 use regency_workload::fit::{Requirements, TaskDemand};
 
+use crate::volume::VolumeSet;
 use crate::{AcceptedRoles, Catalog, Definition, Instance, PathId, task_info};
 
 /// The shape beside those instances that stay, without any volumes to choose from. `region` is that of the masters.
@@ -72,15 +73,10 @@ pub(crate) fn beside<'a>(
     }
 }
 
-/// Up to `count` instances for a trial; none that return to their volumes.
-pub(crate) fn pending<'a>(
-    app: &PathId,
-    mut shape: Shape<'a>,
-    mut count: usize,
-) -> PendingTasks<'a> {
-    if let Some(volumes) = &mut shape.volumes {
-        volumes.idle.clear();
-        count = count.min(volumes.n_new);
+/// Up to `count` instances for a trial, as far as there are volumes for them.
+pub(crate) fn pending<'a>(app: &PathId, shape: Shape<'a>, mut count: usize) -> PendingTasks<'a> {
+    if let Some(volumes) = &shape.volumes {
+        count = count.min(volumes.idle.len() + volumes.n_new);
     }
     PendingTasks {
         owner: Owner::app(app.as_str()),
@@ -89,5 +85,12 @@ pub(crate) fn pending<'a>(
         gang_size: 1,
         borrows: false,
         predecessor: None,
+    }
+}
+
+pub(crate) fn idle_volume(set: &VolumeSet) -> IdleVolume {
+    IdleVolume {
+        agent: set.agent.clone(),
+        resources: set.resources.clone(),
     }
 }

@@ -80,13 +80,28 @@ impl<'a> Pass<'_, 'a> {
         if let Err(shortage) = allowance.check(&quantities(contender.amounts)) {
             self.await_quota(tenant.pool, &shortage);
         }
-        for (node, resources) in self.beside_predecessor(at, &placement) {
+        let parts = self.beside_predecessor(at, &placement);
+        self.keep_awaited_claim(at, tenant.pool, &parts);
+        for (node, resources) in parts {
             self.await_node(node);
             self.cluster.hold(Sign::Plus, tenant, node, &resources);
             self.turns
                 .withhold(role, &self.cluster.nodes[node].agent.id, &resources);
         }
         true
+    }
+
+    /// A waiting claim stays while its owner awaits that room. Otherwise a demand with an earlier turn would await it
+    /// in the next pass, and the claim would be made again.
+    fn keep_awaited_claim(&mut self, at: usize, pool: PoolName<'a>, awaited: &Parts) {
+        if let Some(head) = &self.queue.contenders[at].head
+            && let Some(claim) = self.cluster.waiting.get_mut(&pool)
+            && claim.owner == head.owner
+            && claim.parts.keys().any(|it| awaited.contains_key(it))
+        {
+            claim.is_confirmed = true;
+            self.pools.entry(pool).or_default().is_decided = true;
+        }
     }
 
     /// Lets an app wait for the agents on which it has fewest instances.

@@ -32,6 +32,7 @@ pub(crate) use self::start::{Setup, run};
 use crate::cluster::{Cluster, Horizon, PoolName};
 use crate::demand::Owner;
 use crate::placement::Access;
+use crate::shape::Shape;
 
 /// For how long a demand awaits the offers of outside frameworks before it takes a worse agent, or rescinds them.
 const OFFER_PATIENCE: DurationMs = DurationMs::from_secs(1);
@@ -85,14 +86,26 @@ impl Memory {
 
 /// How far a pass has got with one pool.
 #[derive(Debug, Default)]
-struct PoolProgress {
+struct PoolProgress<'a> {
     n_vain_searches: usize,
     /// Whether its first waiting demand has had its turn.
     is_decided: bool,
     /// Whether a demand of it was passed over without a search.
     has_skipped: bool,
-    /// Set if it wants more than it has claimed: the amounts of one such task, or `None` for an outside framework.
-    unserved: Option<Option<Quantities>>,
+    /// Set if it wants more than it has claimed.
+    unserved: Option<UnservedDemand<'a>>,
+}
+
+/// Work that waits without a claim.
+#[derive(Debug)]
+enum UnservedDemand<'a> {
+    /// An outside framework, which may take anything.
+    Framework,
+    /// The shapes of such apps and runs, and the least amounts that are of use to the first.
+    Tasks {
+        shapes: Vec<Shape<'a>>,
+        amounts: Quantities,
+    },
 }
 
 struct Pass<'p, 'a> {
@@ -105,7 +118,7 @@ struct Pass<'p, 'a> {
     cluster: Cluster<'a>,
     turns: Turns<'p>,
     queue: Queue<'a>,
-    pools: BTreeMap<PoolName<'a>, PoolProgress>,
+    pools: BTreeMap<PoolName<'a>, PoolProgress<'a>>,
     searches_max: usize,
     earlier: Timers,
     memory: &'p mut Memory,

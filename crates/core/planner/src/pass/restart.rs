@@ -42,6 +42,14 @@ impl Entitlement {
             self.credit.add_all(&charged(resources));
         }
     }
+
+    /// Adds the room of a predecessor. In another pool it may have used that pool's guarantee, and gives no credit.
+    fn add_task(&mut self, node: usize, task: &Task, pool: PoolName<'_>) {
+        self.nodes.insert(node);
+        if PoolName::from_role(&task.role) == pool {
+            self.credit.add_all(&charged(&task.resources));
+        }
+    }
 }
 
 impl<'a> Pass<'_, 'a> {
@@ -117,7 +125,10 @@ impl<'a> Pass<'_, 'a> {
             };
             let restart = &head.restart;
             let claim = state.claim(head.owner.as_str());
-            owners.extend(claim.map(|it| it.owner.as_str()));
+            // An app that has changed its pool leaves its claim behind.
+            let pool = PoolName::from_role(contender.choices[0].role);
+            let in_pool = claim.filter(|it| PoolName::from_role(&it.role) == pool);
+            owners.extend(in_pool.map(|it| it.owner.as_str()));
             if claim.is_some() || restart.predecessor.is_some() || !restart.vacated.is_empty() {
                 lanes.push(at);
             }
@@ -169,8 +180,7 @@ impl<'a> Pass<'_, 'a> {
         let n_most = restart.n_lacking.min(bounds::CLAIM_AGENTS_MAX);
         let claimed = self.divide(stored, request, n_most);
         let vacated = restart.vacated.iter();
-        let vacated =
-            vacated.filter_map(|it| Some((self.cluster.usable_node_of(&it.agent)?, &it.resources)));
+        let vacated = vacated.filter_map(|it| Some((self.cluster.usable_node_of(&it.agent)?, *it)));
         let n_vacated = vacated.clone().count();
         // A demand names a vacated task for several passes. Only in the first is it in neither claim nor offers.
         let keys = restart.vacated.iter().map(|it| &it.key);
@@ -183,7 +193,8 @@ impl<'a> Pass<'_, 'a> {
             .max(n_vacated.saturating_sub(contender.promise.offered.len()))
             .min(n_most);
         let mut entitlement = Entitlement::default();
-        entitlement.add(stored.iter().map(|(node, it)| (*node, it)).chain(vacated));
+        entitlement.add(stored.iter().map(|(node, it)| (*node, it)));
+        vacated.for_each(|(node, task)| entitlement.add_task(node, task, request.pool()));
         let tenant = contender.tenant(role);
         let is_allowed = self.cluster.account_mut(tenant.pool).allows(&sum(&claimed));
         let kept = match n_kept == claimed.len() && is_allowed {
@@ -201,15 +212,19 @@ impl<'a> Pass<'_, 'a> {
     fn divide(&self, parts: &Parts, request: Request<'_, 'a>, n_most: usize) -> Placement {
         let mut shape = request.shape.clone();
         let mut tasks = Placement::new();
-        for (node, part) in parts {
-            let mut rest = part.clone();
-            while tasks.len() < n_most
-                && let Ok(resources) = self.cluster.fit(*node, &shape, &rest, request.seed)
-            {
-                let host = &self.cluster.nodes[*node];
-                shape.placed(host.agent, host.host, &resources);
-                rest = rest.less(&resources);
-                tasks.push((*node, resources));
+        let mut rests = parts.clone();
+        let mut n_earlier = None;
+        // GROUP_BY may admit a further task on a node only after one elsewhere.
+        while n_earlier.replace(tasks.len()) != Some(tasks.len()) {
+            for (node, rest) in &mut rests {
+                while tasks.len() < n_most
+                    && let Ok(resources) = self.cluster.fit(*node, &shape, rest, request.seed)
+                {
+                    let host = &self.cluster.nodes[*node];
+                    shape.placed(host.agent, host.host, &resources);
+                    *rest = rest.less(&resources);
+                    tasks.push((*node, resources));
+                }
             }
         }
         tasks
@@ -269,8 +284,9 @@ impl<'a> Pass<'_, 'a> {
         let request = contender.request(role)?;
         let owner = &contender.head.as_ref()?.owner;
         let mut entitlement = Entitlement::default();
-        let own_node = self.cluster.usable_node_of(&task.agent);
-        entitlement.add(own_node.map(|node| (node, &task.resources)));
+        if let Some(node) = self.cluster.usable_node_of(&task.agent) {
+            entitlement.add_task(node, task, request.pool());
+        }
         entitlement.add(stored.iter().map(|(node, it)| (*node, it)));
         if !self.has_claims {
             entitlement.nodes.extend(0..self.cluster.nodes.len());
@@ -446,5 +462,18 @@ mod tests {
             assert_eq!(site.n_killed, usize::from(may_stop));
             assert_eq!(site.running(), json!({"web": 1}));
         }
+    }
+
+    #[test]
+    fn an_app_takes_no_guarantee_into_another_pool() {
+        let mut site = Site::new(&["cpus:1"]);
+        site.set_pool(Pool::new("ml").guarantee("cpus:1"));
+        site.want(Work::app("web", 1, 1).in_role("ml"));
+        site.settle();
+        site.replace("web", 1);
+        site.work_mut("web").roles = vec!["p".to_owned()];
+        site.settle();
+        assert_eq!(site.n_killed, 0);
+        assert!(site.cause("web").contains("guarantee of pool 'ml'"));
     }
 }

@@ -11,7 +11,7 @@ use regency_workload::framework::{BuiltinFramework, JOBS, SERVICES};
 use super::decisions::{Decisions, PassResult};
 use super::queue::{Contender, Queue};
 use super::restart::UNSEEN_END_MAX;
-use super::{LAUNCHES_MAX, Memory, OFFER_PATIENCE, Pass, PoolProgress};
+use super::{LAUNCHES_MAX, Memory, OFFER_PATIENCE, Pass, PoolProgress, UnservedDemand};
 use crate::assignments::Assignments;
 use crate::cluster::{Cluster, Horizon, PoolName};
 use crate::demand::{AppDemands, Lane, Owner, RunDemands};
@@ -179,7 +179,7 @@ impl<'a> Pass<'_, 'a> {
             self.cluster.account_mut(pool);
             // A framework that has declined nothing may take whatever becomes free.
             if member.wants_offers && member.framework.filters.is_empty() {
-                self.pools.entry(pool).or_default().unserved = Some(None);
+                self.pools.entry(pool).or_default().unserved = Some(UnservedDemand::Framework);
             }
         }
     }
@@ -239,7 +239,7 @@ impl<'a> Pass<'_, 'a> {
         let has_seen_all = is_complete && !has_backlog && are_runs_known;
         // A pool that has not had its turn keeps its claim.
         self.cluster.waiting.retain(|pool, claim| {
-            let is_open = |it: &PoolProgress| it.has_skipped && !it.is_decided;
+            let is_open = |it: &PoolProgress<'_>| it.has_skipped && !it.is_decided;
             claim.is_confirmed || !has_seen_all || self.pools.get(pool).is_some_and(is_open)
         });
         let nodes = self.cluster.changed_nodes.iter();

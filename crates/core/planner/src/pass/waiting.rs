@@ -6,7 +6,7 @@ use regency_resources::{Quantities, Resources};
 use regency_state::charged;
 use regency_types::{ClusterTime, DurationMs};
 
-use super::{Pass, confirm};
+use super::{Pass, UnservedDemand, confirm};
 use crate::allowance::{Allowance, Shortage};
 use crate::cluster::{Horizon, Parts, PoolName, WaitingClaim};
 use crate::demand::{Owner, Terms};
@@ -51,7 +51,14 @@ impl<'a> Pass<'_, 'a> {
         let has_claim = !is_decided && self.wait_with_claim(at, role, &amounts).is_some();
         if (wants_more || !has_claim) && !matches!(shortage, Err(Shortage::Limit(_))) {
             let progress = self.pools.entry(pool).or_default();
-            progress.unserved.get_or_insert(Some(amounts));
+            let first = UnservedDemand::Tasks {
+                shapes: Vec::new(),
+                amounts,
+            };
+            if let UnservedDemand::Tasks { shapes, .. } = progress.unserved.get_or_insert(first) {
+                let request = self.queue.contenders[at].request(role);
+                shapes.extend(request.map(|it| it.shape.clone()));
+            }
         }
     }
 
@@ -117,14 +124,17 @@ impl<'a> Pass<'_, 'a> {
             &owner,
             self.now,
         );
-        if old.is_none() && self.is_outranked(pool, amounts, waited >= STARVATION) {
-            return None;
-        }
+        let rivals = match old {
+            Some(_) => Vec::new(),
+            None => self.rivals(pool, amounts, waited >= STARVATION),
+        };
+        let is_open = |node| !rivals.iter().any(|it| self.could_use(it, node));
         let access = self.access(at);
-        let old = old.filter(|it| self.is_valid(pool, it, access));
+        let old =
+            old.filter(|it| self.is_valid(pool, it, access) && self.matches_shape(at, role, it));
         // The agents with the most free are soonest ready. Those with the least take nothing from a guarantee.
         let new = [true, false].into_iter().find_map(|is_readiest_first| {
-            let parts = self.place_after_jobs(at, role, is_readiest_first)?;
+            let parts = self.place_after_jobs(at, role, is_readiest_first, &is_open)?;
             Some(WaitingClaim::new(owner.clone(), parts))
                 .filter(|it| self.spares_guarantees(pool, it))
         });
@@ -157,9 +167,38 @@ impl<'a> Pass<'_, 'a> {
         claim.parts.iter().all(has_room) && self.spares_guarantees(pool, claim)
     }
 
+    /// Whether a claim is still what the head of a lane needs. An app may change while it waits; a run keeps its version.
+    fn matches_shape(&self, at: usize, role: &str, claim: &WaitingClaim) -> bool {
+        let contender = &self.queue.contenders[at];
+        let Some(request) = contender
+            .request(role)
+            .filter(|_| contender.priority.is_none())
+        else {
+            return true;
+        };
+        let predecessor = contender
+            .head
+            .as_ref()
+            .and_then(|it| it.restart.predecessor);
+        claim.parts.iter().all(|(node, part)| {
+            let here = predecessor.filter(|it| self.cluster.node_of(&it.agent) == Some(*node));
+            let freed = here.map(|it| it.resources.clone()).unwrap_or_default();
+            let needed = self
+                .cluster
+                .fit(*node, request.shape, &(part + &freed), request.seed);
+            needed.is_ok_and(|it| charged(&it.less(&freed)).contains(&charged(part)))
+        })
+    }
+
     /// Places a demand that has to wait for attempts to end. It begins with the agents on which timeouts make room
     /// first, and then with those that have the largest part of it free; or in the opposite order.
-    fn place_after_jobs(&self, at: usize, role: &'a str, is_readiest_first: bool) -> Option<Parts> {
+    fn place_after_jobs(
+        &self,
+        at: usize,
+        role: &'a str,
+        is_readiest_first: bool,
+        is_open: &dyn Fn(usize) -> bool,
+    ) -> Option<Parts> {
         let cluster = &self.cluster;
         let request = self.queue.contenders[at].request(role)?.smallest();
         let access = self.access(at);
@@ -179,7 +218,10 @@ impl<'a> Pass<'_, 'a> {
             ))
         };
         let nodes = cluster.candidates(0..cluster.nodes.len(), request.shape, later(access));
-        let mut order: Vec<_> = nodes.filter_map(readiness).collect();
+        let mut order: Vec<_> = nodes
+            .filter(|it| is_open(*it))
+            .filter_map(readiness)
+            .collect();
         order.sort_unstable();
         if !is_readiest_first {
             order.reverse();
@@ -243,17 +285,39 @@ impl<'a> Pass<'_, 'a> {
             || open.less(&held(claim)).contains(&owed.least(&open))
     }
 
-    /// Whether a new claim would take what a pool that ranks before this one is waiting for. Without this, pools would
+    /// The work of pools that rank before this one, whose room a new claim must leave alone. Without this, pools would
     /// take turns, whatever their weights and priorities are.
-    fn is_outranked(&self, pool: PoolName<'_>, amounts: &Quantities, is_starving: bool) -> bool {
+    fn rivals(
+        &self,
+        pool: PoolName<'_>,
+        amounts: &Quantities,
+        is_starving: bool,
+    ) -> Vec<&UnservedDemand<'a>> {
         let rank = self.cluster.rank(pool);
-        self.pools.iter().any(|(other, progress)| {
-            progress.unserved.as_ref().is_some_and(|theirs| {
-                let is_larger = theirs.as_ref().is_none_or(|it| !it.contains(amounts));
+        let rivals = self.pools.iter().filter_map(|(other, progress)| {
+            progress.unserved.as_ref().filter(|rival| {
+                let is_larger = match rival {
+                    UnservedDemand::Framework => true,
+                    UnservedDemand::Tasks {
+                        amounts: theirs, ..
+                    } => !theirs.contains(amounts),
+                };
                 let other = self.cluster.rank(*other);
                 other > rank && (other.0 > rank.0 || !(is_starving && is_larger))
             })
-        })
+        });
+        rivals.collect()
+    }
+
+    /// Whether waiting work would fit a node if all jobs ended.
+    fn could_use(&self, rival: &UnservedDemand<'a>, node: usize) -> bool {
+        let UnservedDemand::Tasks { shapes, .. } = rival else {
+            return true;
+        };
+        let room = self.cluster.nodes[node].room_at(Horizon::AfterJobs);
+        shapes
+            .iter()
+            .any(|it| self.cluster.fit(node, it, &room, 0).is_ok())
     }
 }
 
@@ -318,5 +382,37 @@ mod tests {
         site.end("blocker");
         site.settle();
         assert_eq!(site.running(), json!({"large": 1}));
+    }
+
+    #[test]
+    fn a_waiting_claim_follows_a_change_of_its_app() {
+        let mut site = Site::new(&["cpus:4"]);
+        site.set_pool(Pool::new("p"));
+        site.want(Work::run("blocker", 2, 1).in_role("p"));
+        site.settle();
+        site.want(Work::app("web", 3, 1).in_role("p"));
+        for cpus in [3, 4, 3] {
+            site.work_mut("web").cpus = cpus;
+            site.settle();
+            let claim = site.state.claim("app web").unwrap();
+            assert_eq!(claim.charged().get("cpus").to_string(), cpus.to_string());
+        }
+    }
+
+    #[test]
+    fn a_higher_pool_prevents_a_claim_only_on_agents_that_it_could_use() {
+        let mut site = Site::new(&["cpus:3", "cpus:1;gpus:1"]);
+        site.set_pool(Pool {
+            priority: 90,
+            ..Pool::new("ml")
+        });
+        site.set_pool(Pool::new("p"));
+        site.want(Work::run("train", 1, 5).with_gpus(1).in_role("ml"));
+        site.want(Work::run("blocker", 1, 1).in_role("p"));
+        site.settle();
+        site.want(Work::run("large", 3, 1).in_role("p"));
+        site.want(Work::run("small", 1, 1).in_role("p"));
+        site.settle();
+        assert_eq!(site.running(), json!({"blocker": 1, "train": 1}));
     }
 }

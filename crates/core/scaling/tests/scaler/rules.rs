@@ -341,3 +341,20 @@ fn the_error_of_a_failed_creation_outlasts_the_boot_timeout() {
     cloud.pass(1000);
     cloud.assert_reports("could not be created: sold out");
 }
+
+#[test]
+fn a_machine_stays_while_a_crashed_instance_keeps_its_room_there() {
+    let mut cloud = Cloud::new(json!({"idleSeconds": 30}));
+    cloud
+        .pools
+        .jobs
+        .cluster
+        .put("web", app(json!({"backoffSeconds": 50})));
+    cloud.pass(200);
+    let task = cloud.pools.jobs.cluster.tasks("web").remove(0);
+    cloud
+        .pools
+        .report_as(&task, regency_types::TaskState::Failed, "crashed");
+    cloud.pass(200);
+    assert_eq!((cloud.n_created, cloud.n_serving()), (1, 1));
+}

@@ -56,9 +56,15 @@ pub(super) fn step<'a>(
     let (mut current, outdated): (Vec<_>, Vec<_>) = active
         .into_iter()
         .partition(|it| it.marks.config == definition.config);
-    let displaced: Vec<_> = current
+    let mut displaced: Vec<_> = current
         .extract_if(.., |it| it.is_displaced && !app.is_resident())
         .collect();
+    if displaced.len() > 1 {
+        // A replacement was placed as if all of them were gone. The one whose place it has taken goes first.
+        let constraints = definition.constraints().unwrap_or_default();
+        let staying = ConstraintCounts::new(constraints, current.iter().map(|it| &*it.host));
+        displaced.sort_by_cached_key(|it| staying.violated(&it.host, wanted).is_some());
+    }
     let mut n_current = current.len() + displaced.len();
     // One at a time is replaced ahead of its end.
     let n_ahead = usize::from(!displaced.is_empty());

@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use regency_planner::{
-    AppDemands, Cluster, IdleVolume, Lane, Owner, PendingTasks, Restart, Shape, VolumeDemand,
-    WaitingApp,
+    AppDemands, Cluster, Lane, Owner, PendingTasks, Restart, Shape, VolumeDemand, WaitingApp,
 };
 use regency_resources::{Milli, Quantities, role};
 use regency_state::State;
@@ -15,6 +14,7 @@ use regency_types::{AgentId, ClusterTime, DurationMs, Generation};
 use regency_workload::fit::SCALARS;
 
 use super::{Demand, LaunchHold};
+use crate::shape::idle_volume;
 use crate::volume::VolumeSet;
 use crate::{Catalog, Rights, shape};
 
@@ -77,7 +77,11 @@ impl WaitingApps {
             let count = demand
                 .n_wanted()
                 .checked_sub(demand.n_launched_since(catalog))?;
-            let shape = demand.shape(catalog, region);
+            let mut shape = demand.shape(catalog, region);
+            if let Some(volumes) = &mut shape.volumes {
+                // No new machine has them.
+                volumes.idle.clear();
+            }
             Some(PendingTasks {
                 predecessor: demand.predecessor.as_deref().filter(|_| demand.count == 0),
                 ..shape::pending(&demand.definition.app.id, shape, count)
@@ -106,10 +110,12 @@ impl WaitingApps {
                 let n_earlier = n_diagnoses.entry(&pool.role).or_default();
                 *n_earlier += 1;
                 let is_diagnosed = !pool.quota.guarantees.is_empty() && *n_earlier <= DIAGNOSES_MAX;
+                let each = match app.is_resident() {
+                    true => demand.shape(catalog, region).amounts_with_new_volumes(),
+                    false => demand.amounts(),
+                };
                 let times = |n: usize| -> Quantities {
-                    let sums = demand
-                        .amounts()
-                        .map(|it| Milli(it.0.saturating_mul(n as i64)));
+                    let sums = each.map(|it| Milli(it.0.saturating_mul(n as i64)));
                     SCALARS.map(str::to_owned).into_iter().zip(sums).collect()
                 };
                 Some(WaitingApp {
@@ -316,12 +322,5 @@ impl Demand {
             shape: Box::new(move |_| Some(self.shape(catalog, region))),
             demands: Box::new(std::iter::once(demand)),
         })
-    }
-}
-
-fn idle_volume(set: &VolumeSet) -> IdleVolume {
-    IdleVolume {
-        agent: set.agent.clone(),
-        resources: set.resources.clone(),
     }
 }

@@ -8,6 +8,7 @@ use regency_workload::framework::SERVICES;
 use regency_workload::preview::field_changes;
 use serde_json::json;
 
+use crate::instance::instance_of;
 use crate::{
     AcceptedRoles, Catalog, Definition, Deployment, Instance, Rights, RunAs, Service, shape,
 };
@@ -131,6 +132,10 @@ pub fn changes(
             let mut shape = shape::beside(after, new?, default_roles, region, |_| true);
             if let Some(volumes) = &mut shape.volumes {
                 volumes.n_new = wanted.saturating_sub(n_volumes);
+                let used: BTreeSet<&str> = kept.iter().map(|it| instance_of(it.id())).collect();
+                let owned = service.volumes.values().filter(|it| service.owns(it));
+                let idle = owned.filter(|it| !used.contains(it.instance.as_str()));
+                volumes.idle = idle.map(|it| shape::idle_volume(it)).collect();
             }
             Some(shape::pending(&service.id, shape, count))
         };

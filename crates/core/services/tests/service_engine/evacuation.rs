@@ -159,3 +159,24 @@ fn a_move_that_waits_for_an_unhealthy_instance_is_a_problem() {
         ["service-degraded"]
     );
 }
+
+#[test]
+fn of_two_moving_instances_the_one_stops_whose_rack_the_replacement_has_taken() {
+    for (spare_host, remaining) in [("a2", [0, 1]), ("b2", [1, 0])] {
+        let mut cluster = Fixture::new(&["a1", "b1", spare_host]);
+        let spare = cluster.attached.pop_last().unwrap();
+        cluster.put(
+            "web",
+            app(json!({"instances": 2, "constraints": [["rack", "UNIQUE"]]})),
+        );
+        cluster.settle();
+        let drained = cluster.attached.clone();
+        cluster.attached.insert(spare);
+        for agent in &drained {
+            evacuate(&mut cluster, agent, Some(Evacuation::Drain));
+        }
+        cluster.settle();
+        let counts: Vec<_> = drained.iter().map(|it| n_on(&cluster, it)).collect();
+        assert_eq!(counts, remaining);
+    }
+}

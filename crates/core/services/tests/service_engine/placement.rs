@@ -240,3 +240,17 @@ fn an_app_that_is_grouped_by_host_waits_for_the_offer_of_an_agent_with_room() {
     cluster.pass(5_000);
     assert_eq!(racks(&cluster), "aaabbb");
 }
+
+#[test]
+fn instances_in_groups_keep_all_their_room_through_a_back_off() {
+    let mut cluster = Fixture::new(&["a1", "b1"]);
+    let fields = json!({"instances": 4, "cpus": 1, "backoffSeconds": 50, "constraints": [["rack", "GROUP_BY", 2]]});
+    cluster.put("web", app(fields));
+    cluster.settle();
+    for task in cluster.tasks("web") {
+        cluster.report(&task, TaskState::Failed, None);
+    }
+    (0..6).for_each(|_| cluster.pass(5_000));
+    let claim = cluster.state.claim("app /web").unwrap();
+    assert_eq!(claim.charged().get("cpus").to_string(), "4");
+}

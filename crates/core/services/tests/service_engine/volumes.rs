@@ -1,5 +1,6 @@
 //! Tests of the ownership of persistent volumes: orders, orphans, takeovers and losses.
 
+use regency_api::plan::ChangePlan;
 use regency_api::volumes::{VolumeChanges, VolumeState};
 use regency_services::request::{KillMode, TaskSelection};
 use regency_services::{problems, view};
@@ -31,6 +32,10 @@ pub(super) fn problem_kinds(cluster: &Fixture) -> Vec<String> {
 
 /// Submits a request, and returns what its plan says of volumes.
 fn submit(cluster: &mut Fixture, request: &Request) -> VolumeChanges {
+    submit_with_plan(cluster, request).volumes
+}
+
+fn submit_with_plan(cluster: &mut Fixture, request: &Request) -> ChangePlan {
     let before = cluster.catalog.clone();
     let deployment = cluster.submit(request, false).unwrap();
     let catalogs = [&before, &cluster.catalog];
@@ -47,7 +52,6 @@ fn submit(cluster: &mut Fixture, request: &Request) -> VolumeChanges {
         &|_| Ok(()),
     )
     .remove(0)
-    .volumes
 }
 
 fn group(apps: &[Value]) -> Request {
@@ -240,5 +244,16 @@ fn the_volume_of_a_running_instance_is_resumed_before_that_of_an_unreachable_one
         cluster.run();
         cluster.pass(60_000);
         assert_eq!(cluster.tasks("db")[0].agent, tasks[1 - lost].agent);
+    }
+}
+
+#[test]
+fn a_plan_tries_an_upgrade_on_the_agent_of_the_volume() {
+    let mut cluster = Fixture::new(&["a"]);
+    for (mem, fits) in [(600, true), (1_000, true), (1_001, false)] {
+        let request = group(&[database(json!({"id": "db", "mem": mem}))]);
+        let obstacle = submit_with_plan(&mut cluster, &request).obstacle;
+        assert_eq!(obstacle.is_none(), fits, "{mem}: {obstacle:?}");
+        cluster.settle();
     }
 }
