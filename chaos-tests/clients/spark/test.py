@@ -16,6 +16,7 @@ import time
 import jobs
 import proxy
 from lending import lending
+from sharing import sharing
 from application import AGENT, CALM, JVM, SETTINGS, Application, get
 from cluster import Cluster
 
@@ -210,7 +211,7 @@ def page(cluster, **variables):
     assert '499500' in done.stdout.decode().splitlines(), done.stdout.decode()
 
 
-SCENARIOS = [leaders, accepts, agent, dispatcher, dynamic, page, secured, lending]
+SCENARIOS = [leaders, accepts, agent, dispatcher, dynamic, page, secured, lending, sharing]
 
 
 def main(binary, names):
