@@ -20,6 +20,9 @@ const SETTLING: Duration = Duration::from_secs(1);
 const REST: Duration = Duration::from_secs(10);
 const LOG_BYTES: &str = "regency_raft_log_live_bytes";
 
+/// The log measures itself once a second, and only when it is written (`MEASURE_EVERY` in `raft-store`).
+const LOG_BYTES_LAG: Duration = Duration::from_secs(3);
+
 /// Values by their names.
 type Figures = Vec<(String, f64)>;
 
@@ -64,7 +67,7 @@ async fn log_bytes(program: &Path, shrink: u32) -> anyhow::Result<Figures> {
                 .create_apps(&format!("/group-{number}"), 1, 1, SMALL_CPUS)
                 .await?;
             testbed.leader.wait_for_deployments(POLL_INTERVAL).await?;
-            sleep(SETTLING / shrink).await;
+            sleep(LOG_BYTES_LAG).await;
             sizes.push(testbed.leader.metric(LOG_BYTES).await?);
         }
         ensure!(sizes.is_sorted(), "the log was purged");
