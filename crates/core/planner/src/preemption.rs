@@ -50,6 +50,7 @@ impl<'a> Cluster<'a> {
         }
         let short = self.short_resources(request, access);
         let has_guarantee = !self.account(pool).quota.guarantees.is_empty();
+        let mut options = Vec::new();
         for is_for_guarantee in [true, false].into_iter().filter(|it| has_guarantee || !it) {
             let candidates = self.victims_in_order(pool, &short, |victim| {
                 self.may_lose_to(victim, pool, priority, is_for_guarantee)
@@ -64,14 +65,25 @@ impl<'a> Cluster<'a> {
             else {
                 continue;
             };
+            self.set_chosen(&victims, false);
             if !self.fits_one_entry(&victims) {
-                self.set_chosen(&victims, false);
                 continue;
             }
-            let kill = |victim| (victim, self.rule(victim, pool, priority, is_for_guarantee));
-            return Some((victims.into_iter().map(kill).collect(), placement));
+            // Its own attempts may have been chosen only to bring the pool back within its guarantee.
+            let has_own_victims = victims
+                .iter()
+                .any(|it| self.attempts.victims[*it].pool == pool);
+            options.push((is_for_guarantee, victims, placement));
+            if !has_own_victims {
+                break;
+            }
         }
-        None
+        let (is_for_guarantee, victims, placement) = options
+            .into_iter()
+            .min_by_key(|(_, victims, placement)| (Reverse(placement.len()), victims.len()))?;
+        self.set_chosen(&victims, true);
+        let kill = |victim| (victim, self.rule(victim, pool, priority, is_for_guarantee));
+        Some((victims.into_iter().map(kill).collect(), placement))
     }
 
     /// False if a demand of this priority can certainly preempt nobody.
@@ -471,5 +483,29 @@ mod tests {
         site.want(Work::app("large", 3, 1).in_role("p"));
         site.settle();
         assert_eq!(site.n_killed, 0);
+    }
+
+    #[test]
+    fn a_pool_above_its_guarantee_preempts_no_more_of_its_own_work_than_needed() {
+        let mut site = Site::new(&["cpus:6"]);
+        site.set_pool(Pool::new("p").guarantee("cpus:2"));
+        site.want(Work::run("batch", 1, 6).in_role("p").preemptible());
+        site.settle();
+        site.want(Work::app("web", 2, 1).in_role("p"));
+        site.settle();
+        assert_eq!(site.running(), json!({"batch": 4, "web": 1}));
+        assert_eq!(site.n_killed, 2);
+    }
+
+    #[test]
+    fn a_borrower_on_an_agent_that_is_out_of_use_covers_no_loan() {
+        let mut site = Site::new(&["cpus:2", "cpus:2"]);
+        site.set_pool(Pool::new("ml").guarantee("cpus:2").lending());
+        site.want(Work::run("borrower", 2, 1).in_role("batch").preemptible());
+        site.settle();
+        site.deactivate(0);
+        site.want(Work::app("web", 2, 1).in_role("web"));
+        site.settle();
+        assert_eq!(site.running(), json!({"borrower": 1}));
     }
 }

@@ -11,7 +11,8 @@ use crate::shape::Shape;
 /// The rank of a node for one task. The least is taken first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct NodeRank {
-    /// With `hostname:GROUP_BY`, the instances of the same app on it.
+    /// With `hostname:GROUP_BY`, the instances of the same app on it. With another GROUP_BY, 1 if its group has any:
+    /// the constraint itself keeps only those groups even.
     n_in_group: usize,
     /// It has GPUs that the task does not need.
     wastes_gpus: bool,
@@ -43,7 +44,7 @@ impl NodeRank {
             n_in_group: if shape.is_spread_over_hosts() {
                 n_siblings
             } else {
-                0
+                shape.needs.crowding(node.host).min(1)
             },
             wastes_gpus: node.has_gpus && !shape.needs_gpus(),
             moves_to_spare: shape.is_moving && node.group.is_some() && n_tasks == 0,

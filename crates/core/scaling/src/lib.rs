@@ -13,6 +13,7 @@
 //! | [`problems`] | the problems in the status of a round |
 
 mod document;
+mod host_samples;
 mod lifecycle;
 mod name;
 pub mod problems;

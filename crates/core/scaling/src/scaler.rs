@@ -11,6 +11,7 @@ use regency_workload::constraint::Hosts;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::document::{Group, Machine, MachinePhase, ScalingDocument as _};
+use crate::host_samples::HostSamples;
 use crate::lifecycle::{Inventory, has_partial_inventory, needed_calls};
 use crate::name::GroupName;
 use crate::program::{Operation, ProgramCall, ProgramSettings, machine_name};
@@ -59,6 +60,7 @@ pub struct Scaler {
     n_names: u64,
     state: State,
     hosts: Hosts,
+    host_samples: HostSamples,
     inventory: Inventory,
     idle_since: BTreeMap<AgentId, ClusterTime>,
     /// The groups that lacked machines in the last round. Demand is counted a moment after the free resources, so it
@@ -132,7 +134,9 @@ impl Scaler {
                     .calls
                     .begin(needed_calls(&snapshot), program.calls_max, now);
         }
+        self.host_samples.follow(&snapshot);
         let sizer = GroupSizer {
+            host_samples: &self.host_samples,
             inputs: &inputs,
             snapshot: &snapshot,
             calls: &self.inventory.calls,

@@ -14,6 +14,7 @@ use regency_workload::framework::SERVICES;
 
 use crate::ScalerInputs;
 use crate::document::Group;
+use crate::host_samples::HostSamples;
 use crate::lifecycle::has_partial_inventory;
 use crate::name::{GroupName, MachineName};
 use crate::program::{CallLog, Operation};
@@ -53,6 +54,7 @@ pub(crate) struct GroupSizer<'a, 'm> {
     pub(crate) inputs: &'m ScalerInputs<'a>,
     pub(crate) snapshot: &'a GroupSnapshot<'a>,
     pub(crate) calls: &'m CallLog,
+    pub(crate) host_samples: &'m HostSamples,
     /// Since when each agent has been [underused](is_underused).
     pub(crate) idle_since: &'m BTreeMap<AgentId, ClusterTime>,
 }
@@ -137,9 +139,12 @@ impl<'a> GroupSizer<'a, '_> {
         let mut leftovers = Vec::new();
         for tasks in self.inputs.pending {
             let spares_gpus = LazyCell::new(|| self.fits_template_without_gpus(tasks));
-            let placement = trial.place(tasks, |it| {
-                !(it.kind == NodeKind::New && has_gpus(it.agent) && *spares_gpus)
-            });
+            let excluded = self.host_samples.excluded_groups(tasks);
+            let is_unsuitable = |node: &Node<'_>| {
+                node.group.is_some_and(|it| excluded.contains(&it))
+                    || (has_gpus(node.agent) && *spares_gpus)
+            };
+            let placement = trial.place(tasks, |it| it.kind != NodeKind::New || !is_unsuitable(it));
             leftovers.extend(placement.err().map(|obstacle| (tasks, obstacle)));
         }
         (trial, leftovers)
@@ -357,11 +362,15 @@ impl<'a> GroupSizer<'a, '_> {
                 )
             })
             .collect();
+        let excluded = self.host_samples.excluded_groups(tasks);
         let (mut reasons, mut misses) = (Vec::new(), Vec::new());
         for (name, group, (agent, host)) in &samples {
             match Node::new(NodeKind::New, agent, host, None).check(shape) {
                 Err(miss) => misses.push((miss, host)),
                 Ok(()) if spares_gpus && has_gpus(agent) => {}
+                Ok(()) if excluded.contains(&name.as_str()) => reasons.push(format!(
+                    "its constraints exclude the agents that {name} has had"
+                )),
                 Ok(_) if self.backs_off(name, group) => {
                     reasons.push(format!("the machines of {name} do not come"))
                 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use regency_planner::{IdleVolume, Owner, PendingTasks, Shape, VolumeNeeds};
 use regency_resources::Milli;
 use regency_wire::abilities;
-use regency_workload::constraint::Host;
+use regency_workload::constraint::{Constraint, Host};
 use regency_workload::fit::{Requirements, TaskDemand};
 
 use crate::volume::VolumeSet;
@@ -37,9 +37,13 @@ pub(crate) fn beside<'a>(
             .map(AsRef::as_ref)
             .collect()
     } else {
-        let present = current
-            .iter()
-            .filter(|it| it.is_present() && !it.is_displaced);
+        // An app that stops first cannot choose afterwards which instance its successor replaces. So the displaced ones
+        // that still run count, unless that would tie the app to the agents that it leaves.
+        let counts_displaced =
+            !app.may_overlap() && !constraints.iter().any(Constraint::follows_placed_tasks);
+        let present = current.iter().filter(|it| {
+            it.is_present() && (!it.is_displaced || (counts_displaced && it.is_active()))
+        });
         present.map(|it| &*it.host).collect()
     };
     let mut instances = BTreeMap::new();

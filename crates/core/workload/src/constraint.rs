@@ -141,6 +141,12 @@ impl Constraint {
         matches!(self.operator, Operator::GroupBy(_))
     }
 
+    /// Whether it can demand a value that placed tasks have.
+    #[must_use]
+    pub fn follows_placed_tasks(&self) -> bool {
+        matches!(self.operator, Operator::Cluster | Operator::GroupBy(_))
+    }
+
     /// Whether it is `hostname:GROUP_BY` without a number, which leaves out full hosts. Unlike a rack, a host gets no
     /// room from a new machine.
     #[must_use]

@@ -138,6 +138,12 @@ impl<'a> Requirements<'a> {
             .map_or(Ok(()), |index| Err(Mismatch::Constraint(index)))
     }
 
+    /// The tasks that share a GROUP_BY group with `host`.
+    #[must_use]
+    pub fn crowding(&self, host: &Host) -> usize {
+        self.spread.crowding(host)
+    }
+
     /// Selects the scalar resources that a task would get from `free`.
     ///
     /// # Errors

@@ -117,7 +117,7 @@ impl<'a> Cluster<'a> {
             self.vacate(Sign::Plus, task);
             return false;
         }
-        if run.is_preemptible {
+        if run.is_preemptible && at.is_some() {
             let account = self.account_mut(pool);
             account.preemptible.add_all(&charged(&task.resources));
         }
@@ -137,12 +137,14 @@ impl<'a> Cluster<'a> {
                 continue;
             }
             let pool = victim.pool;
-            let amounts = victim.amounts.clone();
+
             for task in victim.tasks.clone() {
                 self.vacate(sign, task);
+                if self.usable_node_of(&task.agent).is_some() {
+                    let preemptible = &mut self.account_mut(pool).preemptible;
+                    change_amounts(preemptible, opposite(sign), &charged(&task.resources));
+                }
             }
-            let preemptible = &mut self.account_mut(pool).preemptible;
-            change_amounts(preemptible, opposite(sign), &amounts);
         }
     }
 }

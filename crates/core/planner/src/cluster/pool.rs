@@ -58,6 +58,7 @@ pub(crate) struct Account {
     pub(crate) ending: Quantities,
     /// The part of `used` that returns when all runs have ended.
     pub(crate) of_runs: Quantities,
+    /// The part of `used` that preemption would turn into room on nodes in use.
     pub(crate) preemptible: Quantities,
     /// Whether others may borrow its unused guarantee now.
     pub(crate) lends: bool,

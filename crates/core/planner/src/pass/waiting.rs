@@ -124,20 +124,27 @@ impl<'a> Pass<'_, 'a> {
             &owner,
             self.now,
         );
-        let rivals = match old {
-            Some(_) => Vec::new(),
-            None => self.rivals(pool, amounts, waited >= STARVATION),
+        let rivals = self.rivals(pool, amounts, waited >= STARVATION);
+        let is_open = |node| {
+            old.as_ref().is_some_and(|it| it.parts.contains_key(&node))
+                || !rivals.iter().any(|it| self.could_use(it, node))
         };
-        let is_open = |node| !rivals.iter().any(|it| self.could_use(it, node));
         let access = self.access(at);
-        let old =
-            old.filter(|it| self.is_valid(pool, it, access) && self.matches_shape(at, role, it));
-        // The agents with the most free are soonest ready. Those with the least take nothing from a guarantee.
-        let new = [true, false].into_iter().find_map(|is_readiest_first| {
+        // Such a claim keeps room from other pools that its own may not use yet.
+        let exceeds_limit =
+            |claim: &WaitingClaim| !self.cluster.account(pool).allows(&self.idle_part(claim));
+        // The agents with the most free are soonest ready. Those with the least take nothing from a guarantee or limit.
+        let mut placements = [true, false].into_iter().filter_map(|is_readiest_first| {
             let parts = self.place_after_jobs(at, role, is_readiest_first, &is_open)?;
             Some(WaitingClaim::new(owner.clone(), parts))
                 .filter(|it| self.spares_guarantees(pool, it))
         });
+        let mut new = Vec::from_iter(placements.next());
+        if new.iter().any(exceeds_limit) {
+            new.extend(placements);
+        }
+        let old =
+            old.filter(|it| self.is_valid(pool, it, access) && self.matches_shape(at, role, it));
         let ready_time = |claim: &WaitingClaim| {
             let parts = claim.parts.iter();
             parts
@@ -145,7 +152,9 @@ impl<'a> Pass<'_, 'a> {
                 .max()
         };
         // Of two that are ready at the same time, the first stays.
-        old.into_iter().chain(new).min_by_key(ready_time)
+        old.into_iter()
+            .chain(new)
+            .min_by_key(|it| (exceeds_limit(it), ready_time(it)))
     }
 
     /// Keeps from outside frameworks what the allocator does not know yet to be claimed.
@@ -258,6 +267,16 @@ impl<'a> Pass<'_, 'a> {
         last_needed.map_or(NEVER, |(time, _)| time)
     }
 
+    /// The amounts that a claim keeps idle while it waits.
+    fn idle_part(&self, claim: &WaitingClaim) -> Quantities {
+        let mut sum = Quantities::new();
+        for (node, part) in &claim.parts {
+            let free = self.cluster.nodes[*node].room_at(Horizon::Soon);
+            sum.add_all(&charged(part).least(&charged(&free)));
+        }
+        sum
+    }
+
     /// Whether the claim leaves enough free for the guarantees of the other pools in which outside frameworks want
     /// offers. Unlike runs and apps, these cannot take from a claim.
     fn spares_guarantees(&self, pool: PoolName<'_>, claim: &WaitingClaim) -> bool {
@@ -269,20 +288,14 @@ impl<'a> Pass<'_, 'a> {
         for other in wanted.filter(|it| *it != pool) {
             owed.add_all(&cluster.account(other).lack());
         }
-        let held = |claim: &WaitingClaim| {
-            let mut sum = Quantities::new();
-            for (node, part) in &claim.parts {
-                let free = cluster.nodes[*node].room_at(Horizon::Soon);
-                sum.add_all(&charged(part).least(&charged(&free)));
-            }
-            sum
-        };
         let confirmed = cluster.waiting.values().filter(|it| it.is_confirmed);
         let open = confirmed.fold(cluster.headroom(Horizon::Soon), |open, it| {
-            open.less(&held(it))
+            open.less(&self.idle_part(it))
         });
         cluster.class_of_claim(pool, claim).is_below_guarantee
-            || open.less(&held(claim)).contains(&owed.least(&open))
+            || open
+                .less(&self.idle_part(claim))
+                .contains(&owed.least(&open))
     }
 
     /// The work of pools that rank before this one, whose room a new claim must leave alone. Without this, pools would
@@ -414,5 +427,18 @@ mod tests {
         site.want(Work::run("small", 1, 1).in_role("p"));
         site.settle();
         assert_eq!(site.running(), json!({"blocker": 1, "train": 1}));
+    }
+
+    #[test]
+    fn a_run_that_waits_for_its_limit_leaves_the_empty_agent_to_other_pools() {
+        let mut site = Site::new(&["cpus:4", "cpus:4"]);
+        site.set_pool(Pool::new("a").limit("cpus:4"));
+        site.want(Work::run("first", 3, 1).in_role("a"));
+        site.settle();
+        site.want(Work::run("large", 4, 1).in_role("a"));
+        site.settle();
+        site.want(Work::app("web", 2, 1).in_role("b"));
+        site.settle();
+        assert_eq!(site.running(), json!({"first": 1, "web": 1}));
     }
 }

@@ -202,7 +202,7 @@ impl Cloud {
             let environment = &machine.call.environment;
             let spec = AgentSpec {
                 info: agent_info(&environment["MACHINE_ATTRIBUTES"]).into(),
-                hostname: name.to_string(),
+                hostname: format!("{name}.example"),
                 address: format!("{name}:5051"),
                 total: parse::resources(
                     self.real_resources

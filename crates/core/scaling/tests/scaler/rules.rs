@@ -358,3 +358,12 @@ fn a_machine_stays_while_a_crashed_instance_keeps_its_room_there() {
     cloud.pass(200);
     assert_eq!((cloud.n_created, cloud.n_serving()), (1, 1));
 }
+
+#[test]
+fn buying_ends_when_a_constraint_excludes_the_real_host_names() {
+    let mut cloud = Cloud::new(json!({"idleSeconds": 30}));
+    let fields = json!({"constraints": [["hostname", "UNLIKE", ".*example"]]});
+    cloud.pools.jobs.cluster.put("web", app(fields));
+    assert_eq!((cloud.pass(600), cloud.n_created), (0, 2));
+    cloud.assert_reports("its constraints exclude the agents that g has had");
+}

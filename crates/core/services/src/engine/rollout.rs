@@ -59,15 +59,12 @@ pub(super) fn step<'a>(
     let mut displaced: Vec<_> = current
         .extract_if(.., |it| it.is_displaced && !app.is_resident())
         .collect();
-    if displaced.len() > 1 {
-        // A replacement was placed as if all of them were gone. The one whose place it has taken goes first.
-        let constraints = definition.constraints().unwrap_or_default();
-        let staying = ConstraintCounts::new(constraints, current.iter().map(|it| &*it.host));
-        displaced.sort_by_cached_key(|it| staying.violated(&it.host, wanted).is_some());
-    }
     let mut n_current = current.len() + displaced.len();
-    // One at a time is replaced ahead of its end.
-    let n_ahead = usize::from(!displaced.is_empty());
+    if n_current > wanted && !app.constraints.is_empty() {
+        put_replaced_last(definition, &current, &mut displaced);
+    }
+    // One at a time is replaced ahead of its end, and only while none is missing, since it must not preempt.
+    let n_ahead = usize::from(!displaced.is_empty() && n_current >= wanted);
     let n_launches = (wanted + n_ahead).saturating_sub(n_current).min(room);
     if current.len() > wanted {
         keep_groups_even(definition, &mut current);
@@ -114,6 +111,24 @@ pub(super) fn step<'a>(
         kills,
         n_launches,
         predecessor,
+    }
+}
+
+/// A replacement is placed as if all displaced instances were gone. This moves one whose place it has taken to the end.
+fn put_replaced_last(definition: &Definition, current: &[&Instance], displaced: &mut [&Instance]) {
+    let constraints = definition.constraints().unwrap_or_default();
+    let is_replaced = |instance: &&Instance| {
+        let others = current
+            .iter()
+            .chain(&*displaced)
+            .filter(|it| it.id() != instance.id());
+        let counts = ConstraintCounts::new(constraints, others.map(|it| &*it.host));
+        counts
+            .violated(&instance.host, definition.app.instances as usize)
+            .is_some()
+    };
+    if let Some(index) = displaced.iter().rposition(is_replaced) {
+        displaced[index..].rotate_left(1);
     }
 }
 

@@ -109,7 +109,7 @@ impl Demand {
             for instance in service
                 .instances
                 .values()
-                .filter(|it| it.is_present() && !it.is_displaced)
+                .filter(|it| it.is_present() && (!it.is_displaced || it.is_active()))
             {
                 digest.update(&instance.task.generation.0.to_le_bytes());
             }

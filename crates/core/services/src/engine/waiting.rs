@@ -229,7 +229,11 @@ impl Demand {
             &self.definition,
             self.default_roles,
             region,
-            |_| true,
+            |instance| {
+                self.predecessor
+                    .as_ref()
+                    .is_none_or(|it| it.key != instance.task.key)
+            },
         );
         if let Some(volumes) = &mut shape.volumes {
             volumes.idle = self.idle_volumes.iter().map(|it| idle_volume(it)).collect();
@@ -293,8 +297,11 @@ impl Demand {
         let stopped = predecessor.filter(|it| !is_running(it));
         let vacated = self.open_vacancies(n_launched).map(|it| &*it.task);
         // No job is killed for an instance that only moves.
-        let counts = service.counts();
-        let only_moves = counts.displaced > 0 && counts.up_to_date >= app.instances as usize;
+        let current = service.instances.values().filter(|it| {
+            it.is_active() && it.is_present() && it.marks.config == self.definition.config
+        });
+        let only_moves =
+            service.counts().displaced > 0 && current.count() >= app.instances as usize;
         let demand = regency_planner::Demand {
             owner: self.owner(),
             sequence: self.since.0,

@@ -160,23 +160,30 @@ fn a_move_that_waits_for_an_unhealthy_instance_is_a_problem() {
     );
 }
 
+/// Drains both agents of an app that has one instance in each rack, and returns how many are left on each.
+fn drain_two_racks(spare_host: &str, over_capacity: u32) -> Vec<usize> {
+    let mut cluster = Fixture::new(&["a1", "b1", spare_host]);
+    let spare = cluster.attached.pop_last().unwrap();
+    let strategy = json!({"minimumHealthCapacity": 0.5, "maximumOverCapacity": over_capacity});
+    cluster.put("web", app(json!({"instances": 2, "constraints": [["rack", "UNIQUE"]], "upgradeStrategy": strategy})));
+    cluster.settle();
+    let drained = cluster.attached.clone();
+    cluster.attached.insert(spare);
+    for agent in &drained {
+        evacuate(&mut cluster, agent, Some(Evacuation::Drain));
+    }
+    cluster.settle();
+    drained.iter().map(|it| n_on(&cluster, it)).collect()
+}
+
 #[test]
 fn of_two_moving_instances_the_one_stops_whose_rack_the_replacement_has_taken() {
-    for (spare_host, remaining) in [("a2", [0, 1]), ("b2", [1, 0])] {
-        let mut cluster = Fixture::new(&["a1", "b1", spare_host]);
-        let spare = cluster.attached.pop_last().unwrap();
-        cluster.put(
-            "web",
-            app(json!({"instances": 2, "constraints": [["rack", "UNIQUE"]]})),
-        );
-        cluster.settle();
-        let drained = cluster.attached.clone();
-        cluster.attached.insert(spare);
-        for agent in &drained {
-            evacuate(&mut cluster, agent, Some(Evacuation::Drain));
-        }
-        cluster.settle();
-        let counts: Vec<_> = drained.iter().map(|it| n_on(&cluster, it)).collect();
-        assert_eq!(counts, remaining);
-    }
+    assert_eq!(drain_two_racks("a2", 1), [0, 1]);
+    assert_eq!(drain_two_racks("b2", 1), [1, 0]);
+}
+
+#[test]
+fn an_instance_that_stops_first_does_not_move_into_the_rack_of_another() {
+    assert_eq!(drain_two_racks("a2", 0)[1], 1);
+    assert_eq!(drain_two_racks("b2", 0)[0], 1);
 }

@@ -254,3 +254,14 @@ fn instances_in_groups_keep_all_their_room_through_a_back_off() {
     let claim = cluster.state.claim("app /web").unwrap();
     assert_eq!(claim.charged().get("cpus").to_string(), "4");
 }
+
+#[test]
+fn group_by_without_a_number_uses_a_further_rack_before_a_further_host() {
+    let mut cluster = Fixture::new(&["a1", "a2", "b1"]);
+    cluster.put(
+        "web",
+        app(json!({"instances": 2, "constraints": [["rack", "GROUP_BY"]]})),
+    );
+    cluster.settle();
+    assert_eq!(racks(&cluster), "ab");
+}
