@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use regency_resources::{Quantities, Resources, Sign};
 use regency_state::charged;
-use regency_state::model::Claim;
+use regency_state::model::{Claim, Task};
 use regency_types::AgentId;
 use regency_workload::framework::{JOBS, SERVICES};
 
@@ -55,16 +55,18 @@ impl<'a> Cluster<'a> {
         let claims = self.state.claims().filter(|it| is_wanted(it));
         let claims: Vec<&Claim> = claims.map(AsRef::as_ref).collect();
         let assured = claims.iter().filter(|it| it.is_assured);
-        self.vacate_ending_instances(assured.flat_map(|it| it.parts.keys()));
+        self.vacate_ending_instances(assured.flat_map(|it| it.parts.keys()), |_| true);
         for claim in claims {
             self.add_claim(claim);
         }
     }
 
-    /// Counts the room of the instances that are being killed on these agents as coming. It is called once.
+    /// Counts the room of the instances that are being killed on these agents as coming, if `is_known` selects them. It
+    /// is called once.
     pub(crate) fn vacate_ending_instances<'i>(
         &mut self,
         agents: impl Iterator<Item = &'i AgentId>,
+        is_known: impl Fn(&Task) -> bool,
     ) {
         let state = self.state;
         let agents: BTreeSet<&AgentId> = agents.collect();
@@ -74,7 +76,7 @@ impl<'a> Cluster<'a> {
             .flat_map(|it| &it.tasks)
             .filter(|it| SERVICES.has_id(it.framework.as_str()));
         for task in keys.filter_map(|key| state.task(key)) {
-            if task.kill.is_some() && task.is_charged() {
+            if task.kill.is_some() && task.is_charged() && is_known(task) {
                 self.vacate(Sign::Plus, task);
             }
         }

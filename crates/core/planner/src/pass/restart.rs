@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use regency_resources::{Quantities, Resources, Sign};
 use regency_state::model::{Claim, Task};
-use regency_state::{bounds, charged};
+use regency_state::{State, bounds, charged};
 use regency_types::DurationMs;
 use regency_workload::framework::SERVICES;
 
@@ -93,8 +93,9 @@ impl<'a> Pass<'_, 'a> {
     }
 
     /// Counts on the instances that are being killed wherever an assured claim or a successor may. A waiting claim must
-    /// not change the room that it was made for.
-    pub(super) fn vacate_ending_instances(&mut self) {
+    /// not change the room that it was made for. Nor does a kill count that is newer than the state `decided_on`: its app
+    /// has yet to ask for that room.
+    pub(super) fn vacate_ending_instances(&mut self, decided_on: Option<&State>) {
         let assured = self.cluster.state.claims().filter(|it| it.is_assured);
         let claimed = assured.flat_map(|it| it.parts.keys());
         let heads = self
@@ -102,8 +103,14 @@ impl<'a> Pass<'_, 'a> {
             .contenders
             .iter()
             .filter_map(|it| it.head.as_ref());
-        let vacated = heads.flat_map(|it| &it.restart.vacated).map(|it| &it.agent);
-        self.cluster.vacate_ending_instances(claimed.chain(vacated));
+        let vacated = heads.flat_map(|it| &it.restart.vacated);
+        let named: BTreeSet<_> = vacated.clone().map(|it| it.generation).collect();
+        let is_known = |task: &Task| {
+            let earlier = decided_on.and_then(|it| it.task(&task.key));
+            earlier.is_none_or(|it| it.kill.is_some()) || named.contains(&task.generation)
+        };
+        self.cluster
+            .vacate_ending_instances(claimed.chain(vacated.map(|it| &it.agent)), is_known);
     }
 
     /// Returns the lanes of the apps that have a claim, or a right to one.

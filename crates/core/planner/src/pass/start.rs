@@ -81,7 +81,7 @@ pub(crate) fn run(setup: Setup<'_, '_>) -> PassResult {
     }
     let [(_, app_lanes), (_, run_lanes)] = lanes;
     pass.add_lanes(app_lanes, SERVICES);
-    pass.vacate_ending_instances();
+    pass.vacate_ending_instances(apps.as_ref().and_then(|it| it.decided_on));
     pass.add_runs(runs.as_mut(), setup.uses_pools);
     // Before kept room is added, which may count on the quota of an instance that still runs.
     let mut kills = pass.cluster.preempt_overhang();

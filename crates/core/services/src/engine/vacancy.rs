@@ -15,6 +15,8 @@ use crate::{Instance, Service};
 
 /// For how long after its end a demand names a task. It makes a claim of the room in its next pass.
 const VACANCY_LIFE: DurationMs = DurationMs::from_secs(10);
+/// Most vacancies that a demand names for each instance that it lacks.
+const CHOICES_PER_INSTANCE: usize = 4;
 
 /// A task that is being killed or has just ended, and has no successor yet.
 #[derive(Debug, Clone)]
@@ -58,10 +60,14 @@ impl Demand {
             ..it.clone()
         });
         let mut vacated: Vec<Vacancy> = ended.chain(leaving).collect();
-        // If it needs fewer, it keeps the newest of those whose agents still take tasks.
+        // The planner chooses among more than are needed, except among volumes. The newest stay, on agents in use first.
+        let n_most = match self.definition.app.is_resident() {
+            true => self.n_lacking,
+            false => self.n_lacking.saturating_mul(CHOICES_PER_INSTANCE),
+        };
         let state = &inputs.catalog.state;
         vacated.sort_by_key(|it| state.agent(&it.task.agent).is_some_and(|it| it.is_active()));
-        self.vacated = vacated.split_off(vacated.len().saturating_sub(self.n_lacking));
+        self.vacated = vacated.split_off(vacated.len().saturating_sub(n_most));
         if self.definition.app.is_resident() {
             let tasks = self
                 .vacated
