@@ -24,7 +24,7 @@ const LOG_BYTES: &str = "regency_raft_log_live_bytes";
 const LOG_BYTES_LAG: Duration = Duration::from_secs(3);
 
 /// Values by their names.
-type Figures = Vec<(String, f64)>;
+type Measurements = Vec<(String, f64)>;
 
 #[derive(Debug, Clone, Copy, clap::ValueEnum)]
 pub(super) enum Scenario {
@@ -39,7 +39,7 @@ pub(super) enum Scenario {
 }
 
 impl Scenario {
-    pub(super) async fn measure(self, program: &Path, shrink: u32) -> anyhow::Result<Figures> {
+    pub(super) async fn measure(self, program: &Path, shrink: u32) -> anyhow::Result<Measurements> {
         match self {
             Self::LogBytes => log_bytes(program, shrink).await,
             Self::Waiting => waiting(program, shrink).await,
@@ -50,14 +50,14 @@ impl Scenario {
 }
 
 /// Two figures, and the second divided by the first.
-fn with_growth(mut pair: Figures) -> Figures {
+fn with_growth(mut pair: Measurements) -> Measurements {
     pair.push(("  growth".to_owned(), pair[1].1 / pair[0].1));
     pair
 }
 
-async fn log_bytes(program: &Path, shrink: u32) -> anyhow::Result<Figures> {
+async fn log_bytes(program: &Path, shrink: u32) -> anyhow::Result<Measurements> {
     const N_APPS: u32 = 5;
-    let mut figures = Figures::new();
+    let mut figures = Measurements::new();
     for n_agents in [200 / shrink, 2_000 / shrink] {
         let testbed = Testbed::start(program, n_agents).await?;
         let mut sizes = Vec::new();
@@ -81,7 +81,7 @@ async fn log_bytes(program: &Path, shrink: u32) -> anyhow::Result<Figures> {
     Ok(with_growth(figures))
 }
 
-async fn waiting(program: &Path, shrink: u32) -> anyhow::Result<Figures> {
+async fn waiting(program: &Path, shrink: u32) -> anyhow::Result<Measurements> {
     let n_agents = 200 / shrink;
     let n_apps = 500 / shrink;
     let n_runs = 3_000 / shrink;
@@ -92,7 +92,7 @@ async fn waiting(program: &Path, shrink: u32) -> anyhow::Result<Figures> {
     testbed.leader.wait_for_deployments(POLL_INTERVAL).await?;
     testbed.define_job("small", SMALL_CPUS, 32).await?;
     let idle = cpu_at_rest(&testbed, shrink).await?;
-    let mut small_runs = Figures::new();
+    let mut small_runs = Measurements::new();
     for numbers in [0..n_runs / 10, n_runs / 10..n_runs] {
         let name = format!("CPU ms for a small run behind {}", numbers.end);
         submit_large_runs(&testbed, numbers).await?;
@@ -145,7 +145,7 @@ async fn cpu_for_small_run(testbed: &mut Testbed, shrink: u32) -> anyhow::Result
     Ok((testbed.leader_cpu_ms()? - before) / f64::from(n_runs))
 }
 
-async fn instances(program: &Path, shrink: u32) -> anyhow::Result<Figures> {
+async fn instances(program: &Path, shrink: u32) -> anyhow::Result<Measurements> {
     const APPS_PER_REQUEST: u32 = 50;
     const INSTANCES_PER_APP: u32 = 100;
     let n_apps = 1_000 / shrink;
@@ -179,7 +179,7 @@ async fn instances(program: &Path, shrink: u32) -> anyhow::Result<Figures> {
     ])
 }
 
-async fn registration(program: &Path, shrink: u32) -> anyhow::Result<Figures> {
+async fn registration(program: &Path, shrink: u32) -> anyhow::Result<Measurements> {
     let n_agents = 40_000 / shrink;
     let testbed = Testbed::start(program, n_agents).await?;
     let seconds = testbed.registration.as_secs_f64();

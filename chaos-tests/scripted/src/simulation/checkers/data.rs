@@ -22,6 +22,7 @@ pub(super) struct DataChecker {
     backups: Vec<LastUse>,
     /// The last time at which each volume had a process that was not being killed.
     last_write: BTreeMap<String, WallTime>,
+    last_tick: WallTime,
     /// The count of the app when the launch of each task was decided.
     wanted_at_launch: BTreeMap<String, usize>,
     /// Whether a backup was restored, and no order has followed.
@@ -115,6 +116,20 @@ impl DataChecker {
         let writers = users.iter().filter(|(_, it)| it.signalled.is_none());
         self.last_write
             .extend(writers.filter_map(|(_, it)| Some((it.volume.clone()?, world.wall))));
+        // An instance whose machine has just failed is still one of the app's, and a scale-down may keep it.
+        let stored = world.stored_instances(AppName::Db);
+        for task in stored.filter(|it| it.is_charged() && it.kill.is_none() && !world.is_restored())
+        {
+            for id in volume_ids(&task.resources) {
+                // Only if it has run without a break: a launch on an older volume must still be found.
+                let was_written = self
+                    .last_write
+                    .get_mut(id)
+                    .filter(|it| **it == self.last_tick);
+                was_written.into_iter().for_each(|it| *it = world.wall);
+            }
+        }
+        self.last_tick = world.wall;
         let is_complete = users.iter().all(|(machine, it)| {
             world.is_attached(machine) && it.is_serving() && it.updates.is_empty()
         }) && world

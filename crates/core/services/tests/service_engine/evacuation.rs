@@ -177,7 +177,7 @@ fn drain_two_racks(spare_host: &str, over_capacity: u32) -> Vec<usize> {
 }
 
 #[test]
-fn of_two_moving_instances_the_one_stops_whose_rack_the_replacement_has_taken() {
+fn a_replacement_stops_the_moving_instance_of_its_own_rack() {
     assert_eq!(drain_two_racks("a2", 1), [0, 1]);
     assert_eq!(drain_two_racks("b2", 1), [1, 0]);
 }
