@@ -208,8 +208,10 @@ mod tests {
 
     #[test]
     fn the_rules_hold_in_rare_histories() {
-        let mixed = [1_682, 3_309, 10_007, 32_124, 60_064, 78_765, 85_096, 97_648]
-            .map(|it| (Profile::Mixed, it));
+        let mixed = [
+            1_682, 3_309, 10_007, 25_670, 32_124, 60_064, 78_765, 85_096, 97_648,
+        ]
+        .map(|it| (Profile::Mixed, it));
         let contention =
             [445, 565, 681, 742, 1_104, 1_274, 1_461].map(|it| (Profile::Contention, it));
         for (profile, seed) in mixed.into_iter().chain(contention) {

@@ -220,8 +220,13 @@ pub(super) fn reconcile_app<'a>(
             && rollout::free_slots(&newest.app, service, &active) == 0;
         let replacements = before.filter(|_| !is_blocked).and_then(|before| {
             let wanted = before.app.instances.min(newest.app.instances) as usize;
+            let mut definition = Arc::clone(before);
+            if before.app.is_resident() && newest.app.instances < before.app.instances {
+                // With the earlier count, an instance could start on an older or empty volume and be the one that stays.
+                Arc::make_mut(&mut definition).app.instances = newest.app.instances;
+            }
             demand(
-                before,
+                &definition,
                 wanted.saturating_sub(active.len()).min(rollout::free_slots(
                     &before.app,
                     service,
