@@ -239,6 +239,7 @@ async fn inject_faults<D: Driver>(
     coverage: &mut BTreeMap<Nemesis, FaultCoverage>,
 ) -> anyhow::Result<()> {
     wait_for_first_write(&injector.record).await?;
+    wait_for_first_upgrades(&injector.record, plan.scenario.heal_within).await;
     let begin = Instant::now();
     let end = begin + plan.run_for;
     let mut tick = interval(Duration::from_millis(BUCKET_MS));
@@ -321,6 +322,22 @@ async fn wait_for_first_write(record: &Recorder) -> anyhow::Result<()> {
         sleep(Duration::from_millis(BUCKET_MS)).await;
     }
     Ok(())
+}
+
+/// On a slow machine all faults could be over before any app is upgraded. An app that does not get that far fails the
+/// recovery.
+async fn wait_for_first_upgrades(record: &Recorder, limit: Duration) {
+    let deadline = Instant::now() + limit;
+    let have_begun = || {
+        record
+            .history()
+            .apps
+            .iter()
+            .all(|it| it.deployments.len() > 1)
+    };
+    while !have_begun() && Instant::now() < deadline {
+        sleep(Duration::from_millis(BUCKET_MS)).await;
+    }
 }
 
 /// Whether a write that started after this time succeeded.
