@@ -33,6 +33,9 @@ pub(crate) struct Work {
     pub(crate) roles: Vec<String>,
     pub(crate) cpus: u32,
     pub(crate) gpus: u32,
+    pub(crate) disk: u32,
+    /// The disk of a new volume for each task. It is launched as plain disk.
+    pub(crate) volume: u32,
     pub(crate) constraints: Vec<Constraint>,
     /// The tasks that it wants in all.
     pub(crate) count: usize,
@@ -461,6 +464,8 @@ impl Site {
         work.vacated = None;
         let mut resources = Resources::from_scalar("cpus", Milli::from_units(work.cpus.into()));
         resources += Resources::from_scalar("gpus", Milli::from_units(work.gpus.into()));
+        let disk = work.disk + work.volume;
+        resources += Resources::from_scalar("disk", Milli::from_units(disk.into()));
         let n_tasks = offer.resources.scalar("cpus").0 / resources.scalar("cpus").0;
         let task = |n| {
             LaunchSpec::Valid(TaskSpec {
@@ -486,7 +491,7 @@ impl Site {
         self.n_shapes_built.set(self.n_shapes_built.get() + 1);
         let demand = TaskDemand {
             role: &work.roles[0],
-            amounts: [work.cpus.into(), 0.0, 0.0, work.gpus.into()],
+            amounts: [work.cpus.into(), 0.0, work.disk.into(), work.gpus.into()],
             accepted_roles: &[],
             default_roles: AcceptedRoles::Any,
             constraints: &work.constraints,
@@ -499,6 +504,11 @@ impl Site {
         }
         Shape {
             instances: work.priority.is_none().then_some(instances),
+            volumes: (work.volume > 0).then(|| VolumeNeeds {
+                idle: Vec::new(),
+                n_new: work.count,
+                size: Milli::from_units(work.volume.into()),
+            }),
             ..Shape::for_run(Requirements::new(demand, std::iter::empty(), None))
         }
     }

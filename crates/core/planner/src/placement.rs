@@ -147,12 +147,14 @@ impl<'a> Cluster<'a> {
         request: Request<'_, 'a>,
         access: Access<'_>,
     ) -> Result<Placement, Shortage> {
-        let one = quantities(request.shape.needs.amounts());
-        match Allowance::new(self, request.pool(), access).check(&one) {
-            Ok(()) => self.place_on(0..self.nodes.len(), request, access),
-            Err(shortage) => self
+        let allowance = Allowance::new(self, request.pool(), access);
+        let check = |amounts| allowance.check(&quantities(amounts));
+        match check(request.shape.needs.amounts()) {
+            // A guarantee may name nothing but the disk of new volumes.
+            Err(shortage) if check(request.shape.amounts_with_new_volumes()).is_err() => self
                 .place_on(self.reserved_nodes().iter().copied(), request, access)
                 .map_err(|_| shortage),
+            _ => self.place_on(0..self.nodes.len(), request, access),
         }
     }
 

@@ -445,6 +445,25 @@ mod tests {
     }
 
     #[test]
+    fn lent_disk_returns_for_a_volume() {
+        let mut site = Site::new(&["cpus:4;disk:4000"]);
+        site.set_pool(Pool::new("a").guarantee("disk:3000").lending());
+        site.set_pool(Pool::new("b").guarantee("cpus:2"));
+        site.want(Work {
+            disk: 4000,
+            ..Work::run("borrower", 1, 1).in_role("b").preemptible()
+        });
+        site.settle();
+        assert_eq!(site.running(), json!({"borrower": 1}));
+        site.want(Work {
+            volume: 2000,
+            ..Work::app("database", 1, 1).in_role("a")
+        });
+        site.settle();
+        assert_eq!(site.running(), json!({"database": 1}));
+    }
+
+    #[test]
     fn a_victim_that_leaves_its_pool_the_guarantee_goes_before_a_younger_one() {
         let mut site = Site::new(&["cpus:4"]);
         site.set_pool(Pool::new("a").guarantee("cpus:1").lending());
