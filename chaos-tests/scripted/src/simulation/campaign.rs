@@ -209,7 +209,7 @@ mod tests {
     #[test]
     fn the_rules_hold_in_rare_histories() {
         let mixed = [
-            1_682, 3_309, 10_007, 25_670, 32_124, 60_064, 78_765, 85_096, 97_648,
+            1_682, 3_309, 10_007, 19_222, 25_670, 32_124, 60_064, 78_765, 85_096, 97_648,
         ]
         .map(|it| (Profile::Mixed, it));
         let contention =

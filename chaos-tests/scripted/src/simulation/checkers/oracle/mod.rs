@@ -58,6 +58,8 @@ pub(super) struct Task {
     pub(super) workload: Workload,
     pub(super) allocation: Allocation,
     pub(super) has_min_run_time: bool,
+    /// Whether it belongs to a run with attempts that a restored backup lacks. Only an operator stops those.
+    pub(super) is_orphan: bool,
 }
 
 /// The part of a claim on one agent.
@@ -70,7 +72,7 @@ pub(super) struct Claim {
 
 impl Task {
     fn is_preemptible(&self) -> bool {
-        matches!(self.workload, Workload::Job(job) if job.is_preemptible)
+        !self.is_orphan && matches!(self.workload, Workload::Job(job) if job.is_preemptible)
     }
 }
 

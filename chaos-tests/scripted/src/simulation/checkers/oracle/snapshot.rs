@@ -1,5 +1,6 @@
 //! The oracle's cluster, read from the machines' ledgers and the stored agents, pools, claims and offers.
 
+use regency_jobs::RunKey;
 use regency_resources::Resources;
 use regency_state::model::RoleConfig;
 use regency_types::AgentId;
@@ -112,5 +113,7 @@ fn task(world: &World, machine: &Machine, process: &Process) -> Task {
             cpus: unreserved_cpus(&process.spec.resources),
         },
         has_min_run_time: process.started.0 + min_run_time.0 <= world.wall.0,
+        is_orphan: RunKey::from_task_id(process.spec.task.as_str())
+            .is_some_and(|(run, ..)| world.masters.jobs.stop_orphans(&run).is_ok()),
     }
 }
