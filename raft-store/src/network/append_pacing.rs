@@ -1,7 +1,7 @@
 //! Pacing of appends to followers that are not needed for the commit quorum.
 //!
 //! An entry is committed once a majority has it: with three masters, the leader and one follower. The other follower
-//! gets its entries in batches, up to [`SPARE_EVERY`] later. That saves requests, syncs and responses, and so CPU and
+//! gets its entries in batches, [`RoundTrip::spare_interval`] apart. That saves requests, syncs and responses, and so CPU and
 //! disk time on shared machines.
 //!
 //! The choice is stable: the paced followers are those with the highest ids. The others have all committed entries, and
@@ -18,12 +18,35 @@ use openraft::type_config::alias::WatchReceiverOf;
 
 use crate::types::{LogId, TypeConfig, is_majority};
 
-/// Interval between requests to a follower that no commit waits for.
-const SPARE_EVERY: Duration = Duration::from_millis(2);
 /// A request with so many entries saves nothing by waiting.
 const ENTRIES_MANY: usize = 32;
 
 type Metrics = WatchReceiverOf<TypeConfig, RaftMetrics<TypeConfig>>;
+
+/// The smoothed time from an append to its response. Delays follow it: where the next entry takes longer than a fixed
+/// delay, nothing would ever be combined.
+#[derive(Debug, Default, Clone, Copy)]
+pub(super) struct RoundTrip(Duration);
+
+impl RoundTrip {
+    const MIN: Duration = Duration::from_millis(1);
+    const MAX: Duration = Duration::from_millis(5);
+
+    pub(super) fn record(&mut self, sample: Duration) {
+        self.0 = (self.0 * 7 + sample.min(Self::MAX * 2)) / 8;
+    }
+
+    /// The time for which a message with only a commit index waits to be combined with entries. Without it, each of
+    /// several consecutive commits costs two requests to each follower and two responses.
+    pub(super) fn commit_linger(self) -> Duration {
+        self.0.clamp(Self::MIN, Self::MAX)
+    }
+
+    /// The interval between requests to a follower that no commit waits for.
+    pub(super) fn spare_interval(self) -> Duration {
+        (self.0 * 4).clamp(Self::MIN * 2, Self::MAX * 3)
+    }
+}
 
 /// Decides from openraft's replication metrics which followers are paced, once the core runs.
 #[derive(Default)]
@@ -41,6 +64,7 @@ impl AppendPacer {
         &self,
         request: &AppendEntriesRequest<TypeConfig>,
         target: u64,
+        round_trip: RoundTrip,
     ) -> Option<Duration> {
         if request.entries.len() >= ENTRIES_MANY {
             return None;
@@ -49,7 +73,8 @@ impl AppendPacer {
         let metrics = self.0.get()?.borrow_watched();
         let matched = metrics.replication.as_ref()?;
         let voter_sets = metrics.membership_config.membership().get_joint_config();
-        is_spare(target, metrics.id, before, matched, voter_sets).then_some(SPARE_EVERY)
+        is_spare(target, metrics.id, before, matched, voter_sets)
+            .then_some(round_trip.spare_interval())
     }
 }
 
@@ -107,5 +132,18 @@ mod tests {
         assert!(!is_spare(5, 2, 10, &learner, &sets(&[&[2, 3, 5]])));
         // Alone, or with a learner that is sent everything a little later.
         assert!(is_spare(7, 2, 10, &learner, &sets(&[&[2]])));
+    }
+
+    #[test]
+    fn delays_follow_the_round_trip_within_bounds() {
+        let delays_ms = |sample_us| {
+            let mut round_trip = RoundTrip::default();
+            (0..100).for_each(|_| round_trip.record(Duration::from_micros(sample_us)));
+            [round_trip.commit_linger(), round_trip.spare_interval()].map(|it| it.as_millis())
+        };
+        assert_eq!(
+            [300, 2_100, 80_000].map(delays_ms),
+            [[1, 2], [2, 8], [5, 15]]
+        );
     }
 }

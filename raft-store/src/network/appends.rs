@@ -22,14 +22,12 @@ use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
+use super::append_pacing::RoundTrip;
 use super::client::{AppendOutcome, PeerNetwork, RpcError, rolled_back};
 use super::peers::ChannelPurpose;
 use crate::convert;
 use crate::types::{TypeConfig, Vote};
 
-/// Time that a message with only a commit index waits to be combined with entries. Without it, each of several
-/// consecutive commits costs two requests to each follower and two responses.
-const COMMIT_LINGER: Duration = Duration::from_millis(1);
 /// Maximum number of unacknowledged appends to one follower.
 const APPENDS_IN_FLIGHT_MAX: usize = 64;
 
@@ -81,6 +79,8 @@ impl PeerNetwork {
             answers,
             held: None,
             not_before: None,
+            round_trip: RoundTrip::default(),
+            timed_since: None,
             in_flight: 1,
             is_opening,
             _in_use: in_use,
@@ -109,11 +109,14 @@ pub(super) struct AppendPipeline<'s, S> {
     /// `None` once everything was sent.
     outgoing: Option<mpsc::Sender<proto::AppendRequest>>,
     answers: Streaming<proto::AppendResponse>,
-    /// The newest request without entries, held until [`COMMIT_LINGER`] has passed or another request supersedes it.
+    /// The newest request without entries, held for [`RoundTrip::commit_linger`] unless another request supersedes it.
     /// openraft does not need a response to each request: a later response covers all earlier ones.
     held: Option<(AppendEntriesRequest<TypeConfig>, tokio::time::Instant)>,
     /// Earliest time for the next request, if the follower is paced (`append_pacing.rs`).
     not_before: Option<tokio::time::Instant>,
+    round_trip: RoundTrip,
+    /// When the entries were sent whose response comes next, if nothing was in flight then.
+    timed_since: Option<tokio::time::Instant>,
     in_flight: usize,
     /// Whether the response to an [`opener`] is still to come.
     is_opening: bool,
@@ -141,12 +144,12 @@ where
                 request = next_request(&mut self.input), if may_send => match request {
                     Some(request) if request.entries.is_empty() => {
                         let until = held_until
-                            .unwrap_or_else(|| tokio::time::Instant::now() + COMMIT_LINGER);
+                            .unwrap_or_else(|| tokio::time::Instant::now() + self.round_trip.commit_linger());
                         self.held = Some((request, until));
                     }
                     Some(request) => {
                         self.held = None;
-                        let wait = self.network.pace.delay_after(&request, self.network.target.node.0);
+                        let wait = self.network.pace.delay_after(&request, self.network.target.node.0, self.round_trip);
                         self.not_before = wait.map(|wait| tokio::time::Instant::now() + wait);
                         self.send(&request);
                     }
@@ -213,6 +216,7 @@ where
     fn send(&mut self, request: &AppendEntriesRequest<TypeConfig>) {
         if self.in_flight == 0 {
             self.progress = Instant::now();
+            self.timed_since = (!request.entries.is_empty()).then(tokio::time::Instant::now);
         }
         self.in_flight += 1;
         let message = convert::append_to_proto(request, None, self.network.timing.level());
@@ -249,6 +253,9 @@ where
         let network = self.network;
         match answer {
             Ok(Some(answer)) => {
+                if let Some(sent) = self.timed_since.take() {
+                    self.round_trip.record(sent.elapsed());
+                }
                 self.in_flight = self.in_flight.saturating_sub(1);
                 if self.in_flight == 0 {
                     network
