@@ -23,8 +23,8 @@ use crate::durable::sync_dir;
 use crate::error::EngineError;
 use crate::progress::Progress;
 
-/// Memory of the database's own cache. Its default is 1 GiB.
-const CACHE_BYTES: u64 = 64 * 1024 * 1024;
+/// Memory of the database's own cache. Its default is 1 GiB, but the newest entries are read from the log's cache.
+const CACHE_BYTES: u64 = 16 * 1024 * 1024;
 /// Maximum wait for another user of the directory to release its lock.
 const LOCK_WAIT: Duration = Duration::from_secs(3);
 pub(super) const INDEX_PREFIX: &str = "snap.";
