@@ -12,7 +12,13 @@ pub(crate) fn count_entry(before: &State, after: &State, told: &[OperatorEvent])
     for one in told {
         match one {
             OperatorEvent::Event(event) => count_agent_event(before, after, event),
+            OperatorEvent::IdleAgentAdded(agent) => {
+                count_added_agent(before.agent(&agent.id).is_some())
+            }
             OperatorEvent::TaskAdded { .. } => {}
+            // Most updates; their message is not worth building.
+            OperatorEvent::TaskUpdated { task, .. }
+                if matches!(task.state, TaskState::Starting | TaskState::Running) => {}
             OperatorEvent::TaskUpdated { .. } => {
                 if let Some(update) = one.event().task_updated
                     && let Some(state) = TaskState::from_number(update.status.state)
@@ -28,16 +34,18 @@ pub(crate) fn count_entry(before: &State, after: &State, told: &[OperatorEvent])
     }
 }
 
+fn count_added_agent(was_known: bool) {
+    count(match was_known {
+        true => Count::AgentReregistrations,
+        false => Count::AgentRegistrations,
+    });
+}
+
 fn count_agent_event(before: &State, after: &State, event: &Event) {
     if let Some(added) = &event.agent_added {
         let info = &added.agent.agent_info;
         let id = info.id.as_ref().and_then(|id| AgentId::new(&id.value).ok());
-        let known = id.is_some_and(|id| before.agent(&id).is_some());
-        count(if known {
-            Count::AgentReregistrations
-        } else {
-            Count::AgentRegistrations
-        });
+        count_added_agent(id.is_some_and(|id| before.agent(&id).is_some()));
     }
     if let Some(removed) = &event.agent_removed
         && let Ok(id) = AgentId::new(&removed.agent_id.value)

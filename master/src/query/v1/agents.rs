@@ -49,10 +49,18 @@ pub(crate) fn info(agent: &Agent) -> AgentInfo {
 
 pub(super) fn encode(view: &View<'_>, agent: &Agent) -> get_agents::Agent {
     let usage = ResourceUsage::for_agent(view.state, agent);
+    encode_with(agent, &usage, view.is_active(agent))
+}
+
+pub(super) fn encode_with(
+    agent: &Agent,
+    usage: &ResourceUsage<'_>,
+    is_active: bool,
+) -> get_agents::Agent {
     let total = &agent.total;
     get_agents::Agent {
         agent_info: info(agent),
-        active: view.is_active(agent),
+        active: is_active,
         deactivated: Some(agent.deactivated),
         version: MESOS_VERSION.to_owned(),
         pid: Some(agent_pid(agent)),

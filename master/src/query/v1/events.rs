@@ -5,19 +5,20 @@
 use std::sync::Arc;
 
 use prost::Message;
-use regency_state::model::{Capabilities, Executor, Framework, StatusReason, Task};
+use regency_state::model::{Agent, Capabilities, Executor, Framework, StatusReason, Task};
 use regency_state::{Change, State};
 use regency_types::{FrameworkId, TaskState, WallTime};
 use regency_wire::events::HEARTBEAT_INTERVAL_SECONDS;
 use regency_wire::v1::TaskStatus;
 use regency_wire::v1::master::Event;
 use regency_wire::v1::master::event::{self, Type};
-use regency_wire::v1::master::response::get_frameworks;
+use regency_wire::v1::master::response::{get_agents, get_frameworks};
 use regency_wire::v1::task_status::Reason;
 
 use super::{agents, frameworks};
 use crate::query::status::{from_master_decision, reported_state, time};
 use crate::query::task::{self, last_agent_status};
+use crate::query::usage::ResourceUsage;
 use crate::query::{LocalState, MasterIdentity, View};
 
 /// Calls `show` with a view that is the same on every master: registered agents and subscribed frameworks count as
@@ -58,6 +59,8 @@ pub fn heartbeat() -> Event {
 pub enum OperatorEvent {
     /// An event that is already a message.
     Event(Box<Event>),
+    /// A new agent that runs nothing. As a message it would take some 4 KB.
+    IdleAgentAdded(Arc<Agent>),
     /// A new task.
     TaskAdded {
         /// The task.
@@ -89,7 +92,7 @@ pub(crate) struct EventOwner {
 impl OperatorEvent {
     pub(crate) fn task(&self) -> Option<&Task> {
         match self {
-            Self::Event(_) => None,
+            Self::Event(_) | Self::IdleAgentAdded(_) => None,
             Self::TaskAdded { task, .. } | Self::TaskUpdated { task, .. } => Some(task),
         }
     }
@@ -97,6 +100,7 @@ impl OperatorEvent {
     /// The event's owner, from the states before and after it; `None` for an event about an agent.
     pub(crate) fn owner(&self, states: [&State; 2]) -> Option<EventOwner> {
         let id = match self {
+            Self::IdleAgentAdded(_) => return None,
             Self::TaskAdded { task, .. } | Self::TaskUpdated { task, .. } => {
                 task.key.framework.clone()
             }
@@ -130,6 +134,7 @@ impl OperatorEvent {
         const RECORD_BYTES: usize = 256;
         let held = match self {
             Self::Event(event) => event.encoded_len(),
+            Self::IdleAgentAdded(agent) => agent.spec.info.len(),
             Self::TaskAdded { task, .. } | Self::TaskUpdated { task, .. } => {
                 task.info.len() + task.status.len()
             }
@@ -179,12 +184,14 @@ fn event_for_change(
                 decided,
             });
         }
-        Change::AgentAdded(agent) => Event {
-            agent_added: Some(event::AgentAdded {
-                agent: replicated(after, identity, |view| agents::encode(view, &agent)),
-            }),
-            ..empty_event(Type::AgentAdded)
-        },
+        Change::AgentAdded(agent)
+            if agent.tasks.is_empty() && agent.executors.is_empty() && agent.offers.is_empty() =>
+        {
+            return Some(OperatorEvent::IdleAgentAdded(agent));
+        }
+        Change::AgentAdded(agent) => agent_added(replicated(after, identity, |view| {
+            agents::encode(view, &agent)
+        })),
         Change::AgentRemoved(id) => Event {
             agent_removed: Some(event::AgentRemoved {
                 agent_id: (&id).into(),
@@ -211,6 +218,13 @@ fn event_for_change(
         },
     };
     Some(OperatorEvent::Event(Box::new(event)))
+}
+
+fn agent_added(agent: get_agents::Agent) -> Event {
+    Event {
+        agent_added: Some(event::AgentAdded { agent }),
+        ..empty_event(Type::AgentAdded)
+    }
 }
 
 /// A framework without its resources and offers, as Mesos sends it in events.
@@ -276,6 +290,7 @@ impl OperatorEvent {
     pub fn name(&self) -> &'static str {
         let event_type = match self {
             Self::Event(event) => event.r#type(),
+            Self::IdleAgentAdded(_) => Type::AgentAdded,
             Self::TaskAdded { .. } => Type::TaskAdded,
             Self::TaskUpdated { .. } => Type::TaskUpdated,
         };
@@ -296,6 +311,11 @@ impl OperatorEvent {
     pub fn event(&self) -> Event {
         match self {
             Self::Event(event) => Event::clone(event),
+            Self::IdleAgentAdded(agent) => agent_added(agents::encode_with(
+                agent,
+                &ResourceUsage::default(),
+                !agent.deactivated,
+            )),
             Self::TaskAdded { task, capabilities } => Event {
                 task_added: Some(event::TaskAdded {
                     task: task::encode(task, capabilities),
