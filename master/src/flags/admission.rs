@@ -7,8 +7,8 @@ use super::duration::positive;
 /// Limits for agents. The defaults suit nearly all clusters.
 #[derive(Debug, Clone, Copy, clap::Args)]
 pub struct AdmissionFlags {
-    /// Maximum number of agents that attach concurrently; further ones wait for a second, and are then sent a retry
-    /// delay.
+    /// Maximum number of agents that attach concurrently; further ones wait for a second, new agents for 15, and are
+    /// then sent a retry delay.
     #[arg(long, default_value_t = 256, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     pub max_attaching_agents: u32,
 

@@ -8,6 +8,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 #[derive(Debug)]
 pub(crate) struct AdmissionQueue {
     turns: Arc<Semaphore>,
+    /// The places in the queue for turns that callers of low priority may take.
+    low_priority_places: Semaphore,
     n_waiting: AtomicUsize,
 }
 
@@ -24,6 +26,7 @@ impl AdmissionQueue {
     pub(crate) fn new(turns_max: u32) -> Self {
         Self {
             turns: Arc::new(Semaphore::new(turns_max as usize)),
+            low_priority_places: Semaphore::new(turns_max as usize),
             n_waiting: AtomicUsize::new(0),
         }
     }
@@ -33,12 +36,31 @@ impl AdmissionQueue {
         if let Ok(turn) = Arc::clone(&self.turns).try_acquire_owned() {
             return turn;
         }
-        self.n_waiting.fetch_add(1, Relaxed);
-        let _waiter = Waiter(&self.n_waiting);
+        let _waiter = self.count_waiter();
         Arc::clone(&self.turns)
             .acquire_owned()
             .await
             .expect("it is never closed")
+    }
+
+    /// The same, but a later [`Self::acquire`] waits behind no more of these callers than there are turns.
+    pub(crate) async fn acquire_with_low_priority(&self) -> OwnedSemaphorePermit {
+        let _place = match self.low_priority_places.try_acquire() {
+            Ok(place) => place,
+            Err(_) => {
+                let _waiter = self.count_waiter();
+                self.low_priority_places
+                    .acquire()
+                    .await
+                    .expect("it is never closed")
+            }
+        };
+        self.acquire().await
+    }
+
+    fn count_waiter(&self) -> Waiter<'_> {
+        self.n_waiting.fetch_add(1, Relaxed);
+        Waiter(&self.n_waiting)
     }
 
     pub(crate) fn n_waiting(&self) -> usize {
@@ -62,6 +84,25 @@ mod tests {
         assert_eq!(queue.n_waiting(), 2);
         drop((gone, first));
         assert!(patient.now_or_never().is_some());
+        assert_eq!(queue.n_waiting(), 0);
+    }
+
+    #[tokio::test]
+    async fn callers_of_low_priority_do_not_hold_up_the_others() {
+        let queue = AdmissionQueue::new(1);
+        let turn = queue.acquire().await;
+        let mut first = Box::pin(queue.acquire_with_low_priority());
+        let mut second = Box::pin(queue.acquire_with_low_priority());
+        let mut urgent = Box::pin(queue.acquire());
+        assert!(futures::poll!(&mut first).is_pending());
+        assert!(futures::poll!(&mut second).is_pending());
+        assert!(futures::poll!(&mut urgent).is_pending());
+        assert_eq!(queue.n_waiting(), 3);
+        drop(turn);
+        drop(first.await);
+        assert!(futures::poll!(&mut second).is_pending());
+        drop(urgent.await);
+        drop(second.await);
         assert_eq!(queue.n_waiting(), 0);
     }
 }

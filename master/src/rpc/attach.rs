@@ -13,7 +13,7 @@ use regency_rpc::proto::regency::agent::v1::master_message::Message as ToAgent;
 use regency_rpc::{AgentMessages, MasterMessages};
 use regency_tls::{Identity, Transport};
 use regency_types::ClusterId;
-use tokio::sync::mpsc;
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
 use super::authorize::AgentAuthorizer;
 use super::pending_attach::PendingAttach;
@@ -33,6 +33,8 @@ pub(super) const MESSAGE_ROOM: usize = PING_ROOM + 1;
 /// connection; the sum is below the agents' timeout of 2 s.
 const LEADER_WAIT: Duration = Duration::from_millis(500);
 const TURN_WAIT: Duration = Duration::from_secs(1);
+/// A new agent that names its timeout waits for half of that, and at most this long.
+const REGISTRATION_WAIT_MAX: Duration = Duration::from_secs(15);
 
 /// Serves attachments while this master leads; otherwise refers agents to the leader.
 #[derive(Debug, Clone)]
@@ -146,6 +148,18 @@ async fn first_message(incoming: &mut AgentMessages, timeout: Duration) -> First
         Some(FromAgent::WatchLeader(_)) => FirstMessage::WatchLeader,
         _ => FirstMessage::Invalid,
     }
+}
+
+/// `None` if the agent would give up first. Agents that may have tasks go before new ones.
+async fn wait_for_turn(leader: &Leader, attach: &wire::Attach) -> Option<OwnedSemaphorePermit> {
+    let queue = &leader.load.attaching;
+    if attach.registration_timeout_ms == 0 {
+        return tokio::time::timeout(TURN_WAIT, queue.acquire()).await.ok();
+    }
+    let wait = Duration::from_millis(attach.registration_timeout_ms / 2).min(REGISTRATION_WAIT_MAX);
+    tokio::time::timeout(wait, queue.acquire_with_low_priority())
+        .await
+        .ok()
 }
 
 impl AttachService {
@@ -299,8 +313,7 @@ impl AttachService {
             outbox.refuse(refused).await;
             return None;
         };
-        let Ok(turn) = tokio::time::timeout(TURN_WAIT, leader.load.attaching.acquire()).await
-        else {
+        let Some(turn) = wait_for_turn(leader, &attach).await else {
             outbox.defer(leader, attach.agent_id.is_empty()).await;
             return None;
         };

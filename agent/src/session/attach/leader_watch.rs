@@ -40,7 +40,6 @@ const LEADER_ANSWERS_MAX: u32 = 4;
 /// The masters to watch, and the hints that count.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct WatchScope {
-    /// Empty for an agent that belongs to no cluster yet.
     pub(super) cluster: Bytes,
     pub(super) term_min: u64,
     pub(super) targets: Vec<Target>,
@@ -170,18 +169,18 @@ async fn read_hints(
         .await?
         .into_inner();
     let mut silence_max = answer_timeout;
-    let has_cluster = !scope.cluster.is_empty();
+
     while let Some(message) = within(silence_max, inbound.message()).await? {
         let Some(Message::LeaderHint(received)) = message.message else {
             return Ok(WatchEnd::Refused);
         };
-        if has_cluster && message.cluster_id != scope.cluster {
+        if message.cluster_id != scope.cluster {
             return Ok(WatchEnd::Refused);
         }
         let hint = LeaderHint {
             cluster: Bytes::copy_from_slice(&message.cluster_id),
             term: received.term,
-            target: Target::new(&received.leader_address, has_cluster),
+            target: Target::new(&received.leader_address, true),
         };
         if scope.accepts(&hint, followed) {
             return Ok(WatchEnd::Hint(hint));

@@ -29,6 +29,7 @@ use regency_runtime::Backoff;
 use regency_runtime::backoff::jitter;
 use regency_tls::Connector;
 use tokio::sync::{mpsc, watch};
+use tokio::time::timeout_at;
 use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::ReceiverStream;
 
@@ -38,7 +39,7 @@ use masters::Target;
 use outbound::OUTBOUND_MAX;
 pub(crate) use outbound::must_shed;
 use search::{Failure, LeaderSearch};
-use timeouts::AnswerTimeouts;
+use timeouts::{AnswerTimeouts, REGISTRATION_TIMEOUT};
 use transfer::TransferMonitor;
 
 /// Shortest wait between two rounds over the masters.
@@ -180,7 +181,7 @@ pub async fn keep_attached(
             while let Some(target) = next.take() {
                 let address = target.to_string();
                 last_stream = StreamNo(last_stream.0 + 1);
-                let timeout = timeouts.take(&address, n_redirects > 0);
+                let timeout = timeouts.take(&address);
                 let (scope, scopes) = watch::channel(None);
                 // It outlives the attempt, so that the agents of a killed leader do not close their watches all together.
                 let mut next_hint = Box::pin(leader_watch::next_hint(
@@ -328,42 +329,57 @@ async fn exchange_messages(
         .max_decoding_message_size(regency_rpc::MESSAGE_BYTES_MAX)
         .max_encoding_message_size(regency_rpc::MESSAGE_BYTES_MAX);
     let is_learnt = master.target.is_learnt;
+    let mut is_unanswered = false;
+    let mut timed_out = |timeout: Duration| {
+        is_unanswered = true;
+        format!("no answer within {timeout:?}")
+    };
     let answer = async {
-        let mut request = outbound.recv().await.ok_or("the agent left the stream")?;
+        let began = tokio::time::Instant::now();
+        let call_deadline = began + master.answer_timeout;
+        let mut request = timeout_at(call_deadline, outbound.recv())
+            .await
+            .map_err(|_| timed_out(master.answer_timeout))?
+            .ok_or("the agent left the stream")?;
         let mut own_cluster = Bytes::new();
+        let mut answer_timeout = master.answer_timeout;
         if let Some(rpc::agent_message::Message::Attach(attach)) = &mut request.message {
             attach.own_cluster_only = is_learnt;
             own_cluster = attach.cluster_id.clone();
-            master.scope.send_replace(Some(WatchScope {
-                cluster: own_cluster.clone(),
-                term_min: attach.highest_term,
-                targets: master.list.others(master.target),
-                called: Some(master.target.clone()),
-                reattach_spread: master.reattach_spread,
-            }));
+            if attach.agent_id.is_empty() {
+                // Without watches: with those, thousands of new agents would open three streams each.
+                answer_timeout = REGISTRATION_TIMEOUT;
+                attach.registration_timeout_ms = REGISTRATION_TIMEOUT.as_millis() as u64;
+            } else {
+                master.scope.send_replace(Some(WatchScope {
+                    cluster: own_cluster.clone(),
+                    term_min: attach.highest_term,
+                    targets: master.list.others(master.target),
+                    called: Some(master.target.clone()),
+                    reattach_spread: master.reattach_spread,
+                }));
+            }
         }
-        let answer = client
-            .attach(tokio_stream::once(request).chain(ReceiverStream::new(outbound)))
+        let call = client.attach(tokio_stream::once(request).chain(ReceiverStream::new(outbound)));
+        let answer = timeout_at(call_deadline, call)
             .await
+            .map_err(|_| timed_out(master.answer_timeout))?
             .map_err(|status| search::explain(&status))?;
         // This master runs. If it is slow to decide, it is a busy leader.
         master.scope.send_replace(None);
         search::check_grpc(&answer)?;
         let mut inbound = answer.into_inner();
-        let first = inbound
-            .message()
+        let first = timeout_at(began + answer_timeout, inbound.message())
             .await
+            .map_err(|_| timed_out(answer_timeout))?
             .map_err(|status| search::explain(&status))?;
         Ok::<_, String>((inbound, first, own_cluster))
     };
     let (mut inbound, mut message, own_cluster) = tokio::select! {
-        answer = tokio::time::timeout(master.answer_timeout, answer) => match answer {
-            Ok(answer) => answer?,
-            Err(_) => {
-                attempt.unanswered = true;
-                return Err(format!("no answer within {:?}", master.answer_timeout));
-            }
-        },
+        answer = answer => {
+            attempt.unanswered = is_unanswered;
+            answer?
+        }
         leave = wait_for_leave(stream, leaves) => {
             attempt.leave(leave);
             return Ok(());

@@ -49,6 +49,7 @@ pub(crate) fn to_master(
             stores_reservations: true,
             // Set by `attach`, which knows the address.
             own_cluster_only: false,
+            registration_timeout_ms: 0,
             faults: faults(),
         }),
         AgentMessage::Reports {
