@@ -19,6 +19,7 @@ CAPACITY = {
 }
 CARGO = {"cargo": 1}
 SHIPPED = "target/shipped/debug/regency"
+CACHE = "python3 -B .ci/gate/dependency_cache.py"
 # The test command of README.md.
 TESTS = "cargo test --workspace"
 TEST_BUILDS = (
@@ -56,6 +57,7 @@ def all_steps() -> list[Step]:
 def _builds() -> list[Step]:
     return [
         Step("format", "rustfmt", "cargo fmt --all --check", Kind.COMPUTE, 60),
+        Step("restore-cache", "compiled dependencies of an earlier run", f"{CACHE} restore", Kind.COMPUTE, 60),
         Step(
             "build-shipped",
             "the program with the features that ship; clients and chaos runs test it",
@@ -65,9 +67,19 @@ def _builds() -> list[Step]:
             "cargo build --locked -p regency --config .ci/shipped.toml",
             Kind.COMPUTE,
             600,
+            after=("restore-cache",),
             resources=CARGO,
         ),
-        Step("build-tests", "tests and benchmarks", "\n".join(TEST_BUILDS), Kind.COMPUTE, 1200, resources=CARGO),
+        Step(
+            "build-tests",
+            "tests and benchmarks",
+            # Before the tests begin, whose syncs would wait for the copy.
+            "\n".join([*TEST_BUILDS, f"{CACHE} save"]),
+            Kind.COMPUTE,
+            1200,
+            after=("restore-cache",),
+            resources=CARGO,
+        ),
     ]
 
 
