@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use regency_log_engine::durable::is_full;
 use regency_log_engine::{EngineError, LogEngine, RecoveredLog, Vote};
 use tokio::sync::mpsc;
+use tokio::time::timeout_at;
 
 use super::request::{GroupOutcome, WriteRequest};
 use super::shared::{SharedLog, stopped};
@@ -27,7 +28,7 @@ const GATHER: Duration = Duration::from_millis(1);
 const GATHERED: usize = 8;
 const GATHER_MAX: Duration = Duration::from_millis(3);
 
-/// While there is work, the size of the log is measured this often.
+/// The size of the log is measured this often while there is work, and once after it.
 const MEASURE_EVERY: Duration = Duration::from_secs(1);
 
 /// Returns the delay from the start of a group with `entries` entries to the start of the next.
@@ -95,6 +96,11 @@ impl Writer {
         let mut untidy = true;
         let mut tidied = Instant::now();
         let mut measured = None::<Instant>;
+        let mut has_unmeasured_writes = false;
+        // The queue has no blocking receive with a timeout.
+        let timer = tokio::runtime::Builder::new_current_thread()
+            .enable_time()
+            .build()?;
         let mut last = GroupOutcome::default();
         let mut begun = Instant::now();
         loop {
@@ -103,12 +109,20 @@ impl Writer {
                 metrics::log_bytes(bytes.disk, bytes.live);
                 self.shared.live_bytes.store(bytes.live, Ordering::Relaxed);
                 measured = Some(Instant::now());
+                has_unmeasured_writes = false;
             }
             let io = if untidy {
                 match self.queue.try_recv() {
                     Ok(io) => Some(io),
                     Err(mpsc::error::TryRecvError::Empty) => None,
                     Err(mpsc::error::TryRecvError::Disconnected) => break,
+                }
+            } else if let Some(at) = measured.filter(|_| has_unmeasured_writes) {
+                let due = (at + MEASURE_EVERY).into();
+                match timer.block_on(async { timeout_at(due, self.queue.recv()).await }) {
+                    Ok(Some(io)) => Some(io),
+                    Ok(None) => break,
+                    Err(_) => continue,
                 }
             } else {
                 match self.queue.blocking_recv() {
@@ -125,6 +139,7 @@ impl Writer {
                 self.shared.watch.write_requested();
                 last = self.write_group(io)?;
                 untidy |= last.purged;
+                has_unmeasured_writes = true;
                 self.shared.watch.end(!self.queue.is_empty());
             }
             if untidy && (idle || tidied.elapsed() >= TIDY_EVERY) {

@@ -20,7 +20,7 @@ const SETTLING: Duration = Duration::from_secs(1);
 const REST: Duration = Duration::from_secs(10);
 const LOG_BYTES: &str = "regency_raft_log_live_bytes";
 
-/// The log measures itself once a second, and only when it is written (`MEASURE_EVERY` in `raft-store`).
+/// The log measures itself once a second, in 0.3.0 only when it is written (`MEASURE_EVERY` in `raft-store`).
 const LOG_BYTES_LAG: Duration = Duration::from_secs(3);
 
 /// Values by their names.

@@ -128,6 +128,22 @@ async fn the_consensus_library_accepts_this_store_over_segments() {
         .expect("the suite passes");
 }
 
+#[tokio::test]
+async fn the_size_of_an_idle_log_includes_its_last_write() {
+    let (_dir, FromZero(mut log), _machine) =
+        Builder(EngineKind::Segment).build().await.expect("opens");
+    let gauge = log.gauge();
+    for index in 0..2 {
+        log.blocking_append([proposal(1, index, 10_000)])
+            .await
+            .expect("appends");
+        until_true("the entry is measured", || {
+            gauge.live_bytes() >= Some((index + 1) * 10_000)
+        })
+        .await;
+    }
+}
+
 pub(crate) fn proposal(term: u64, index: u64, payload_bytes: usize) -> Entry {
     Entry {
         log_id: log_id(term, index),
