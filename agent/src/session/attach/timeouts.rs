@@ -90,7 +90,7 @@ mod tests {
     #[test]
     fn only_a_new_agent_waits_long_and_only_after_a_master_was_slow() {
         let unanswered_s = |mut timeouts: AnswerTimeouts| {
-            ["a", "a", "b", "a"].map(|address| {
+            ["a", "a", "a", "a", "b"].map(|address| {
                 let timeout = timeouts.take(address);
                 timeouts.note_unanswered(address, timeout);
                 timeout.as_secs()
@@ -98,12 +98,15 @@ mod tests {
         };
         assert_eq!(
             unanswered_s(AnswerTimeouts::at_start(true)),
-            [8, 30, 30, 30]
+            [8, 30, 30, 30, 30]
         );
-        assert_eq!(unanswered_s(AnswerTimeouts::at_start(false)), [2, 4, 2, 8]);
+        assert_eq!(
+            unanswered_s(AnswerTimeouts::at_start(false)),
+            [2, 4, 8, 8, 2]
+        );
         assert_eq!(
             unanswered_s(AnswerTimeouts::after_attachment(Duration::ZERO)),
-            [2, 4, 2, 8]
+            [2, 4, 8, 8, 2]
         );
     }
 }
