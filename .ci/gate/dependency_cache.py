@@ -1,8 +1,8 @@
 """Compiled third-party crates, kept between clean checkouts on one machine: `dependency_cache.py restore|save`.
 
 Nothing of the workspace is kept, so every run compiles and lints all of that. Cargo decides whether a kept crate is
-usable. It names all files of a unit with the hash that ends the unit's directory in `.fingerprint` (the comments of
-`src/cargo/core/compiler/layout.rs` and `fingerprint/mod.rs`).
+usable. It names all files of a unit with the hash that ends the unit's directory in `.fingerprint` (observed with
+Cargo 1.95).
 """
 
 from __future__ import annotations
