@@ -1,6 +1,8 @@
 //! The events of `/v2/events`, derived from the catalogs before and after an entry, so every master sends the same
 //! events in the same order.
 
+mod bodies;
+
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
 
@@ -8,8 +10,12 @@ use regency_state::{Difference, differences};
 use regency_types::{TaskState, WallTime};
 use regency_wire::v1;
 use regency_workload::json::timestamp;
-use serde_json::{Value, json};
+use serde::Serialize;
+use serde_json::json;
 
+use self::bodies::{
+    Envelope, HealthStatusChange, InstanceChange, InstanceHealthChange, StatusUpdate,
+};
 use crate::instance::instance_of;
 use crate::{
     Action, Catalog, Change, Definition, Deployment, Instance, PathId, Rights, RunAs, Unrestricted,
@@ -28,12 +34,15 @@ pub struct Event {
 }
 
 impl Event {
-    fn new(kind: &'static str, at: WallTime, mut fields: Value) -> Self {
-        fields["eventType"] = kind.into();
-        fields["timestamp"] = timestamp(at).into();
+    fn new(kind: &'static str, at: WallTime, fields: impl Serialize) -> Self {
+        let envelope = Envelope {
+            fields,
+            event_type: kind,
+            timestamp: timestamp(at),
+        };
         Self {
             kind,
-            data: fields.to_string(),
+            data: serde_json::to_string(&envelope).expect("the fields are an object"),
             concerns: Vec::new(),
         }
     }
@@ -145,10 +154,14 @@ fn run_as_of_apps<'a>(
     catalog: &Catalog,
     apps: impl IntoIterator<Item = &'a PathId>,
 ) -> Vec<Option<RunAs>> {
-    let all = apps
+    let mut identities: Vec<_> = apps
         .into_iter()
-        .map(|id| catalog.services.get(id)?.run_as());
-    all.collect::<BTreeSet<_>>().into_iter().collect()
+        .map(|id| catalog.services.get(id)?.run_as())
+        .collect();
+    identities.sort();
+    identities.dedup();
+    identities.shrink_to_fit();
+    identities
 }
 
 struct Events<'a> {
@@ -161,12 +174,12 @@ impl Events<'_> {
         &mut self,
         kind: &'static str,
         apps: impl IntoIterator<Item = &'i PathId>,
-        fields: Value,
+        fields: impl Serialize,
     ) {
         self.push(kind, run_as_of_apps(self.catalog, apps), fields);
     }
 
-    fn push(&mut self, kind: &'static str, concerns: Vec<Option<RunAs>>, fields: Value) {
+    fn push(&mut self, kind: &'static str, concerns: Vec<Option<RunAs>>, fields: impl Serialize) {
         self.all.push(Event {
             concerns,
             ..Event::new(kind, self.catalog.state.wall(), fields)
@@ -206,10 +219,19 @@ impl Events<'_> {
             return;
         };
         if health_changed {
-            let fields =
-                json!({"appId": app, "instanceId": id, "version": version, "alive": alive});
+            let fields = HealthStatusChange {
+                app_id: app,
+                instance_id: id,
+                version,
+                alive,
+            };
             self.add("health_status_changed_event", [app], fields);
-            let fields = json!({"runSpecId": app, "instanceId": id, "runSpecVersion": version, "healthy": alive});
+            let fields = InstanceHealthChange {
+                run_spec_id: app,
+                instance_id: id,
+                run_spec_version: version,
+                healthy: alive,
+            };
             self.add("instance_health_changed_event", [app], fields);
         }
     }
@@ -221,29 +243,29 @@ impl Events<'_> {
             other => other,
         };
         let (initial, rest) = condition.name().trim_start_matches("TASK_").split_at(1);
-        let fields = json!({
-            "instanceId": instance_of(instance.id()),
-            "condition": format!("{initial}{}", rest.to_lowercase()),
-            "runSpecId": instance.app(),
-            "runSpecVersion": instance.version(),
-            "agentId": instance.task.agent,
-            "host": instance.hostname(),
-        });
+        let fields = InstanceChange {
+            instance_id: instance_of(instance.id()),
+            condition: format!("{initial}{}", rest.to_lowercase()),
+            run_spec_id: instance.app(),
+            run_spec_version: instance.version(),
+            agent_id: &instance.task.agent,
+            host: instance.hostname(),
+        };
         self.add("instance_changed_event", [instance.app()], fields);
     }
 
     fn status_update(&mut self, instance: &Instance, state: TaskState) {
-        let fields = json!({
-            "appId": instance.app(),
-            "taskId": instance.id(),
-            "taskStatus": state.name(),
-            "message": instance.message,
-            "version": instance.version(),
-            "slaveId": instance.task.agent,
-            "host": instance.hostname(),
-            "ports": instance.ports(),
-            "ipAddresses": view::task::addresses(instance),
-        });
+        let fields = StatusUpdate {
+            app_id: instance.app(),
+            task_id: instance.id(),
+            task_status: state.name(),
+            message: &instance.message,
+            version: instance.version(),
+            slave_id: &instance.task.agent,
+            host: instance.hostname(),
+            ports: instance.ports(),
+            ip_addresses: view::task::addresses(instance),
+        };
         self.add("status_update_event", [instance.app()], fields);
     }
 
