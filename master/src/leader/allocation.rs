@@ -30,6 +30,8 @@ use crate::metrics::{self, mesos};
 /// Pause between two rounds, as a multiple of the first one's duration: allocation for a large cluster must not keep
 /// the leader busy.
 const REST_FACTOR: u32 = 4;
+/// The same after a full plan. The engines wait for the next one, and their backlog already paces the planner.
+const FULL_PLAN_REST_FACTOR: u32 = 1;
 /// After a round shorter than this, the pause applies only to partial rounds.
 const LONG_ROUND: Duration = Duration::from_millis(10);
 /// A round over more agents is planned on a thread of its own.
@@ -141,7 +143,11 @@ pub(crate) async fn run(leader: Arc<Leader>) {
             rounds.plan(&leader, &due)
         };
         let took = started.elapsed();
-        rested_at = Instant::now() + took * REST_FACTOR;
+        let rest_factor = match plan.plan.is_full && !leader.is_backed_up() {
+            true => FULL_PLAN_REST_FACTOR,
+            false => REST_FACTOR,
+        };
+        rested_at = Instant::now() + took * rest_factor;
         let pause = commit(&leader, plan).await;
         next_pass = pause.map(|it| Instant::now() + it);
         let applied = leader.state();

@@ -135,6 +135,7 @@ pub(crate) struct Site {
     pub(crate) decided_on: Option<State>,
     pub(crate) first_offer: u64,
     pub(crate) n_killed: usize,
+    pub(crate) n_full_plans: usize,
     pub(crate) n_shapes_built: Cell<usize>,
     now: ClusterTime,
     agents: Vec<AgentId>,
@@ -381,6 +382,7 @@ impl Site {
             seed: 1,
         };
         let plan = planner.plan(self.inputs(), view, &Options::default(), cycle);
+        self.n_full_plans += usize::from(plan.is_full);
         let has_plan = !plan.offers.is_empty() || !plan.claims.is_empty();
         let victims = plan.preemptions.into_iter().flat_map(|it| it.tasks);
         self.transact(JOBS.id(&self.state), victims.collect(), plan.claims);

@@ -51,6 +51,8 @@ pub struct Plan {
     pub awards: Vec<(Owner, Option<Award>)>,
     /// The time after which the next pass is due if nothing changes; `None` for never.
     pub pause: Option<DurationMs>,
+    /// Whether it launches as many tasks as one pass may, so that more may have room.
+    pub is_full: bool,
 }
 
 impl Plan {
@@ -347,6 +349,7 @@ impl<'a> Decisions<'a> {
                 .map(|it| (it.owner.clone(), self.award(cluster, it)))
                 .collect(),
             preemptions: self.preemptions,
+            is_full: self.n_launches >= super::LAUNCHES_MAX,
             ..Plan::default()
         };
         for (owner, room) in &self.launches {

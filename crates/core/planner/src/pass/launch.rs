@@ -212,4 +212,13 @@ mod tests {
         site.wait(1);
         assert_eq!(site.tasks_by_agent("web"), json!([2, 0]));
     }
+
+    #[test]
+    fn only_a_plan_at_the_limit_of_launches_is_full() {
+        let mut site = Site::new(&["cpus:300"; 4]);
+        site.want(Work::app("web", 1, 1_300));
+        site.settle();
+        assert_eq!(site.tasks_by_agent("web"), json!([300, 300, 300, 300]));
+        assert_eq!(site.n_full_plans, 1);
+    }
 }
