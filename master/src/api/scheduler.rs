@@ -93,13 +93,14 @@ async fn handle(
     (name, response)
 }
 
-/// The call in a request, or the answer to a request that holds none.
+/// The call in a request, or the answer to a request that holds none. It is boxed, because each future that it passes
+/// through would have room for a copy.
 fn read(
     caller: &Caller,
     method: &Method,
     headers: &HeaderMap,
     body: &Bytes,
-) -> Result<(Call, Type), Box<Response<Body>>> {
+) -> Result<(Box<Call>, Type), Box<Response<Body>>> {
     if method != Method::POST {
         return Err(Box::new(responses::only_post(method)));
     }
@@ -115,7 +116,7 @@ fn read(
     let call: Call = decode(content, body).map_err(|error| bad(error.to_string()))?;
     let call_type = validate::scheduler::check(&call, caller.principal())
         .map_err(|error| bad(error.to_string()))?;
-    Ok((call, call_type))
+    Ok((Box::new(call), call_type))
 }
 
 fn call_context<'a>(
@@ -136,7 +137,7 @@ async fn dispatch(
     caller: &Caller,
     leader: &Arc<Leader>,
     head: &Parts,
-    call: Call,
+    call: Box<Call>,
     call_type: Type,
 ) -> Response<Body> {
     let Parts { uri, headers, .. } = head;
@@ -156,9 +157,8 @@ async fn dispatch(
             );
         }
         let stream = cx.ids.stream_id();
-        return match scheduler::subscribe(call_context(cx, caller, leader), stream, content, call)
-            .await
-        {
+        let context = call_context(cx, caller, leader);
+        return match Box::pin(scheduler::subscribe(context, stream, content, *call)).await {
             Ok(events) => streaming(content, stream, Body::from_stream(events)),
             Err(SubscribeError::Refused(reason)) => error_stream(content, stream, &reason),
             Err(SubscribeError::Failed(error)) => error::call_failed(&error, uri),

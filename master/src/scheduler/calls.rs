@@ -48,18 +48,22 @@ pub(super) enum CallAction {
 pub(super) async fn carry_out(
     cx: CallContext<'_>,
     framework: FrameworkId,
-    call: Call,
+    call: Box<Call>,
     call_type: Type,
 ) -> Result<(), CallError> {
     let leader = cx.leader;
-    let state = leader.state().state.clone();
-    let mut decision = decide(&state, cx.ids, &framework, call, call_type);
-    if let CallAction::Propose(Command::AcceptOffers(accept)) = &mut decision {
-        authorize::accept(cx.access, cx.caller, &state, accept);
-    }
-    if !matches!(decision, CallAction::Propose(_)) {
-        confirm(leader, &state, &framework).await;
-    }
+    // Each call that held its state until the commit would keep another old version of the records alive.
+    let decision = {
+        let applied = leader.state();
+        let mut decision = decide(&applied.state, cx.ids, &framework, *call, call_type);
+        if let CallAction::Propose(Command::AcceptOffers(accept)) = &mut decision {
+            authorize::accept(cx.access, cx.caller, &applied.state, accept);
+        }
+        if !matches!(decision, CallAction::Propose(_)) {
+            Box::pin(confirm(leader, &applied.state, &framework)).await;
+        }
+        decision
+    };
     match decision {
         CallAction::Nothing => Ok(()),
         CallAction::SendToExecutor(agent, message) => {
@@ -74,7 +78,9 @@ pub(super) async fn carry_out(
         CallAction::ReconcileOperations(items) => {
             reconcile_operations(leader, &framework, &items).await
         }
-        CallAction::Propose(Command::ReviveOffers(call)) => Ok(revive(leader, call).await?),
+        CallAction::Propose(Command::ReviveOffers(call)) => {
+            Ok(Box::pin(revive(leader, call)).await?)
+        }
         CallAction::Propose(command) => Ok(propose(leader, &framework, command).await?),
     }
 }

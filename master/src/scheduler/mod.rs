@@ -63,7 +63,7 @@ pub(crate) enum CallError {
 pub(crate) async fn call(
     cx: CallContext<'_>,
     framework: FrameworkId,
-    call: Call,
+    call: Box<Call>,
     call_type: Type,
 ) -> Result<(), CallError> {
     call_counters::call(&framework, &cx.leader.state().state, &call, call_type);
@@ -77,7 +77,7 @@ pub(crate) async fn call(
     }
     if call_type == Type::UpdateFramework {
         let call = call.update_framework.unwrap_or_default();
-        update_framework::update(cx, framework, &call).await?;
+        Box::pin(update_framework::update(cx, framework, &call)).await?;
     } else {
         calls::carry_out(cx, framework, call, call_type).await?;
     }
