@@ -14,7 +14,7 @@ use regency_workload::store::Store;
 use regency_workload::{Rights, RunAs, Unrestricted};
 
 use crate::builtin;
-use crate::planning::NO_ASSIGNMENTS;
+use crate::planning::{NO_ASSIGNMENTS, check_launch};
 
 /// Limits that no history reaches, so that all its runs are kept.
 pub const LIMITS: Limits = Limits {
@@ -65,7 +65,7 @@ pub fn inputs(catalog: &Catalog, now: ClusterTime, wall: WallTime) -> Inputs<'_>
     Inputs {
         catalog,
         is_attached: &|_| true,
-        authorize: &|_| Ok(()),
+        authorize: &check_launch,
         assignments: &NO_ASSIGNMENTS,
         region: None,
         default_roles: AcceptedRoles::Any,
@@ -82,7 +82,7 @@ pub fn view<'a>(catalog: &'a Catalog, state: &State, rights: &'a dyn Rights) -> 
     let reader = Reader {
         rights,
         may_read_sandbox: &|_| true,
-        authorize: &|_| Ok(()),
+        authorize: &check_launch,
         conditions: Conditions::ASSUMED,
         region: None,
         default_roles: AcceptedRoles::Any,

@@ -3,6 +3,7 @@
 use std::sync::LazyLock;
 
 use regency_allocator::{ClusterView, Cycle, OfferPlan, Options};
+use regency_jobs::Definition;
 use regency_jobs::engine::WaitingRuns;
 use regency_leader_core::allocation;
 use regency_planner::{Assignments, Inputs, Plan, Planner};
@@ -13,6 +14,18 @@ use regency_types::{AgentId, DurationMs, WallTime};
 
 /// For an engine that is to answer no offer.
 pub static NO_ASSIGNMENTS: LazyLock<Assignments> = LazyLock::new(Assignments::default);
+
+/// The only secret that does not exist.
+pub(crate) const MISSING_SECRET: &str = "missing";
+
+/// The check of a master before each launch.
+pub(crate) fn check_launch(definition: &Definition) -> Result<(), String> {
+    let secrets = definition.run_as().secrets;
+    match secrets.iter().any(|it| it == MISSING_SECRET) {
+        true => Err(format!("secret '{MISSING_SECRET}' does not exist")),
+        false => Ok(()),
+    }
+}
 
 /// The catalogs of one state, and the last reports of both engines.
 #[derive(Clone, Copy)]
@@ -36,7 +49,7 @@ impl Workloads<'_> {
     pub fn plan(self, planner: &mut Planner, view: ClusterView, cycle: Cycle) -> Plan {
         let jobs = regency_jobs::planning::Inputs {
             catalog: self.jobs,
-            authorize: &|_| Ok(()),
+            authorize: &check_launch,
             region: None,
             default_roles: AcceptedRoles::Any,
             now: cycle.now,

@@ -171,6 +171,11 @@ mod tests {
     }
 
     #[test]
+    fn steps_keep_their_conditions_and_broken_jobs_block_no_other() {
+        assert_holds(Profile::Workflows, 100);
+    }
+
+    #[test]
     fn a_late_agent_with_an_ended_instance_does_not_bring_older_data_in_silence() {
         let db = AppSpec {
             name: AppName::Db,

@@ -119,6 +119,14 @@ const fn floors(profile: Profile) -> Floors {
             ("a bidder pays more than the floor", 330),
             ("a new leader finds a claim", 330),
         ],
+        Profile::Workflows => &[
+            ("W8: a job cannot run", 240),
+            ("W9: a step starts after a failure", 100),
+            ("W9: a step starts after a skip", 50),
+            ("W9: a step starts after a stop", 50),
+            ("W9: a step starts without a parent", 100),
+            ("a run is retried", 150),
+        ],
         Profile::DamagedApps => &[
             ("a damaged app is refused", 290),
             ("a damaged app starts", 34),
@@ -130,7 +138,7 @@ const fn floors(profile: Profile) -> Floors {
 const fn histories_min(profile: Profile) -> u64 {
     match profile {
         Profile::Mixed | Profile::DamagedApps => 400,
-        Profile::Databases => 100,
+        Profile::Databases | Profile::Workflows => 100,
         Profile::Contention => 20,
         Profile::Preemption | Profile::Guarantees | Profile::Bids | Profile::Charges => 12,
     }

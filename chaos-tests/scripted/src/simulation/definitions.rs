@@ -4,6 +4,8 @@ use std::fmt;
 
 use serde_json::{Value, json};
 
+use crate::planning::MISSING_SECRET;
+
 /// The group of all apps.
 pub(super) const APP_GROUP: &str = "/shop";
 /// The query of apps with `autoscale`. One instance carries a load of 1.
@@ -249,6 +251,35 @@ impl JobSpec {
                 let child = json!({"id": WORKFLOW_CHILD, "run": job["run"], "dependencies": [{"id": self.id()}]});
                 return json!([job, child]);
             }
+        }
+        job
+    }
+}
+
+/// A job that may have dependencies, a schedule or a secret.
+#[derive(Debug, Clone)]
+pub(super) struct WorkflowJob {
+    pub(super) spec: JobSpec,
+    /// The id of each, with its condition.
+    pub(super) parents: Vec<(String, &'static str)>,
+    /// That of its schedule, which is due every two minutes.
+    pub(super) concurrency_policy: Option<&'static str>,
+    pub(super) lacks_secret: bool,
+}
+
+impl WorkflowJob {
+    pub(super) fn json(&self) -> Value {
+        let mut job = self.spec.json();
+        let parents = self.parents.iter();
+        job["dependencies"] = parents
+            .map(|(id, condition)| json!({"id": id, "condition": condition}))
+            .collect();
+        if let Some(policy) = self.concurrency_policy {
+            job["schedules"] =
+                json!([{"id": "often", "cron": "*/2 * * * *", "concurrencyPolicy": policy}]);
+        }
+        if self.lacks_secret {
+            job["run"]["env"] = json!({"KEY": {"secret": MISSING_SECRET}});
         }
         job
     }

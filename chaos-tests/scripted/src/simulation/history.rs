@@ -33,7 +33,7 @@ pub(super) fn run(profile: Profile, seed: u64, steps: &[Step], is_traced: bool) 
         if let Err(violation) = comparison::check(&world, seed, steps) {
             world.report(violation);
         }
-        if profile.has_known_apps() {
+        if profile.has_known_workloads() {
             world.rest();
             world.recover();
         }
@@ -69,6 +69,7 @@ impl World {
                 }
             }
             Profile::DamagedApps => self.tick(1),
+            Profile::Workflows => self.finish_workflows(),
         }
         self.emit(Event::Settled);
     }
@@ -81,6 +82,7 @@ impl World {
             Step::Inspect => self.inspect(),
             Step::App(user, step) => self.change_app(user, step)?,
             Step::Job(user, step) => self.change_job(user, *step)?,
+            Step::Workflow(user, step) => self.change_workflow(user, step)?,
             Step::Machine(n, step) => self.change_machine(*n, *step)?,
             Step::Cluster(step) => self.change_cluster(*step)?,
             Step::Crash(n) => {

@@ -94,7 +94,7 @@ impl Masters {
         let reader = Reader {
             rights: &Unrestricted,
             may_read_sandbox: &|_| true,
-            authorize: &|_| Ok(()),
+            authorize: &crate::planning::check_launch,
             conditions,
             region: None,
             default_roles: AcceptedRoles::Any,

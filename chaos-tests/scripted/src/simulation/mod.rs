@@ -4,7 +4,7 @@
 //! | module | holds |
 //! |---|---|
 //! | `definitions`, `step`, `profile`, `generator` | the apps and jobs of users, the steps of a history, and their random choice |
-//! | `requests`, `operations`, `restores` | the effect of users' steps, and of operators' steps and faults |
+//! | `requests`, `workflow_requests`, `operations`, `restores` | the effect of users' steps, and of operators' steps and faults |
 //! | `machine`, `agent` | the ledger of processes and data, and the agent's side of a session |
 //! | `masters`, `duties`, `provider`, `outside` | the state with the leader's memory, its rounds, the machine program, another framework |
 //! | `world`, `history`, `inspection` | the clock and the order of all these, the phases of one history, and the wait for what lasts |
@@ -31,6 +31,7 @@ mod reports;
 mod requests;
 mod restores;
 mod step;
+mod workflow_requests;
 mod world;
 
 pub use campaign::{Campaign, trace};

@@ -25,13 +25,18 @@ pub enum Profile {
     Charges,
     /// An app with one damaged field.
     DamagedApps,
+    /// A workflow with conditions that is started, stopped and retried in parts, beside jobs that cannot run.
+    Workflows,
 }
 
 impl Profile {
     /// Whether machines, processes and the log fail. Otherwise the steps before the first wait build the cluster that
     /// the rules of the profile assume.
     pub(super) const fn has_faults(self) -> bool {
-        matches!(self, Self::Mixed | Self::Databases | Self::Contention)
+        matches!(
+            self,
+            Self::Mixed | Self::Databases | Self::Contention | Self::Workflows
+        )
     }
 
     /// The pools that its histories may set.
@@ -43,9 +48,9 @@ impl Profile {
         }
     }
 
-    /// Whether each of its apps has an `AppSpec`, which the common checkers and the repairs need.
-    pub(super) const fn has_known_apps(self) -> bool {
-        !matches!(self, Self::DamagedApps)
+    /// Whether an `AppSpec` or `JobSpec` describes each workload in full, which the common checkers and the repairs need.
+    pub(super) const fn has_known_workloads(self) -> bool {
+        !matches!(self, Self::DamagedApps | Self::Workflows)
     }
 }
 

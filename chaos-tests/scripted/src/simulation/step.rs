@@ -4,7 +4,7 @@
 use regency_workload::restore::DrainRelease;
 use serde_json::Value;
 
-use super::definitions::{AppName, AppSpec, JobKind, JobSpec, PoolSpec};
+use super::definitions::{AppName, AppSpec, JobKind, JobSpec, PoolSpec, WorkflowJob};
 
 #[derive(Debug, Clone)]
 pub(super) enum Step {
@@ -15,6 +15,7 @@ pub(super) enum Step {
     /// A request of this principal.
     App(&'static str, AppStep),
     Job(&'static str, JobStep),
+    Workflow(&'static str, WorkflowStep),
     Machine(usize, MachineStep),
     Cluster(ClusterStep),
     Crash(usize),
@@ -50,6 +51,15 @@ pub(super) enum JobStep {
     Remove(JobKind),
     /// The principal gets so many credits, and no refills.
     SetBudget(u64),
+}
+
+/// Each but the first has the id of a job.
+#[derive(Debug, Clone)]
+pub(super) enum WorkflowStep {
+    Define(Vec<WorkflowJob>),
+    Start(String),
+    StopLatest(String),
+    RetryLatest(String),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

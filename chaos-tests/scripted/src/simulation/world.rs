@@ -14,7 +14,7 @@ use regency_workload::{Call, Unrestricted};
 
 use super::checkers::{self, Checker, Event, Finding};
 use super::coverage::Coverage;
-use super::definitions::{AppName, AppSpec};
+use super::definitions::{AppName, AppSpec, WorkflowJob};
 use super::machine::{Machine, Process, Workload};
 use super::masters::{Masters, Proposer};
 use super::outside::OutsideFramework;
@@ -37,6 +37,8 @@ pub(super) struct World {
     pub(super) backups: Vec<State>,
     /// The program of each command.
     pub(super) releases: BTreeMap<String, Workload>,
+    /// By id.
+    pub(super) workflow_jobs: BTreeMap<String, WorkflowJob>,
     pub(super) outside: Option<OutsideFramework>,
     pub(super) load: Option<u32>,
     pub(super) has_machine_program: bool,
@@ -73,6 +75,7 @@ impl World {
             machines: Vec::new(),
             backups: Vec::new(),
             releases: BTreeMap::new(),
+            workflow_jobs: BTreeMap::new(),
             outside: None,
             load: Some(2),
             has_machine_program: false,

@@ -5,10 +5,12 @@ mod availability;
 mod bounds;
 mod budget;
 mod checkpoint;
+mod conditions;
 mod data;
 mod exclusivity;
 mod faultless;
 mod guarantees;
+mod isolation;
 mod kept_room;
 mod oracle;
 mod placement;
@@ -22,6 +24,7 @@ pub(super) mod silence;
 mod succession;
 mod validation;
 
+use regency_api::jobs::Run;
 use regency_state::Command;
 use regency_wire::v1::TaskInfo;
 use regency_workload::{Call, Error};
@@ -59,6 +62,12 @@ impl Finding {
 pub(super) fn all(profile: Profile) -> Vec<Box<dyn Checker>> {
     let of_profile: Box<dyn Checker> = match profile {
         Profile::Mixed | Profile::Databases | Profile::Contention => return common(),
+        Profile::Workflows => {
+            return vec![
+                Box::new(isolation::IsolationChecker),
+                Box::<conditions::ConditionChecker>::default(),
+            ];
+        }
         Profile::Preemption => Box::<preemption::PreemptionChecker>::default(),
         Profile::Guarantees => Box::<guarantees::GuaranteeChecker>::default(),
         Profile::Bids | Profile::Charges => Box::<budget::BudgetChecker>::default(),
@@ -66,7 +75,7 @@ pub(super) fn all(profile: Profile) -> Vec<Box<dyn Checker>> {
     };
     let mut all: Vec<Box<dyn Checker>> =
         vec![Box::new(faultless::FaultlessChecker(Some(of_profile)))];
-    if profile.has_known_apps() {
+    if profile.has_known_workloads() {
         all.extend(common());
     }
     all
@@ -133,6 +142,8 @@ pub(super) enum Order<'a> {
     Kill(&'a Process),
     DestroyVolume(&'a String),
     StopJob(JobKind),
+    StartRun(&'a Run),
+    StopRun(&'a Run),
     Machine(&'a Machine, MachineStep),
     GroupMaximum(usize),
     Release,

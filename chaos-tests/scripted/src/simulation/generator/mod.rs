@@ -4,6 +4,7 @@ mod contention;
 mod damaged_apps;
 mod features;
 mod pools;
+mod workflows;
 
 use regency_testkit::Rng;
 
@@ -21,5 +22,6 @@ pub(super) fn steps(profile: Profile, seed: u64) -> Vec<Step> {
         Profile::Bids => pools::bids(&mut rng),
         Profile::Charges => pools::charges(&mut rng),
         Profile::DamagedApps => damaged_apps::steps(&mut rng),
+        Profile::Workflows => workflows::steps(&mut rng),
     }
 }

@@ -126,7 +126,7 @@ fn submit(job: JobSpec) -> Step {
     Step::Job(PAYER, JobStep::Apply(job))
 }
 
-fn single_task(release: u64) -> JobSpec {
+pub(super) fn single_task(release: u64) -> JobSpec {
     JobSpec {
         kind: JobKind::Array,
         release,
