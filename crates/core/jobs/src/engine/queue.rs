@@ -115,6 +115,7 @@ pub(crate) fn shape(definition: &Definition) -> Shape {
     let all = json!([
         definition.author,
         spec.user,
+        spec.run_as().secrets,
         spec.roles(),
         spec.preemptible,
         spec.gang,

@@ -83,7 +83,7 @@ impl View<'_> {
         match catalog.definition_of(run) {
             Some(definition) => (self.reader.authorize)(definition)
                 .err()
-                .map(|why| format!("its author may no longer run it: {why}"))
+                .map(|why| format!("it cannot be launched: {why}"))
                 .or_else(|| self.why_cannot_pay(run, &definition.job.run)),
             None => Some("its definition cannot be read".to_owned()),
         }
