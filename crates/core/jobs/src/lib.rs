@@ -17,6 +17,7 @@
 //! documents is refused if another was committed since its decision. So nothing starts twice, whatever is lost.
 
 mod catalog;
+mod conditions;
 pub mod cron;
 mod document;
 mod draft;

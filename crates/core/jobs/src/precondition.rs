@@ -1,6 +1,7 @@
 //! The conditions that a run must meet before it launches a task, apart from resources. The engine acts on them and
 //! the status shows them, so the reported reason is the real one.
 
+use crate::conditions::unfinished_ancestor;
 use crate::run::{Outcome, Run};
 use crate::spec::{ConcurrencyPolicy, Condition};
 use crate::{Catalog, JobId, RunKey};
@@ -43,7 +44,7 @@ pub(crate) fn blocker(catalog: &Catalog, run: &Run) -> Option<Blocker> {
         };
         let is_met = match dependency.condition {
             Condition::Succeeded => end.outcome == Outcome::Succeeded,
-            Condition::Failed => matches!(end.outcome, Outcome::Failed | Outcome::TimedOut),
+            Condition::Failed => end.outcome.is_failure(),
             Condition::Done => true,
         };
         if !is_met {
@@ -57,6 +58,9 @@ pub(crate) fn blocker(catalog: &Catalog, run: &Run) -> Option<Blocker> {
         }
     }
     held.or(open)
+        .or_else(|| {
+            unfinished_ancestor(catalog, run).map(|it| Blocker::Dependency(it.key.job.clone()))
+        })
         .or_else(|| earlier_run(catalog, run).map(Blocker::EarlierRun))
 }
 

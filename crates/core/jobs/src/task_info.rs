@@ -47,6 +47,8 @@ pub(crate) struct Launch<'a> {
     pub(crate) role: &'a str,
     pub(crate) resources: &'a Resources,
     pub(crate) gang: Option<&'a Rendezvous<'a>>,
+    /// The first failure before it in its workflow.
+    pub(crate) failed_run: Option<&'a Run>,
 }
 
 /// A task of the job that is placed nowhere, to see what it needs of an agent.
@@ -60,6 +62,7 @@ pub(crate) fn sample(job: &JobSpec) -> TaskInfo {
         role: "",
         resources: &Resources::new(),
         gang: None,
+        failed_run: None,
     };
     launch.task_info()
 }
@@ -159,6 +162,10 @@ impl Launch<'_> {
         set("REGENCY_POOL", &role::top(self.role));
         if let Some(due) = &run.origin.due {
             set("REGENCY_DUE", &timestamp(due.time));
+        }
+        if let Some(failed) = self.failed_run {
+            set("REGENCY_FAILED_JOB", &failed.key.job);
+            set("REGENCY_FAILED_STATUS", &failed.exit_status().unwrap_or(1));
         }
         // Metronome launches a run as an app of Marathon (its `MarathonImplicits.scala`).
         set(

@@ -5,6 +5,7 @@ use regency_resources::{Resources, Value, role};
 use regency_workload::offers::{MergedOffer, ip_address};
 
 use super::{Inputs, progress};
+use crate::conditions::first_failed_ancestor;
 use crate::draft::Draft;
 use crate::market::{Bid, Sale};
 use crate::planning::batch_max;
@@ -58,6 +59,11 @@ pub(super) fn launch(
         sale.map(|(award, pricing)| Bid::new(spec, &pricing).deposit(award.price, inputs.now));
     let deposit = deposit.filter(|it| it.amount.0 > 0);
     let mut budget = draft.budget(run.payer()).map(|it| it.at(inputs.now));
+    let failed_run = inputs
+        .catalog
+        .runs
+        .get(key)
+        .and_then(|it| first_failed_ancestor(inputs.catalog, it));
     let mut n_tasks = 0;
     for (at, resources) in &slots {
         let Some(next) = run.next_attempt(spec.slots(), inputs.now) else {
@@ -91,6 +97,7 @@ pub(super) fn launch(
             role,
             resources,
             gang: rendezvous.as_ref(),
+            failed_run,
         };
         offer.accept.tasks.push(launch.task_info());
         run.record_launch(attempt, inputs.wall);

@@ -5,10 +5,11 @@ use regency_workload::store::StoreSize;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::Inputs;
+use crate::conditions::survives_stop;
 use crate::cron::Timetable;
 use crate::draft::{Admission, Draft};
 use crate::job::{MissCause, MissedTime, ScheduleRecord};
-use crate::run::{Due, Origin, Run};
+use crate::run::{Due, Origin, REPLACED, Run};
 use crate::spec::{ConcurrencyPolicy, MissedPolicy, Schedule};
 use crate::workflow::{Graph, Trigger};
 use crate::{Catalog, Definition, JobId};
@@ -153,12 +154,8 @@ fn start_workflow(
     if is_crowding || !draft.has_room(inputs.limits, Admission::Schedule, trigger.submitter, size) {
         return Start::Missed(MissCause::StoreFull);
     }
-    if policy == ConcurrencyPolicy::Replace
-        && draft
-            .stop_runs(unfinished, "replaced by a later run")
-            .remaining
-            > 0
-    {
+    let replaced = unfinished.filter(|it| !survives_stop(catalog, it));
+    if policy == ConcurrencyPolicy::Replace && draft.stop_runs(replaced, REPLACED).remaining > 0 {
         return Start::NextRound;
     }
     runs.into_iter().for_each(|run| draft.put_run(run));

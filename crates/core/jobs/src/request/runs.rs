@@ -10,6 +10,7 @@ use serde_json::Value;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{Planner, Subject};
+use crate::conditions::{skip_if_failure_is_left_out, survives_stop};
 use crate::run::{IndexSet, Origin, Outcome, Run};
 use crate::spec::{ConcurrencyPolicy, PRIORITY_MAX, check_gang_bytes};
 use crate::workflow::{Graph, Trigger, in_dependency_order};
@@ -35,7 +36,7 @@ impl<'a> Planner<'a> {
             .iter()
             .filter_map(|it| Some(&**self.catalog.definition(it)?))
             .collect();
-        let run = self.start(jobs, submission, 0)?;
+        let run = self.start(jobs, |job| job == id, submission, 0)?;
         self.admit()?;
         Ok(Subject::Run(RunKey {
             id: run,
@@ -68,7 +69,7 @@ impl<'a> Planner<'a> {
             workflows.entry(first_job).or_default().push(&**definition);
         }
         for (number, jobs) in (0..).zip(workflows.into_values()) {
-            self.start(jobs, &Submission::default(), number)?;
+            self.start(jobs, |_| true, &Submission::default(), number)?;
         }
         self.admit()?;
         Ok(Subject::Started(
@@ -83,6 +84,7 @@ impl<'a> Planner<'a> {
     fn start(
         &mut self,
         jobs: Vec<&Definition>,
+        is_named: impl Fn(&JobId) -> bool,
         submission: &Submission,
         number: u64,
     ) -> Result<RunId, Error> {
@@ -106,7 +108,12 @@ impl<'a> Planner<'a> {
         };
         let runs = trigger.runs(&self.draft);
         let id = runs[0].key.id.clone();
-        runs.into_iter().for_each(|run| self.draft.put_run(run));
+        for (mut run, definition) in runs.into_iter().zip(trigger.jobs) {
+            if !is_named(&run.key.job) {
+                skip_if_failure_is_left_out(&mut run, &definition.job);
+            }
+            self.draft.put_run(run);
+        }
         Ok(id)
     }
 
@@ -149,16 +156,7 @@ impl<'a> Planner<'a> {
         let run = self.stoppable_run(job, id)?;
         let runs = match run.end {
             None => vec![Arc::clone(&run)],
-            Some(_) => {
-                let workflow: Vec<_> = self.catalog.workflow_runs(&run.key.id).collect();
-                let followers = followers(&workflow, [job].into());
-                let unfinished = followers
-                    .iter()
-                    .filter(|it| it.end.is_none() && !self.catalog.is_removed(it));
-                unfinished
-                    .map(|it| self.stoppable_run(&it.key.job, &it.key.id))
-                    .collect::<Result<_, _>>()?
-            }
+            Some(_) => self.stoppable_followers(&run)?,
         };
         if self
             .draft
@@ -171,6 +169,25 @@ impl<'a> Planner<'a> {
             )));
         }
         Ok(Subject::Run(run.key.clone()))
+    }
+
+    fn stoppable_followers(&self, run: &Run) -> Result<Vec<Arc<Run>>, Error> {
+        let workflow: Vec<_> = self.catalog.workflow_runs(&run.key.id).collect();
+        let unfinished = followers(&workflow, [&run.key.job].into())
+            .into_iter()
+            .filter(|it| it.end.is_none() && !self.catalog.is_removed(it))
+            .map(|it| self.stoppable_run(&it.key.job, &it.key.id))
+            .collect::<Result<Vec<_>, _>>()?;
+        let (survivors, others): (Vec<_>, Vec<_>) = unfinished
+            .into_iter()
+            .partition(|it| survives_stop(self.catalog, it));
+        match survivors.iter().find(|it| it.stop.is_none()) {
+            Some(survivor) if others.is_empty() => Err(Error::Conflict(format!(
+                "Only steps that outlast a stop by the condition 'done' are left; stop one by name: 'regency job stop {} {}'",
+                survivor.key.job, survivor.key.id
+            ))),
+            _ => Ok(others),
+        }
     }
 
     fn stop_reason(&self) -> String {
@@ -227,7 +244,7 @@ impl<'a> Planner<'a> {
             )));
         }
         self.refuse_overlap(&key.id)?;
-        let followers = followers(&runs, failed);
+        let followers = followers(&runs, failed.clone());
         if let Some(run) = followers
             .iter()
             .find(|it| it.started.is_some() && it.end.is_none())
@@ -238,9 +255,10 @@ impl<'a> Planner<'a> {
             )));
         }
         let is_follower = |run: &Run| followers.iter().any(|it| it.key == run.key);
-        for run in runs.iter().filter(|run| {
-            outcome(run).is_some_and(|it| it != Outcome::Succeeded || is_follower(run))
-        }) {
+        for run in runs
+            .iter()
+            .filter(|run| failed.contains(&run.key.job) || (run.end.is_some() && is_follower(run)))
+        {
             let repeated = self.repeated(run)?;
             self.draft.put_run(repeated);
         }
@@ -281,6 +299,9 @@ impl<'a> Planner<'a> {
             end: None,
             ..ended.clone()
         };
+        if ended.end.is_some_and(|it| it.outcome == Outcome::Skipped) {
+            skip_if_failure_is_left_out(&mut run, &definition.job);
+        }
         let is_kept = |parent: &JobId| self.catalog.runs.contains_key(&ended.key.sibling(parent));
         match run.parents.iter().find(|it| !is_kept(&it.id)) {
             Some(parent) if run.launches == 0 => {

@@ -16,6 +16,8 @@ use crate::market::{Award, Credits, Deposit};
 use crate::spec::{Dependency, is_default};
 use crate::{Definition, JobId, RunKey};
 
+/// The reason of a stop by the policy REPLACE.
+pub(crate) const REPLACED: &str = "replaced by a later run";
 /// Ended attempts that a run keeps, beside its first failure.
 const RECENT_MAX: usize = 3;
 /// Most bytes of a message, as JSON.
@@ -199,6 +201,13 @@ pub(crate) enum Outcome {
     Preempted,
 }
 
+impl Outcome {
+    /// Whether it meets the condition `failed`.
+    pub(crate) const fn is_failure(self) -> bool {
+        matches!(self, Self::Failed | Self::TimedOut)
+    }
+}
+
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Stop {
     pub(crate) outcome: Outcome,
@@ -331,8 +340,7 @@ impl Run {
 
     /// The attempt whose stderr is kept: the first failure, or else the last one that was retried.
     pub(crate) fn reported_failure(&self) -> Option<&EndedAttempt> {
-        let has_failed =
-            |it: &&EndedAttempt| matches!(it.outcome, Outcome::Failed | Outcome::TimedOut);
+        let has_failed = |it: &&EndedAttempt| it.outcome.is_failure();
         self.first_failure
             .as_ref()
             .or_else(|| self.recent.iter().rfind(has_failed))

@@ -107,6 +107,34 @@ fn stopping_a_run_that_has_ended_stops_those_that_follow_it() {
 }
 
 #[test]
+fn a_clean_up_outlasts_the_stop_of_its_workflow_but_not_its_own() {
+    let mut cleanup = child("cleanup", &["c"]);
+    cleanup["dependencies"][0]["condition"] = json!("done");
+    let mut jobs = Jobs::new(&[
+        job("a", json!({})),
+        child("b", &["a"]),
+        child("c", &["b"]),
+        cleanup,
+    ]);
+    let key = jobs.submit("a");
+    let stop = |job| Request::Stop(job_id(job), key.id.clone());
+    jobs.settle();
+    jobs.exit(0);
+    jobs.request(&stop("a")).unwrap();
+    jobs.settle();
+    assert_eq!(
+        jobs.runs("cleanup")[0].reason.as_deref(),
+        Some("waits for b")
+    );
+    jobs.report(TaskState::Killed, "");
+    assert_eq!(jobs.running(), ["cleanup.0"]);
+    let refusal = jobs.request(&stop("a")).unwrap_err().to_string();
+    assert!(refusal.contains("regency job stop cleanup"), "{refusal}");
+    jobs.request(&stop("cleanup")).unwrap();
+    assert_eq!(jobs.states("cleanup"), [RunState::Stopping]);
+}
+
+#[test]
 fn an_exit_with_0_after_the_timeout_is_no_success_also_without_a_leader() {
     let mut jobs = Jobs::new(&[job("limited", json!({"timeoutSeconds": 10}))]);
     for ran_seconds in [9.0, 11.0] {

@@ -94,7 +94,7 @@ pub(crate) enum JobCommand {
     },
     /// Stop one run, or all unfinished runs of a job. Runs that need their success are skipped.
     ///
-    /// If the named run has ended, the runs that follow it in its workflow are stopped.
+    /// If the named run has ended, the runs that follow it in its workflow are stopped, except those with a `done` dependency.
     Stop {
         /// Id of the job.
         job: String,

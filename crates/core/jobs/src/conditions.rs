@@ -1,0 +1,81 @@
+//! The rules between the runs of one workflow, whether a schedule, a person or a retry has started them.
+
+use std::collections::BTreeSet;
+
+use crate::Catalog;
+use crate::run::{Outcome, Run};
+use crate::spec::{Condition, JobSpec};
+
+/// The runs that `run` depends on: its parents, and the parents of each that `is_passable`.
+fn ancestors<'a>(
+    catalog: &'a Catalog,
+    run: &'a Run,
+    is_passable: impl Fn(&Run) -> bool,
+) -> Vec<&'a Run> {
+    let mut open: Vec<_> = run.parents.iter().collect();
+    let mut seen = BTreeSet::new();
+    let mut found = Vec::new();
+    while let Some(dependency) = open.pop() {
+        if seen.insert(&dependency.id)
+            && let Some(parent) = catalog.runs.get(&run.key.sibling(&dependency.id))
+        {
+            found.push(&**parent);
+            if is_passable(parent) {
+                open.extend(&parent.parents);
+            }
+        }
+    }
+    found
+}
+
+/// A run that is skipped or stopped can end before its parents do. Its children still wait for those.
+pub(crate) fn unfinished_ancestor<'a>(catalog: &'a Catalog, run: &'a Run) -> Option<&'a Run> {
+    let may_have_ended_early = |it: &Run| {
+        it.end
+            .is_some_and(|end| matches!(end.outcome, Outcome::Skipped | Outcome::Stopped))
+    };
+    ancestors(catalog, run, may_have_ended_early)
+        .into_iter()
+        .find(|it| it.end.is_none())
+}
+
+/// The earliest failure among the runs that `run` depends on, directly or not.
+pub(crate) fn first_failed_ancestor<'a>(catalog: &'a Catalog, run: &'a Run) -> Option<&'a Run> {
+    let has_failed = |it: &&Run| it.end.is_some_and(|end| end.outcome.is_failure());
+    let failed = ancestors(catalog, run, |_| true)
+        .into_iter()
+        .filter(has_failed);
+    failed.min_by_key(|it| it.end.map(|end| end.at))
+}
+
+/// Whether the stop of its workflow leaves a run to its conditions: it is a clean-up, or waits for one. A workflow that
+/// has launched nothing needs none.
+pub(crate) fn survives_stop(catalog: &Catalog, run: &Run) -> bool {
+    let is_unfinished = |it: &Run| it.end.is_none();
+    let is_clean_up = |it: &Run| {
+        is_unfinished(it)
+            && it
+                .parents
+                .iter()
+                .any(|parent| parent.condition == Condition::Done)
+    };
+    catalog.workflow_runs(&run.key.id).any(|it| it.launches > 0)
+        && (is_clean_up(run)
+            || ancestors(catalog, run, is_unfinished)
+                .into_iter()
+                .any(is_clean_up))
+}
+
+/// A dependency that was left out of the workflow counts as succeeded, so a run that needs its failure is skipped.
+pub(crate) fn skip_if_failure_is_left_out(run: &mut Run, job: &JobSpec) {
+    let left_out = job.dependencies.iter().find(|it| {
+        it.condition == Condition::Failed && run.parents.iter().all(|parent| parent.id != it.id)
+    });
+    if let Some(dependency) = left_out {
+        let reason = format!(
+            "{} is not part of this run, so it did not fail",
+            dependency.id
+        );
+        run.request_stop(Outcome::Skipped, &reason);
+    }
+}
