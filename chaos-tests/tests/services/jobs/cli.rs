@@ -143,16 +143,25 @@ async fn a_child_of_the_shell_gets_the_whole_grace_period() {
         "trap 'sleep 3; echo cleaned; exit' TERM; echo ready > progress; sleep 1000 & wait",
     )
     .unwrap();
-    let file = format!(
-        "{{id: grace, run: {{cmd: sh {}; echo after, taskKillGracePeriodSeconds: 60}}}}",
-        script.display()
-    );
-    apply(&cluster, &file).await;
-    run(&cluster, &["run", "grace", "--detach"], 0).await;
-    client
-        .until_contains("/regency/jobs/grace?progress=true", r#""progress":"ready""#)
-        .await;
-    run(&cluster, &["stop", "grace"], 0).await;
-    client.ended_run("grace").await;
-    assert_eq!(run(&cluster, &["logs", "grace"], 0).await, "cleaned\n");
+    let worker = format!("sh {}", script.display());
+    let commands = [
+        ("front", format!("{worker}; echo after")),
+        ("back", format!("{worker} & wait")),
+        ("script", format!("#!/usr/bin/env bash\n{worker} & wait")),
+    ];
+    for (id, cmd) in &commands {
+        client
+            .start(job(
+                id,
+                json!({"cmd": cmd, "taskKillGracePeriodSeconds": 60}),
+            ))
+            .await;
+        let path = format!("/regency/jobs/{id}?progress=true");
+        client.until_contains(&path, r#""progress":"ready""#).await;
+        run(&cluster, &["stop", id], 0).await;
+    }
+    for (id, _) in commands {
+        client.ended_run(id).await;
+        assert_eq!(run(&cluster, &["logs", id], 0).await, "cleaned\n");
+    }
 }

@@ -29,6 +29,7 @@ pub mod planning;
 mod precondition;
 pub mod request;
 mod run;
+mod shell;
 pub mod spec;
 mod task_info;
 pub mod view;

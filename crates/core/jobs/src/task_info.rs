@@ -11,11 +11,8 @@ use regency_workload::template::{
 };
 
 use crate::run::{ActiveAttempt, Run};
+use crate::shell::shell_command;
 use crate::spec::JobSpec;
-
-/// A task ends with its shell, whose death by SIGTERM would cut short the grace period of its children. A trap is
-/// taken only when the foreground command has ended (POSIX, Shell Command Language, "Signals and Error Handling").
-const WAIT_ON_SIGTERM: &str = "trap 'exit 143' TERM; ";
 
 /// The variables of the members of a gang. The first four are those of PyTorch's `env://` rendezvous (its
 /// `torch/distributed/rendezvous.py`).
@@ -114,9 +111,8 @@ impl Launch<'_> {
     fn command(&self) -> v1::CommandInfo {
         let spec = &self.job.run;
         let mut command = spec.command().command_info(self.environment());
-        // Docker signals only the first process, so there the shell must stay free to replace itself.
-        if let (Some(cmd), None) = (&spec.cmd, &spec.docker) {
-            command.value = Some(format!("{WAIT_ON_SIGTERM}{cmd}"));
+        if let Some(cmd) = &spec.cmd {
+            command.value = Some(shell_command(cmd, spec.docker.is_some()));
         }
         command
     }
