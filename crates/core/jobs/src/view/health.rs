@@ -5,7 +5,7 @@ use regency_types::WallTime;
 
 use super::{View, run};
 use crate::precondition::blocker;
-use crate::run::Outcome;
+use crate::run::{REPLACED, Run};
 use crate::spec::Schedule;
 use crate::{Catalog, JobId, RunId, RunKey};
 
@@ -15,6 +15,10 @@ const RECENT_MS: u64 = 3600 * 1000;
 const OVERDUE_MS: u64 = 60 * 1000;
 /// A run that has had no task for this long is a problem.
 const WAIT_MAX_MS: u64 = 3600 * 1000;
+/// So many due times in a row whose runs are replaced, or do not start, are a problem.
+const FRUITLESS_RUNS: usize = 3;
+/// The newest runs among which the last end is looked for.
+const OVERLAPPING_RUNS_MAX: usize = 100;
 
 /// A job that needs attention.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -94,13 +98,19 @@ impl View<'_> {
             let job = &definition.job.id;
             let schedules = definition.job.schedules.iter().filter(|it| it.enabled);
             let found = [
-                ("job-failed", self.last_failure(job)),
+                (
+                    "job-failed",
+                    self.last_failure(job).or_else(|| self.replaced_runs(job)),
+                ),
                 (
                     "job-missed",
                     schedules.filter_map(|it| self.missed_time(job, it)).next(),
                 ),
                 ("job-blocked", self.blocked_run(job)),
-                ("job-waiting", self.waiting_run(job)),
+                (
+                    "job-waiting",
+                    self.waiting_run(job).or_else(|| self.unstarted_runs(job)),
+                ),
             ];
             all.extend(found.into_iter().filter_map(|(runbook, message)| {
                 Some(JobProblem {
@@ -148,15 +158,22 @@ impl View<'_> {
         self.reader.wall.0.saturating_sub(time.0) < RECENT_MS
     }
 
+    /// The failure of the newest finished run, or of a slower one that has ended after it.
     fn last_failure(&self, job: &JobId) -> Option<String> {
-        let run = self
-            .catalog
-            .finished_runs(job)
-            .next_back()
-            .filter(|it| self.catalog.shows(it, self.reader.rights))?;
+        let newest_first = || self.catalog.finished_runs(job).rev();
+        let last_ended = newest_first()
+            .take(OVERLAPPING_RUNS_MAX)
+            .max_by_key(|it| (it.end.map(|end| end.at), it.sequence));
+        newest_first()
+            .take(1)
+            .chain(last_ended)
+            .find_map(|run| self.failure(job, run))
+    }
+
+    fn failure(&self, job: &JobId, run: &Run) -> Option<String> {
         let end = run
             .end
-            .filter(|it| matches!(it.outcome, Outcome::Failed | Outcome::TimedOut))?;
+            .filter(|it| it.outcome.is_failure() && self.catalog.shows(run, self.reader.rights))?;
         (run.origin.due.is_some() || self.is_recent(end.wall)).then(|| {
             let (state, why) = (
                 RunState::from(end.outcome).name(),
@@ -164,6 +181,50 @@ impl View<'_> {
             );
             format!("run {} of job {job} {state}: {why}", run.key.id)
         })
+    }
+
+    fn replaced_runs(&self, job: &JobId) -> Option<String> {
+        let newest = self.catalog.finished_runs(job).rev().take(FRUITLESS_RUNS);
+        let replaced = newest.filter(|it| {
+            self.catalog.shows(it, self.reader.rights)
+                && it.stop.as_ref().is_some_and(|it| it.reason == REPLACED)
+        });
+        (replaced.count() == FRUITLESS_RUNS).then(|| {
+            format!("the last {FRUITLESS_RUNS} runs of job {job} were replaced before they ended")
+        })
+    }
+
+    /// The oldest run, if a schedule has created further ones while it waited for room.
+    fn unstarted_runs(&self, job: &JobId) -> Option<String> {
+        let mut runs = self.catalog.unfinished_runs(job);
+        let oldest = runs
+            .next()
+            .filter(|it| it.launches == 0 && self.lacks_only_room(it))?;
+        let unblocked = self.unblocked_at(oldest);
+        runs.filter_map(|it| it.origin.due.as_ref())
+            .filter(|due| due.time > unblocked)
+            .nth(FRUITLESS_RUNS - 1)?;
+        Some(format!(
+            "run {} of job {job} has not started within {FRUITLESS_RUNS} further due times; 'regency job status {job}' has the reason",
+            oldest.key.id
+        ))
+    }
+
+    /// The last end of a run that this one may have waited for.
+    fn unblocked_at(&self, run: &Run) -> WallTime {
+        let workflow = || self.catalog.workflow_runs(&run.key.id);
+        let earlier = workflow()
+            .filter(|_| run.origin.is_exclusive)
+            .filter_map(|it| self.catalog.finished_runs(&it.key.job).next_back());
+        let ends = workflow().chain(earlier).filter_map(|it| it.end);
+        ends.map(|it| it.wall).fold(run.created, WallTime::max)
+    }
+
+    fn lacks_only_room(&self, run: &Run) -> bool {
+        run.next_attempt(1, self.reader.now).is_some()
+            && self.catalog.shows(run, self.reader.rights)
+            && blocker(self.catalog, run).is_none()
+            && self.why_blocked(run).is_none()
     }
 
     fn missed_time(&self, job: &JobId, schedule: &Schedule) -> Option<String> {
@@ -205,10 +266,7 @@ impl View<'_> {
                     .recent
                     .iter()
                     .all(|it| self.reader.wall.0.saturating_sub(it.finished.0) >= WAIT_MAX_MS)
-                && run.next_attempt(1, now).is_some()
-                && self.catalog.shows(run, self.reader.rights)
-                && blocker(self.catalog, run).is_none()
-                && self.why_blocked(run).is_none()
+                && self.lacks_only_room(run)
         })?;
         Some(format!(
             "run {} of job {job} has been waiting for resources for over an hour; 'regency job status {job}' has the reason",

@@ -139,3 +139,41 @@ fn forbid_also_counts_the_run_of_a_removed_job_of_the_same_id() {
     jobs.pass(60);
     assert_eq!(jobs.states("tick"), [Running]);
 }
+
+fn runbooks(jobs: &Jobs) -> Vec<&'static str> {
+    jobs.view().problems().iter().map(|it| it.runbook).collect()
+}
+
+#[test]
+fn a_slow_run_that_fails_after_a_later_success_is_a_problem() {
+    let mut jobs = overlapping("ALLOW");
+    jobs.cluster.report_status(
+        &jobs.tasks()[1],
+        TaskState::Finished,
+        &TaskStatus::default(),
+    );
+    jobs.settle();
+    jobs.pass(1);
+    jobs.exit(1);
+    assert_eq!(runbooks(&jobs), ["job-failed"]);
+    jobs.pass(60);
+    jobs.exit(0);
+    assert!(runbooks(&jobs).is_empty());
+}
+
+#[test]
+fn a_schedule_whose_runs_never_start_is_a_problem() {
+    for (policy, runbook) in [
+        ("ALLOW", "job-waiting"),
+        ("QUEUE", "job-waiting"),
+        ("REPLACE", "job-failed"),
+    ] {
+        let mut large = job("large", json!({"cpus": 100}));
+        large["schedules"] = json!([{"id": "s", "cron": "* * * * *", "concurrencyPolicy": policy}]);
+        let mut jobs = Jobs::new(&[large]);
+        (0..3).for_each(|_| jobs.pass(60));
+        assert!(runbooks(&jobs).is_empty());
+        jobs.pass(60);
+        assert_eq!(runbooks(&jobs), [runbook]);
+    }
+}
