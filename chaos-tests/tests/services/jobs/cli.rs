@@ -165,3 +165,28 @@ async fn a_child_of_the_shell_gets_the_whole_grace_period() {
         assert_eq!(run(&cluster, &["logs", id], 0).await, "cleaned\n");
     }
 }
+
+#[tokio::test]
+async fn a_failed_script_leaves_its_attempts_and_values_and_is_named_to_the_next_step() {
+    let (cluster, _client) = one_master(&[]).await;
+    let script = "#!/bin/bash -e\n[[ $DAY ]] && echo 'first %s\\n'\necho attempt $REGENCY_ATTEMPT\n(exit 7)\ntrue";
+    let load = job("load", json!({"cmd": script, "retries": {"count": 1}}));
+    let mut notify = job(
+        "notify",
+        json!({"cmd": "echo $REGENCY_FAILED_JOB=$REGENCY_FAILED_STATUS"}),
+    );
+    notify["dependencies"] = json!([{"id": "load", "condition": "failed"}]);
+    apply(&cluster, &json!([load, notify]).to_string()).await;
+    assert_contains(
+        &run(&cluster, &["run", "load", "-e", "DAY=monday"], 7).await,
+        &["load=7"],
+    );
+    assert_contains(
+        &run(&cluster, &["status", "load", "latest"], 0).await,
+        &[r#"DAY="monday""#],
+    );
+    let logs = async |flag, status| run(&cluster, &["logs", "load", flag], status).await;
+    assert_eq!(logs("--attempt=1", 0).await, "first %s\\n\nattempt 1\n");
+    assert_eq!(logs("--tail=1", 0).await, "attempt 2\n");
+    assert_contains(&logs("--attempt=3", 1).await, &["attempt 3 is not"]);
+}

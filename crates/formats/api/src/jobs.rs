@@ -204,6 +204,8 @@ pub struct Run {
     pub submitter: Option<String>,
     /// Its priority.
     pub priority: u8,
+    /// The variables of its submission.
+    pub env: BTreeMap<String, String>,
     /// The jobs whose runs it waits for.
     pub dependencies: Vec<String>,
     /// The time at which it was created.
@@ -270,6 +272,8 @@ pub struct Attempt {
     pub framework_id: String,
     /// The id of its agent, if that is known.
     pub agent_id: Option<String>,
+    /// The host name of its agent, while that is in the cluster.
+    pub hostname: Option<String>,
     /// Its index in the array.
     pub index: u32,
     /// Its number among the attempts of that index, from 1.

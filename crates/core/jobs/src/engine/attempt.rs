@@ -150,12 +150,11 @@ impl Observation<'_> {
         let message = status
             .and_then(|it| it.message.as_deref())
             .unwrap_or(task.state.name());
+        let has_reason = |reason: Reason| status.is_some_and(|it| it.reason == Some(reason as i32));
         let is_timed_out = match task.state {
             TaskState::Finished => self.finished_too_late(attempt, task, status),
             TaskState::Killed => attempt.timed_out,
-            _ => {
-                status.is_some_and(|it| it.reason == Some(Reason::MaxCompletionTimeReached as i32))
-            }
+            _ => has_reason(Reason::MaxCompletionTimeReached),
         };
         let ended = |outcome, message: &str| self.ended(attempt, Some(task), outcome, message);
         Verdict::Ended(match task.state {
@@ -196,6 +195,14 @@ impl Observation<'_> {
                 Outcome::Failed,
                 &format!("killed by an operator or a drain: {message}"),
             ),
+            TaskState::Failed
+                if has_reason(Reason::ContainerLaunchFailed) && exit_status(message).is_none() =>
+            {
+                EndedAttempt {
+                    started: None,
+                    ..ended(Outcome::Failed, message)
+                }
+            }
             TaskState::Failed | TaskState::Error => EndedAttempt {
                 status: exit_status(message),
                 ..ended(Outcome::Failed, message)

@@ -217,7 +217,8 @@ impl Progress {
         match deadline(spec, stored) {
             Some(at) if at <= inputs.now => {
                 let why = format!(
-                    "did not end within its deadline of {} s",
+                    "did not {} within its deadline of {} s",
+                    self.run.started.map_or("start", |_| "end"),
                     spec.deadline_seconds.unwrap_or(0)
                 );
                 self.run.request_stop(Outcome::TimedOut, &why);

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use regency_api::jobs::{self as api, IndexCounts, RunList, RunState, Workflow};
 use regency_planner::Owner;
+use regency_types::AgentId;
 use regency_workload::Error;
 use regency_workload::framework::JOBS;
 
@@ -97,6 +98,7 @@ impl View<'_> {
             due_ms: due.map(|it| it.time.0),
             submitter: run.submitter.clone(),
             priority: run.priority,
+            env: run.origin.env.clone(),
             dependencies: run.parents.iter().map(|it| it.id.to_string()).collect(),
             created_ms: run.created.0,
             started_ms: run.started.map(|it| it.0),
@@ -114,6 +116,7 @@ impl View<'_> {
                 .into_iter()
                 .map(|(_, it)| api::Attempt {
                     framework_id: framework.clone(),
+                    hostname: it.agent_id.as_deref().and_then(|id| self.hostname(id)),
                     ..it
                 })
                 .collect(),
@@ -129,6 +132,11 @@ impl View<'_> {
                 .map(|it| self.preemption(it))
                 .collect(),
         }
+    }
+
+    fn hostname(&self, agent: &str) -> Option<String> {
+        let agent = self.catalog.state.agent(&AgentId::new(agent).ok()?)?;
+        Some(agent.spec.hostname.clone())
     }
 
     pub(super) fn preemption(&self, it: &Preemption) -> api::Preemption {

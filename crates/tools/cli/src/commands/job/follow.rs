@@ -14,7 +14,8 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
 use super::api::JobClient;
-use super::{logs, report};
+use super::logs::{self, LogSelection};
+use super::report;
 use crate::commands::execute::print;
 use crate::commands::tasks::logs::copy_output;
 use crate::commands::tasks::sandbox::{CopyError, Sandbox};
@@ -29,17 +30,27 @@ const ARRAY_OUTPUT_MAX: u32 = 20;
 /// The exit status of a program that was interrupted.
 const INTERRUPTED: u8 = 130;
 
-/// Follows a workflow until all of its runs have ended. With `json` it prints no output, and the workflow at the end.
+/// The content of standard output.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Output {
+    AllAttempts,
+    /// The attempts before a retry were shown then.
+    NewAttempts,
+    /// Only the workflow, at its end.
+    Json,
+}
+
+/// Follows a workflow until all of its runs have ended.
 pub(super) async fn until_end(
     api: &JobClient,
     job: &str,
     workflow: Workflow,
-    json: bool,
+    output: Output,
 ) -> anyhow::Result<ExitCode> {
     let id = workflow.id.clone();
     let jobs: Vec<&str> = workflow.runs.iter().map(|it| it.job.as_str()).collect();
     note(&format!("run {id} of {}", jobs.join(", ")))?;
-    let mut follower = Follower::new(api, &workflow, !json);
+    let mut follower = Follower::new(api, &workflow, output);
     let goes_on = format!(
         "the run goes on; see 'regency job status {job} {id}', or end it with 'regency job stop {job} {id}'"
     );
@@ -51,7 +62,7 @@ pub(super) async fn until_end(
             return Ok(INTERRUPTED.into());
         }
     };
-    if json {
+    if output == Output::Json {
         print(serde_json::to_string(&ended)?)?;
     }
     let Some(failed) = first_failure(&ended) else {
@@ -99,14 +110,14 @@ struct Follower<'a> {
 }
 
 impl<'a> Follower<'a> {
-    fn new(api: &'a JobClient, workflow: &Workflow, shows_output: bool) -> Self {
-        // The attempts before a retry were shown then.
+    fn new(api: &'a JobClient, workflow: &Workflow, output: Output) -> Self {
         let is_over = workflow.runs.iter().all(|it| it.state.has_ended());
         let attempts = workflow.runs.iter().flat_map(|it| &it.attempts);
-        let earlier = attempts.filter(|it| it.state.has_ended() && !is_over);
+        let earlier =
+            attempts.filter(|it| it.state.has_ended() && !is_over && output == Output::NewAttempts);
         Self {
             api,
-            shows_output,
+            shows_output: output != Output::Json,
             shown: BTreeMap::new(),
             copies: earlier.map(|it| (it.task_id.clone(), None)).collect(),
         }
@@ -185,8 +196,16 @@ impl<'a> Follower<'a> {
                     .any(|index| index == it.index.to_string())
             });
             let shown = match failed {
-                _ if run.indexes.total <= ARRAY_OUTPUT_MAX => logs::show(self.api, run, None).await,
-                Some(attempt) => logs::show(self.api, run, Some(attempt.index)).await,
+                _ if run.indexes.total <= ARRAY_OUTPUT_MAX => {
+                    logs::show(self.api, run, LogSelection::default()).await
+                }
+                Some(attempt) => {
+                    let selection = LogSelection {
+                        index: Some(attempt.index),
+                        ..LogSelection::default()
+                    };
+                    logs::show(self.api, run, selection).await
+                }
                 None => Ok(note(&format!(
                     "{0}: 'regency job logs {0} {1}' prints the output",
                     run.job, run.id

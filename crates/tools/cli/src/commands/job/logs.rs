@@ -14,8 +14,31 @@ use crate::commands::tasks::logs::copy_output;
 use crate::commands::tasks::sandbox::{CopyError, Sandbox};
 use crate::commands::tasks::sandboxes_with_prefix;
 
-/// Prints the output of the last attempt of each index, or of one. Without a sandbox, the stderr that the run keeps.
-pub(super) async fn show(api: &JobClient, run: &Run, index: Option<u32>) -> anyhow::Result<()> {
+/// The part of a run's output to print.
+#[derive(Debug, Clone, Copy, Default, clap::Args)]
+pub(crate) struct LogSelection {
+    /// Print only this index of an array.
+    #[arg(long, value_name = "N")]
+    pub(super) index: Option<u32>,
+    /// Print this attempt, of those that `job status` lists, instead of the last.
+    #[arg(long, value_name = "N")]
+    pub(super) attempt: Option<u32>,
+    /// Print only the last N lines of stdout and of stderr.
+    #[arg(long, value_name = "N")]
+    pub(super) tail: Option<usize>,
+}
+
+/// Prints the output of one attempt of each index, or of one. Without a sandbox, the stderr that the run keeps.
+pub(super) async fn show(
+    api: &JobClient,
+    run: &Run,
+    selection: LogSelection,
+) -> anyhow::Result<()> {
+    let LogSelection {
+        index,
+        attempt,
+        tail,
+    } = selection;
     let total = run.indexes.total;
     ensure!(
         index.is_none_or(|it| it < total),
@@ -24,7 +47,12 @@ pub(super) async fn show(api: &JobClient, run: &Run, index: Option<u32>) -> anyh
         run.job,
         total - 1
     );
-    let mut all = sandboxes(api, run).await?;
+    ensure!(
+        attempt.is_none() || index.is_some() || total == 1,
+        "{} is an array, so --attempt needs --index",
+        run.job
+    );
+    let mut all = sandboxes(api, run, attempt).await?;
     all.retain(|it, _| index.is_none_or(|index| index == *it));
     if all.is_empty() && run.launches == 0 {
         bail!(
@@ -32,6 +60,13 @@ pub(super) async fn show(api: &JobClient, run: &Run, index: Option<u32>) -> anyh
             run.id,
             run.job,
             run.reason.as_deref().unwrap_or(run.state.name())
+        );
+    }
+    if let Some(attempt) = attempt.filter(|_| all.is_empty()) {
+        bail!(
+            "attempt {attempt} is not among those that 'regency job status {} {}' lists",
+            run.job,
+            run.id
         );
     }
     let launched = if index.is_some() {
@@ -45,7 +80,7 @@ pub(super) async fn show(api: &JobClient, run: &Run, index: Option<u32>) -> anyh
         if total > 1 && index.is_none() {
             writeln!(stderr, "--- {} index {at}", run.job)?;
         }
-        match copy_output(&api.0, sandbox, None, watch::channel(true).1).await {
+        match copy_output(&api.0, sandbox, tail, watch::channel(true).1).await {
             Ok(()) => {}
             Err(CopyError::Closed(_)) => return Ok(()),
             Err(error) => {
@@ -81,16 +116,24 @@ pub(super) async fn show(api: &JobClient, run: &Run, index: Option<u32>) -> anyh
     Ok(())
 }
 
-/// The task and sandbox of the last known attempt of each index.
-async fn sandboxes(api: &JobClient, run: &Run) -> anyhow::Result<BTreeMap<u32, (String, Sandbox)>> {
-    let listed = run.attempts.iter().filter_map(|it| {
+/// The task and sandbox of the last known attempt of each index, or of the last with this number.
+async fn sandboxes(
+    api: &JobClient,
+    run: &Run,
+    attempt: Option<u32>,
+) -> anyhow::Result<BTreeMap<u32, (String, Sandbox)>> {
+    let wanted = run
+        .attempts
+        .iter()
+        .filter(|it| attempt.is_none_or(|number| it.attempt == number));
+    let listed = wanted.filter_map(|it| {
         Some((
             it.task_id.clone(),
             Sandbox::for_command_task(it.agent_id.as_ref()?, &it.framework_id, &it.task_id),
         ))
     });
     let mut tasks: Vec<_> = listed.collect();
-    if run.indexes.total > 1 {
+    if run.indexes.total > 1 && attempt.is_none() {
         tasks.extend(sandboxes_with_prefix(&api.0, &format!("{}_{}_", run.job, run.id)).await?);
     }
     let mut placed: Vec<_> = tasks

@@ -13,6 +13,7 @@ use regency_api::routes::ORPHAN_RUNS;
 use serde_json::json;
 
 use self::api::JobClient;
+use self::follow::Output;
 pub(super) use self::report::time;
 use super::execute::{block_on_status, print};
 use super::request::below;
@@ -83,11 +84,10 @@ pub(crate) enum JobCommand {
         /// Id of the run.
         #[arg(default_value = LATEST)]
         run: String,
-        /// Print only this index of an array.
-        #[arg(long, value_name = "N")]
-        index: Option<u32>,
+        #[command(flatten)]
+        selection: logs::LogSelection,
         /// Follow the run's workflow until it ends, as `regency job run` does.
-        #[arg(short, long, conflicts_with = "index")]
+        #[arg(short, long, conflicts_with_all = ["index", "attempt", "tail"])]
         follow: bool,
         #[command(flatten)]
         masters: ClusterFlags,
@@ -192,7 +192,13 @@ pub(crate) fn run(command: JobCommand) -> anyhow::Result<ExitCode> {
                 ..
             } => {
                 let api = JobClient::connect(&masters).await?;
-                follow::until_end(&api, &job, api.workflow(&job, &run).await?, false).await
+                follow::until_end(
+                    &api,
+                    &job,
+                    api.workflow(&job, &run).await?,
+                    Output::AllAttempts,
+                )
+                .await
             }
             other => answer(other).await.map(|()| ExitCode::SUCCESS),
         }
@@ -206,7 +212,8 @@ async fn wait(
     flags: &WaitFlags,
 ) -> anyhow::Result<ExitCode> {
     match (flags.detach, flags.common.json) {
-        (false, json) => return follow::until_end(api, job, workflow, json).await,
+        (false, true) => return follow::until_end(api, job, workflow, Output::Json).await,
+        (false, false) => return follow::until_end(api, job, workflow, Output::NewAttempts).await,
         (true, true) => print(json!(workflow))?,
         (true, false) => print(workflow.id)?,
     }
@@ -279,12 +286,12 @@ async fn answer(command: JobCommand) -> anyhow::Result<()> {
         JobCommand::Logs {
             job,
             run,
-            index,
+            selection,
             masters,
             ..
         } => {
             let api = JobClient::connect(&masters).await?;
-            logs::show(&api, &api.run(&job, &run).await?, index).await
+            logs::show(&api, &api.run(&job, &run).await?, selection).await
         }
         JobCommand::Stop {
             job,

@@ -253,6 +253,11 @@ pub(super) fn run(run: &Run) -> String {
         time(run.created_ms),
         run.priority
     ));
+    lines.extend(
+        run.env
+            .iter()
+            .map(|(name, value)| format!("variable {name}={value:?}")),
+    );
     lines.extend(run.pool.iter().map(|pool| format!("pool {pool}")));
     lines.extend(run.preemptions.iter().map(|it| {
         format!(
@@ -270,6 +275,7 @@ pub(super) fn run(run: &Run) -> String {
             it.index.to_string(),
             it.attempt.to_string(),
             it.state.name().to_owned(),
+            or_dash(it.hostname.clone().or(it.agent_id.clone())),
             or_dash(it.started_ms.map(time)),
             or_dash(took(it.started_ms, it.finished_ms)),
             or_dash(it.message.clone().or(it.progress.clone())),
@@ -279,7 +285,9 @@ pub(super) fn run(run: &Run) -> String {
         lines.push(format!(
             "\n{}",
             table(
-                ["index", "attempt", "state", "started", "took", "message"],
+                [
+                    "index", "attempt", "state", "agent", "started", "took", "message"
+                ],
                 rows
             )
         ));
