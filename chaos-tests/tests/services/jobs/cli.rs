@@ -50,7 +50,7 @@ async fn the_first_file_of_the_manual_runs() {
         );
     assert_contains(
         &apply(&cluster, &file).await,
-        &["extract", "report", "created"],
+        &["extract", "report", "created", "02:30 (Europe/Berlin)"],
     );
     assert_contains(&apply(&cluster, &file).await, &["unchanged"]);
     assert_contains(&run(&cluster, &["run", "extract"], 0).await, &["lines=100"]);

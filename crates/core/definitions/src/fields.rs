@@ -61,7 +61,9 @@ pub struct FieldWarning {
 /// The JSON of a node that lies at `path` and holds `kind`.
 pub fn convert(node: &Node, kind: &Kind, path: &str, remarks: &mut Vec<FieldWarning>) -> Value {
     match node {
-        Node::Scalar(value, typed) => scalar(value, typed.as_deref(), kind),
+        Node::Scalar(value, typed) => {
+            seconds(value, kind, path).unwrap_or_else(|| scalar(value, typed.as_deref(), kind))
+        }
         Node::List(items) => items
             .iter()
             .map(|it| convert(it, kind.element(), path, remarks))
@@ -180,6 +182,15 @@ fn ineffective_fields(members: &[Member], app: &Value) -> Vec<FieldWarning> {
             is_unknown_field: false,
         });
     remarks.collect()
+}
+
+/// A time with units, such as `1h 30m`, in a field that counts seconds.
+fn seconds(value: &Value, kind: &Kind, path: &str) -> Option<Value> {
+    let counts_seconds = matches!(kind, Kind::Number)
+        && (path.ends_with("Seconds.") || path.ends_with("maxLaunchDelay."));
+    // The parser reads `M` as months, where people mean minutes.
+    let text = value.as_str().filter(|_| counts_seconds)?.to_lowercase();
+    Some(humantime::parse_duration(&text).ok()?.as_secs_f64().into())
 }
 
 /// Coerces a scalar to the kind of its field. An invalid value is left to the API, whose error names the field.

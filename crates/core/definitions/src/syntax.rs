@@ -42,7 +42,8 @@ pub fn parse(text: &str) -> anyhow::Result<Vec<Node>> {
             let message = error
                 .to_string()
                 .replace(", set DuplicateKeyPolicy in Options if acceptable", "");
-            anyhow::anyhow!("invalid YAML: {message}")
+            let remedy = remedy(text).map(|it| format!("\n{it}")).unwrap_or_default();
+            anyhow::anyhow!("invalid YAML: {message}{remedy}")
         });
     }
     let value: Value = serde_json::from_str(text).context("invalid JSON")?;
@@ -51,6 +52,27 @@ pub fn parse(text: &str) -> anyhow::Result<Vec<Node>> {
         .ok()
         .filter(|it| matches!(&it[..], [one] if one.is(&value)));
     Ok(with_lines.unwrap_or_else(|| vec![Node::from_json(value)]))
+}
+
+/// Advice for the common mistakes that the parser describes in the terms of its grammar.
+fn remedy(text: &str) -> Option<String> {
+    text.lines().zip(1..).find_map(|(line, number)| {
+        let value = line.split_once(": ").map_or("", |it| it.1.trim_start());
+        let advice = if line.contains(":\u{a0}") {
+            "replace the no-break space after the colon with a space"
+        } else if value == "*"
+            || ["@", "* ", "*/", "*."]
+                .iter()
+                .any(|it| value.starts_with(it))
+        {
+            "put a value that begins with * or @ in quotes"
+        } else if number == 1 && line.starts_with("//") {
+            "remove the comment, or begin it with #"
+        } else {
+            return None;
+        };
+        Some(format!("in line {number}, {advice}"))
+    })
 }
 
 /// Whether the text is one JSON value, perhaps with a mistake that YAML would read as something else.
@@ -268,5 +290,18 @@ mod tests {
     fn a_mistake_in_json_is_not_read_as_yaml() {
         let error = parse("{\"id\": \"a\", \"cmd\": sleep}").unwrap_err();
         assert_eq!(error.to_string(), "invalid JSON");
+    }
+
+    #[test]
+    fn common_mistakes_get_their_remedy() {
+        for (text, remedy) in [
+            ("id: a\ncron: */5 * * * *", "line 2, put"),
+            ("cron: @daily", "in quotes"),
+            ("id: a\ncmd:\u{a0}x\nmem: 1", "no-break space"),
+            ("// web\n{\n\"id\": \"a\"\n}", "remove the comment"),
+        ] {
+            let error = parse(text).unwrap_err().to_string();
+            assert!(error.contains(remedy), "{error}");
+        }
     }
 }

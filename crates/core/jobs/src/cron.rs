@@ -12,6 +12,7 @@ use regency_types::WallTime;
 /// Longest expression: enough to list each value of each field.
 const BYTES_MAX: usize = 1024;
 const FORMS: &str = "the fields are minute, hour, day of month, month, day of week and optionally year; \
+                     names have three letters, as in MON or JAN; \
                      for seconds write seven fields, as in '*/10 * * * * * *'";
 
 /// An expression in a time zone.
@@ -63,6 +64,38 @@ fn sunday_ranges_as_numbers(weekdays: &str) -> String {
         _ => term.to_owned(),
     };
     weekdays.split(',').map(term).collect::<Vec<_>>().join(",")
+}
+
+/// The reason why a valid expression may not mean what its author thinks.
+#[must_use]
+pub fn warning(expression: &str) -> Option<String> {
+    let fields: Vec<_> = expression.split_whitespace().collect();
+    let from_minute = &fields[usize::from(fields.len() == 7)..];
+    let [minute, hour, day, _, weekday, ..] = *from_minute else {
+        return None;
+    };
+    if let [_, _, _, _, _, "*" | "?"] = fields[..] {
+        return Some(format!(
+            "six fields begin with the minute and end with the year; if the first is the second, write '{expression} *'"
+        ));
+    }
+    for (field, unit, period) in [(minute, "minutes", 60), (hour, "hours", 24)] {
+        let step = field
+            .strip_prefix("*/")
+            .and_then(|it| it.parse::<u32>().ok());
+        if let Some(step) = step.filter(|it| !u32::is_multiple_of(period, *it)) {
+            return Some(format!(
+                "'{field}' is not every {step} {unit}: the count begins again after {period}"
+            ));
+        }
+    }
+    if day == "?" && weekday.starts_with(|it: char| it.is_ascii_digit()) {
+        return Some(
+            "day 1 is Monday here, and Sunday in Quartz; write names such as MON".to_owned(),
+        );
+    }
+    let is_any = |field: &str| field.starts_with(['*', '?']);
+    (!is_any(day) && !is_any(weekday)).then(|| "it is due when either the day of month or the day of week matches; the first Monday is MON#1".to_owned())
 }
 
 impl Timetable {
@@ -158,6 +191,12 @@ impl Timetable {
     /// All due times after `after`.
     pub fn due_times(&self, after: WallTime) -> impl Iterator<Item = WallTime> {
         std::iter::successors(self.next(after), |due| self.next(*due))
+    }
+
+    /// The expression in English.
+    #[must_use]
+    pub fn description(&self) -> String {
+        self.cron.describe().trim_end_matches('.').to_owned()
     }
 
     /// A time with its text in this zone.
@@ -285,5 +324,26 @@ mod tests {
             error.starts_with("'0 30 2 * * *' is not valid") && error.contains("seven fields"),
             "{error}"
         );
+    }
+
+    #[test]
+    fn expressions_of_other_dialects_get_a_warning() {
+        for (expression, part) in [
+            ("0 0 2 * * *", "write '0 0 2 * * * *'"),
+            ("*/90 * * * *", "not every 90 minutes"),
+            ("0 0 */7 * * * *", "not every 7 hours"),
+            ("0 0 9 ? * 2-6 *", "Quartz"),
+            ("0 9 1-7 * 1", "MON#1"),
+        ] {
+            assert!(warning(expression).unwrap().contains(part), "{expression}");
+        }
+        for plain in [
+            "@daily",
+            "*/15 */6 * * 1-5",
+            "0 0 1 6 * 2027",
+            "0 9 ? * MON",
+        ] {
+            assert_eq!(warning(plain), None);
+        }
     }
 }

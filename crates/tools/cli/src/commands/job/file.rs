@@ -114,4 +114,12 @@ mod tests {
             ]
         );
     }
+
+    #[test]
+    fn times_may_have_units() {
+        let text =
+            "run: {timeoutSeconds: 1h 30M, retries: {delaySeconds: 500ms}, env: {waitSeconds: 1m}}";
+        let run = json!({"timeoutSeconds": 5400.0, "retries": {"delaySeconds": 0.5}, "env": {"waitSeconds": "1m"}});
+        assert_eq!(parse(text).unwrap().1, [json!({"run": run})]);
+    }
 }

@@ -5,6 +5,7 @@ mod file;
 mod follow;
 mod logs;
 mod report;
+mod schedules;
 
 use std::process::ExitCode;
 
@@ -235,6 +236,7 @@ async fn answer(command: JobCommand) -> anyhow::Result<()> {
                 .apply(&jobs, dry_run)
                 .await
                 .map_err(|error| source.locate(error))?;
+            schedules::explain(&jobs)?;
             show(&common, &applied, || report::applied(&applied, dry_run))
         }
         JobCommand::Plan { file, common } => {
@@ -244,6 +246,7 @@ async fn answer(command: JobCommand) -> anyhow::Result<()> {
                 .plan(&jobs)
                 .await
                 .map_err(|error| source.locate(error))?;
+            schedules::explain(&jobs)?;
             anyhow::ensure!(
                 !applied.plan.is_empty() || applied.jobs.iter().all(|it| it.change == "unchanged"),
                 "the leader makes no plans; upgrade the masters"
