@@ -7,8 +7,8 @@ use axum::Json;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use regency_api::secrets::{SecretList, SecretStatus, SecretValue};
 use regency_auth::Action;
+use regency_types::secret_name;
 use regency_workload::store::Store;
-use regency_workload::template::secret_name;
 use regency_workload::{Error, Rights, Unrestricted};
 
 use super::spawn_on_read_pool;

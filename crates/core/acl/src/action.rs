@@ -4,7 +4,7 @@
 
 use std::fmt;
 
-use ObjectKind::{Names, OneOf, Roles, Unnamed};
+use ObjectKind::{Names, OneOf, Roles, Secrets, Unnamed};
 
 /// The objects of [`Action::AdministerCluster`].
 pub mod operation {
@@ -39,8 +39,10 @@ const ENDPOINTS: [&str; 6] = [
 pub(crate) enum ObjectKind {
     /// Any name.
     Names,
-    /// Any role, or the name of a secret; `a/%` stands for all below `a`.
+    /// Any role; `a/%` stands for all below `a`.
     Roles,
+    /// The name of a secret, with the same pattern.
+    Secrets,
     OneOf(&'static [&'static str]),
     /// None: requests name no object.
     Unnamed,
@@ -133,8 +135,8 @@ actions! {
     ViewResourceProviders = "view_resource_providers", "resource_providers", Unnamed;
     PruneImages = "prune_images", "images", Unnamed;
     AdministerCluster = "administer_cluster", "operations", OneOf(&operation::ALL);
-    UseSecrets = "use_secrets", "secrets", Roles;
-    ManageSecrets = "manage_secrets", "secrets", Roles;
+    UseSecrets = "use_secrets", "secrets", Secrets;
+    ManageSecrets = "manage_secrets", "secrets", Secrets;
 }
 
 impl fmt::Display for Action {

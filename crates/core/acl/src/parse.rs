@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use regency_types::secret_name;
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::Value;
 
@@ -204,7 +205,23 @@ impl Reader {
                 );
             }
         }
+        if objects == ObjectKind::Secrets {
+            let patterns = values.into_iter().map(|it| self.secret_pattern(at, it));
+            return entity_with_values(at, objects, patterns.collect());
+        }
         entity_with_values(at, objects, values)
+    }
+
+    /// The value in the spelling of stored names.
+    fn secret_pattern<'a>(&mut self, at: &str, value: &'a str) -> &'a str {
+        let given = value.strip_suffix("/%").unwrap_or(value);
+        match secret_name(given) {
+            Ok(name) => &value[given.len() - name.len()..],
+            Err(_) => {
+                self.warn(at, format!(r#"{value:?} matches no secret; write a name, "NAME/%" for all below it, or the type ANY"#));
+                value
+            }
+        }
     }
 }
 
@@ -243,7 +260,7 @@ fn entity_with_values(at: &str, objects: ObjectKind, values: Vec<&str>) -> Resul
                     ),
                 ));
             }
-            ObjectKind::Roles if value.ends_with("/%") => {
+            ObjectKind::Roles | ObjectKind::Secrets if value.ends_with("/%") => {
                 parents.insert(value.trim_end_matches('%').to_owned())
             }
             _ => names.insert(value.to_owned()),

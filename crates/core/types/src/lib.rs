@@ -6,6 +6,7 @@
 mod batch;
 pub mod digest;
 mod id;
+mod secret_name;
 mod task_state;
 mod time;
 
@@ -15,6 +16,7 @@ pub use id::{
     Incarnation, NodeId, OfferId, OperationId, OperationKey, StreamId, TaskId, TaskKey, UpdateUuid,
     validate_id,
 };
+pub use secret_name::secret_name;
 pub use task_state::TaskState;
 pub use time::{ClusterTime, DurationMs, WallTime};
 

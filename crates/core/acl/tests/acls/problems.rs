@@ -76,3 +76,19 @@ fn what_never_applies_is_a_warning() {
         );
     }
 }
+
+#[test]
+fn a_denial_of_secrets_applies_or_is_a_warning() {
+    let valid = ["bank/db", "/bank/db", "bank/%", "/bank/%"];
+    let invalid = ["bank/*", "bank/", "bank//db", "bank%", "/%", "*"];
+    for pattern in valid.into_iter().chain(invalid) {
+        let text = file(true, Action::UseSecrets, &[("NONE", pattern)]);
+        let (acls, warnings) = Acls::parse(&text).unwrap();
+        let is_denied = !acls.allows(Some("shop"), Action::UseSecrets, Some("bank/db"));
+        assert_eq!(
+            [is_denied, warnings.is_empty()],
+            [valid.contains(&pattern); 2],
+            "{pattern}"
+        );
+    }
+}

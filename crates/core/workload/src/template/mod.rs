@@ -14,7 +14,7 @@ pub use self::command::{Artifact, CommandTemplate};
 pub use self::container::{
     ContainerTemplate, Containerizer, Docker, Network, NetworkMode, Parameter, VolumeMode,
 };
-pub use self::secret::{EnvValue, Environment, SecretReference, SecretSources, secret_name};
+pub use self::secret::{EnvValue, Environment, SecretReference, SecretSources};
 use crate::Error;
 
 /// Most bytes of one task, so that a log entry has room for it and for others.

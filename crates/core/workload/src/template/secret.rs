@@ -2,33 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use regency_types::secret_name;
 use regency_wire::v1;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Violations;
-
-const NAME_BYTES_MAX: usize = 200;
-
-/// The name under which a secret is stored. A slash in front is optional, as in DC/OS.
-///
-/// # Errors
-/// What a name must be like.
-pub fn secret_name(given: &str) -> Result<&str, String> {
-    let name = given.trim_start_matches('/');
-    let is_plain = |part: &str| {
-        !matches!(part, "" | "." | "..")
-            && part
-                .bytes()
-                .all(|it| it.is_ascii_alphanumeric() || b"-_.@:#+=".contains(&it))
-    };
-    match name.len() <= NAME_BYTES_MAX && name.split('/').all(is_plain) {
-        true => Ok(name),
-        false => Err(format!(
-            "got '{given:.80}', expected up to {NAME_BYTES_MAX} letters, digits and any of -_.@:#+=, in parts separated by '/'"
-        )),
-    }
-}
 
 /// The use of a secret.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
