@@ -67,6 +67,20 @@ def assert_starts_with_value(shell: Shell) -> None:
     assert DIGEST in shell.ok(f"regency exec db -- sh -c '{DIGEST_COMMAND}'")
 
 
+def paste_secret(shell: Shell, keys: str) -> str:
+    """The output of `secret set`, when these keys are pasted at its prompt."""
+    keyboard, terminal = os.openpty()
+    output = shell.dir / "paste.log"
+    output.write_text("")
+    command = shell.start(f"regency secret set pasted <{os.ttyname(terminal)} >{output.name} 2>&1")
+    until("it prompts", lambda: "not shown" in output.read_text())
+    os.write(keyboard, keys.encode())
+    command.wait(PATIENCE_SECONDS)
+    os.close(keyboard)
+    os.close(terminal)
+    return output.read_text()
+
+
 def tokens(shell: Shell) -> None:
     """a token ends by expiry or revocation, with its streams, and is stored as a digest"""
     created = shell.json("regency token create admin --description deploys")
@@ -135,6 +149,10 @@ def secrets(shell: Shell) -> None:
     assert shell.json("regency secret list")["secrets"][0]["used_by"] == ["/db", "dump"]
     shell.fails("regency secret remove shop/db", "2 app(s) or job(s) use")
     shell.ok("regency secret set '/vault/db@user#1' && regency secret remove 'vault/db@user#1'", "x")
+    assert "5 bytes" in paste_secret(shell, "short\r")
+    assert "several lines" in paste_secret(shell, "first\rsecond")
+    assert "cuts" in paste_secret(shell, "x" * 5000 + "\r")
+    shell.ok("regency secret remove pasted")
     shell.fails("regency secret set large", "--secret-bytes-max", "x" * 70_000)
 
     demo = "--token-file demo.token"
@@ -170,6 +188,14 @@ def new_key_and_failover(shell: Shell) -> None:
     old, new = file.read_text(), shell.ok("regency secret keygen")
     file.write_text(new)
     shell.until_prints("regency status", "secret-unreadable")
+    shell.ok("regency secret set web/key", "x")
+    third = shell.ok("regency secret keygen")
+    file.write_text(third + new)
+    shell.fails("regency secret reencrypt", "1 secret(s) cannot be read")
+    file.write_text(third + old)
+    shell.ok("regency secret reencrypt")
+    file.write_text(old + third)
+    shell.ok("regency secret reencrypt && regency secret remove web/key")
     file.write_text("cut short\n" + old)
     shell.fails("regency secret reencrypt", "key 1 is not one word")
     key_ids = set()

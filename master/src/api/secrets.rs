@@ -171,14 +171,16 @@ pub(super) async fn reencrypt(request: RequestContext) -> Reply {
     }
     let (applied, keyring) = (leader.state(), cx.secret_keys.keyring());
     // A damaged document has no key to depend on.
-    let is_outdated = |name: &&str| {
-        store::find(&applied.state, name).is_ok_and(|it| !keyring.is_first(&it.value.key))
-    };
     let outdated: Vec<_> = store::names(&applied.state)
-        .filter(is_outdated)
-        .map(str::to_owned)
+        .filter_map(|name| Some((name.to_owned(), store::find(&applied.state, name).ok()?)))
+        .filter(|(_, secret)| !keyring.is_first(&secret.value.key))
         .collect();
-    for name in outdated {
+    let mut unreadable = Vec::new();
+    for (name, secret) in outdated {
+        if let Err(error) = keyring.decrypt(&name, &secret.value) {
+            unreadable.push(error.to_string());
+            continue;
+        }
         let keyring = Arc::clone(&keyring);
         let write = request.write(Store::Secrets, move |request, base| {
             let mut secret = store::find(&base.state, &name)?;
@@ -192,6 +194,13 @@ pub(super) async fn reencrypt(request: RequestContext) -> Reply {
             })
         });
         write.await?;
+    }
+    if let Some(first) = unreadable.first() {
+        return Err(Error::Conflict(format!(
+            "{} secret(s) cannot be read, and all others have the first key now: {first}",
+            unreadable.len()
+        ))
+        .into());
     }
     list(request).await
 }

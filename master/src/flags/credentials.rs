@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use clap::builder::RangedU64ValueParser;
+use regency_runtime::files::is_open_to_all;
 use regency_tls::issue::AgentSigner;
 use regency_tls::{Mode, Tls};
 use regency_workload::store::Store;
@@ -63,8 +64,20 @@ fn validity(text: &str) -> anyhow::Result<Duration> {
 }
 
 impl CredentialFlags {
-    /// Checks at the start what would otherwise fail when the first agent joins.
+    /// Warns of open key files, and checks at the start what would otherwise fail when the first agent joins.
     pub(crate) fn check(&self, tls: &Tls) -> anyhow::Result<()> {
+        let ca_key = self
+            .agent_ca_dir
+            .as_ref()
+            .map(|dir| dir.join("agent-ca.key"));
+        for file in self
+            .secrets_key_file
+            .iter()
+            .chain(&ca_key)
+            .filter(|it| is_open_to_all(it))
+        {
+            tracing::warn!(file = %file.display(), "key file is accessible to all users; run chmod 600 on it");
+        }
         let Some(dir) = &self.agent_ca_dir else {
             return Ok(());
         };

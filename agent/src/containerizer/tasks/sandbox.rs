@@ -59,6 +59,7 @@ impl SandboxPlan {
     /// # Errors
     /// What cannot be shown.
     pub(super) fn complete(&self) -> Result<(), SetupError> {
+        self.volumes.relink_secrets(&self.path, self.user)?;
         Ok(self.volumes.make_own(&self.path, self.user)?)
     }
 }

@@ -117,6 +117,35 @@ impl VolumePlan {
         )
     }
 
+    /// Puts linked secrets back in place of fetched files, which a mount would cover.
+    ///
+    /// # Errors
+    /// When one cannot be shown.
+    pub(crate) fn relink_secrets(
+        &self,
+        sandbox: &Path,
+        user: Option<(u32, u32)>,
+    ) -> Result<(), VolumeSetupError> {
+        for volume in &self.volumes {
+            if let (Source::Secret(file), MountMethod::Linked) = (&volume.source, self.way) {
+                let removed = Dir::open_ambient_dir(sandbox, ambient_authority())
+                    .and_then(|root| root.remove_file(&volume.container_path));
+                if let Some(error) = removed
+                    .err()
+                    .filter(|it| it.kind() != io::ErrorKind::NotFound)
+                {
+                    return Err(VolumeSetupError::new(
+                        volume,
+                        &file.path(sandbox),
+                        error.into(),
+                    ));
+                }
+                self.make_each(std::iter::once(volume), sandbox, user)?;
+            }
+        }
+        Ok(())
+    }
+
     /// Links its persistent volumes into the sandbox of an executor, in place of those of tasks that have ended.
     ///
     /// # Errors
@@ -477,5 +506,26 @@ mod tests {
         plan.volumes[0].read_only = true;
         plan.make_all(&sandbox, None)
             .expect_err("a link can be written through");
+    }
+
+    #[test]
+    fn a_fetched_file_does_not_replace_a_linked_secret() {
+        let folder = tempfile::tempdir().unwrap();
+        let sandbox = folder.path().join("executor/runs/one");
+        std::fs::create_dir_all(&sandbox).unwrap();
+        let file = super::super::secret::SecretFile {
+            index: 0,
+            data: "secret".into(),
+        };
+        let plan = plan(
+            MountMethod::Linked,
+            vec![volume(Source::Secret(file), "conf/key")],
+        );
+        plan.make(&sandbox, None).unwrap();
+        let path = sandbox.join("conf/key");
+        std::fs::remove_file(&path).unwrap();
+        std::fs::write(&path, "sample").unwrap();
+        plan.relink_secrets(&sandbox, None).unwrap();
+        assert_eq!(std::fs::read_to_string(path).unwrap(), "secret");
     }
 }

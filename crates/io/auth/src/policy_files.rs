@@ -1,10 +1,10 @@
 //! The policy files (credentials, tokens, ACLs): loaded at start and reloaded when they change.
 
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use metrics::gauge;
 use regency_acl::Acls;
+use regency_runtime::files::is_open_to_all;
 use regency_runtime::text;
 use ring::digest::{SHA256, digest};
 
@@ -115,11 +115,7 @@ impl PolicyFile {
             .content
             .as_ref()
             .map_err(|why| LoadError(format!("{source}: {why}")))?;
-        let is_shared = self
-            .path
-            .metadata()
-            .is_ok_and(|file| file.permissions().mode() & 0o007 != 0);
-        if is_shared && self.kind != PolicyFileKind::Acls {
+        if is_open_to_all(&self.path) && self.kind != PolicyFileKind::Acls {
             tracing::warn!(
                 "{source}: holds secrets and is accessible to all users; run chmod 600 on it"
             );

@@ -23,6 +23,12 @@ pub fn create_private(path: &Path) -> io::Result<File> {
         .open(path)
 }
 
+/// Whether a file gives any permission to users beyond its owner and group.
+#[must_use]
+pub fn is_open_to_all(path: &Path) -> bool {
+    fs::metadata(path).is_ok_and(|it| it.permissions().mode() & 0o007 != 0)
+}
+
 /// Takes all permissions for a file or directory from group and others.
 ///
 /// # Errors

@@ -20,6 +20,8 @@ use super::terminal::TerminalMode;
 
 /// More than any master accepts.
 const INPUT_BYTES_MAX: usize = 1 << 20;
+/// Linux drops the rest of a longer line (termios(3), "Canonical and noncanonical mode").
+const TERMINAL_LINE_BYTES: usize = 4095;
 
 #[derive(Debug, Clone, clap::Subcommand)]
 pub(crate) enum SecretCommand {
@@ -133,11 +135,33 @@ async fn prompt() -> anyhow::Result<Vec<u8>> {
         tokio::sync::oneshot::channel(),
     );
     write!(io::stderr(), "value (one line, not shown): ")?;
-    std::thread::spawn(move || sender.send(io::stdin().lock().split(b'\n').next()));
+    std::thread::spawn(move || sender.send(read_single_line()));
     tokio::select! {
-        line = line => Ok(line?.transpose()?.unwrap_or_default()),
+        line = line => line?,
         signal = regency_runtime::stop_signal() => bail!("stopped by {}", signal?),
     }
+}
+
+/// Refuses a paste that a terminal cannot deliver as one line.
+fn read_single_line() -> anyhow::Result<Vec<u8>> {
+    const REMEDY: &str = "nothing was stored; use 'regency secret set NAME < FILE'";
+    let line = io::stdin()
+        .lock()
+        .split(b'\n')
+        .next()
+        .transpose()?
+        .unwrap_or_default();
+    let _until_pause = TerminalMode::until_pause()?;
+    let rest = read_input()?;
+    ensure!(
+        rest.trim_ascii().is_empty(),
+        "the value has several lines, so {REMEDY}"
+    );
+    ensure!(
+        line.len() < TERMINAL_LINE_BYTES,
+        "a terminal cuts a line at {TERMINAL_LINE_BYTES} bytes, so {REMEDY}"
+    );
+    Ok(line)
 }
 
 /// `echo` and editors add a line end, and some a byte order mark, which are no part of a password.

@@ -2,7 +2,7 @@
 
 use std::io::{self, IsTerminal as _};
 
-use rustix::termios::{self, LocalModes, OptionalActions, Termios};
+use rustix::termios::{self, LocalModes, OptionalActions, SpecialCodeIndex, Termios};
 
 /// Whether ids and versions are printed in their short forms. Scripts get the full ones.
 pub(super) fn shows_short_ids() -> bool {
@@ -44,6 +44,15 @@ impl TerminalMode {
 
     pub(super) fn without_echo() -> io::Result<Self> {
         Self::enter(|it| it.local_modes = (it.local_modes - LocalModes::ECHO) | LocalModes::ECHONL)
+    }
+
+    /// Input ends with a pause of 0.3 s, even within a line.
+    pub(super) fn until_pause() -> io::Result<Self> {
+        Self::enter(|it| {
+            it.local_modes -= LocalModes::ICANON;
+            it.special_codes[SpecialCodeIndex::VMIN] = 0;
+            it.special_codes[SpecialCodeIndex::VTIME] = 3;
+        })
     }
 
     fn enter(change: fn(&mut Termios)) -> io::Result<Self> {
