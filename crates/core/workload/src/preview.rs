@@ -29,6 +29,16 @@ pub fn state_after(state: &State, writes: Vec<DocumentWrite>) -> Result<State, E
         .map_err(|refusal| Error::Conflict(refusal.to_string()))
 }
 
+/// The change of the principal with whose rights a definition runs, if there is one.
+#[must_use]
+pub fn author_change(before: Option<&str>, after: Option<&str>) -> Option<FieldChange> {
+    (before != after).then(|| FieldChange {
+        path: "author".to_owned(),
+        before: before.into(),
+        after: after.into(),
+    })
+}
+
 /// The innermost fields in which two definitions differ.
 #[must_use]
 pub fn field_changes(before: &Value, after: &Value) -> Vec<FieldChange> {

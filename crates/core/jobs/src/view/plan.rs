@@ -5,7 +5,7 @@ use regency_api::plan::ChangePlan;
 use regency_planner::Trial;
 use regency_state::State;
 use regency_workload::RunAs;
-use regency_workload::preview::field_changes;
+use regency_workload::preview::{author_change, field_changes};
 use serde_json::json;
 
 use super::View;
@@ -38,7 +38,14 @@ impl View<'_> {
                     id: it.id.clone(),
                     action: old.map_or("create", |_| "update").to_owned(),
                     fields: visible
-                        .map(|old| field_changes(&json!(old.job), &json!(new.job)))
+                        .map(|old| {
+                            let mut fields = field_changes(&json!(old.job), &json!(new.job));
+                            fields.extend(author_change(
+                                old.author.as_deref(),
+                                new.author.as_deref(),
+                            ));
+                            fields
+                        })
                         .unwrap_or_default(),
                     obstacle: check_launch(&new.run_as())
                         .err()

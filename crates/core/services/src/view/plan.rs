@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use regency_api::plan::{AppVersion, ChangePlan, FieldChange, VersionList};
 use regency_planner::{ActiveRun, Cluster, Conditions, Owner, Trial};
 use regency_workload::framework::SERVICES;
-use regency_workload::preview::field_changes;
+use regency_workload::preview::{author_change, field_changes};
 use serde_json::json;
 
 use crate::instance::instance_of;
@@ -115,7 +115,11 @@ pub fn changes(
             fields: old
                 .filter(|it| rights.may_view(Some(&it.app.run_as())))
                 .zip(new)
-                .map(|(old, new)| differences(old, new))
+                .map(|(old, new)| {
+                    let mut fields = differences(old, new);
+                    fields.extend(author_change(old.author.as_deref(), new.author.as_deref()));
+                    fields
+                })
                 .unwrap_or_default(),
             starts: wanted - kept.len(),
             stops: stopped.len(),
