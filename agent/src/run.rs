@@ -72,6 +72,8 @@ pub(crate) const EVENTS_MAX: usize = 1024;
 /// # Errors
 /// When the agent cannot start or continue; one line names the flag or file at fault.
 pub async fn run(flags: AgentFlags) -> anyhow::Result<()> {
+    crate::os::descriptors::close_all_on_exec()
+        .context("cannot list the inherited file descriptors")?;
     let stop = async {
         match regency_runtime::stop_signal().await {
             Ok(signal) => tracing::info!(%signal, "stopping; tasks keep running"),

@@ -4,11 +4,12 @@
 //! * [`removal`]: recursive removal that stops at mount points. [`mountinfo`]: the mount table.
 //! * [`process`]: `/proc`, pidfds, switching users. [`capabilities`]: capability numbers.
 //! * [`cgroup`]: listing and killing the processes of a cgroup.
-//! * [`clock`]: the wall clock beside the boot clock.
+//! * [`clock`]: the wall clock beside the boot clock. [`descriptors`]: inherited file descriptors.
 
 pub(crate) mod capabilities;
 pub(crate) mod cgroup;
 pub(crate) mod clock;
+pub(crate) mod descriptors;
 pub(crate) mod file_attributes;
 pub(crate) mod files;
 pub(crate) mod mountinfo;
