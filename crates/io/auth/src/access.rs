@@ -233,6 +233,8 @@ impl Access {
             let address = address.map(|ip| ip.to_string()).unwrap_or_default();
             self.0.refusals.record(None, "authenticate", &address, true);
             let realm = realm.name(self.0.program);
+            // A browser asks again only after the challenge of basic authentication.
+            let rejected = rejected.filter(|_| !crate::credential::has_basic_scheme(&head.headers));
             return Err(rejected.map_or(
                 AccessDenied::Unauthenticated { realm },
                 AccessDenied::TokenRejected,

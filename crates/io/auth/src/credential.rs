@@ -17,25 +17,42 @@ pub(crate) enum Credential {
     Issued(SecretDigest),
 }
 
+pub(crate) fn has_basic_scheme(headers: &HeaderMap) -> bool {
+    let scheme = headers
+        .get(AUTHORIZATION)
+        .and_then(|it| it.as_bytes().split(|it| *it == b' ').next());
+    scheme.is_some_and(|it| it.eq_ignore_ascii_case(b"basic"))
+}
+
 impl Credential {
     pub(crate) fn from_headers(headers: &HeaderMap, policy: &Policy) -> Option<Self> {
         let (scheme, value) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
         match scheme.to_ascii_lowercase().as_str() {
-            "bearer" => {
-                let digest = SecretDigest::new(value.trim().as_bytes());
-                let is_issued = value.trim().starts_with(crate::ISSUED_TOKEN_PREFIX)
-                    && policy.tokens.principal(&digest).is_none();
-                Some(if is_issued {
-                    Self::Issued(digest)
-                } else {
-                    Self::Token(digest)
-                })
-            }
+            "bearer" => Some(Self::token(value.as_bytes(), policy)),
             "basic" => {
                 let pair = BASE64_STANDARD.decode(value.trim()).ok()?;
-                Some(Self::Password(SecretDigest::new(&pair)))
+                let password = Self::Password(SecretDigest::new(&pair));
+                if password.principal(policy).is_some() {
+                    return Some(password);
+                }
+                // The dialog of a browser has no other field for a token.
+                Some(Self::token(
+                    pair.splitn(2, |it| *it == b':').nth(1)?,
+                    policy,
+                ))
             }
             _ => None,
+        }
+    }
+
+    fn token(given: &[u8], policy: &Policy) -> Self {
+        let token = given.trim_ascii();
+        let digest = SecretDigest::new(token);
+        match token.starts_with(crate::ISSUED_TOKEN_PREFIX.as_bytes())
+            && policy.tokens.principal(&digest).is_none()
+        {
+            true => Self::Issued(digest),
+            false => Self::Token(digest),
         }
     }
 

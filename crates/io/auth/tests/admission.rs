@@ -75,6 +75,7 @@ async fn a_caller_is_identified_by_certificate_token_or_password() {
         ),
         (Some(Identity::Master(1)), "", Some("passed on")),
         (Some(Identity::Agent("ops".into())), "", None),
+        (None, &basic("ops:t0ken"), Some("ci")),
         (None, &basic("ops:wrong"), None),
         (None, &basic("mute:"), None),
         (None, "Bearer ops:s3:cret", None),
