@@ -28,11 +28,18 @@ fn ancestors<'a>(
     found
 }
 
-/// A run that is skipped or stopped can end before its parents do. Its children still wait for those.
+fn is_clean_up(run: &Run) -> bool {
+    run.parents.iter().any(|it| it.condition == Condition::Done)
+}
+
+/// A run that never starts can end before its parents do. Its children still wait for those, except for one that reports
+/// its missed deadline.
 pub(crate) fn unfinished_ancestor<'a>(catalog: &'a Catalog, run: &'a Run) -> Option<&'a Run> {
     let may_have_ended_early = |it: &Run| {
-        it.end
-            .is_some_and(|end| matches!(end.outcome, Outcome::Skipped | Outcome::Stopped))
+        it.started.is_none()
+            && it
+                .end
+                .is_some_and(|end| is_clean_up(run) || !end.outcome.is_failure())
     };
     ancestors(catalog, run, may_have_ended_early)
         .into_iter()
@@ -49,21 +56,13 @@ pub(crate) fn first_failed_ancestor<'a>(catalog: &'a Catalog, run: &'a Run) -> O
 }
 
 /// Whether the stop of its workflow leaves a run to its conditions: it is a clean-up, or waits for one. A workflow that
-/// has launched nothing needs none.
+/// has launched nothing needs none, and a held one would block its schedule until somebody acts.
 pub(crate) fn survives_stop(catalog: &Catalog, run: &Run) -> bool {
-    let is_unfinished = |it: &Run| it.end.is_none();
-    let is_clean_up = |it: &Run| {
-        is_unfinished(it)
-            && it
-                .parents
-                .iter()
-                .any(|parent| parent.condition == Condition::Done)
-    };
-    catalog.workflow_runs(&run.key.id).any(|it| it.launches > 0)
-        && (is_clean_up(run)
-            || ancestors(catalog, run, is_unfinished)
-                .into_iter()
-                .any(is_clean_up))
+    let mut awaited = ancestors(catalog, run, |it| it.end.is_none());
+    awaited.push(run);
+    awaited.iter().any(|it| it.end.is_none() && is_clean_up(it))
+        && !catalog.is_held(run)
+        && catalog.workflow_runs(&run.key.id).any(|it| it.launches > 0)
 }
 
 /// A dependency that was left out of the workflow counts as succeeded, so a run that needs its failure is skipped.

@@ -181,8 +181,13 @@ impl<'a> Planner<'a> {
         let (survivors, others): (Vec<_>, Vec<_>) = unfinished
             .into_iter()
             .partition(|it| survives_stop(self.catalog, it));
+        let is_stopped = workflow.iter().any(|it| {
+            it.stop
+                .as_ref()
+                .is_some_and(|stop| stop.outcome == Outcome::Stopped)
+        });
         match survivors.iter().find(|it| it.stop.is_none()) {
-            Some(survivor) if others.is_empty() => Err(Error::Conflict(format!(
+            Some(survivor) if others.is_empty() && !is_stopped => Err(Error::Conflict(format!(
                 "Only steps that outlast a stop by the condition 'done' are left; stop one by name: 'regency job stop {} {}'",
                 survivor.key.job, survivor.key.id
             ))),

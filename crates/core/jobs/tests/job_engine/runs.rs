@@ -107,6 +107,27 @@ fn stopping_a_run_that_has_ended_stops_those_that_follow_it() {
 }
 
 #[test]
+fn a_missed_deadline_is_reported_immediately_and_cleaned_up_last() {
+    let mut late = child("late", &["a"]);
+    late["run"]["deadlineSeconds"] = json!(60);
+    let [alert, cleanup] = [("alert", "failed"), ("cleanup", "done")].map(|(id, condition)| {
+        let mut step = child(id, &["late"]);
+        step["dependencies"][0]["condition"] = json!(condition);
+        step
+    });
+    let mut jobs = Jobs::new(&[job("a", json!({})), late, alert, cleanup]);
+    let key = jobs.submit("a");
+    jobs.settle();
+    jobs.pass(60);
+    assert_eq!(jobs.running(), ["a.0", "alert.0"]);
+    jobs.exit(0);
+    jobs.exit(0);
+    assert_eq!(jobs.running(), ["cleanup.0"]);
+    let refusal = jobs.request(&Request::Stop(key.job, key.id)).unwrap_err();
+    assert!(refusal.to_string().contains("regency job stop cleanup"));
+}
+
+#[test]
 fn a_clean_up_outlasts_the_stop_of_its_workflow_but_not_its_own() {
     let mut cleanup = child("cleanup", &["c"]);
     cleanup["dependencies"][0]["condition"] = json!("done");
@@ -128,8 +149,8 @@ fn a_clean_up_outlasts_the_stop_of_its_workflow_but_not_its_own() {
     );
     jobs.report(TaskState::Killed, "");
     assert_eq!(jobs.running(), ["cleanup.0"]);
-    let refusal = jobs.request(&stop("a")).unwrap_err().to_string();
-    assert!(refusal.contains("regency job stop cleanup"), "{refusal}");
+    jobs.request(&stop("a")).unwrap();
+    assert_eq!(jobs.states("cleanup"), [Running]);
     jobs.request(&stop("cleanup")).unwrap();
     assert_eq!(jobs.states("cleanup"), [RunState::Stopping]);
 }
