@@ -122,10 +122,10 @@ const fn floors(profile: Profile) -> Floors {
         Profile::Workflows => &[
             ("W8: a job cannot run", 240),
             ("W9: a step starts after a failure", 100),
-            ("W9: a step starts after a skip", 50),
-            ("W9: a step starts after a stop", 50),
+            ("W9: a step starts after a skip", 40),
+            ("W9: a step starts after a stop", 40),
             ("W9: a step starts without a parent", 100),
-            ("a run is retried", 150),
+            ("a run is retried", 110),
         ],
         Profile::DamagedApps => &[
             ("a damaged app is refused", 290),

@@ -15,7 +15,7 @@ mod queue;
 mod schedule;
 mod stderr;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use imbl::ordmap::DiffItem;
 use regency_planner::Assignments;
@@ -38,6 +38,7 @@ use crate::document::Key;
 use crate::draft::Draft;
 use crate::market::Settlement;
 use crate::run::Outcome;
+use crate::workflow::Graph;
 use crate::{Catalog, Definition, JobId, Limits, RunId, RunKey};
 
 /// Kills and acknowledgements of one round, beyond which no further run is looked at.
@@ -156,11 +157,16 @@ impl Engine {
             let Some(run) = new.or(old) else { continue };
             self.runs.due.insert(run.key.clone());
             if old.is_some_and(|old| old.end != new.and_then(|it| it.end)) {
-                let next_in_line = catalog.unfinished_runs(&run.key.job).next();
-                for id in [Some(&run.key.id), next_in_line.map(|it| &it.key.id)]
-                    .into_iter()
-                    .flatten()
-                {
+                // The workflow that waits for this one may have no unfinished run of the same job.
+                let jobs = catalog.workflow_runs(&run.key.id).map(|it| &it.key.job);
+                let next_in_line = jobs
+                    .chain(Graph::new(catalog, &[]).workflow(&run.key.job))
+                    .filter_map(|job| catalog.unfinished_runs(job).next());
+                let ids: BTreeSet<_> = next_in_line
+                    .map(|it| &it.key.id)
+                    .chain([&run.key.id])
+                    .collect();
+                for id in ids {
                     self.mark_workflow(catalog, id);
                 }
             }
