@@ -184,13 +184,21 @@ impl View<'_> {
     }
 
     fn replaced_runs(&self, job: &JobId) -> Option<String> {
-        let newest = self.catalog.finished_runs(job).rev().take(FRUITLESS_RUNS);
-        let replaced = newest.filter(|it| {
-            self.catalog.shows(it, self.reader.rights)
-                && it.stop.as_ref().is_some_and(|it| it.reason == REPLACED)
+        let newest: Vec<_> = self
+            .catalog
+            .finished_runs(job)
+            .rev()
+            .take(FRUITLESS_RUNS)
+            .collect();
+        let are_replaced = newest.iter().all(|run| {
+            self.catalog.shows(run, self.reader.rights)
+                && run.stop.as_ref().is_some_and(|it| it.reason == REPLACED)
         });
-        (replaced.count() == FRUITLESS_RUNS).then(|| {
-            format!("the last {FRUITLESS_RUNS} runs of job {job} were replaced before they ended")
+        (are_replaced && !newest.is_empty()).then(|| {
+            format!(
+                "the last {} run(s) of job {job} were replaced before they ended",
+                newest.len()
+            )
         })
     }
 

@@ -163,15 +163,15 @@ fn a_slow_run_that_fails_after_a_later_success_is_a_problem() {
 
 #[test]
 fn a_schedule_whose_runs_never_start_is_a_problem() {
-    for (policy, runbook) in [
-        ("ALLOW", "job-waiting"),
-        ("QUEUE", "job-waiting"),
-        ("REPLACE", "job-failed"),
+    for (policy, quiet_minutes, runbook) in [
+        ("ALLOW", 3, "job-waiting"),
+        ("QUEUE", 3, "job-waiting"),
+        ("REPLACE", 1, "job-failed"),
     ] {
         let mut large = job("large", json!({"cpus": 100}));
         large["schedules"] = json!([{"id": "s", "cron": "* * * * *", "concurrencyPolicy": policy}]);
         let mut jobs = Jobs::new(&[large]);
-        (0..3).for_each(|_| jobs.pass(60));
+        (0..quiet_minutes).for_each(|_| jobs.pass(60));
         assert!(runbooks(&jobs).is_empty());
         jobs.pass(60);
         assert_eq!(runbooks(&jobs), [runbook]);
