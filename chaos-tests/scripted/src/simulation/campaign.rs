@@ -219,7 +219,8 @@ mod tests {
         .map(|it| (Profile::Mixed, it));
         let contention =
             [445, 565, 681, 742, 1_104, 1_274, 1_461].map(|it| (Profile::Contention, it));
-        for (profile, seed) in mixed.into_iter().chain(contention) {
+        let workflows = [265, 1_065].map(|it| (Profile::Workflows, it));
+        for (profile, seed) in mixed.into_iter().chain(contention).chain(workflows) {
             assert_eq!(
                 history::run(profile, seed, &generator::steps(profile, seed), false).violations,
                 [],

@@ -55,14 +55,17 @@ pub(crate) fn first_failed_ancestor<'a>(catalog: &'a Catalog, run: &'a Run) -> O
     failed.min_by_key(|it| it.end.map(|end| end.at))
 }
 
-/// Whether the stop of its workflow leaves a run to its conditions: it is a clean-up, or waits for one. A workflow that
-/// has launched nothing needs none, and a held one would block its schedule until somebody acts.
+/// Whether the stop of its workflow leaves a run to its conditions: it is a clean-up, or waits for one. A held one
+/// would block its schedule until somebody acts.
 pub(crate) fn survives_stop(catalog: &Catalog, run: &Run) -> bool {
     let mut awaited = ancestors(catalog, run, |it| it.end.is_none());
     awaited.push(run);
-    awaited.iter().any(|it| it.end.is_none() && is_clean_up(it))
-        && !catalog.is_held(run)
-        && catalog.workflow_runs(&run.key.id).any(|it| it.launches > 0)
+    awaited.iter().any(|it| it.end.is_none() && is_clean_up(it)) && !catalog.is_held(run)
+}
+
+/// REPLACE ends all other runs of a workflow, so one that has launched nothing needs no clean-up.
+pub(crate) fn survives_replacement(catalog: &Catalog, run: &Run) -> bool {
+    survives_stop(catalog, run) && catalog.workflow_runs(&run.key.id).any(|it| it.launches > 0)
 }
 
 /// A dependency that was left out of the workflow counts as succeeded, so a run that needs its failure is skipped.

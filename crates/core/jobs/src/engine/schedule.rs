@@ -5,7 +5,7 @@ use regency_workload::store::StoreSize;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::Inputs;
-use crate::conditions::survives_stop;
+use crate::conditions::survives_replacement;
 use crate::cron::Timetable;
 use crate::draft::{Admission, Draft};
 use crate::job::{MissCause, MissedTime, ScheduleRecord};
@@ -154,7 +154,7 @@ fn start_workflow(
     if is_crowding || !draft.has_room(inputs.limits, Admission::Schedule, trigger.submitter, size) {
         return Start::Missed(MissCause::StoreFull);
     }
-    let replaced = unfinished.filter(|it| !survives_stop(catalog, it));
+    let replaced = unfinished.filter(|it| !survives_replacement(catalog, it));
     if policy == ConcurrencyPolicy::Replace && draft.stop_runs(replaced, REPLACED).remaining > 0 {
         return Start::NextRound;
     }
