@@ -172,7 +172,8 @@ def _analysis() -> list[Step]:
         return Step(name, description, command, Kind.COMPUTE, budget_s, after, CARGO if cargo else {})
 
     return [
-        compute("lint", "linters of Python, shell, JavaScript and Java", ".ci/lint/run", 120, "get-linters"),
+        # Java is compiled against the Mesos classes of Spark, which would otherwise be downloaded twice.
+        compute("lint", "linters of what is not Rust", ".ci/lint/run", 120, "get-linters", "get-spark"),
         compute(
             "lint-tests",
             "each linter finds a fault",
