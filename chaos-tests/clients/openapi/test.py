@@ -22,7 +22,7 @@ import schemathesis
 from cluster import PATIENCE_SECONDS, Cluster
 from examples import replay
 
-FEATURE_LEVEL = 13
+FEATURE_LEVEL = 15
 CHECKS = "not_a_server_error,status_code_conformance,content_type_conformance,response_schema_conformance"
 
 
@@ -69,6 +69,8 @@ def populate(cluster: Cluster, url: str, session: requests.Session) -> dict[str,
     call("POST /v1/jobs", {"id": "report", "run": run})
     call("POST /v1/jobs", {"id": "image", "run": {"docker": {"image": "none"}}, "dependencies": ["report"]})
     call("POST /v1/jobs/{job}/schedules", {"id": "daily", "cron": "0 3 * * *"})
+    call("POST /regency/jobs/{job}/pause")
+    call("POST /regency/jobs/{job}/backfill", {"from": "2024-03-01", "to": "2024-03-01"})
     call("POST /v1/jobs/{job}/runs")
     call("POST /regency/jobs/{job}/runs", {})
     call("PUT /regency/jobs?dryRun=true&plan=true", [{"id": "report", "run": {**run, "mem": 64}}])

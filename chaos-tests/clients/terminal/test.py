@@ -13,7 +13,7 @@ import task_commands
 from cluster import Cluster
 from operator_shell import Shell
 
-FEATURE_LEVEL = 14
+FEATURE_LEVEL = 15
 MASTER_FLAGS = ["--agent-certificate-validity=30s", "--ui=full"]
 FLAGS = ["--tls", "--timing=wan", "--agents=1", *(f"--master-flag={it}" for it in MASTER_FLAGS)]
 

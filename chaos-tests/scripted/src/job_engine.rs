@@ -20,6 +20,7 @@ use crate::planning::{NO_ASSIGNMENTS, check_launch};
 pub const LIMITS: Limits = Limits {
     store: Store::Jobs.default_size(),
     runs_kept: 1_000,
+    output_bytes: 256,
     entry_bytes: 4 << 20,
 };
 

@@ -17,6 +17,10 @@ pub struct JobFlags {
     #[arg(long, default_value_t = 50, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     pub job_runs_kept: u16,
 
+    /// Size of the values that one run passes to later steps in `$REGENCY_OUTPUT`; with more it fails.
+    #[arg(long, default_value_t = 4096, value_name = "BYTES", value_parser = at_most(64, 16 << 10))]
+    pub job_output_bytes_max: usize,
+
     /// Size of the store of jobs and runs, unless `regency store set` has set one. When it is full, submissions get 403.
     #[arg(long, default_value_t = Store::Jobs.default_size().bytes, value_name = "BYTES", value_parser = at_most(SIZE_MIN.bytes, Store::Jobs.size_max().bytes))]
     pub job_store_bytes_max: usize,

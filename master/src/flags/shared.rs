@@ -36,6 +36,7 @@ const BY_VALUE: &[&str] = &[
     "max_running_deployments",
     "job_role",
     "job_runs_kept",
+    "job_output_bytes_max",
     "job_store_bytes_max",
     "job_store_documents_max",
     "machine_program_calls_max",

@@ -99,6 +99,7 @@ impl Jobs {
                     bytes: flags.jobs.job_store_bytes_max,
                 },
                 runs_kept: flags.jobs.job_runs_kept.into(),
+                output_bytes: flags.jobs.job_output_bytes_max,
                 entry_bytes: consensus.proposal_bytes_max(),
             },
             default_network: flags.services.default_network_name.clone(),

@@ -17,6 +17,10 @@ regency_telemetry::catalogue! {
 
     /// Jobs that are defined.
     JOBS = "regency_cluster_jobs", Gauge, Cluster;
+    /// Jobs whose schedules are paused.
+    PAUSED = "regency_cluster_jobs_paused", Gauge, Cluster;
+    /// The largest outputs of a run that is kept; see `--job-output-bytes-max`.
+    OUTPUT_BYTES = "regency_cluster_job_output_largest_bytes", Gauge, Cluster;
     /// Runs that have not ended. `held` ones wait for an operator after a restore.
     RUNS = "regency_cluster_job_runs", Gauge, Cluster, [STATE => STATES];
     /// Runs that have ended, of the jobs that are defined; `failed` includes those that timed out or were stopped.
@@ -25,7 +29,7 @@ regency_telemetry::catalogue! {
     ATTEMPTS = "regency_cluster_job_attempts", Gauge, Cluster;
     /// Due times that started no run, of the schedules that are defined.
     MISSED = "regency_cluster_job_due_times_missed", Gauge, Cluster;
-    /// The age of the oldest run that has launched nothing yet; 0 without any.
+    /// The age of the oldest run that has launched nothing yet, except in backfills; 0 without any.
     WAIT_AGE = "regency_cluster_job_wait_oldest_seconds", Gauge, Cluster;
     /// Documents in the job store; see `--job-store-documents-max`.
     STORE_DOCUMENTS = "regency_cluster_job_store_documents", Gauge, Cluster;
@@ -74,6 +78,8 @@ pub(crate) fn text(
         .map_or(0, |since| now.0.saturating_sub(since.0));
     for (name, value) in [
         (JOBS, counts.jobs as f64),
+        (PAUSED, counts.paused as f64),
+        (OUTPUT_BYTES, counts.largest_outputs as f64),
         (ATTEMPTS, counts.attempts as f64),
         (MISSED, counts.missed as f64),
         (WAIT_AGE, waited_ms as f64 / 1000.0),

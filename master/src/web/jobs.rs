@@ -53,7 +53,7 @@ fn duration(started_ms: Option<u64>, finished_ms: Option<u64>) -> String {
 fn indexes(run: &Run) -> Markup {
     let counts = run.indexes;
     let [total, good, bad, running] = [
-        counts.total,
+        counts.total - counts.skipped,
         counts.succeeded,
         counts.failed,
         counts.running,
@@ -61,7 +61,7 @@ fn indexes(run: &Run) -> Markup {
     .map(f64::from);
     html! {
         div.share {
-            (counts.succeeded) span.dim { " of " (counts.total) @if counts.failed > 0 { ", " (counts.failed) " failed" } }
+            (counts.succeeded) span.dim { " of " (counts.total - counts.skipped) @if counts.failed > 0 { ", " (counts.failed) " failed" } }
             (bar(total, [("serving", 0.0, good), ("outage", good, good + bad), ("offered", good + bad, good + bad + running)]))
         }
     }
@@ -85,6 +85,7 @@ pub(super) fn list_page(look: &PageContext, listing: &TableQuery) -> Markup {
                 .map(|due| WallTime(due.ms))
                 .min()
         }),
+        Column::time("Paused", |it: &JobSummary| it.paused_ms.map(WallTime)).optional(),
         Column::text("Depends on", |it: &JobSummary| it.dependencies.join(", ")).optional(),
     ];
     let rows = read(look, |view| Some(view.jobs().jobs)).unwrap_or_default();
@@ -130,6 +131,7 @@ pub(super) fn job_page(look: &PageContext, id: &str, listing: &TableQuery) -> Op
                 ("Bid", field("bid")),
                 ("User", field("user")),
                 ("Scheduled by", status.scheduled_by.as_ref().map(|it| job_link(&it.id)).unwrap_or_default()),
+                ("Paused", scheduled.paused_ms.map(|it| time_element(WallTime(it))).unwrap_or_default()),
                 ("Command", html! { @if !spec["cmd"].is_null() { code { (field("cmd")) } } @else { (field("args")) } }),
             ]))
         }
@@ -149,12 +151,7 @@ fn schedules(all: &[ScheduleStatus]) -> Markup {
         Column::text("Zone", |it: &ScheduleStatus| it.timezone.clone()),
         Column::text("Next due", |it: &ScheduleStatus| match it.next.first() {
             Some(due) => due.local.clone(),
-            None => if it.enabled {
-                "never again"
-            } else {
-                "disabled"
-            }
-            .to_owned(),
+            None => if it.enabled { "none" } else { "disabled" }.to_owned(),
         }),
         Column::number("Missed", |it: &ScheduleStatus| it.missed as f64),
         Column::text("Last missed", |it: &ScheduleStatus| {
@@ -190,7 +187,11 @@ pub(super) fn run_page(look: &PageContext, job: &str, id: &str) -> Option<Markup
         dependencies: &it.dependencies,
         state: it.state.name(),
         detail: if it.indexes.total > 1 {
-            format!("{} of {}", it.indexes.succeeded, it.indexes.total)
+            format!(
+                "{} of {}",
+                it.indexes.succeeded,
+                it.indexes.total - it.indexes.skipped
+            )
         } else {
             String::new()
         },
@@ -207,7 +208,8 @@ pub(super) fn run_page(look: &PageContext, job: &str, id: &str) -> Option<Markup
                 ("Job", job_link(job)),
                 ("Succeeded", indexes(run)),
                 ("Failed indexes", html! { (clipped(&run.failed_indexes)) }),
-                ("Schedule", html! { @if let Some(it) = &run.schedule { (it) } }),
+                ("Schedule", html! { @if let Some(it) = &run.schedule { (it) } @if run.backfill { ", in a backfill" } }),
+                ("Outputs", html! { @for (name, value) in &run.outputs { p { code { (clipped(name)) "=" (clipped(value)) } } } }),
                 ("Submitted by", html! { @if let Some(it) = &run.submitter { (clipped(it)) } }),
                 ("Priority", html! { (run.priority) }),
                 ("Pool", html! { @if let Some(it) = &run.pool { a href=(Page::Pools.path()) { (clipped(it)) } } }),

@@ -11,7 +11,7 @@ use regency_leader_core::session::message::{
 use regency_leader_core::session::{Action, Input, LeaderContext, Session};
 use regency_state::{InventoryTask, LastStatus, RecoveredFramework, TaskReport, TaskSpec};
 use regency_types::{DurationMs, TaskState};
-use regency_wire::v1::TaskInfo;
+use regency_wire::v1::{TaskInfo, task_status};
 
 use super::checkers::{Event, SignalCause};
 use super::machine::{Process, Workload, volume_ids};
@@ -286,6 +286,7 @@ impl World {
             launch,
             started: self.wall,
             signalled: None,
+            kill_reason: None,
             state: TaskState::Staging,
             healthy: None,
             updates: VecDeque::new(),
@@ -323,7 +324,10 @@ impl World {
             if process.is_alive() && process.signalled.is_none() && is_target(process) {
                 self.log_effect(format_args!("{process} gets SIGTERM"));
                 self.emit(Event::Signalling(machine, process, cause));
-                self.machines[at].processes[n].signalled = Some(self.wall);
+                let process = &mut self.machines[at].processes[n];
+                process.signalled = Some(self.wall);
+                process.kill_reason =
+                    (cause == SignalCause::Drain).then_some(task_status::Reason::AgentDraining);
             }
         }
     }
@@ -338,6 +342,6 @@ fn report(process: &mut Process, report_seq: &mut u64) -> TaskReport {
         generation: process.launch.generation,
         task_seq: process.n_acknowledged + u64::from(!process.updates.is_empty()),
         head: process.updates.front().cloned(),
-        latest_state: process.state,
+        latest_state: process.reported_state(),
     }
 }

@@ -6,6 +6,8 @@ use serde_json::{Value, json};
 
 use crate::planning::MISSING_SECRET;
 
+/// The principal that takes all it can get.
+pub(super) const GREEDY_USER: &str = "eve";
 /// The group of all apps.
 pub(super) const APP_GROUP: &str = "/shop";
 /// The query of apps with `autoscale`. One instance carries a load of 1.
@@ -179,12 +181,15 @@ pub(super) enum JobKind {
     Workflow,
     /// Due every two minutes, with the policy FORBID.
     Scheduled,
+    /// Its secret does not exist, so it never runs.
+    Broken,
 }
 
 pub(super) const WORKFLOW_CHILD: &str = "report";
 
 impl JobKind {
-    pub(super) const ALL: [Self; 4] = [Self::Array, Self::Gang, Self::Workflow, Self::Scheduled];
+    pub(super) const RUNNABLE: [Self; 4] =
+        [Self::Array, Self::Gang, Self::Workflow, Self::Scheduled];
 
     pub(super) const fn id(self) -> &'static str {
         match self {
@@ -192,6 +197,7 @@ impl JobKind {
             Self::Gang => "train",
             Self::Workflow => "extract",
             Self::Scheduled => "sync",
+            Self::Broken => "export",
         }
     }
 }
@@ -218,6 +224,13 @@ pub(super) struct JobSpec {
 }
 
 impl JobSpec {
+    /// The output that its tasks set to the id of their run. Half of all releases have one.
+    pub(super) fn output_name(&self) -> Option<String> {
+        self.release
+            .is_multiple_of(2)
+            .then(|| format!("FROM_{}", self.release))
+    }
+
     pub(super) fn id(&self) -> String {
         match self.has_own_id {
             true => format!("{}-{:02}", self.kind.id(), self.release),
@@ -243,6 +256,7 @@ impl JobSpec {
         match self.kind {
             JobKind::Array => job["run"]["count"] = json!(self.n_tasks),
             JobKind::Gang => job["run"]["gang"] = json!(self.n_tasks),
+            JobKind::Broken => job["run"]["env"] = json!({"KEY": {"secret": MISSING_SECRET}}),
             JobKind::Scheduled => {
                 job["schedules"] =
                     json!([{"id": "often", "cron": "*/2 * * * *", "concurrencyPolicy": "FORBID"}]);
@@ -256,7 +270,7 @@ impl JobSpec {
     }
 }
 
-/// A job that may have dependencies, a schedule or a secret.
+/// A job that may have dependencies or a schedule.
 #[derive(Debug, Clone)]
 pub(super) struct WorkflowJob {
     pub(super) spec: JobSpec,
@@ -264,7 +278,6 @@ pub(super) struct WorkflowJob {
     pub(super) parents: Vec<(String, &'static str)>,
     /// That of its schedule, which is due every two minutes.
     pub(super) concurrency_policy: Option<&'static str>,
-    pub(super) lacks_secret: bool,
 }
 
 impl WorkflowJob {
@@ -277,9 +290,6 @@ impl WorkflowJob {
         if let Some(policy) = self.concurrency_policy {
             job["schedules"] =
                 json!([{"id": "often", "cron": "*/2 * * * *", "concurrencyPolicy": policy}]);
-        }
-        if self.lacks_secret {
-            job["run"]["env"] = json!({"KEY": {"secret": MISSING_SECRET}});
         }
         job
     }

@@ -202,8 +202,8 @@ impl World {
             self.repair();
             self.wait(28);
         }
-        self.emit(Event::Repaired);
         self.outcome.borrow_mut().coverage = coverage;
+        self.emit(Event::Repaired);
     }
 
     /// Removes the causes that the masters cannot remove.

@@ -5,6 +5,7 @@ use std::fmt;
 
 use bytes::Bytes;
 use prost::Message as _;
+use regency_jobs::RunKey;
 use regency_leader_core::session::AttachRequest;
 use regency_leader_core::session::message::Launch;
 use regency_resources::{Resources, parse};
@@ -46,6 +47,7 @@ pub(super) struct Process {
     pub(super) volume: Option<String>,
     pub(super) started: WallTime,
     pub(super) signalled: Option<WallTime>,
+    pub(super) kill_reason: Option<Reason>,
     pub(super) state: TaskState,
     pub(super) healthy: Option<bool>,
     /// The updates that are not acknowledged.
@@ -83,10 +85,28 @@ impl Process {
         self.is_report_due || self.updates.len() > 1
     }
 
+    /// The content of its `$REGENCY_OUTPUT` that goes with an update.
+    fn output(&self, state: TaskState) -> Option<String> {
+        let (Workload::Job(job), TaskState::Finished) = (self.workload, state) else {
+            return None;
+        };
+        let (run, ..) = RunKey::from_task_id(self.spec.task.as_str())?;
+        Some(format!("{}={}\n", job.output_name()?, run.id))
+    }
+
+    /// As in a real agent, a success is not reported ahead of its outputs.
+    pub(super) fn reported_state(&self) -> TaskState {
+        match self.updates.len() > 1 && self.output(self.state).is_some() {
+            true => TaskState::Running,
+            false => self.state,
+        }
+    }
+
     pub(super) fn update(&mut self, state: TaskState, reason: Option<Reason>, wall: WallTime) {
         let mut status = TaskStatus {
             healthy: self.healthy.filter(|_| state == TaskState::Running),
             timestamp: Some(wall.0 as f64 / 1000.0),
+            data: self.output(state).map(Into::into),
             reason: reason.map(Into::into),
             ..TaskStatus::default()
         };
@@ -122,7 +142,11 @@ impl Process {
             }
             _ => return None,
         };
-        self.update(state, None, wall);
+        self.update(
+            state,
+            self.kill_reason.filter(|_| state == TaskState::Killed),
+            wall,
+        );
         Some(event)
     }
 }

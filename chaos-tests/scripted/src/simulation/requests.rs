@@ -219,6 +219,7 @@ impl World {
                     self.job_request(user, &submission(&spec.id()), "a run is submitted")?;
                 }
             }
+            JobStep::Schedule(step) => self.change_schedule(user, JobKind::Scheduled.id(), step)?,
             JobStep::SetBudget(credits) => {
                 self.log(format_args!("{user} gets a budget of {credits}"));
                 let settings = serde_json::from_value(json!({"refill": 0, "balance": credits}));
@@ -284,7 +285,10 @@ impl World {
             rights: &Principal(user),
             ..job_engine::context(&self.masters.state, self.masters.now, self.wall)
         };
-        let plan = self.accepted(request.plan(&self.masters.jobs, context), situation)?;
+        let result = request
+            .plan(&self.masters.jobs, context)
+            .inspect_err(|it| self.emit(Event::JobRefused(user, it)));
+        let plan = self.accepted(result, situation)?;
         self.write(plan.writes);
         Some(())
     }

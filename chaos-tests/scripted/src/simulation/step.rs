@@ -49,6 +49,8 @@ pub(super) enum JobStep {
     Stop(JobKind),
     Retry(JobKind),
     Remove(JobKind),
+    /// Of the job of the kind `Scheduled`.
+    Schedule(ScheduleStep),
     /// The principal gets so many credits, and no refills.
     SetBudget(u64),
 }
@@ -60,6 +62,17 @@ pub(super) enum WorkflowStep {
     Start(String),
     StopLatest(String),
     RetryLatest(String),
+    Schedule(String, ScheduleStep),
+    /// It is started until the store refuses that.
+    Flood(String),
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) enum ScheduleStep {
+    Pause,
+    Resume,
+    /// Of the last minutes.
+    Backfill(u64),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

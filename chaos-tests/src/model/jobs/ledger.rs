@@ -3,12 +3,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use prost::Message as _;
 use regency_agent_core::{Exit, LaunchId};
 use regency_api::jobs::{Run, RunState};
 use regency_jobs::RunKey;
 use regency_state::State;
 use regency_testkit::agent::{AgentHarness, ProcessPhase};
 use regency_types::TaskState;
+use regency_wire::v1::TaskStatus;
+use regency_wire::v1::task_status::Reason;
 use regency_workload::Unrestricted;
 use regency_workload::framework::JOBS;
 
@@ -63,6 +66,8 @@ pub(super) struct Ledger {
     lost: BTreeSet<LaunchId>,
     /// Launches whose agent was unreachable at some time.
     unreachable: BTreeSet<LaunchId>,
+    /// Launches that their agent reported as killed by a drain.
+    drained: BTreeSet<LaunchId>,
     /// Launches that had ended when their agent went away, perhaps without the update with the time of their end.
     untimed: BTreeSet<LaunchId>,
     pub(super) coverage: JobCoverage,
@@ -103,6 +108,10 @@ impl Ledger {
                 key: task.key.clone(),
                 generation: task.generation,
             };
+            let status = TaskStatus::decode(&*task.status).expect("an agent has encoded it");
+            if status.reason == Some(Reason::AgentDraining as i32) {
+                self.drained.insert(id.clone());
+            }
             let is_removed = change.after.is_none()
                 && (!task.is_terminal() || after.framework(&task.key.framework).is_none());
             if is_removed
@@ -205,7 +214,7 @@ impl Ledger {
         }
         if earlier
             .iter()
-            .filter(|it| !self.is_replaceable(it, job))
+            .filter(|it| !self.is_replaceable(it, job) && !self.drained.contains(&it.id))
             .count()
             > job.retries
         {

@@ -190,3 +190,44 @@ async fn a_failed_script_leaves_its_attempts_and_values_and_is_named_to_the_next
     assert_eq!(logs("--tail=1", 0).await, "attempt 2\n");
     assert_contains(&logs("--attempt=3", 1).await, &["attempt 3 is not"]);
 }
+
+#[tokio::test]
+async fn a_paused_pipeline_is_backfilled_in_order_with_its_outputs() {
+    let (cluster, client) = one_master(&["--job-output-bytes-max=64"]).await;
+    let ledger = cluster.dir().join("ledger");
+    let mut extract = job(
+        "extract",
+        json!({"cmd": "echo DAY=${REGENCY_DUE%T*}$PADDING > $REGENCY_OUTPUT"}),
+    );
+    extract["schedules"] =
+        json!([{"id": "leap", "cron": "0 0 29 2 *", "concurrencyPolicy": "FORBID"}]);
+    let mut load = job(
+        "load",
+        json!({"cmd": format!("echo $DAY >> {}", ledger.display())}),
+    );
+    load["dependencies"] = json!(["extract"]);
+    apply(&cluster, &json!([extract, load]).to_string()).await;
+    run(&cluster, &["pause", "extract"], 0).await;
+    assert_contains(&run(&cluster, &["list"], 0).await, &["paused"]);
+    let backfill = [
+        "backfill",
+        "extract",
+        "--from=2020-01-01",
+        "--to=2024-02-29",
+    ];
+    assert_contains(&run(&cluster, &backfill, 0).await, &["2 due time(s)"]);
+    client.ended_run("load").await;
+    assert_eq!(
+        std::fs::read_to_string(ledger).unwrap(),
+        "2020-02-29\n2024-02-29\n"
+    );
+    let padding = format!("--env=PADDING={}", "x".repeat(64));
+    assert_contains(
+        &run(&cluster, &["run", "extract", &padding], 1).await,
+        &["REGENCY_OUTPUT", "64", "skipped"],
+    );
+    assert_contains(
+        &run(&cluster, &["resume", "extract"], 0).await,
+        &["-02-29T00:00"],
+    );
+}

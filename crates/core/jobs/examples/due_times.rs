@@ -6,14 +6,14 @@
 use std::error::Error;
 use std::io::{self, Write};
 
-use regency_jobs::cron::{Timetable, time_zone};
+use regency_jobs::cron::{Dialect, Timetable, time_zone};
 use regency_types::WallTime;
 
 fn answer(line: &str) -> Result<String, Box<dyn Error>> {
     let [expression, zone, start, count] = line.split('\t').collect::<Vec<_>>()[..] else {
         return Err("a line has four fields: expression, zone, start and count".into());
     };
-    let timetable = Timetable::new(expression, time_zone(zone)?)?;
+    let timetable = Timetable::new(expression, time_zone(zone)?, Dialect::Cron)?;
     let start = WallTime(start.parse::<u64>()?.saturating_mul(1000));
     let due_times = timetable.due_times(start).take(count.parse()?);
     let seconds: Vec<String> = due_times.map(|due| (due.0 / 1000).to_string()).collect();

@@ -7,7 +7,7 @@ use crate::run::{Outcome, Run};
 use crate::spec::{Condition, JobSpec};
 
 /// The runs that `run` depends on: its parents, and the parents of each that `is_passable`.
-fn ancestors<'a>(
+pub(crate) fn ancestors<'a>(
     catalog: &'a Catalog,
     run: &'a Run,
     is_passable: impl Fn(&Run) -> bool,

@@ -1,19 +1,40 @@
 //! Cron expressions with time zones. Where cron programs differ, the rules are those of Debian's cron(8) and
-//! crontab(5).
+//! crontab(5), unless a schedule has another [`Dialect`].
 
 use croner::Cron;
 use croner::parser::CronParser;
 use jiff::Timestamp;
-use jiff::civil::DateTime;
+use jiff::civil::{Date, DateTime, Time};
 use jiff::tz::{AmbiguousOffset, TimeZone};
 use regency_api::jobs::DueTime;
 use regency_types::WallTime;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 
 /// Longest expression: enough to list each value of each field.
 const BYTES_MAX: usize = 1024;
 const FORMS: &str = "the fields are minute, hour, day of month, month, day of week and optionally year; \
                      names have three letters, as in MON or JAN; \
                      for seconds write seven fields, as in '*/10 * * * * * *'";
+
+/// The meaning of a schedule where programs differ.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "UPPERCASE")]
+pub enum Dialect {
+    /// A day is due if its day of month or its day of week matches.
+    #[default]
+    Cron,
+    /// Both must match (Metronome's `CronSpec.scala`), and the starting deadline also ends a run that waits for
+    /// resources (its `JobRunExecutorActor.scala`).
+    Metronome,
+}
+
+/// The end of a range of times for which a date stands.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum RangeEnd {
+    First,
+    Last,
+}
 
 /// An expression in a time zone.
 #[derive(Debug, Clone)]
@@ -68,13 +89,15 @@ fn sunday_ranges_as_numbers(weekdays: &str) -> String {
 
 /// The reason why a valid expression may not mean what its author thinks.
 #[must_use]
-pub fn warning(expression: &str) -> Option<String> {
+pub fn warning(expression: &str, dialect: Dialect) -> Option<String> {
     let fields: Vec<_> = expression.split_whitespace().collect();
     let from_minute = &fields[usize::from(fields.len() == 7)..];
     let [minute, hour, day, _, weekday, ..] = *from_minute else {
         return None;
     };
-    if let [_, _, _, _, _, "*" | "?"] = fields[..] {
+    if let [_, _, _, _, _, "*" | "?"] = fields[..]
+        && dialect == Dialect::Cron
+    {
         return Some(format!(
             "six fields begin with the minute and end with the year; if the first is the second, write '{expression} *'"
         ));
@@ -94,8 +117,16 @@ pub fn warning(expression: &str) -> Option<String> {
             "day 1 is Monday here, and Sunday in Quartz; write names such as MON".to_owned(),
         );
     }
-    let is_any = |field: &str| field.starts_with(['*', '?']);
-    (!is_any(day) && !is_any(weekday)).then(|| "it is due when either the day of month or the day of week matches; the first Monday is MON#1".to_owned())
+    (dialect == Dialect::Cron && ambiguous_days(expression).is_some()).then(|| "it is due when either the day of month or the day of week matches; the first Monday is MON#1".to_owned())
+}
+
+/// The day of month and the day of week, if both are restricted. Only then the dialects give different days.
+pub(crate) fn ambiguous_days(expression: &str) -> Option<[&str; 2]> {
+    let fields: Vec<_> = expression.split_whitespace().collect();
+    let [_, _, day, _, weekday, ..] = fields[usize::from(fields.len() == 7)..] else {
+        return None;
+    };
+    Some([day, weekday]).filter(|days| days.iter().all(|it| !it.starts_with(['*', '?'])))
 }
 
 impl Timetable {
@@ -104,7 +135,7 @@ impl Timetable {
     ///
     /// # Errors
     /// What is wrong with the expression.
-    pub fn new(expression: &str, zone: TimeZone) -> Result<Self, String> {
+    pub fn new(expression: &str, zone: TimeZone, dialect: Dialect) -> Result<Self, String> {
         if expression.len() > BYTES_MAX {
             return Err(format!(
                 "has {} characters; the limit is {BYTES_MAX}",
@@ -132,7 +163,7 @@ impl Timetable {
         let is_any = |n: usize| fields[n].starts_with(['*', '?']);
         let parser = CronParser::builder()
             .sloppy_ranges(true)
-            .dom_and_dow(is_any(3) || is_any(5));
+            .dom_and_dow(dialect == Dialect::Metronome || ambiguous_days(expression).is_none());
         let cron = parser.build().parse(&fields.join(" "));
         let invalid = |why: String| {
             let why = why
@@ -193,6 +224,25 @@ impl Timetable {
         std::iter::successors(self.next(after), |due| self.next(*due))
     }
 
+    /// Reads an instant, or a date or time of this zone.
+    pub(crate) fn parse_time(&self, text: &str, end: RangeEnd) -> Option<WallTime> {
+        let text = text.trim();
+        let instant = match text.parse::<Timestamp>() {
+            Ok(instant) => instant,
+            // The parser of local times would ignore the name of a zone.
+            Err(_) if text.contains('[') => return None,
+            Err(_) if text.contains(['T', 't', ' ']) => self.resolve(text.parse().ok()?)?,
+            Err(_) => self.resolve(text.parse::<Date>().ok()?.to_datetime(match end {
+                RangeEnd::First => Time::MIN,
+                RangeEnd::Last => Time::MAX,
+            }))?,
+        };
+        u64::try_from(instant.as_millisecond())
+            .ok()
+            .filter(|ms| *ms > 0)
+            .map(WallTime)
+    }
+
     /// The expression in English.
     #[must_use]
     pub fn description(&self) -> String {
@@ -220,7 +270,7 @@ mod tests {
     use super::*;
 
     fn due_times(expression: &str, zone: &str, after: &str, n: usize) -> Vec<String> {
-        let table = Timetable::new(expression, time_zone(zone).unwrap()).unwrap();
+        let table = Timetable::new(expression, time_zone(zone).unwrap(), Dialect::Cron).unwrap();
         let after = WallTime(after.parse::<Timestamp>().unwrap().as_millisecond() as u64);
         let all = table.due_times(after).take(n);
         all.map(|due| table.describe(due).local[5..].to_owned())
@@ -319,7 +369,7 @@ mod tests {
                 .unwrap_err()
                 .ends_with("did you mean 'Europe/Berlin'?")
         );
-        let error = Timetable::new("0 30 2 * * *", TimeZone::UTC).unwrap_err();
+        let error = Timetable::new("0 30 2 * * *", TimeZone::UTC, Dialect::Cron).unwrap_err();
         assert!(
             error.starts_with("'0 30 2 * * *' is not valid") && error.contains("seven fields"),
             "{error}"
@@ -335,7 +385,10 @@ mod tests {
             ("0 0 9 ? * 2-6 *", "Quartz"),
             ("0 9 1-7 * 1", "MON#1"),
         ] {
-            assert!(warning(expression).unwrap().contains(part), "{expression}");
+            assert!(
+                warning(expression, Dialect::Cron).unwrap().contains(part),
+                "{expression}"
+            );
         }
         for plain in [
             "@daily",
@@ -343,7 +396,7 @@ mod tests {
             "0 0 1 6 * 2027",
             "0 9 ? * MON",
         ] {
-            assert_eq!(warning(plain), None);
+            assert_eq!(warning(plain, Dialect::Cron), None);
         }
     }
 }

@@ -1,10 +1,10 @@
 //! The draft of one log entry: the documents that a request or a round changes, and the room that they take.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use regency_api::jobs::Stopped;
-use regency_state::{DocumentWrite, FEATURE_LEVEL_SHARED_STORE, State};
+use regency_state::{DocumentWrite, FEATURE_LEVEL_PIPELINES, FEATURE_LEVEL_SHARED_STORE, State};
 use regency_workload::Error;
 use regency_workload::document::{self, ENTRY_OVERHEAD_BYTES, WRITE_OVERHEAD_BYTES};
 use regency_workload::store::{Capacity, Owner, Store, StoreSize, StoreUsage};
@@ -13,7 +13,8 @@ use serde::Serialize;
 use crate::document::Key;
 use crate::job::{JobRecord, Revision};
 use crate::market::{Budget, SALES_BYTES_MAX, SALES_MAX, Sale};
-use crate::run::{Outcome, Run};
+use crate::run::{Outcome, Run, RunLimits};
+use crate::spec::PARALLELISM_MAX;
 use crate::{Catalog, JobId, RunId, RunKey};
 
 /// Writes of one entry, beyond which a draft counts as full. The runs of one more workflow still fit.
@@ -28,6 +29,8 @@ pub struct Limits {
     pub store: StoreSize,
     /// The finished runs that each job keeps.
     pub runs_kept: usize,
+    /// The size of the outputs of one run.
+    pub output_bytes: usize,
     /// The size of the largest log entry.
     pub entry_bytes: usize,
 }
@@ -94,6 +97,29 @@ impl<'a> Draft<'a> {
 
     pub(crate) fn capacity(&self, limits: Limits) -> Capacity {
         Store::Jobs.capacity(self.state, limits.store)
+    }
+
+    /// The limits of a run that is created now.
+    pub(crate) fn run_limits(&self, limits: Limits) -> RunLimits {
+        match self.state.feature_level() >= FEATURE_LEVEL_PIPELINES {
+            true => RunLimits {
+                output_bytes: limits.output_bytes,
+                delayed_indexes: PARALLELISM_MAX,
+            },
+            false => RunLimits::default(),
+        }
+    }
+
+    /// Whether the unfinished runs of these jobs, and `more`, take over a quarter of the store.
+    pub(crate) fn has_large_backlog(
+        &self,
+        limits: Limits,
+        jobs: &BTreeSet<&JobId>,
+        more: StoreSize,
+    ) -> bool {
+        let unfinished = jobs.iter().flat_map(|id| self.catalog.unfinished_runs(id));
+        (reserved_size(unfinished.map(|run| &**run)) + more)
+            .exceeds(self.capacity(limits).size.share(1, 4))
     }
 
     pub(crate) fn is_changed(&self, key: &Key) -> bool {
@@ -322,4 +348,11 @@ impl<'a> Draft<'a> {
         }
         self.writes.into_values().map(|(write, _)| write).collect()
     }
+}
+
+pub(crate) fn reserved_size<'a>(runs: impl IntoIterator<Item = &'a Run>) -> StoreSize {
+    let sizes = runs
+        .into_iter()
+        .map(|run| StoreSize::from_document(Some(run.reserved)));
+    sizes.fold(StoreSize::default(), |sum, size| sum + size)
 }

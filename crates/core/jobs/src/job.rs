@@ -113,6 +113,9 @@ impl Revision {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct JobRecord {
     pub(crate) schedules: BTreeMap<JobId, ScheduleRecord>,
+    /// The time since which its schedules start nothing. It outlasts changes of the definition.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) paused: Option<WallTime>,
     /// Of the runs that are no longer kept.
     pub(crate) pruned: Totals,
 }

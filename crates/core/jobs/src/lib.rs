@@ -25,6 +25,7 @@ pub mod engine;
 mod id;
 mod job;
 mod market;
+mod outputs;
 pub mod planning;
 mod precondition;
 pub mod request;

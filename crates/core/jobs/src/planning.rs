@@ -11,7 +11,7 @@ use regency_state::{KillTask, Transaction};
 use regency_types::{ClusterTime, DurationMs, TaskKey, WallTime};
 use regency_workload::fit::AcceptedRoles;
 use regency_workload::framework::JOBS;
-use regency_workload::template::TASK_BYTES_MAX;
+use regency_workload::template::{Labels, TASK_BYTES_MAX};
 
 use crate::draft::Draft;
 use crate::engine::{Lane, LaneKey, WaitingRuns, next_attempt};
@@ -188,7 +188,7 @@ pub(crate) fn demand<'a>(definition: &Definition, run: &'a Run, now: ClusterTime
         sequence: run.sequence,
         count,
         batch_max: if count > 1 {
-            batch_max(definition, run)
+            batch_max(definition, &run.origin.env)
         } else {
             1
         },
@@ -201,19 +201,15 @@ pub(crate) fn demand<'a>(definition: &Definition, run: &'a Run, now: ClusterTime
     }
 }
 
-/// The most tasks of a run that one log entry holds.
-pub(crate) fn batch_max(definition: &Definition, run: &Run) -> usize {
-    (TASK_BYTES_MAX / task_info::size(&definition.job, &run.origin.env)).max(1)
+/// The most tasks with these further variables that one log entry holds.
+pub(crate) fn batch_max(definition: &Definition, env: &Labels) -> usize {
+    (TASK_BYTES_MAX / task_info::size(&definition.job, env)).max(1)
 }
 
 /// The tasks that a waiting run could launch now.
 pub(crate) fn n_wanted(spec: &RunSpec, run: &Run, now: ClusterTime) -> usize {
-    let open_slots = (spec.slots() as usize).saturating_sub(run.active.len() + run.retrying.len());
-    let n_retries = run.retrying.iter().filter(|it| it.at <= now).count();
-    spec.gang.map_or(
-        n_retries + open_slots.min(run.pending.len() as usize),
-        |size| size as usize,
-    )
+    spec.gang
+        .map_or_else(|| run.n_startable(spec.slots(), now), |size| size as usize)
 }
 
 /// The time since which a run has waited only for its turn. An array begins to wait again with each launch, or one hour

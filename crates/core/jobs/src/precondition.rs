@@ -2,7 +2,7 @@
 //! the status shows them, so the reported reason is the real one.
 
 use crate::conditions::unfinished_ancestor;
-use crate::run::{Outcome, Run};
+use crate::run::{Due, Outcome, Run};
 use crate::spec::{ConcurrencyPolicy, Condition};
 use crate::{Catalog, JobId, RunKey};
 
@@ -21,6 +21,8 @@ pub(crate) enum Blocker {
     Dependency(JobId),
     /// This earlier run of the workflow has not ended.
     EarlierRun(RunKey),
+    /// This other run of the workflow has tasks. Turns that passed after a backup are out of order after its restore.
+    ActiveRun(RunKey),
 }
 
 pub(crate) fn blocker(catalog: &Catalog, run: &Run) -> Option<Blocker> {
@@ -29,8 +31,9 @@ pub(crate) fn blocker(catalog: &Catalog, run: &Run) -> Option<Blocker> {
         .then_some(Blocker::Held)
         .or(catalog.awaits_agents.then_some(Blocker::AgentsAwaited))
         .or_else(|| overlapping_orphan(catalog, run).map(Blocker::Orphan));
+    let overlap = || active_run(catalog, run).map(Blocker::ActiveRun);
     if run.started.is_some() {
-        return held;
+        return held.or_else(overlap);
     }
     let mut open = None;
     for dependency in &run.parents {
@@ -62,6 +65,7 @@ pub(crate) fn blocker(catalog: &Catalog, run: &Run) -> Option<Blocker> {
             unfinished_ancestor(catalog, run).map(|it| Blocker::Dependency(it.key.job.clone()))
         })
         .or_else(|| earlier_run(catalog, run).map(Blocker::EarlierRun))
+        .or_else(overlap)
 }
 
 /// Its own orphans block every run: they may be at work on its indexes, under the ids of its next launches.
@@ -84,13 +88,56 @@ pub(crate) fn overlapping_orphan(catalog: &Catalog, run: &Run) -> Option<RunKey>
     jobs().find_map(|job| catalog.orphan_run(job))
 }
 
-fn earlier_run(catalog: &Catalog, run: &Run) -> Option<RunKey> {
+/// That of a removed job with the same id counts too, while it is being stopped.
+pub(crate) fn earlier_run(catalog: &Catalog, run: &Run) -> Option<RunKey> {
     if !run.origin.is_exclusive {
         return None;
     }
-    let workflow = catalog.workflow_runs(&run.key.id);
-    let mut oldest = workflow.filter_map(|it| catalog.unfinished_runs(&it.key.job).next());
-    oldest
-        .find(|it| it.sequence < run.sequence)
-        .map(|it| it.key.clone())
+    catalog.workflow_runs(&run.key.id).find_map(|step| {
+        let job = &step.key.job;
+        let (sequence, id) = catalog.jobs.get(job)?.unfinished.get_min()?;
+        ((*sequence, id) < run.position()).then(|| RunKey {
+            id: id.clone(),
+            job: job.clone(),
+        })
+    })
+}
+
+fn active_run(catalog: &Catalog, run: &Run) -> Option<RunKey> {
+    let has_task = |key: &RunKey| {
+        catalog
+            .tasks
+            .get(key)
+            .is_some_and(|tasks| tasks.values().any(|it| it.is_charged()))
+    };
+    let other =
+        rivals_after_restore(catalog, run).find(|it| !it.active.is_empty() || has_task(&it.key))?;
+    Some(other.key.clone())
+}
+
+/// The unfinished runs of other due times that must not overlap with `run`. Without a restore their order sees to that.
+pub(crate) fn rivals_after_restore<'a>(
+    catalog: &'a Catalog,
+    run: &'a Run,
+) -> impl Iterator<Item = &'a Run> {
+    let allows_overlap = |due: &Due| {
+        let mut schedules = catalog
+            .definition(&due.job)
+            .into_iter()
+            .flat_map(|it| &it.job.schedules);
+        !run.origin.is_exclusive
+            && schedules.all(|it| it.concurrency_policy == ConcurrencyPolicy::Allow)
+    };
+    let has_rivals = catalog.state.ancestors().next().is_some()
+        && !run.origin.due.as_ref().is_none_or(allows_overlap);
+    let workflow = has_rivals.then(|| catalog.workflow_runs(&run.key.id));
+    let unfinished = workflow
+        .into_iter()
+        .flatten()
+        .flat_map(|it| catalog.unfinished_runs(&it.key.job));
+    unfinished.map(|it| &**it).filter(|it| {
+        (it.origin.is_exclusive || run.origin.is_exclusive)
+            && it.origin.due.is_some()
+            && it.key.id != run.key.id
+    })
 }

@@ -7,7 +7,7 @@ use regency_wire::resources::{ResourceFormat, to_wire};
 use regency_wire::v1::{self, ContainerInfo, TaskInfo};
 use regency_workload::json::timestamp;
 use regency_workload::template::{
-    self, ContainerTemplate, Containerizer, Docker, Environment, Labels,
+    self, ContainerTemplate, Containerizer, Docker, EnvValue, Environment, Labels,
 };
 
 use crate::run::{ActiveAttempt, Run};
@@ -24,11 +24,16 @@ pub(crate) const GANG_VARIABLES: [&str; 5] = [
     "REGENCY_GANG_ADDRS",
 ];
 
+/// The number of a member among those on its agent, and their count, as `torchrun` sets them. A job may set its own.
+pub(crate) const LOCAL_GANG_VARIABLES: [&str; 2] = ["LOCAL_RANK", "LOCAL_WORLD_SIZE"];
+
 /// The addresses at which the members of a gang find each other.
 #[derive(Debug)]
 pub(crate) struct Rendezvous<'a> {
     /// The IP address of each member's agent, by rank.
     pub(crate) addresses: Vec<&'a str>,
+    /// The id of each member's agent, by rank.
+    pub(crate) agents: Vec<&'a str>,
     /// A port that rank 0 has.
     pub(crate) port: u16,
 }
@@ -46,6 +51,8 @@ pub(crate) struct Launch<'a> {
     pub(crate) gang: Option<&'a Rendezvous<'a>>,
     /// The first failure before it in its workflow.
     pub(crate) failed_run: Option<&'a Run>,
+    /// The outputs of the runs before it.
+    pub(crate) inherited: &'a Labels,
 }
 
 /// A task of the job that is placed nowhere, to see what it needs of an agent.
@@ -60,6 +67,7 @@ pub(crate) fn sample(job: &JobSpec) -> TaskInfo {
         resources: &Resources::new(),
         gang: None,
         failed_run: None,
+        inherited: &Labels::new(),
     };
     launch.task_info()
 }
@@ -163,6 +171,12 @@ impl Launch<'_> {
             set("REGENCY_FAILED_JOB", &failed.key.job);
             set("REGENCY_FAILED_STATUS", &failed.exit_status().unwrap_or(1));
         }
+        if let Some(gang) = self.gang {
+            let count = |agents: &[&str]| agents.iter().filter(|it| **it == self.agent).count();
+            let [rank, size] = LOCAL_GANG_VARIABLES;
+            set(rank, &count(&gang.agents[..self.attempt.index as usize]));
+            set(size, &count(&gang.agents));
+        }
         // Metronome launches a run as an app of Marathon (its `MarathonImplicits.scala`).
         set(
             "MARATHON_APP_ID",
@@ -174,8 +188,26 @@ impl Launch<'_> {
         set("MARATHON_APP_RESOURCE_GPUS", &job.run.gpus);
         let mut all = Environment::from(all);
         all.0.extend(job.run.env.0.clone());
+        let is_secret =
+            |name: &String| matches!(job.run.env.0.get(name), Some(EnvValue::Secret(_)));
+        all.set_all(
+            self.inherited
+                .clone()
+                .into_iter()
+                .filter(|(name, _)| !is_secret(name)),
+        );
         all.set_all(run.origin.env.clone());
-        if let Some(Rendezvous { addresses, port }) = self.gang {
+        if run.limits.output_bytes > 0 {
+            // The agent then sets `REGENCY_OUTPUT`.
+            all.set_all([(
+                "REGENCY_OUTPUT_BYTES_MAX".to_owned(),
+                run.limits.output_bytes.to_string(),
+            )]);
+        }
+        if let Some(Rendezvous {
+            addresses, port, ..
+        }) = self.gang
+        {
             let values = [
                 self.attempt.index.to_string(),
                 addresses.len().to_string(),

@@ -8,7 +8,7 @@ use regency_workload::Error;
 use crate::draft::Draft;
 use crate::run::{IndexSet, Origin, Run};
 use crate::spec::JobSpec;
-use crate::{Catalog, Definition, JobId, RunId, RunKey};
+use crate::{Catalog, Definition, JobId, Limits, RunId, RunKey};
 
 /// Most jobs of one workflow, whose runs one log entry creates.
 const JOBS_MAX: usize = 90;
@@ -178,6 +178,7 @@ pub(crate) struct Trigger<'a> {
     pub(crate) submitter: Option<&'a str>,
     /// Chooses the end of the runs' id.
     pub(crate) digest: u64,
+    pub(crate) limits: Limits,
     pub(crate) now: ClusterTime,
     pub(crate) wall: WallTime,
 }
@@ -191,6 +192,8 @@ impl Trigger<'_> {
             .find(|id| !draft.has_run_id(id))
             .expect("the store holds fewer runs than there are ids");
         let is_started = |job: &JobId| self.jobs.iter().any(|it| it.job.id == *job);
+        let dependencies = self.jobs.iter().flat_map(|it| &it.job.dependencies);
+        let parents: BTreeSet<_> = dependencies.map(|it| &it.id).collect();
         let run = |definition: &&Definition| {
             let job = &definition.job;
             let mut run = Run {
@@ -209,12 +212,14 @@ impl Trigger<'_> {
                     .filter(|it| is_started(&it.id))
                     .cloned()
                     .collect(),
+                has_children: parents.contains(&job.id),
+                awaits_turn: self.origin.is_backfill && self.origin.is_exclusive,
                 created: self.wall,
                 submitted: self.now,
                 pending: IndexSet::below(job.run.n_indexes()),
                 ..Run::default()
             };
-            run.use_definition(definition);
+            run.use_definition(definition, draft.run_limits(self.limits));
             run
         };
         self.jobs.iter().map(run).collect()

@@ -20,13 +20,16 @@
 //! | 12 | in documents, secrets, tokens, and apps and jobs that use secrets |
 //! | 13 | [`Command::AtomicBatch`]; a larger store of documents; completed tasks without payload; in documents, receipts, capacities and jobs with a lifetime |
 //! | 14 | [`Command::AdoptAgent`], [`Command::PrepareInventory`], last statuses in [`Command::TakeInventory`]; in documents, holds, the volumes of instances, and orders to destroy volumes |
+//! | 15 | in documents, paused jobs, backfills, outputs and chosen indexes of runs, and schedules with a dialect |
 
 use crate::command::{Command, LaunchSpec, Operation};
 use crate::model::AgentSpec;
 
 /// The highest level that this program supports.
-pub const FEATURE_LEVEL: u32 = 14;
+pub const FEATURE_LEVEL: u32 = 15;
 
+/// The level from which on jobs can be paused and backfilled, and steps pass values.
+pub const FEATURE_LEVEL_PIPELINES: u32 = 15;
 /// The level from which on orphans are kept, and a restored cluster holds what its agents contradict.
 pub const FEATURE_LEVEL_ORPHANS: u32 = 14;
 /// The level from which on requests share entries, stores have reserves, and completed tasks are small.

@@ -5,6 +5,8 @@
 //! | | `GET`; `PUT` with a list of definitions | [`JobList`]; [`Applied`] |
 //! | `/ID` | `GET`; `PUT` with a definition; `DELETE` | [`JobStatus`]; [`Applied`]; [`Stopped`] |
 //! | `/ID/stop` | `POST` | [`Stopped`] |
+//! | `/ID/pause`, `/ID/resume` | `POST` | [`AppliedJob`] |
+//! | `/ID/backfill` | `POST` with a [`Backfill`] | [`Backfilled`] |
 //! | `/ID/runs` | `GET`; `POST` with a [`Submission`] | [`RunList`]; [`Workflow`] |
 //! | `/ID/runs/RUN` | `GET` | [`Run`] |
 //! | `/ID/runs/RUN/workflow` | `GET` | [`Workflow`] |
@@ -40,6 +42,9 @@ pub struct JobSummary {
     pub dependencies: Vec<String>,
     /// Its schedules.
     pub schedules: Vec<ScheduleStatus>,
+    /// The time since which its schedules are paused.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub paused_ms: Option<u64>,
     /// Runs that have not ended.
     pub unfinished_runs: usize,
     /// Runs that succeeded, including those that are no longer kept.
@@ -145,7 +150,7 @@ pub enum RunState {
     Skipped,
     /// Only of attempts: its agent is gone, and its result is unknown.
     Lost,
-    /// Only of attempts: it was killed for other work, and waits again without using a retry.
+    /// Only of attempts: it was killed for other work or by a drain, and waits again without using a retry.
     Preempted,
     /// A state of a later release.
     #[serde(other)]
@@ -200,12 +205,16 @@ pub struct Run {
     pub schedule: Option<String>,
     /// The due time that it was started for.
     pub due_ms: Option<u64>,
+    /// Whether a backfill started it.
+    pub backfill: bool,
     /// The principal that submitted it.
     pub submitter: Option<String>,
     /// Its priority.
     pub priority: u8,
     /// The variables of its submission.
     pub env: BTreeMap<String, String>,
+    /// The values that it passes to later steps; only for readers of its sandboxes.
+    pub outputs: BTreeMap<String, String>,
     /// The jobs whose runs it waits for.
     pub dependencies: Vec<String>,
     /// The time at which it was created.
@@ -260,6 +269,8 @@ pub struct IndexCounts {
     pub succeeded: u32,
     /// Those that failed and are not retried.
     pub failed: u32,
+    /// Those that its submission left out.
+    pub skipped: u32,
 }
 
 /// One task of a run.
@@ -304,6 +315,42 @@ pub struct Submission {
     pub priority: Option<u8>,
     /// Environment variables of the runs, above those of their jobs.
     pub env: BTreeMap<String, String>,
+    /// The indexes of this job to run, such as `3,7-9`; all if absent.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub indexes: Option<String>,
+}
+
+/// A request for the runs of past due times. A time without an offset is in the zone of the schedule.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Backfill {
+    /// The first day or time, such as `2026-03-01` or `2026-03-01T06:00Z`.
+    pub from: String,
+    /// The last day or time, which is included; now if absent.
+    pub to: Option<String>,
+    /// The id of a schedule; needed if the job has several.
+    pub schedule: Option<String>,
+    /// The priority of the runs, in place of that of their jobs.
+    pub priority: Option<u8>,
+    /// Environment variables of the runs, above those of their jobs.
+    #[serde(default)]
+    pub env: BTreeMap<String, String>,
+}
+
+/// The result of a [`Backfill`].
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+pub struct Backfilled {
+    /// The due times that got runs.
+    pub due_times: usize,
+    /// The first of them.
+    pub first: DueTime,
+    /// The last of them.
+    pub last: DueTime,
+    /// The due times that were left out, because they have an unfinished run.
+    pub skipped: usize,
+    /// Whether each waits for the end of the one before it.
+    pub sequential: bool,
 }
 
 /// The result of storing definitions.
@@ -316,7 +363,7 @@ pub struct Applied {
     pub plan: Vec<crate::plan::ChangePlan>,
 }
 
-/// The result of storing one definition.
+/// The result of storing, pausing or resuming one job.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct AppliedJob {
@@ -326,6 +373,9 @@ pub struct AppliedJob {
     pub change: String,
     /// The next due time of its schedules.
     pub next: Option<DueTime>,
+    /// Whether its schedules are paused.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub paused: bool,
 }
 
 /// The result of defining and starting jobs in one request.

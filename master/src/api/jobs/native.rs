@@ -66,6 +66,13 @@ pub(in crate::api) fn submission(request: &RequestContext) -> Result<Request, Er
     })
 }
 
+pub(in crate::api) fn backfill(request: &RequestContext) -> Result<Request, Error> {
+    Ok(Request::Backfill(
+        request.job()?,
+        deserialize_with_path(&request.json()?)?,
+    ))
+}
+
 pub(in crate::api) async fn write(
     request: RequestContext,
     parse: fn(&RequestContext) -> Result<Request, Error>,
@@ -77,6 +84,8 @@ pub(in crate::api) async fn write(
     };
     let body = match request.write_jobs(change).await? {
         Subject::Jobs(applied) => Json(applied).into_response(),
+        Subject::Job(job) => Json(job).into_response(),
+        Subject::Backfilled(backfilled) => Json(backfilled).into_response(),
         Subject::Stopped(stopped) => Json(stopped).into_response(),
         Subject::Run(key) => {
             Json(request.view_jobs(|view| view.workflow(&key.job, &key.id))?).into_response()

@@ -75,6 +75,16 @@ fn plan(
             format!("{} {}", key.job, key.id),
             !matches!(request, Request::Submit(..)),
         ),
+        Subject::Job(job) => (job.id.clone(), true),
+        Subject::Backfilled(range) => (
+            format!(
+                "{} from {} to {}",
+                audit::list(request.job()),
+                range.first.local,
+                range.last.local
+            ),
+            true,
+        ),
         Subject::Budget(principal) => (principal.clone(), true),
         // `regency job stop` sends its key again for the rest.
         Subject::Stopped(stopped) => (audit::list(request.job()), stopped.remaining == 0),

@@ -1,7 +1,8 @@
 //! The routes of jobs, in our API and in Metronome's, and of pools.
 
 use regency_api::jobs::{
-    Applied, JobList, JobStatus, Run, RunList, StartedRuns, Stopped, Submission, Workflow,
+    Applied, AppliedJob, Backfill, Backfilled, JobList, JobStatus, Run, RunList, StartedRuns,
+    Stopped, Submission, Workflow,
 };
 use regency_api::pools::{BudgetList, BudgetSettings, Pool, PoolList, PoolSettings};
 use regency_jobs::request::Request;
@@ -78,6 +79,27 @@ fn native(api: &mut RouteTable) {
     api.add("POST /regency/jobs/{job}/stop stop_job", "Stop all runs")
         .handler(|it| native::write(it, |it| Ok(Request::StopAll(it.job()?))))
         .returns::<Stopped>(200);
+    api.add(
+        "POST /regency/jobs/{job}/pause pause_job",
+        "Let its schedules start nothing",
+    )
+    .handler(|it| native::write(it, |it| Ok(Request::Pause(it.job()?))))
+    .returns::<AppliedJob>(200);
+    api.add(
+        "POST /regency/jobs/{job}/resume resume_job",
+        "Let its schedules go on from now",
+    )
+    .handler(|it| native::write(it, |it| Ok(Request::Resume(it.job()?))))
+    .returns::<AppliedJob>(200);
+    api.add(
+        "POST /regency/jobs/{job}/backfill backfill_job",
+        "Start runs for past due times",
+    )
+    .handler(|it| native::write(it, native::backfill))
+    .query::<bool>("dryRun", DRY_RUN)
+    .example(json!({"from": "2024-02-28", "to": "2024-03-01"}))
+    .takes::<Backfill>()
+    .returns::<Backfilled>(200);
     api.add("GET /regency/jobs/{job}/runs list_runs", "List runs")
         .reads_jobs(native::runs)
         .query::<u32>("offset", "The runs to skip.")

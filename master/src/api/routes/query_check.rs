@@ -91,7 +91,7 @@ fn check_dry_run(query: &str, parameters: &Parameters, route: Option<&Route>) ->
     }
     if is_dry_run && !route.is_some_and(|it| it.has_parameter(PARAMETER)) {
         return Err(Error::Parameter(format!(
-            "'{PARAMETER}' is only for PUT /regency/jobs and for changes of apps and groups; nothing was changed"
+            "'{PARAMETER}' is only for PUT /regency/jobs, for backfills and for changes of apps and groups; nothing was changed"
         )));
     }
     Ok(())

@@ -169,6 +169,7 @@ async fn every_route_that_stops_or_removes_passes_a_full_store() {
         };
         if route.methods[0] == Method::DELETE
             || route.id.contains("stop")
+            || route.id.contains("pause")
             || route.id.contains("kill")
         {
             visit.check_change().await;

@@ -196,6 +196,10 @@ impl WorkloadMaster {
             {"id": "backup", "run": run, "dependencies": [{"id": "dump", "condition": "done"}],
              "schedules": [{"id": "leap-day", "cron": "0 0 29 2 *"}]},
         ]);
+        let paused = json!({"run": run, "schedules": jobs[1]["schedules"]});
+        self.ok("PUT /regency/jobs/paused", paused).await;
+        self.ok("POST /regency/jobs/paused/pause", Value::Null)
+            .await;
         let started = self.ok("POST /regency/runs", jobs).await;
         self.ok("POST /regency/jobs/dump/stop", Value::Null).await;
         let task = self.run_engines().await;
@@ -215,6 +219,7 @@ impl WorkloadMaster {
             ("{volume}", "site_web.1a2b3c4d"),
             ("{app}", "site/web"),
             ("{group}", "site"),
+            ("jobs/{job}/resume", "jobs/paused/resume"),
             ("{job}", "backup"),
             ("{schedule}", "leap-day"),
             ("{name}", "batch"),

@@ -95,6 +95,8 @@ fn common() -> Vec<Box<dyn Checker>> {
         Box::<silence::SilenceChecker>::default(),
         Box::<restore::RestoreChecker>::default(),
         Box::<bounds::BoundsChecker>::default(),
+        Box::new(isolation::IsolationChecker),
+        Box::<conditions::ConditionChecker>::default(),
         Box::new(recovery::RecoveryChecker),
     ]
 }
@@ -108,6 +110,8 @@ pub(super) enum Event<'a> {
     /// No task has succeeded for a while, so the runs that wait have taken what room there is.
     WorkEnded,
     AppRefused(&'a Error),
+    /// A request of this principal about jobs.
+    JobRefused(&'a str, &'a Error),
     /// The state has refused a command of this name, or a part of it.
     EntryRefused(&'static str),
     /// The calls of a round of an engine, before any is committed.

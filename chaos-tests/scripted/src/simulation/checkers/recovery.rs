@@ -3,7 +3,7 @@
 use regency_workload::Unrestricted;
 
 use super::{Checker, Event, require, silence};
-use crate::simulation::definitions::AppName;
+use crate::simulation::definitions::{AppName, JobKind};
 use crate::simulation::world::World;
 use crate::{CheckResult, Violation};
 
@@ -63,7 +63,11 @@ pub(in crate::simulation) fn check(world: &World) -> CheckResult {
         "group does not shrink",
         || format!("{n_underused} machines run one instance each"),
     )?;
-    for run in world.runs() {
+    for run in world
+        .runs()
+        .iter()
+        .filter(|it| it.job != JobKind::Broken.id())
+    {
         require(run.finished_ms.is_some(), "run does not end", || {
             format!("{} of {}: {:?}", run.id, run.job, run.reason)
         })?;

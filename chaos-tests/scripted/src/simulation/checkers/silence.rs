@@ -157,7 +157,9 @@ fn add_run_deviations(world: &World, all: &mut Vec<Deviation>) {
         let has_parent = unfinished
             .iter()
             .any(|it| it.id == run.id && run.dependencies.contains(&it.job));
+        let awaits_turn = run.due_ms.is_some() && attempts.iter().any(|it| it.spec.name == run.job);
         if !has_parent
+            && !awaits_turn
             && attempts
                 .iter()
                 .all(|it| !it.spec.task.as_str().contains(&run.id))

@@ -3,6 +3,7 @@
 use regency_testkit::Rng;
 use regency_workload::restore::DrainRelease;
 
+use super::SCHEDULE_STEPS;
 use crate::simulation::definitions::{
     AMPLE_CPUS, APP_POOL, AppName, AppSpec, JobKind, JobSpec, POOLS, PoolSpec, Program,
 };
@@ -37,11 +38,12 @@ const fn setup(percent: u64, weight: usize, draw: fn(&mut Generator) -> Step) ->
     }
 }
 
-const FEATURES: [Feature; 15] = [
+const FEATURES: [Feature; 17] = [
     setup(40, 1, Generator::group),
     setup(40, 1, Generator::pool),
     setup(20, 1, Generator::outside),
     setup(100, 2, Generator::app_file),
+    setup(15, 1, Generator::broken_job),
     setup(55, 3, Generator::job_file),
     feature(85, 5, Generator::app_change),
     feature(40, 2, Generator::job_change),
@@ -53,6 +55,7 @@ const FEATURES: [Feature; 15] = [
     feature(20, 20, Generator::suspension),
     feature(12, 15, Generator::contention),
     feature(10, 15, Generator::retries),
+    feature(10, 10, Generator::backfills),
 ];
 
 const DATABASE_FEATURES: [Feature; 6] = [
@@ -89,7 +92,7 @@ fn draw_steps(mut rng: Rng, features: &[Feature], apps: &[AppName]) -> Vec<Step>
         .collect();
     let mut generator = Generator {
         apps: subset(&mut rng, apps, 30),
-        jobs: subset(&mut rng, &JobKind::ALL, 30),
+        jobs: subset(&mut rng, &JobKind::RUNNABLE, 30),
         has_pools: false,
         has_backup: false,
         has_schedule: false,
@@ -291,6 +294,25 @@ impl Generator {
             _ => JobStep::Retry(kind),
         };
         Step::Job(self.principal(), step)
+    }
+
+    /// A scheduled job that is paused, resumed and backfilled.
+    fn backfills(&mut self) -> Step {
+        match self.has_schedule {
+            true => Step::Job(
+                self.principal(),
+                JobStep::Schedule(self.choose(&SCHEDULE_STEPS)),
+            ),
+            false => self.retries(),
+        }
+    }
+
+    fn broken_job(&mut self) -> Step {
+        let spec = JobSpec {
+            kind: JobKind::Broken,
+            ..self.job()
+        };
+        Step::Job(self.principal(), JobStep::Apply(spec))
     }
 
     fn job_change(&mut self) -> Step {

@@ -9,7 +9,14 @@ mod workflows;
 use regency_testkit::Rng;
 
 use super::profile::Profile;
-use super::step::Step;
+use super::step::{ScheduleStep, Step};
+
+const SCHEDULE_STEPS: [ScheduleStep; 4] = [
+    ScheduleStep::Pause,
+    ScheduleStep::Resume,
+    ScheduleStep::Backfill(2),
+    ScheduleStep::Backfill(6),
+];
 
 pub(super) fn steps(profile: Profile, seed: u64) -> Vec<Step> {
     let mut rng = Rng::new(seed);

@@ -1,9 +1,10 @@
-//! Histories of a random workflow, beside jobs that cannot run.
+//! Histories of a random workflow, beside jobs that cannot run and a greedy user.
 
 use regency_testkit::Rng;
 
+use super::SCHEDULE_STEPS;
 use super::pools::single_task;
-use crate::simulation::definitions::{JobSpec, WorkflowJob};
+use crate::simulation::definitions::{GREEDY_USER, JobKind, JobSpec, WorkflowJob};
 use crate::simulation::machine::WHOLE_CPUS;
 use crate::simulation::step::{ClusterStep, MachineStep, Step, WorkflowStep};
 
@@ -23,10 +24,13 @@ pub(super) fn steps(rng: &mut Rng) -> Vec<Step> {
         Step::Wait(1),
         Step::Workflow("ann", WorkflowStep::Define(jobs.clone())),
     ]);
+    if rng.chance(15) {
+        steps.extend(flood(rng));
+    }
     for release in 10..30 {
         let job = jobs[rng.index(jobs.len())].spec.id();
         let request = |step| vec![Step::Workflow("ann", step)];
-        steps.extend(match rng.below(16) {
+        steps.extend(match rng.below(17) {
             0..4 => request(WorkflowStep::Start(job)),
             4..7 => request(WorkflowStep::StopLatest(job)),
             7..9 => request(WorkflowStep::RetryLatest(job)),
@@ -36,6 +40,10 @@ pub(super) fn steps(rng: &mut Rng) -> Vec<Step> {
                 from_snapshot: rng.chance(50),
             })],
             14 => vec![Step::Cluster(ClusterStep::SlowLog(30))],
+            15 => request(WorkflowStep::Schedule(
+                jobs[0].spec.id(),
+                *rng.pick(&SCHEDULE_STEPS).unwrap(),
+            )),
             _ => broken_job(rng, release),
         });
         steps.push(Step::Wait(rng.below(40)));
@@ -52,7 +60,6 @@ fn job(rng: &mut Rng, release: u64) -> WorkflowJob {
         },
         parents: Vec::new(),
         concurrency_policy: None,
-        lacks_secret: false,
     }
 }
 
@@ -77,7 +84,7 @@ fn workflow(rng: &mut Rng) -> Vec<WorkflowJob> {
 fn broken_job(rng: &mut Rng, release: u64) -> Vec<Step> {
     let mut job = job(rng, release);
     match rng.chance(70) {
-        true => job.lacks_secret = true,
+        true => job.spec.kind = JobKind::Broken,
         false => job.spec.cpus = 2 * WHOLE_CPUS,
     }
     let user = *rng.pick(&["ann", "bob"]).unwrap();
@@ -85,4 +92,17 @@ fn broken_job(rng: &mut Rng, release: u64) -> Vec<Step> {
     [WorkflowStep::Define(vec![job]), start]
         .map(|it| Step::Workflow(user, it))
         .into()
+}
+
+/// Ever smaller arrays that fill the store, and all agents.
+fn flood(rng: &mut Rng) -> Vec<Step> {
+    let sizes = (30..).zip([100_000, 10_000, 200, 10]);
+    let steps = sizes.flat_map(|(release, n_tasks)| {
+        let mut job = job(rng, release);
+        job.spec.n_tasks = n_tasks;
+        job.spec.seconds = 150;
+        let flood = WorkflowStep::Flood(job.spec.id());
+        [WorkflowStep::Define(vec![job]), flood]
+    });
+    steps.map(|it| Step::Workflow(GREEDY_USER, it)).collect()
 }

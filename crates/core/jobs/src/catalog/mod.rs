@@ -9,7 +9,7 @@ use imbl::{OrdMap, OrdSet};
 use regency_api::jobs::LATEST;
 use regency_state::State;
 use regency_state::model::Task;
-use regency_types::TaskId;
+use regency_types::{TaskId, WallTime};
 use regency_workload::constraint::Hosts;
 use regency_workload::store::StoreUsage;
 use regency_workload::{Error, Rights};
@@ -91,6 +91,10 @@ impl Catalog {
         self.jobs.get(id)?.definition()
     }
 
+    pub(crate) fn paused_since(&self, id: &JobId) -> Option<WallTime> {
+        self.jobs.get(id)?.record.paused
+    }
+
     /// The version of its job that an unfinished run uses.
     pub(crate) fn definition_of(&self, run: &Run) -> Option<&Arc<Definition>> {
         self.jobs
@@ -168,7 +172,10 @@ impl Catalog {
             self.unfinished_runs(id).next_back(),
             self.finished_runs(id).next_back(),
         ];
-        newest.into_iter().flatten().max_by_key(|run| run.sequence)
+        newest
+            .into_iter()
+            .flatten()
+            .max_by_key(|run| run.position())
     }
 
     pub(crate) fn task_of(&self, run: &Run, attempt: &ActiveAttempt) -> Option<&Arc<Task>> {
@@ -178,7 +185,6 @@ impl Catalog {
     }
 
     /// The jobs that the caller may see, in the order of their ids.
-    /// The definitions that a reader may see.
     pub fn visible_jobs<'a>(
         &'a self,
         rights: &'a dyn Rights,

@@ -1,5 +1,7 @@
 //! The result of an attempt, as far as the record of its task shows it.
 
+use std::sync::Arc;
+
 use prost::Message as _;
 use regency_agent_core::Exit;
 use regency_api::jobs::TIMED_OUT_STATUS;
@@ -10,7 +12,8 @@ use regency_wire::v1::task_status::Reason;
 use regency_workload::framework::JOBS;
 
 use super::Inputs;
-use crate::run::{ActiveAttempt, AttemptStart, EndedAttempt, Outcome, Run, short_message};
+use crate::outputs;
+use crate::run::{ActiveAttempt, AttemptStart, DRAINED, EndedAttempt, Outcome, Run, short_message};
 use crate::spec::RunSpec;
 
 /// How often a task that has ended is looked at while its last update is missing.
@@ -62,6 +65,27 @@ impl Observation<'_> {
         }
     }
 
+    /// Adds the outputs of an attempt that succeeded to `run`. Invalid ones make it a failure.
+    pub(super) fn collect_outputs(
+        &self,
+        attempt: &ActiveAttempt,
+        ended: &mut EndedAttempt,
+        run: &mut Run,
+    ) {
+        if ended.outcome == Outcome::Succeeded
+            && run.limits.output_bytes > 0
+            && let Some(task) = self
+                .inputs
+                .catalog
+                .task_of(self.run, attempt)
+                .or_else(|| self.completed_task(attempt))
+            && let Some(file) = decode(&task.status).data
+            && let Err(why) = outputs::record(run, &file)
+        {
+            *ended = self.ended(attempt, Some(task), Outcome::Failed, &why);
+        }
+    }
+
     /// The start of the command on its agent's clock, once it is known.
     fn start_wall(&self, task: &Task, head: Option<&(TaskState, TaskStatus)>) -> Option<WallTime> {
         let reported = match head {
@@ -87,13 +111,17 @@ impl Observation<'_> {
     }
 
     /// A task that the masters declare lost completes without an acknowledgement.
-    fn judge_completed(&self, attempt: &ActiveAttempt) -> Verdict {
+    fn completed_task(&self, attempt: &ActiveAttempt) -> Option<&Arc<Task>> {
         let id = self.run.task_id(attempt);
-        let mut completed = JOBS
-            .current(&self.inputs.catalog.state)
-            .into_iter()
-            .flat_map(|it| &it.completed_tasks);
-        match completed.rfind(|task| task.key.task.as_str() == id) {
+        let framework = JOBS.current(&self.inputs.catalog.state)?;
+        framework
+            .completed_tasks
+            .iter()
+            .rfind(|task| task.key.task.as_str() == id)
+    }
+
+    fn judge_completed(&self, attempt: &ActiveAttempt) -> Verdict {
+        match self.completed_task(attempt) {
             Some(task) => self.judge_end(attempt, task, None),
             None => Verdict::Ended(self.ended(
                 attempt,
@@ -104,7 +132,7 @@ impl Observation<'_> {
         }
     }
 
-    /// The state of a task arrives before the update with its exit status and time.
+    /// The state of a task arrives before the update with its exit status and time, but never before one with outputs.
     fn needs_last_update(&self, task: &Task) -> bool {
         let is_plain_success = task.state == TaskState::Finished && self.is_surely_in_time(task);
         let agent = self.inputs.catalog.state.agent(&task.agent);
@@ -191,9 +219,12 @@ impl Observation<'_> {
                 ended(Outcome::Preempted, "preempted")
             }
             TaskState::Killed if self.run.stop.is_some() => ended(Outcome::Stopped, message),
+            TaskState::Killed | TaskState::GoneByOperator if has_reason(Reason::AgentDraining) => {
+                ended(Outcome::Preempted, DRAINED)
+            }
             TaskState::Killed => ended(
                 Outcome::Failed,
-                &format!("killed by an operator or a drain: {message}"),
+                &format!("killed by an operator: {message}"),
             ),
             TaskState::Failed
                 if has_reason(Reason::ContainerLaunchFailed) && exit_status(message).is_none() =>

@@ -11,7 +11,7 @@ use crate::JobId;
 use crate::document::Key;
 use crate::draft::Draft;
 use crate::job::{Job, Revision};
-use crate::run::{Outcome, Run, RunEnd};
+use crate::run::Run;
 
 /// For how long a finished run is kept in any case, for clients that wait for it or repeat its submission.
 const RETENTION: DurationMs = DurationMs::from_secs(10 * 60);
@@ -106,12 +106,24 @@ fn prune_runs(
     let last_failure = LazyCell::new(|| {
         let recent = job.finished.iter().rev().take(inputs.limits.runs_kept);
         let mut recent = recent.filter_map(|(_, run)| catalog.run_of(id, run));
-        let is_failure =
-            |end: RunEnd| !matches!(end.outcome, Outcome::Succeeded | Outcome::Skipped);
-        recent
-            .find(|run| run.end.is_some_and(is_failure))
-            .map(|run| &run.key)
+        recent.find(|run| run.is_unsuccessful()).map(|run| &run.key)
     });
+    // A failure that is kept would be a problem again without the backfill that has made up for it.
+    let failed_times = LazyCell::new(|| {
+        let failed = catalog.finished_runs(id).filter(|it| it.is_unsuccessful());
+        failed
+            .filter_map(|it| Some(it.origin.due.as_ref()?.time))
+            .collect::<BTreeSet<_>>()
+    });
+    let closes_gap = |run: &Run| {
+        run.origin.is_backfill
+            && !run.is_unsuccessful()
+            && run
+                .origin
+                .due
+                .as_ref()
+                .is_some_and(|it| failed_times.contains(&it.time))
+    };
     for (n, (sequence, run)) in job.finished.iter().enumerate() {
         let Some(run) = catalog.run_of(id, run) else {
             continue;
@@ -137,6 +149,7 @@ fn prune_runs(
         if draft.is_changed(&Key::Run(run.key.clone()))
             || (is_current && *last_failure == Some(&run.key))
             || is_needed(inputs, run, draft)
+            || (is_current && (serves_retry(inputs, run, reason) || closes_gap(run)))
         {
             continue;
         }
@@ -161,6 +174,15 @@ fn is_needed(inputs: Inputs<'_>, run: &Run, draft: &Draft<'_>) -> bool {
         .workflow_runs(&run.key.id)
         .any(|it| it.end.is_none())
         || draft.is_changed(&Key::Stderr(run.key.clone()))
+}
+
+/// Whether a failure in its workflow may be retried, and needs its outputs or is a gap in a backfill.
+fn serves_retry(inputs: Inputs<'_>, run: &Run, reason: PruneReason) -> bool {
+    let workflow = || inputs.catalog.workflow_runs(&run.key.id);
+    let has_outputs = || workflow().any(|it| !it.outputs.is_empty());
+    (!run.is_unsuccessful() && has_outputs() && workflow().any(|it| it.is_unsuccessful()))
+        || (matches!(reason, PruneReason::Age)
+            && workflow().any(|it| it.is_backfill_gap(inputs.now)))
 }
 
 fn prune_versions(inputs: Inputs<'_>, id: &JobId, job: &Job, draft: &mut Draft<'_>) {

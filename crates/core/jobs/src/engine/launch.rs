@@ -9,9 +9,10 @@ use crate::conditions::first_failed_ancestor;
 use crate::draft::Draft;
 use crate::market::{Bid, Sale};
 use crate::planning::batch_max;
-use crate::run::{ActiveAttempt, short_message};
+use crate::precondition::rivals_after_restore;
+use crate::run::{ActiveAttempt, Run, short_message};
 use crate::task_info::{Launch, Rendezvous};
-use crate::{Definition, RunKey};
+use crate::{Definition, RunKey, outputs};
 
 /// The way in which a run has got its offers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,12 +40,18 @@ pub(super) fn launch(
     let pool = role::top(role);
     let first = progress::next_attempt(inputs.catalog, inputs.now, spec, &run)?;
     (inputs.authorize)(definition).ok()?;
+    if is_preceded_in_round(&run, draft) {
+        return None;
+    }
     if grant == Grant::Offers && !spec.takes_offers(&inputs.catalog.state) {
         return None;
     }
     let mut slots = slots(inputs, definition, role, offered)?;
+    let inherited = outputs::inherited(inputs.catalog, &run);
     if spec.gang.is_none() && slots.len() > 1 {
-        slots.truncate(batch_max(definition, &run));
+        let mut variables = inherited.clone();
+        variables.extend(run.origin.env.clone());
+        slots.truncate(batch_max(definition, &variables));
     }
     let rendezvous = match spec.gang {
         Some(size) if slots.len() != size as usize => return None,
@@ -98,6 +105,7 @@ pub(super) fn launch(
             resources,
             gang: rendezvous.as_ref(),
             failed_run,
+            inherited: &inherited,
         };
         offer.accept.tasks.push(launch.task_info());
         run.record_launch(attempt, inputs.wall);
@@ -125,6 +133,12 @@ pub(super) fn launch(
     }
     draft.put_run(run);
     Some(())
+}
+
+/// After a restore two runs that must not overlap can both be free to launch.
+fn is_preceded_in_round(run: &Run, draft: &Draft<'_>) -> bool {
+    rivals_after_restore(draft.catalog, run)
+        .any(|it| draft.run(&it.key).is_some_and(|it| !it.active.is_empty()))
 }
 
 /// Divides the offers into the resources of single tasks, each with the index of its offer.
@@ -163,9 +177,10 @@ fn rendezvous<'a>(
     };
     let port = ranges.iter().next()?.begin.try_into().ok()?;
     *resources += &ports;
-    let addresses = slots
-        .iter()
-        .map(|(at, _)| ip_address(offered[*at].agent))
-        .collect();
-    Some(Rendezvous { addresses, port })
+    let agents = || slots.iter().map(|(at, _)| offered[*at].agent);
+    Some(Rendezvous {
+        addresses: agents().map(ip_address).collect(),
+        agents: agents().map(|it| it.id.as_str()).collect(),
+        port,
+    })
 }

@@ -267,7 +267,7 @@ impl Engine {
             }
             return None;
         };
-        let mut next = progress::advance(inputs, &definition.job.run, run);
+        let mut next = progress::advance(inputs, &definition.job, run);
         if let Some(why) = self.rejected.get(key) {
             next.run.request_stop(Outcome::Failed, why);
         }
@@ -293,10 +293,9 @@ impl Engine {
         while !draft.is_full()
             && let Some(id) = self.schedules.next_due(last.as_ref())
         {
-            let definition = inputs
-                .catalog
-                .definition(&id)
-                .filter(|_| !self.set_aside.contains_key(&id));
+            let definition = inputs.catalog.definition(&id).filter(|_| {
+                !self.set_aside.contains_key(&id) && inputs.catalog.paused_since(&id).is_none()
+            });
             match definition.filter(|it| it.job.schedules.iter().any(|it| it.enabled)) {
                 None => self.schedules.postpone(&id, None),
                 Some(definition) if inputs.is_wall_agreed => {

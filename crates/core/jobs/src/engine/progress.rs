@@ -8,15 +8,17 @@ use regency_workload::Call;
 
 use super::attempt::{Observation, Verdict};
 use super::{Inputs, gang};
-use crate::Catalog;
-use crate::RunKey;
 use crate::market::Settlement;
-use crate::precondition::{Blocker, blocker};
+use crate::precondition::{Blocker, blocker, earlier_run};
 use crate::run::{ActiveAttempt, EndedAttempt, Outcome, PendingRetry, Run, RunEnd};
-use crate::spec::RunSpec;
+use crate::spec::{JobSpec, RunSpec};
+use crate::{Catalog, RunKey, outputs};
 
 /// The delay before a launch that never ran is repeated. It uses no retry.
 pub(super) const RELAUNCH_DELAY: DurationMs = DurationMs::from_secs(1);
+
+/// How often a run is looked at while it waits for the tasks of another.
+const OVERLAP_POLL: DurationMs = DurationMs::from_secs(5);
 
 /// A run as it is to be stored, with the calls that must be committed together with it.
 #[derive(Debug)]
@@ -30,7 +32,7 @@ pub(super) struct Progress {
 }
 
 /// Advances an unfinished run.
-pub(super) fn advance(inputs: Inputs<'_>, spec: &RunSpec, stored: &Run) -> Progress {
+pub(super) fn advance(inputs: Inputs<'_>, job: &JobSpec, stored: &Run) -> Progress {
     let mut progress = Progress {
         run: stored.clone(),
         calls: Vec::new(),
@@ -39,12 +41,17 @@ pub(super) fn advance(inputs: Inputs<'_>, spec: &RunSpec, stored: &Run) -> Progr
     };
     progress.judge_attempts(&Observation {
         inputs,
-        spec,
+        spec: &job.run,
         run: stored,
     });
     progress.acknowledge_or_adopt(inputs, stored);
+    if stored.awaits_turn && earlier_run(inputs.catalog, stored).is_none() {
+        progress.run.awaits_turn = false;
+        progress.run.submitted = inputs.now;
+    }
     if !progress.is_complete() {
-        progress.check_stop(inputs, spec, stored);
+        progress.check_preconditions(inputs, job);
+        progress.check_deadline(inputs, &job.run);
     }
     progress.kill(inputs);
     progress.finish(inputs);
@@ -87,8 +94,9 @@ pub(super) fn acknowledgement(task: &Task) -> Option<Call> {
 }
 
 fn deadline(spec: &RunSpec, run: &Run) -> Option<ClusterTime> {
-    spec.deadline_seconds
-        .map(|it| run.submitted + DurationMs::from_secs(it.into()))
+    let to_start = run.starting_deadline_seconds.filter(|_| run.launches == 0);
+    let seconds = spec.deadline_seconds.into_iter().chain(to_start).min()?;
+    (!run.awaits_turn).then(|| run.submitted + DurationMs::from_secs(seconds.into()))
 }
 
 impl Progress {
@@ -103,7 +111,10 @@ impl Progress {
     fn judge_attempts(&mut self, seen: &Observation<'_>) {
         let now = seen.inputs.now;
         for mut attempt in std::mem::take(&mut self.run.active) {
-            let verdict = seen.judge(&mut attempt);
+            let mut verdict = seen.judge(&mut attempt);
+            if let Verdict::Ended(ended) = &mut verdict {
+                seen.collect_outputs(&attempt, ended, &mut self.run);
+            }
             match (&verdict, attempt.deposit) {
                 (Verdict::Active(_), _) | (_, None) => {}
                 (Verdict::NeverRan, Some(deposit)) => self.settlement.add(deposit, deposit.since),
@@ -206,20 +217,30 @@ impl Progress {
         }
     }
 
-    fn check_stop(&mut self, inputs: Inputs<'_>, spec: &RunSpec, stored: &Run) {
-        if inputs.catalog.is_removed(stored) {
+    fn check_preconditions(&mut self, inputs: Inputs<'_>, job: &JobSpec) {
+        if inputs.catalog.is_removed(&self.run) {
             self.run
                 .request_stop(Outcome::Stopped, "its job was removed");
         }
-        if let Some(Blocker::Unsatisfiable(why)) = blocker(inputs.catalog, &self.run) {
-            self.run.request_stop(Outcome::Skipped, &why);
+        match blocker(inputs.catalog, &self.run) {
+            Some(Blocker::Unsatisfiable(why)) => self.run.request_stop(Outcome::Skipped, &why),
+            Some(Blocker::ActiveRun(_)) => self.wake_at(Some(inputs.now + OVERLAP_POLL)),
+            None if self.run.started.is_none() => {
+                if let Err(why) = outputs::check_inherited(inputs.catalog, job, &self.run) {
+                    self.run.request_stop(Outcome::Failed, &why);
+                }
+            }
+            _ => {}
         }
-        match deadline(spec, stored) {
+    }
+
+    fn check_deadline(&mut self, inputs: Inputs<'_>, spec: &RunSpec) {
+        match deadline(spec, &self.run) {
             Some(at) if at <= inputs.now => {
                 let why = format!(
                     "did not {} within its deadline of {} s",
                     self.run.started.map_or("start", |_| "end"),
-                    spec.deadline_seconds.unwrap_or(0)
+                    at.since(self.run.submitted).0 / 1000
                 );
                 self.run.request_stop(Outcome::TimedOut, &why);
             }

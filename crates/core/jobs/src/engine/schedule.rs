@@ -6,10 +6,10 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::Inputs;
 use crate::conditions::survives_replacement;
-use crate::cron::Timetable;
-use crate::draft::{Admission, Draft};
+use crate::cron::{Dialect, Timetable};
+use crate::draft::{Admission, Draft, reserved_size};
 use crate::job::{MissCause, MissedTime, ScheduleRecord};
-use crate::run::{Due, Origin, REPLACED, Run};
+use crate::run::{Due, Origin, REPLACED};
 use crate::spec::{ConcurrencyPolicy, MissedPolicy, Schedule};
 use crate::workflow::{Graph, Trigger};
 use crate::{Catalog, Definition, JobId};
@@ -115,7 +115,9 @@ fn start_workflow(
         schedule.concurrency_policy,
     );
     let workflow = Graph::new(catalog, &[]).workflow(job);
-    let mut unfinished = workflow.iter().flat_map(|id| catalog.unfinished_runs(id));
+    let all_unfinished = || workflow.iter().flat_map(|id| catalog.unfinished_runs(id));
+    // A backfill is waited for: it costs no due time, and none replaces it.
+    let mut unfinished = all_unfinished().filter(|it| !it.origin.is_backfill);
     if policy == ConcurrencyPolicy::Forbid
         && (unfinished.any(|it| draft.run(&it.key).is_some_and(|it| it.end.is_none()))
             || workflow
@@ -124,6 +126,11 @@ fn start_workflow(
     {
         return Start::Missed(MissCause::Overlap);
     }
+    let is_exclusive = match policy {
+        ConcurrencyPolicy::Allow => false,
+        ConcurrencyPolicy::Forbid => all_unfinished().any(|it| it.origin.is_backfill),
+        ConcurrencyPolicy::Replace | ConcurrencyPolicy::Queue => true,
+    };
     let trigger = Trigger {
         jobs: workflow
             .iter()
@@ -135,14 +142,12 @@ fn start_workflow(
                 schedule: schedule.id.clone(),
                 time,
             }),
-            is_exclusive: matches!(
-                policy,
-                ConcurrencyPolicy::Replace | ConcurrencyPolicy::Queue
-            ),
+            is_exclusive,
             ..Origin::default()
         },
         submitter: definition.author.as_deref(),
         digest: xxh3_64(format!("{job}/{}", schedule.id).as_bytes()),
+        limits: inputs.limits,
         now: inputs.now,
         wall: inputs.wall,
     };
@@ -150,7 +155,7 @@ fn start_workflow(
     let size = reserved_size(&runs);
     let is_crowding = policy != ConcurrencyPolicy::Replace
         && !draft.has_room(inputs.limits, Admission::Backlog, trigger.submitter, size)
-        && has_large_backlog(inputs, draft, workflow.iter().copied());
+        && draft.has_large_backlog(inputs.limits, &workflow, StoreSize::default());
     if is_crowding || !draft.has_room(inputs.limits, Admission::Schedule, trigger.submitter, size) {
         return Start::Missed(MissCause::StoreFull);
     }
@@ -158,7 +163,12 @@ fn start_workflow(
     if policy == ConcurrencyPolicy::Replace && draft.stop_runs(replaced, REPLACED).remaining > 0 {
         return Start::NextRound;
     }
-    runs.into_iter().for_each(|run| draft.put_run(run));
+    for mut run in runs {
+        if schedule.dialect == Dialect::Metronome && run.parents.is_empty() && !is_exclusive {
+            run.starting_deadline_seconds = Some(schedule.starting_deadline_seconds);
+        }
+        draft.put_run(run);
+    }
     Start::Started
 }
 
@@ -169,24 +179,4 @@ fn has_removed_run(catalog: &Catalog, id: &JobId) -> bool {
             .get_min()
             .is_some_and(|(sequence, _)| *sequence < job.removed())
     })
-}
-
-/// Whether the unfinished runs of these jobs take over a quarter of the store.
-fn has_large_backlog<'a>(
-    inputs: Inputs<'a>,
-    draft: &Draft<'_>,
-    jobs: impl IntoIterator<Item = &'a JobId>,
-) -> bool {
-    let unfinished = jobs
-        .into_iter()
-        .flat_map(|id| inputs.catalog.unfinished_runs(id));
-    reserved_size(unfinished.map(|run| &**run))
-        .exceeds(draft.capacity(inputs.limits).size.share(1, 4))
-}
-
-fn reserved_size<'a>(runs: impl IntoIterator<Item = &'a Run>) -> StoreSize {
-    let sizes = runs
-        .into_iter()
-        .map(|run| StoreSize::from_document(Some(run.reserved)));
-    sizes.fold(StoreSize::default(), |sum, size| sum + size)
 }

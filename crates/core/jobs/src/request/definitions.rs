@@ -8,9 +8,10 @@ use regency_workload::Error;
 use serde_json::Value;
 
 use super::{Planner, Subject};
+use crate::cron::Dialect;
 use crate::document::Key;
 use crate::job::Revision;
-use crate::spec::{self, JobSpec, Schedule};
+use crate::spec::{self, JobSpec};
 use crate::workflow::Graph;
 use crate::{Definition, JobId};
 
@@ -50,10 +51,8 @@ impl Planner<'_> {
             && switches_schedules_off(&before.job, job)
         {
             // It passes a full store. The job keeps its author, since the caller may lack the right to its secrets.
-            let workflow = Graph::new(self.catalog, &[]).workflow(&job.id);
-            workflow
+            self.workflow_jobs(&job.id)
                 .iter()
-                .filter_map(|id| self.catalog.definition(id))
                 .try_for_each(|it| self.authorize_stop(it))?;
             let jobs = vec![self.write(job, before.author.as_deref())];
             return Ok(Subject::Jobs(Applied {
@@ -110,6 +109,9 @@ impl Planner<'_> {
                 self.cx.state.feature_level(),
             )?;
         }
+        if job.schedules.iter().any(|it| it.dialect != Dialect::Cron) {
+            self.require_pipelines("a schedule with Metronome's meaning")?;
+        }
         for (n, parent) in job.dependencies.iter().enumerate() {
             if !graph
                 .job(&parent.id)
@@ -165,52 +167,7 @@ impl Planner<'_> {
             self.draft.put(key, &Revision::Defined(definition), author);
             self.start_schedules(job, before.map_or(&[], |it| &it.job.schedules));
         }
-        let timetables = job
-            .schedules
-            .iter()
-            .filter(|it| it.enabled)
-            .filter_map(|it| it.timetable().ok());
-        let next = timetables
-            .filter_map(|it| Some(it.describe(it.next(self.cx.wall)?)))
-            .min_by_key(|it| it.ms);
-        AppliedJob {
-            id: job.id.to_string(),
-            change: change.to_owned(),
-            next,
-        }
-    }
-
-    /// A schedule that is new, enabled again or has other times begins now: it catches up on nothing.
-    fn start_schedules(&mut self, job: &JobSpec, before: &[Schedule]) {
-        let stored = self.draft.record(&job.id);
-        let mut record = stored.clone();
-        record
-            .schedules
-            .retain(|id, _| job.schedules.iter().any(|it| it.id == *id));
-        let times = |it: &Schedule| {
-            (
-                it.id.clone(),
-                it.cron.clone(),
-                it.timezone.clone(),
-                it.enabled,
-            )
-        };
-        for schedule in job
-            .schedules
-            .iter()
-            .filter(|new| !before.iter().any(|old| times(old) == times(new)))
-        {
-            let cursor = record.schedules.entry(schedule.id.clone()).or_default();
-            // Without agreed clocks the engine sets the beginning later.
-            cursor.handled = cursor
-                .handled
-                .max(Some(self.cx.wall))
-                .filter(|_| self.cx.is_wall_agreed);
-            cursor.epoch = self.draft.epoch();
-        }
-        if record != stored {
-            self.draft.put_record(&job.id, record);
-        }
+        self.applied(job, change)
     }
 
     pub(super) fn remove(&mut self, id: &JobId, stop_runs: bool) -> Result<Subject, Error> {

@@ -1,16 +1,19 @@
 //! Planning of requests to the APIs of jobs. Each becomes one atomic write of documents.
 
+mod backfill;
 mod budgets;
 mod definitions;
 mod metronome;
 pub mod pools;
+mod retry;
 mod runs;
+mod schedules;
 
 use std::sync::Arc;
 
-use regency_api::jobs::{Applied, Stopped, Submission};
+use regency_api::jobs::{Applied, AppliedJob, Backfill, Backfilled, Stopped, Submission};
 use regency_api::pools::BudgetSettings;
-use regency_state::{DocumentWrite, State};
+use regency_state::{DocumentWrite, FEATURE_LEVEL_PIPELINES, State};
 use regency_types::{ClusterTime, WallTime};
 use regency_workload::{Error, Rights};
 use serde::{Deserialize, Serialize};
@@ -47,6 +50,12 @@ pub enum Request {
         /// Whether unfinished runs are stopped; otherwise they prevent the removal.
         stop_runs: bool,
     },
+    /// Lets the schedules of a job start nothing.
+    Pause(JobId),
+    /// Lets them go on from now.
+    Resume(JobId),
+    /// Starts the workflow of a job for past due times.
+    Backfill(JobId, Backfill),
     /// Starts a job, and those that depend on it.
     Submit(JobId, Submission),
     /// Stops all unfinished runs of a job.
@@ -89,6 +98,10 @@ pub struct Context<'a> {
 pub enum Subject {
     /// These jobs were stored.
     Jobs(Applied),
+    /// This job was paused or resumed.
+    Job(AppliedJob),
+    /// Runs were created for these due times.
+    Backfilled(Backfilled),
     /// These runs were created, with their jobs.
     Started(Vec<RunKey>),
     /// This run and its workflow were created or changed.
@@ -158,6 +171,9 @@ impl Request {
             Self::UpdateSchedule(job, id, body) => planner.update_schedule(job, id, Some(body)),
             Self::RemoveSchedule(job, id) => planner.update_schedule(job, id, None),
             Self::Remove { job, stop_runs } => planner.remove(job, *stop_runs),
+            Self::Pause(job) => planner.pause(job),
+            Self::Resume(job) => planner.resume(job),
+            Self::Backfill(job, backfill) => planner.backfill(job, backfill),
             Self::Submit(job, submission) => planner.submit(job, submission),
             Self::StopAll(job) => planner.stop_all(job),
             Self::Stop(job, run) => planner.stop(job, run),
@@ -184,6 +200,9 @@ impl Request {
             Self::UpdateSchedule(..) => "update_schedule",
             Self::RemoveSchedule(..) => "remove_schedule",
             Self::Remove { .. } => "remove_job",
+            Self::Pause(_) => "pause_job",
+            Self::Resume(_) => "resume_job",
+            Self::Backfill(..) => "backfill_job",
             Self::Submit(..) => return None,
             Self::StopAll(_) | Self::Stop(..) => "stop_run",
             Self::Retry(..) => "retry_run",
@@ -208,6 +227,9 @@ impl Request {
             | Self::UpdateSchedule(job, ..)
             | Self::RemoveSchedule(job, _)
             | Self::Remove { job, .. }
+            | Self::Pause(job)
+            | Self::Resume(job)
+            | Self::Backfill(job, _)
             | Self::Submit(job, _)
             | Self::StopAll(job)
             | Self::Stop(job, _)
@@ -227,7 +249,13 @@ impl Request {
             | Self::CreateSchedule(_, body) => body.clone(),
             Self::UpdateSchedule(_, id, body) => json!([id, body]),
             Self::RemoveSchedule(_, id) => json!(id),
-            Self::Remove { .. } | Self::StopAll(_) => Value::Null,
+            Self::Remove { .. } | Self::StopAll(_) | Self::Pause(_) | Self::Resume(_) => {
+                Value::Null
+            }
+            Self::Backfill(_, backfill) => json!(backfill),
+            Self::Submit(_, it) if it.indexes.is_some() => {
+                json!([it.only, it.priority, it.env, it.indexes])
+            }
             Self::Submit(_, it) => json!([it.only, it.priority, it.env]),
             Self::Stop(_, run) | Self::Retry(_, run) | Self::Release(_, run) => json!(run),
             Self::SetBudget(principal, settings) => json!([principal, settings]),
@@ -240,6 +268,14 @@ impl Request {
 impl<'a> Planner<'a> {
     fn admit(&self) -> Result<(), Error> {
         self.draft.admit(self.cx.limits, self.cx.rights.principal())
+    }
+
+    fn require_pipelines(&self, feature: &str) -> Result<(), Error> {
+        Error::require_level(
+            feature,
+            FEATURE_LEVEL_PIPELINES,
+            self.cx.state.feature_level(),
+        )
     }
 
     /// A job that the caller may stop and remove.

@@ -1,4 +1,4 @@
-//! Requests that submit, stop, retry and release runs.
+//! Requests that submit, stop and release runs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,13 +11,15 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::{Planner, Subject};
 use crate::conditions::{skip_if_failure_is_left_out, survives_stop};
-use crate::run::{IndexSet, Origin, Outcome, Run};
-use crate::spec::{ConcurrencyPolicy, PRIORITY_MAX, check_gang_bytes};
+use crate::run::{IndexSet, Origin, Outcome, Run, short_message};
+use crate::spec::{JobSpec, PRIORITY_MAX, check_gang_bytes};
 use crate::workflow::{Graph, Trigger, in_dependency_order};
 use crate::{Definition, JobId, RunId, RunKey};
 
 /// Most bytes of the variables of one submission. Each of its runs stores them.
 const ENV_BYTES_MAX: usize = 16 * 1024;
+/// Most bytes of the list of indexes of one submission.
+const INDEXES_BYTES_MAX: usize = 64 * 1024;
 /// Most jobs that one request defines and starts; each takes three writes.
 const STARTED_JOBS_MAX: usize = 1_000;
 
@@ -27,7 +29,6 @@ impl<'a> Planner<'a> {
         if let Some(first) = self.earlier_runs().next() {
             return Ok(Subject::Run(first.sibling(id)));
         }
-        validate(submission)?;
         let ids = match submission.only {
             true => BTreeSet::from([id]),
             false => Graph::new(self.catalog, &[]).submitted_with(id),
@@ -88,11 +89,40 @@ impl<'a> Planner<'a> {
         submission: &Submission,
         number: u64,
     ) -> Result<RunId, Error> {
+        let trigger = self.trigger(jobs, submission, number)?;
+        let runs = trigger.runs(&self.draft);
+        let id = runs[0].key.id.clone();
+        for (mut run, definition) in runs.into_iter().zip(trigger.jobs) {
+            if !is_named(&run.key.job) {
+                skip_if_failure_is_left_out(&mut run, &definition.job);
+            } else if let Some(text) = &submission.indexes {
+                self.require_pipelines("a choice of indexes")?;
+                run.pending = read_indexes(text, &definition.job)
+                    .map_err(|why| Error::invalid("/indexes", why))?;
+                run.selection = Some(run.pending.clone());
+                run.use_definition(definition, run.limits);
+            }
+            self.draft.put_run(run);
+        }
+        Ok(id)
+    }
+
+    /// Checks that the caller may start these jobs in this way.
+    pub(super) fn trigger<'j>(
+        &self,
+        jobs: Vec<&'j Definition>,
+        submission: &Submission,
+        number: u64,
+    ) -> Result<Trigger<'j>, Error>
+    where
+        'a: 'j,
+    {
         jobs.iter().try_for_each(|it| self.authorize(it))?;
+        validate(submission)?;
         jobs.iter()
             .try_for_each(|it| check_gang_bytes(&it.job, &submission.env))
             .map_err(|why| Error::invalid("/env", why))?;
-        let trigger = Trigger {
+        Ok(Trigger {
             jobs,
             origin: Origin {
                 request: self.digest.clone(),
@@ -103,18 +133,10 @@ impl<'a> Planner<'a> {
             submitter: self.cx.rights.principal(),
             digest: xxh3_64(format!("{}/{}", self.draft.epoch(), self.draft.head()).as_bytes())
                 .wrapping_add(number),
+            limits: self.cx.limits,
             now: self.cx.now,
             wall: self.cx.wall,
-        };
-        let runs = trigger.runs(&self.draft);
-        let id = runs[0].key.id.clone();
-        for (mut run, definition) in runs.into_iter().zip(trigger.jobs) {
-            if !is_named(&run.key.job) {
-                skip_if_failure_is_left_out(&mut run, &definition.job);
-            }
-            self.draft.put_run(run);
-        }
-        Ok(id)
+        })
     }
 
     /// The runs that this very request has created before.
@@ -211,123 +233,13 @@ impl<'a> Planner<'a> {
         Ok(Arc::clone(run))
     }
 
-    fn own_run(&self, job: &JobId, id: &RunId) -> Result<Arc<Run>, Error> {
+    pub(super) fn own_run(&self, job: &JobId, id: &RunId) -> Result<Arc<Run>, Error> {
         self.own_job(job)?;
         let run = self.catalog.visible_run(job, id, self.cx.rights)?;
         self.catalog
             .definition_of(run)
             .map_or(Ok(()), |it| self.authorize(it))?;
         Ok(Arc::clone(run))
-    }
-
-    /// Succeeded indexes are not repeated, unless the size of the array has changed. The newest definitions are used,
-    /// since a retry usually follows a correction. All that follows a repeated failure is repeated, such as a clean-up.
-    pub(super) fn retry(&mut self, job: &JobId, id: &RunId) -> Result<Subject, Error> {
-        let (catalog, key) = (self.catalog, self.own_run(job, id)?.key.clone());
-        let runs: Vec<_> = catalog
-            .workflow_runs(&key.id)
-            .filter(|it| !catalog.is_removed(it))
-            .collect();
-        if runs
-            .iter()
-            .any(|it| self.is_repeated(it.retry_request.as_ref()))
-        {
-            return Ok(Subject::Run(key));
-        }
-        let outcome = |run: &Run| run.end.map(|end| end.outcome);
-        let failed = runs.iter().filter(|it| {
-            !matches!(
-                outcome(it),
-                None | Some(Outcome::Succeeded | Outcome::Skipped)
-            )
-        });
-        let failed: BTreeSet<_> = failed.map(|it| &it.key.job).collect();
-        if failed.is_empty() {
-            return Err(Error::Conflict(format!(
-                "Nothing in run {} has failed, timed out or was stopped",
-                key.id
-            )));
-        }
-        self.refuse_overlap(&key.id)?;
-        let followers = followers(&runs, failed.clone());
-        if let Some(run) = followers
-            .iter()
-            .find(|it| it.started.is_some() && it.end.is_none())
-        {
-            return Err(Error::Conflict(format!(
-                "'{}' follows the failure and is running; retry when it has ended",
-                run.key.job
-            )));
-        }
-        let is_follower = |run: &Run| followers.iter().any(|it| it.key == run.key);
-        for run in runs
-            .iter()
-            .filter(|run| failed.contains(&run.key.job) || (run.end.is_some() && is_follower(run)))
-        {
-            let repeated = self.repeated(run)?;
-            self.draft.put_run(repeated);
-        }
-        self.admit()?;
-        Ok(Subject::Run(key))
-    }
-
-    /// A retry keeps the policy of its workflow's schedules. Later due times see the retried run as unfinished.
-    fn refuse_overlap(&self, id: &RunId) -> Result<(), Error> {
-        let catalog = self.catalog;
-        let jobs = || catalog.workflow_runs(id).map(|it| &it.key.job);
-        let allows_overlap = jobs()
-            .filter_map(|job| catalog.definition(job))
-            .flat_map(|it| &it.job.schedules)
-            .all(|it| it.concurrency_policy == ConcurrencyPolicy::Allow);
-        if allows_overlap {
-            return Ok(());
-        }
-        let mut unfinished = jobs().flat_map(|job| catalog.unfinished_runs(job));
-        match unfinished.find(|it| it.key.id != *id) {
-            Some(other) => Err(Error::Conflict(format!(
-                "Run {} of '{}' is unfinished, and the concurrencyPolicy allows no second one; retry when it has ended, or stop it",
-                other.key.id, other.key.job
-            ))),
-            None => Ok(()),
-        }
-    }
-
-    fn repeated(&self, ended: &Run) -> Result<Run, Error> {
-        let definition = self.own_job(&ended.key.job)?;
-        let mut run = Run {
-            epoch: self.draft.epoch(),
-            retry_request: self.digest.clone(),
-            submitted: self.cx.now,
-            started: None,
-            stop: None,
-            is_preempted: false,
-            end: None,
-            ..ended.clone()
-        };
-        if ended.end.is_some_and(|it| it.outcome == Outcome::Skipped) {
-            skip_if_failure_is_left_out(&mut run, &definition.job);
-        }
-        let is_kept = |parent: &JobId| self.catalog.runs.contains_key(&ended.key.sibling(parent));
-        match run.parents.iter().find(|it| !is_kept(&it.id)) {
-            Some(parent) if run.launches == 0 => {
-                let message = format!(
-                    "The run of '{}' is no longer kept; start a new run",
-                    parent.id
-                );
-                return Err(Error::Conflict(message));
-            }
-            _ => run.parents.retain(|it| is_kept(&it.id)),
-        }
-        run.pending.append(&mut run.failed);
-        if run.count != definition.job.run.n_indexes() || run.pending.is_empty() {
-            run.count = definition.job.run.n_indexes();
-            run.pending = IndexSet::below(run.count);
-        }
-        if let Some(failure) = run.first_failure.take() {
-            run.keep_attempt(failure);
-        }
-        run.use_definition(definition);
-        Ok(run)
     }
 
     pub(super) fn release(&mut self, job: &JobId, id: &RunId) -> Result<Subject, Error> {
@@ -349,7 +261,10 @@ impl<'a> Planner<'a> {
 }
 
 /// The runs of a workflow that depend on those of these jobs, directly or not.
-fn followers<'r>(workflow: &[&'r Arc<Run>], mut jobs: BTreeSet<&'r JobId>) -> Vec<&'r Arc<Run>> {
+pub(super) fn followers<'r>(
+    workflow: &[&'r Arc<Run>],
+    mut jobs: BTreeSet<&'r JobId>,
+) -> Vec<&'r Arc<Run>> {
     let depends_on = |child: &&Arc<Run>, parent: &&Arc<Run>| {
         child.parents.iter().any(|it| it.id == parent.key.job)
     };
@@ -360,6 +275,34 @@ fn followers<'r>(workflow: &[&'r Arc<Run>], mut jobs: BTreeSet<&'r JobId>) -> Ve
         follows
     });
     runs
+}
+
+fn read_indexes(text: &str, job: &JobSpec) -> Result<IndexSet, String> {
+    if text.len() > INDEXES_BYTES_MAX {
+        return Err(format!(
+            "has {} bytes; the limit is {INDEXES_BYTES_MAX}",
+            text.len()
+        ));
+    }
+    let indexes = IndexSet::try_from(text.trim().to_owned())
+        .map_err(|why| format!("{}; write them as in 3,7-9", short_message(&why)))?;
+    check_selection(&indexes, job).map(|()| indexes)
+}
+
+pub(super) fn check_selection(indexes: &IndexSet, job: &JobSpec) -> Result<(), String> {
+    match indexes.last() {
+        _ if job.run.gang.is_some() => Err(format!(
+            "'{}' is a gang, whose members run only together",
+            job.id
+        )),
+        None => Err("is empty; write them as in 3,7-9".to_owned()),
+        Some(last) if last >= job.run.count => Err(format!(
+            "'{}' has the indexes 0 to {}, and not {last}",
+            job.id,
+            job.run.count - 1
+        )),
+        Some(_) => Ok(()),
+    }
 }
 
 fn validate(submission: &Submission) -> Result<(), Error> {

@@ -33,6 +33,10 @@ impl IndexSet {
         self.0.first().map(|range| range.0)
     }
 
+    pub(crate) fn last(&self) -> Option<u32> {
+        self.0.last().map(|range| range.1)
+    }
+
     pub(crate) fn insert(&mut self, index: u32) {
         self.insert_range(index, index);
     }
@@ -98,7 +102,7 @@ impl TryFrom<String> for IndexSet {
         let mut set = Self::default();
         for range in text.split_terminator(',') {
             let (first, last) = range.split_once('-').unwrap_or((range, range));
-            match (first.parse(), last.parse()) {
+            match (first.trim().parse(), last.trim().parse()) {
                 (Ok(first), Ok(last)) if first <= last => set.insert_range(first, last),
                 _ => return Err(format!("'{range}' is not a range of indexes")),
             }

@@ -1,33 +1,33 @@
 //! The stored record of a run, with its attempts. Each index is in exactly one of `pending`, `retrying`, `active` and
-//! `failed`, or has succeeded.
+//! `failed`, or has succeeded, or was not selected.
 
 mod indexes;
 mod pools;
+mod reservation;
 
 use regency_api::jobs::TIMED_OUT_STATUS;
-use regency_types::{ClusterTime, WallTime};
+use regency_types::{ClusterTime, DurationMs, WallTime};
 use regency_workload::RunAs;
 use regency_workload::template::Labels;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::indexes::IndexSet;
 pub(crate) use self::pools::{Cause, GangAbort, Preemption};
+pub(crate) use self::reservation::RunLimits;
 use crate::market::{Award, Credits, Deposit};
 use crate::spec::{Dependency, is_default};
-use crate::{Definition, JobId, RunKey};
+use crate::{JobId, RunId, RunKey};
 
 /// The reason of a stop by the policy REPLACE.
 pub(crate) const REPLACED: &str = "replaced by a later run";
+/// The message of an attempt that a drain has ended.
+pub(crate) const DRAINED: &str = "its agent was drained";
 /// Ended attempts that a run keeps, beside its first failure.
 const RECENT_MAX: usize = 3;
+/// For how long a failure in a backfill is kept, and is a problem.
+const BACKFILL_GAP_RETENTION: DurationMs = DurationMs::from_secs(7 * 24 * 3600);
 /// Most bytes of a message, as JSON.
 const MESSAGE_BYTES_MAX: usize = 300;
-
-/// Upper bounds of the JSON of a run's parts.
-const FIXED_BYTES: usize = 700 + MESSAGE_BYTES_MAX;
-const ACTIVE_BYTES: usize = 200;
-const ENDED_BYTES: usize = 280 + MESSAGE_BYTES_MAX;
-const INDEX_BYTES: usize = 7;
 
 /// One run of a job.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,10 +47,15 @@ pub(crate) struct Run {
     pub(crate) user: String,
     pub(crate) priority: u8,
     pub(crate) count: u32,
+    /// The indexes that its submission has named.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) selection: Option<IndexSet>,
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) is_gang: bool,
     /// The bytes that it takes of the store until its end, so that a full store refuses no later write of it.
     pub(crate) reserved: usize,
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) limits: RunLimits,
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) origin: Origin,
     /// The digest of the last request that retried it.
@@ -59,9 +64,20 @@ pub(crate) struct Run {
     /// The dependencies that have a run in the same workflow.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) parents: Vec<Dependency>,
+    /// Whether it is a parent of another run. Only then it keeps its outputs.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) has_children: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) outputs: Labels,
     pub(crate) created: WallTime,
-    /// The time of its creation or last retry, from which its deadline counts.
+    /// The time of its creation, its last retry or its turn in a backfill, from which its deadlines count.
     pub(crate) submitted: ClusterTime,
+    /// Whether its turn in a backfill has not come yet.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) awaits_turn: bool,
+    /// It is given up if it has launched nothing after this time.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) starting_deadline_seconds: Option<u32>,
     /// The time of its first launch since then.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) started: Option<WallTime>,
@@ -121,6 +137,8 @@ pub(crate) struct Origin {
     /// Whether its runs wait for the end of all earlier runs of their workflow.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) is_exclusive: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) is_backfill: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -229,32 +247,9 @@ pub(crate) struct Stderr {
 }
 
 impl Run {
-    /// Gives the run this definition, and reserves the room that it can take with it.
-    pub(crate) fn use_definition(&mut self, definition: &Definition) {
-        let spec = &definition.job.run;
-        self.version = definition.version;
-        self.is_gang = spec.gang.is_some();
-        self.user = definition.run_as().user;
-        self.priority = self.origin.priority.unwrap_or(spec.priority);
-        let variable = serde_json::json!([
-            self.origin,
-            self.parents,
-            self.user,
-            self.submitter,
-            self.key.job
-        ]);
-        let n_ended =
-            match self.count == 1 && !spec.has_retries() && !spec.preemptible && self.launches == 0
-            {
-                true => 1,
-                false => RECENT_MAX + 1,
-            };
-        self.reserved = FIXED_BYTES
-            + variable.to_string().len()
-            + spec.slots().min(self.count) as usize * ACTIVE_BYTES
-            + n_ended * ENDED_BYTES
-            + self.count as usize * INDEX_BYTES
-            + self.reserved_for_pools(spec);
+    /// Its place among the runs of its job. Those of one backfill share a write, and their ids begin with the due time.
+    pub(crate) fn position(&self) -> (u64, &RunId) {
+        (self.sequence, &self.key.id)
     }
 
     /// The properties that decide who may see it.
@@ -275,8 +270,12 @@ impl Run {
         self.pending.len() + self.retrying.len() as u32
     }
 
+    pub(crate) fn n_selected(&self) -> u32 {
+        self.selection.as_ref().map_or(self.count, IndexSet::len)
+    }
+
     pub(crate) fn n_succeeded(&self) -> u32 {
-        self.count - self.n_waiting() - self.active.len() as u32 - self.failed.len()
+        self.n_selected() - self.n_waiting() - self.active.len() as u32 - self.failed.len()
     }
 
     /// Whether the task of an attempt is to be killed.
@@ -294,12 +293,24 @@ impl Run {
         }
     }
 
+    /// The number of attempts that may start at `now`. An index that waits for its retry takes no slot, up to the limit
+    /// of such indexes.
+    pub(crate) fn n_startable(&self, slots: u32, now: ClusterTime) -> usize {
+        let n_free = (slots as usize).saturating_sub(self.active.len());
+        let n_new_max =
+            (n_free + self.limits.delayed_indexes as usize).saturating_sub(self.retrying.len());
+        let n_due = self.retrying.iter().filter(|it| it.at <= now).count();
+        n_free.min(n_due + n_new_max.min(self.pending.len() as usize))
+    }
+
     /// The attempt that would start next at `now`, if any may.
     pub(crate) fn next_attempt(&self, slots: u32, now: ClusterTime) -> Option<ActiveAttempt> {
-        let has_slot = self.active.len() + self.retrying.len() < slots as usize;
+        if self.n_startable(slots, now) == 0 {
+            return None;
+        }
         let (index, failures) = match self.retrying.iter().find(|it| it.at <= now) {
             Some(retry) => (retry.index, retry.failures),
-            None => (self.pending.first().filter(|_| has_slot)?, 0),
+            None => (self.pending.first()?, 0),
         };
         Some(ActiveAttempt {
             index,
@@ -326,8 +337,12 @@ impl Run {
         true
     }
 
-    /// Keeps an ended attempt for the history. Successes make room before failures do.
+    /// Keeps an ended attempt for the history. Successes make room before failures do, and of drained ones only the last
+    /// is kept.
     pub(crate) fn keep_attempt(&mut self, ended: EndedAttempt) {
+        if ended.message == DRAINED {
+            self.recent.retain(|it| it.message != DRAINED);
+        }
         if self.recent.len() >= RECENT_MAX {
             let success = self
                 .recent
@@ -344,6 +359,20 @@ impl Run {
         self.first_failure
             .as_ref()
             .or_else(|| self.recent.iter().rfind(has_failed))
+    }
+
+    /// Whether it has failed, timed out or was stopped.
+    pub(crate) fn is_unsuccessful(&self) -> bool {
+        self.end
+            .is_some_and(|end| !matches!(end.outcome, Outcome::Succeeded | Outcome::Skipped))
+    }
+
+    /// Whether it is a recent failure in a backfill, which no success of a later due time makes up for.
+    pub(crate) fn is_backfill_gap(&self, now: ClusterTime) -> bool {
+        self.origin.is_backfill
+            && self.end.is_some_and(|end| {
+                end.outcome.is_failure() && now.since(end.at) < BACKFILL_GAP_RETENTION
+            })
     }
 
     /// The status that a shell would give for the ended run.

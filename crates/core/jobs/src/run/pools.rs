@@ -3,7 +3,8 @@
 use regency_types::WallTime;
 use serde::{Deserialize, Serialize};
 
-use super::{ENDED_BYTES, EndedAttempt, IndexSet, MESSAGE_BYTES_MAX, Run, short_message};
+use super::reservation::ENDED_BYTES;
+use super::{EndedAttempt, IndexSet, MESSAGE_BYTES_MAX, Run, short_message};
 use crate::market::ANONYMOUS;
 use crate::spec::RunSpec;
 
@@ -102,6 +103,7 @@ impl Run {
     /// Makes all members of a gang wait, also those that succeeded in an earlier attempt.
     pub(crate) fn requeue_gang(&mut self) {
         self.retrying.clear();
+        self.outputs.clear();
         self.failed = IndexSet::default();
         self.pending = IndexSet::below(self.count);
     }

@@ -26,7 +26,7 @@ pub(crate) use self::read::{read, read_schedule};
 pub(crate) use self::retry::{Restart, Retries};
 pub(crate) use self::validate::{PRIORITY_MAX, check as validate};
 use crate::JobId;
-use crate::cron::{Timetable, time_zone};
+use crate::cron::{Dialect, Timetable, time_zone};
 
 /// Most tasks of one run at a time. Each is listed in the run's document.
 pub(crate) const PARALLELISM_MAX: u32 = 1_000;
@@ -92,6 +92,9 @@ pub struct Schedule {
     /// Which of several missed due times are started.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) missed_policy: MissedPolicy,
+    /// `METRONOME` by default on the routes of Metronome.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) dialect: Dialect,
     #[serde(default = "enabled")]
     pub(crate) enabled: bool,
 }
@@ -110,7 +113,7 @@ fn enabled() -> bool {
 
 impl Schedule {
     pub(crate) fn timetable(&self) -> Result<Timetable, String> {
-        Timetable::new(&self.cron, time_zone(&self.timezone)?)
+        Timetable::new(&self.cron, time_zone(&self.timezone)?, self.dialect)
     }
 }
 
@@ -329,7 +332,7 @@ impl RunSpec {
         self.gang.unwrap_or(self.count)
     }
 
-    /// The number of indexes that may have a task or wait for a retry at a time.
+    /// The number of indexes that may have a task at a time.
     pub(crate) fn slots(&self) -> u32 {
         self.parallelism
             .unwrap_or(PARALLELISM_MAX)

@@ -73,9 +73,14 @@ fn schedules(job: &JobSpec, before: Option<&JobSpec>, now: WallTime, wrong: &mut
                 "got 0, expected 1 or more".to_owned(),
             );
         }
-        let is_known =
-            before.is_some_and(|it| it.schedules.iter().any(|it| it.cron == schedule.cron));
-        match time_zone(&schedule.timezone).map(|zone| Timetable::new(&schedule.cron, zone)) {
+        let is_known = before.is_some_and(|it| {
+            it.schedules
+                .iter()
+                .any(|it| it.cron == schedule.cron && it.dialect == schedule.dialect)
+        });
+        match time_zone(&schedule.timezone)
+            .map(|zone| Timetable::new(&schedule.cron, zone, schedule.dialect))
+        {
             Err(why) => add("timezone", why),
             Ok(Err(why)) => add("cron", why),
             Ok(Ok(table)) if !is_known && table.next(now).is_none() => {

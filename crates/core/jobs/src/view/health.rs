@@ -1,5 +1,7 @@
 //! The problems of jobs, and their counts for metrics.
 
+use std::collections::BTreeMap;
+
 use regency_api::jobs::RunState;
 use regency_types::WallTime;
 
@@ -7,7 +9,7 @@ use super::{View, run};
 use crate::precondition::blocker;
 use crate::run::{REPLACED, Run};
 use crate::spec::Schedule;
-use crate::{Catalog, JobId, RunId, RunKey};
+use crate::{Catalog, JobId, RunId, RunKey, outputs};
 
 /// For how long a missed due time stays a problem after a later one ran, and the failure of a submitted run.
 const RECENT_MS: u64 = 3600 * 1000;
@@ -36,6 +38,10 @@ pub struct JobProblem {
 pub struct JobCounts {
     /// Jobs.
     pub jobs: usize,
+    /// Jobs whose schedules are paused.
+    pub paused: usize,
+    /// The bytes of the largest outputs of a run.
+    pub largest_outputs: usize,
     /// Unfinished runs that are waiting, held, running and stopping.
     pub unfinished: [usize; 4],
     /// Attempts with a task.
@@ -46,7 +52,7 @@ pub struct JobCounts {
     pub failed: u64,
     /// Due times of the present schedules that started no run.
     pub missed: u64,
-    /// The creation of the oldest run that has not launched anything.
+    /// The creation of the oldest run that has not launched anything, and is of no backfill.
     pub waiting_since: Option<WallTime>,
 }
 
@@ -57,6 +63,7 @@ impl Catalog {
         let mut counts = JobCounts::default();
         for job in self.jobs.values().filter(|it| it.definition().is_some()) {
             counts.jobs += 1;
+            counts.paused += usize::from(job.record.paused.is_some());
             counts.succeeded += job.record.pruned.succeeded;
             counts.failed += job.record.pruned.failed;
             counts.missed += job
@@ -72,6 +79,7 @@ impl Catalog {
             .filter(|it| it.end.is_none() || !self.is_removed(it))
         {
             counts.attempts += run.active.len();
+            counts.largest_outputs = counts.largest_outputs.max(outputs::size(&run.outputs));
             match run::state(self, run) {
                 RunState::Waiting => counts.unfinished[0] += 1,
                 RunState::Held => counts.unfinished[1] += 1,
@@ -81,7 +89,7 @@ impl Catalog {
                 RunState::Skipped => {}
                 _ => counts.failed += 1,
             }
-            if run.end.is_none() && run.launches == 0 {
+            if run.end.is_none() && run.launches == 0 && !run.origin.is_backfill {
                 counts.waiting_since = counts.waiting_since.into_iter().chain([run.created]).min();
             }
         }
@@ -96,11 +104,18 @@ impl View<'_> {
         let mut all = Vec::new();
         for definition in self.catalog.visible_jobs(self.reader.rights) {
             let job = &definition.job.id;
-            let schedules = definition.job.schedules.iter().filter(|it| it.enabled);
+            let is_paused = self.catalog.paused_since(job).is_some();
+            let schedules = definition
+                .job
+                .schedules
+                .iter()
+                .filter(|it| it.enabled && !is_paused);
             let found = [
                 (
                     "job-failed",
-                    self.last_failure(job).or_else(|| self.replaced_runs(job)),
+                    self.last_failure(job)
+                        .or_else(|| self.replaced_runs(job))
+                        .or_else(|| self.backfill_gaps(job)),
                 ),
                 (
                     "job-missed",
@@ -160,14 +175,48 @@ impl View<'_> {
 
     /// The failure of the newest finished run, or of a slower one that has ended after it.
     fn last_failure(&self, job: &JobId) -> Option<String> {
-        let newest_first = || self.catalog.finished_runs(job).rev();
+        let newest_first = || {
+            self.catalog
+                .finished_runs(job)
+                .rev()
+                .filter(|it| !it.origin.is_backfill)
+        };
         let last_ended = newest_first()
             .take(OVERLAPPING_RUNS_MAX)
             .max_by_key(|it| (it.end.map(|end| end.at), it.sequence));
         newest_first()
             .take(1)
             .chain(last_ended)
+            .filter(|run| run.is_unsuccessful() && !self.is_backfilled(run))
             .find_map(|run| self.failure(job, run))
+    }
+
+    /// Whether a later backfill has succeeded for the due time of a run.
+    fn is_backfilled(&self, run: &Run) -> bool {
+        let newest_first = self.catalog.finished_runs(&run.key.job).rev();
+        let mut later = newest_first.take_while(|it| it.sequence > run.sequence);
+        later.any(|it| {
+            it.origin.is_backfill && it.origin.due == run.origin.due && it.exit_status() == Some(0)
+        })
+    }
+
+    /// The due times whose newest run is a failure in a backfill.
+    fn backfill_gaps(&self, job: &JobId) -> Option<String> {
+        let backfilled = self
+            .catalog
+            .finished_runs(job)
+            .filter(|it| it.origin.is_backfill);
+        let newest: BTreeMap<_, _> = backfilled
+            .filter_map(|run| Some((run.origin.due.as_ref()?.time, run)))
+            .collect();
+        let mut gaps = newest
+            .into_values()
+            .filter(|it| it.is_backfill_gap(self.reader.now));
+        let first = self.failure(job, gaps.next()?)?;
+        Some(format!(
+            "{} due time(s) of a backfill failed; {first}",
+            1 + gaps.count()
+        ))
     }
 
     fn failure(&self, job: &JobId, run: &Run) -> Option<String> {

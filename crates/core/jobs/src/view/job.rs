@@ -77,6 +77,7 @@ impl View<'_> {
                 .iter()
                 .map(|it| self.schedule(&job.id, it, n_due))
                 .collect(),
+            paused_ms: self.catalog.paused_since(&job.id).map(|it| it.0),
             unfinished_runs: stored.map_or(0, |it| it.current(&it.unfinished).count()),
             succeeded_runs: totals.succeeded,
             failed_runs: totals.failed,
@@ -118,7 +119,9 @@ impl View<'_> {
             .and_then(|it| it.handled)
             .unwrap_or_default()
             .max(self.reader.wall);
-        let enabled = timetable.iter().filter(|_| schedule.enabled);
+        let enabled = timetable
+            .iter()
+            .filter(|_| schedule.enabled && self.catalog.paused_since(job).is_none());
         ScheduleStatus {
             id: schedule.id.to_string(),
             cron: schedule.cron.clone(),

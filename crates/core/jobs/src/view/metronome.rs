@@ -199,6 +199,7 @@ impl View<'_> {
             schedule: Schedule {
                 concurrency_policy,
                 missed_policy: Default::default(),
+                dialect: Default::default(),
                 ..schedule.clone()
             },
             next_run_at: self

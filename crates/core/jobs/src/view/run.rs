@@ -62,7 +62,7 @@ impl View<'_> {
         let mut all: Vec<&Arc<Run>> = all
             .filter(|it| self.catalog.shows(it, self.reader.rights))
             .collect();
-        all.sort_by_key(|it| it.sequence);
+        all.sort_by_key(|it| it.position());
         let page = all.iter().rev().skip(offset).take(limit);
         Ok(RunList {
             runs: page.map(|it| self.describe(it)).collect(),
@@ -96,9 +96,14 @@ impl View<'_> {
             exit_status: run.exit_status(),
             schedule: due.map(|it| format!("{}/{}", it.job, it.schedule)),
             due_ms: due.map(|it| it.time.0),
+            backfill: run.origin.is_backfill,
             submitter: run.submitter.clone(),
             priority: run.priority,
             env: run.origin.env.clone(),
+            outputs: Some(&run.outputs)
+                .filter(|it| !it.is_empty() && (self.reader.may_read_sandbox)(&run.user))
+                .cloned()
+                .unwrap_or_default(),
             dependencies: run.parents.iter().map(|it| it.id.to_string()).collect(),
             created_ms: run.created.0,
             started_ms: run.started.map(|it| it.0),
@@ -109,6 +114,7 @@ impl View<'_> {
                 running: run.active.len() as u32,
                 succeeded: run.n_succeeded(),
                 failed: run.failed.len(),
+                skipped: run.count - run.n_selected(),
             },
             failed_indexes: run.failed.to_string(),
             launches: run.launches,
@@ -223,9 +229,10 @@ pub(super) fn why_ended(run: &Run) -> Option<String> {
             "rank {} ended the gang: {}{attempts}",
             failure.index, failure.message
         ),
-        count => format!(
-            "{} of {count} failed; first index {}: {}{attempts}",
+        _ => format!(
+            "{} of {} failed; first index {}: {}{attempts}",
             run.failed.len(),
+            run.n_selected(),
             failure.index,
             failure.message
         ),

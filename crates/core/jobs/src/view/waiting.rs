@@ -28,6 +28,10 @@ impl View<'_> {
                 "waits for the earlier run {} of {}",
                 key.id, key.job
             )),
+            Some(Blocker::ActiveRun(key)) => Some(format!(
+                "waits for the tasks of run {} of {}",
+                key.id, key.job
+            )),
             Some(Blocker::Unsatisfiable(why)) => Some(why),
             Some(Blocker::AgentsAwaited) => {
                 Some("waits until the agents have reported to the restored cluster".to_owned())
@@ -40,7 +44,8 @@ impl View<'_> {
                 Some(self.why_unplaced(run, definition))
             }
             None => {
-                let retry = run.retrying.iter().min_by_key(|it| it.at)?;
+                let delayed = run.retrying.iter().filter(|it| it.at > self.reader.now);
+                let retry = delayed.min_by_key(|it| it.at)?;
                 let seconds = retry.at.since(self.reader.now).0.div_ceil(1000);
                 let last = run.recent.iter().rfind(|it| it.index == retry.index);
                 let last = last

@@ -2,7 +2,10 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
+mod arrays;
+mod backfill;
 mod orphans;
+mod outputs;
 mod pools;
 mod requests;
 mod restore;

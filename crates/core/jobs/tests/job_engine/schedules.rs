@@ -140,7 +140,7 @@ fn forbid_also_counts_the_run_of_a_removed_job_of_the_same_id() {
     assert_eq!(jobs.states("tick"), [Running]);
 }
 
-fn runbooks(jobs: &Jobs) -> Vec<&'static str> {
+pub(crate) fn runbooks(jobs: &Jobs) -> Vec<&'static str> {
     jobs.view().problems().iter().map(|it| it.runbook).collect()
 }
 
@@ -176,4 +176,108 @@ fn a_schedule_whose_runs_never_start_is_a_problem() {
         jobs.pass(60);
         assert_eq!(runbooks(&jobs), [runbook]);
     }
+}
+
+#[test]
+fn a_pause_outlasts_a_change_and_a_leader_and_misses_nothing() {
+    let mut jobs = scheduled(json!({"missedPolicy": "ALL"}));
+    jobs.pass(60);
+    jobs.request(&Request::Pause(job_id("tick"))).unwrap();
+    let mut changed = jobs.status("tick").definition;
+    changed["run"]["mem"] = json!(64);
+    jobs.request(&Request::Apply(changed)).unwrap();
+    jobs.elect();
+    jobs.pass(180);
+    assert_eq!(jobs.states("tick"), [Running]);
+    assert!(runbooks(&jobs).is_empty());
+    assert!(jobs.status("tick").summary.schedules[0].next.is_empty());
+    jobs.request(&Request::Resume(job_id("tick"))).unwrap();
+    jobs.pass(60);
+    assert_eq!(due_times(&jobs), (vec![1, 5], 0));
+}
+
+#[test]
+fn the_pause_of_a_step_names_the_job_with_the_schedule() {
+    let mut jobs = scheduled(json!({}));
+    jobs.request(&Request::Apply(child("load", &["tick"])))
+        .unwrap();
+    let refusal = jobs.request(&Request::Pause(job_id("load"))).unwrap_err();
+    assert!(refusal.to_string().contains("name 'tick'"), "{refusal}");
+}
+
+#[test]
+fn a_schedule_keeps_the_meaning_of_the_route_by_which_it_came() {
+    let mut body = job("invoices", json!({}));
+    body["schedules"] = json!([{"id": "monthly", "cron": "0 9 1-7 * 1"}]);
+    for (request, day) in [
+        (Request::Apply(body.clone()), "1970-01-01"),
+        (Request::Create(body), "1970-01-05"),
+    ] {
+        let mut jobs = Jobs::new(&[]);
+        jobs.request(&request).unwrap();
+        jobs.request(&Request::Apply(jobs.status("invoices").definition))
+            .unwrap();
+        let read = jobs
+            .view()
+            .metronome_schedules(&job_id("invoices"), Some(&job_id("monthly")))
+            .unwrap();
+        assert!(read.get("dialect").is_none());
+        jobs.request(&Request::UpdateSchedule(
+            job_id("invoices"),
+            job_id("monthly"),
+            read,
+        ))
+        .unwrap();
+        assert_eq!(
+            jobs.status("invoices").summary.schedules[0].next[0].local[..10],
+            *day
+        );
+    }
+}
+
+#[test]
+fn the_starting_deadline_of_metronome_ends_only_a_run_without_room() {
+    for (cpus, dialect, state) in [
+        (100, "METRONOME", RunState::TimedOut),
+        (1, "METRONOME", Running),
+        (100, "CRON", Waiting),
+    ] {
+        let mut mail = job("mail", json!({"cpus": cpus}));
+        mail["schedules"] = json!([{"id": "s", "cron": "* * * * *", "startingDeadlineSeconds": 10, "dialect": dialect}]);
+        let mut jobs = Jobs::new(&[mail]);
+        jobs.pass(60);
+        jobs.pass(10);
+        assert_eq!(jobs.states("mail"), [state]);
+    }
+}
+
+#[test]
+fn what_an_older_leader_would_misread_needs_the_feature_level() {
+    let jobs = scheduled(json!({}));
+    let older = regency_state::State::default();
+    let plan = |request: Request| {
+        request.plan(
+            &jobs.catalog,
+            context(&older, jobs.cluster.now, WallTime(1)),
+        )
+    };
+    let schedule =
+        |cron| Request::CreateSchedule(job_id("tick"), json!({"id": "new", "cron": cron}));
+    for request in [
+        Request::Pause(job_id("tick")),
+        Request::Backfill(job_id("tick"), Default::default()),
+        Request::Submit(
+            job_id("tick"),
+            serde_json::from_value(json!({"indexes": "0"})).unwrap(),
+        ),
+        schedule("0 9 1-7 * 1"),
+    ] {
+        assert!(
+            plan(request)
+                .unwrap_err()
+                .to_string()
+                .contains("needs feature level 15")
+        );
+    }
+    assert!(plan(schedule("0 9 * * 1")).is_ok());
 }

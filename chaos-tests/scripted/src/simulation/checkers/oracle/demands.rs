@@ -160,7 +160,7 @@ fn run_demand(world: &World, run: &Run, all: &[Run]) -> Option<Demand> {
     if !is_open || run.indexes.waiting == 0 || world.is_restored() {
         return None;
     }
-    let spec = definition(world, run)?;
+    let spec = definition(world, run).filter(|it| it.kind != JobKind::Broken)?;
     let is_gang = spec.kind == JobKind::Gang;
     let is_blocked_by = |other: &Run| match other.id == run.id {
         true => run.dependencies.contains(&other.job) && other.state != RunState::Succeeded,

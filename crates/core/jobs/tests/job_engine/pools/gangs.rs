@@ -40,6 +40,8 @@ fn members_know_their_rank_and_the_address_and_port_of_rank_0() {
         )
     );
     assert_eq!(of_all("REGENCY_GANG_ADDRS"), ["a0,a0,a1"; 3]);
+    assert_eq!(of_all("LOCAL_RANK"), ["0", "1", "0"]);
+    assert_eq!(of_all("LOCAL_WORLD_SIZE"), ["2", "2", "1"]);
     assert_eq!(
         (&of_all("MASTER_ADDR")[2][..], &of_all("MASTER_PORT")[2][..]),
         ("a0", "8000")

@@ -3,7 +3,10 @@
 use anyhow::{Context as _, anyhow};
 use http::Method;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use regency_api::jobs::{Applied, JobList, JobStatus, Run, RunList, Stopped, Submission, Workflow};
+use regency_api::jobs::{
+    Applied, AppliedJob, Backfill, Backfilled, JobList, JobStatus, Run, RunList, Stopped,
+    Submission, Workflow,
+};
 use regency_api::routes;
 use regency_operator::OperatorClient;
 use serde::de::DeserializeOwned;
@@ -99,6 +102,31 @@ impl JobClient {
     ) -> anyhow::Result<Workflow> {
         self.send(Method::POST, &[job, "runs"], "", Some(&json!(submission)))
             .await
+    }
+
+    pub(super) async fn backfill(
+        &self,
+        job: &str,
+        request: &Backfill,
+        dry_run: bool,
+    ) -> anyhow::Result<Backfilled> {
+        let query = format!("dryRun={dry_run}");
+        self.send(
+            Method::POST,
+            &[job, "backfill"],
+            &query,
+            Some(&json!(request)),
+        )
+        .await
+    }
+
+    /// Pauses or resumes them.
+    pub(super) async fn switch_schedules(
+        &self,
+        job: &str,
+        action: &str,
+    ) -> anyhow::Result<AppliedJob> {
+        self.send(Method::POST, &[job, action], "", None).await
     }
 
     /// Stops, retries or releases a run.

@@ -1,6 +1,7 @@
 //! The `regency job` commands, which manage batch jobs through `/regency/jobs`.
 
 mod api;
+mod backfill;
 mod file;
 mod follow;
 mod logs;
@@ -48,6 +49,9 @@ pub(crate) enum JobCommand {
         /// Do not start the jobs that depend on it.
         #[arg(long)]
         only: bool,
+        /// Run only these indexes of its array, such as 3,7-9.
+        #[arg(long, value_name = "LIST")]
+        indexes: Option<String>,
         /// Set an environment variable in these runs; may be repeated.
         #[arg(short, long, value_name = "NAME=VALUE", value_parser = variable)]
         env: Vec<(String, String)>,
@@ -56,6 +60,22 @@ pub(crate) enum JobCommand {
         priority: Option<u8>,
         #[command(flatten)]
         flags: WaitFlags,
+    },
+    /// Start a job's workflow for past due times, the oldest first and under its concurrencyPolicy. It does not wait for them.
+    Backfill(backfill::BackfillFlags),
+    /// Let the schedules of a job start nothing, also after a later `apply`. Unfinished runs go on.
+    Pause {
+        /// Id of the job.
+        job: String,
+        #[command(flatten)]
+        common: QueryFlags,
+    },
+    /// Let the schedules of a paused job go on from now; `backfill` runs what was due in between.
+    Resume {
+        /// Id of the job.
+        job: String,
+        #[command(flatten)]
+        common: QueryFlags,
     },
     /// List jobs with their latest run and next due time.
     List(QueryFlags),
@@ -166,6 +186,7 @@ pub(crate) fn run(command: JobCommand) -> anyhow::Result<ExitCode> {
             JobCommand::Run {
                 job,
                 only,
+                indexes,
                 env,
                 priority,
                 flags,
@@ -175,6 +196,7 @@ pub(crate) fn run(command: JobCommand) -> anyhow::Result<ExitCode> {
                     only,
                     priority,
                     env: env.into_iter().collect(),
+                    indexes,
                 };
                 let workflow = api.submit(&job, &submission).await?;
                 wait(&api, &job, workflow, &flags).await
@@ -236,7 +258,7 @@ async fn answer(command: JobCommand) -> anyhow::Result<()> {
                 .apply(&jobs, dry_run)
                 .await
                 .map_err(|error| source.locate(error))?;
-            schedules::explain(&jobs)?;
+            schedules::explain(&jobs, &applied)?;
             show(&common, &applied, || report::applied(&applied, dry_run))
         }
         JobCommand::Plan { file, common } => {
@@ -246,12 +268,27 @@ async fn answer(command: JobCommand) -> anyhow::Result<()> {
                 .plan(&jobs)
                 .await
                 .map_err(|error| source.locate(error))?;
-            schedules::explain(&jobs)?;
+            schedules::explain(&jobs, &applied)?;
             anyhow::ensure!(
                 !applied.plan.is_empty() || applied.jobs.iter().all(|it| it.change == "unchanged"),
                 "the leader makes no plans; upgrade the masters"
             );
             super::plan::show(&common, &applied.plan)
+        }
+        JobCommand::Backfill(flags) => backfill::run(flags).await,
+        JobCommand::Pause { job, common } => {
+            let result = connect(&common)
+                .await?
+                .switch_schedules(&job, "pause")
+                .await?;
+            show(&common, &result, || report::pause(&result))
+        }
+        JobCommand::Resume { job, common } => {
+            let result = connect(&common)
+                .await?
+                .switch_schedules(&job, "resume")
+                .await?;
+            show(&common, &result, || report::pause(&result))
         }
         JobCommand::List(common) => {
             let list = connect(&common).await?.list().await?;

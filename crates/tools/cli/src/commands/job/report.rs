@@ -3,7 +3,7 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 use regency_api::jobs::{
-    Applied, JobList, JobStatus, JobSummary, Run, RunList, RunState, Workflow,
+    Applied, AppliedJob, JobList, JobStatus, JobSummary, Run, RunList, RunState, Workflow,
 };
 
 use crate::commands::table::table;
@@ -28,6 +28,9 @@ fn or_dash(text: Option<String>) -> String {
 fn details(run: &Run) -> Vec<String> {
     let counts = run.indexes;
     let mut parts = Vec::new();
+    if let Some(due) = run.due_ms.filter(|_| run.backfill) {
+        parts.push(format!("backfill of {}", time(due)));
+    }
     if counts.total > 1 && run.launches > 0 {
         let others = [(counts.running, "running"), (counts.failed, "failed")];
         let others = others
@@ -36,7 +39,8 @@ fn details(run: &Run) -> Vec<String> {
         let others: String = others.map(|(n, what)| format!(", {n} {what}")).collect();
         parts.push(format!(
             "{} of {} succeeded{others}",
-            counts.succeeded, counts.total
+            counts.succeeded,
+            counts.total - counts.skipped
         ));
     }
     // While an array runs, its other indexes wait as a matter of course.
@@ -87,17 +91,40 @@ pub(super) fn progress(run: &Run) -> String {
 pub(super) fn applied(applied: &Applied, is_dry_run: bool) -> String {
     let lines = applied.jobs.iter().map(|job| {
         let verb = if is_dry_run { "would be " } else { "" };
-        let next = job
-            .next
-            .as_ref()
-            .map(|due| format!("; next due at {}", due.local))
-            .unwrap_or_default();
-        format!("{}: {verb}{}{next}", job.id, job.change)
+        format!("{}: {verb}{}{}", job.id, job.change, outlook(job))
     });
     lines.collect::<Vec<_>>().join("\n")
 }
 
+/// The result of `pause` or `resume`.
+pub(super) fn pause(job: &AppliedJob) -> String {
+    let change = match (job.paused, job.change == "unchanged") {
+        (true, true) => "was already paused",
+        (true, false) => "paused, but unfinished runs go on",
+        (false, true) => "was not paused",
+        (false, false) => "resumed",
+    };
+    match job.next.is_none() && !job.paused {
+        true => format!(
+            "{}: {change}; its schedules are disabled or have no due time",
+            job.id
+        ),
+        false => format!("{}: {change}{}", job.id, outlook(job)),
+    }
+}
+
+fn outlook(job: &AppliedJob) -> String {
+    match &job.next {
+        Some(due) => format!("; next due at {}", due.local),
+        None if job.paused => format!("; nothing is due until 'regency job resume {}'", job.id),
+        None => String::new(),
+    }
+}
+
 fn trigger(job: &JobSummary) -> Option<String> {
+    if job.paused_ms.is_some() {
+        return Some("paused".to_owned());
+    }
     let next = job
         .schedules
         .iter()
@@ -196,6 +223,13 @@ pub(super) fn status(status: &JobStatus) -> String {
         lines.push(format!("followed by {}", dependents.join(", ")));
     }
     let scheduled = status.scheduled_by.as_ref().unwrap_or(job);
+    if let Some(since) = scheduled.paused_ms {
+        lines.push(format!(
+            "paused since {}; continue with 'regency job resume {}'",
+            time(since),
+            scheduled.id
+        ));
+    }
     for it in &scheduled.schedules {
         let owner = if scheduled.id == job.id {
             String::new()
@@ -243,7 +277,10 @@ pub(super) fn explanation(status: &JobStatus) -> String {
 
 pub(super) fn run(run: &Run) -> String {
     let mut lines = vec![format!("run {} of {}: {}", run.id, run.job, progress(run))];
-    let origin = match (&run.schedule, &run.submitter) {
+    let origin = match (
+        run.schedule.as_ref().filter(|_| !run.backfill),
+        &run.submitter,
+    ) {
         (Some(schedule), _) => format!(" by the schedule {schedule}"),
         (None, Some(principal)) => format!(" by {principal}"),
         (None, None) => String::new(),
@@ -257,6 +294,11 @@ pub(super) fn run(run: &Run) -> String {
         run.env
             .iter()
             .map(|(name, value)| format!("variable {name}={value:?}")),
+    );
+    lines.extend(
+        run.outputs
+            .iter()
+            .map(|(name, value)| format!("output {name}={value:?}")),
     );
     lines.extend(run.pool.iter().map(|pool| format!("pool {pool}")));
     lines.extend(run.preemptions.iter().map(|it| {

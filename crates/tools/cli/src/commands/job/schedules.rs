@@ -3,7 +3,8 @@
 use std::io::{self, Write as _};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use regency_jobs::cron::{Timetable, time_zone, warning};
+use regency_api::jobs::Applied;
+use regency_jobs::cron::{Dialect, Timetable, time_zone, warning};
 use regency_telemetry::printable;
 use regency_types::WallTime;
 use serde_json::Value;
@@ -11,11 +12,15 @@ use serde_json::Value;
 const DUE_TIMES_LISTED: usize = 3;
 
 /// Prints to standard error, since scripts read the other lines. The masters have accepted `jobs`.
-pub(super) fn explain(jobs: &Value) -> anyhow::Result<()> {
+pub(super) fn explain(jobs: &Value, applied: &Applied) -> anyhow::Result<()> {
     let now = WallTime(SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs() * 1000);
     for job in one_or_many(jobs) {
+        let is_paused = applied
+            .jobs
+            .iter()
+            .any(|it| it.paused && job["id"] == it.id);
         for schedule in one_or_many(&job["schedules"]) {
-            for line in lines(job, schedule, now).into_iter().flatten() {
+            for line in lines(job, schedule, is_paused, now).into_iter().flatten() {
                 writeln!(io::stderr(), "{}", printable(&line))?;
             }
         }
@@ -30,7 +35,7 @@ fn one_or_many(value: &Value) -> &[Value] {
 }
 
 /// `None` without a schedule, or for one that only newer masters can read.
-fn lines(job: &Value, schedule: &Value, now: WallTime) -> Option<Vec<String>> {
+fn lines(job: &Value, schedule: &Value, is_paused: bool, now: WallTime) -> Option<Vec<String>> {
     let name = format!(
         "schedule {} of {}",
         schedule["id"].as_str()?,
@@ -38,14 +43,20 @@ fn lines(job: &Value, schedule: &Value, now: WallTime) -> Option<Vec<String>> {
     );
     let expression = schedule["cron"].as_str()?;
     let zone = schedule["timezone"].as_str().unwrap_or("UTC");
-    let timetable = Timetable::new(expression, time_zone(zone).ok()?).ok()?;
+    let dialect = match schedule["dialect"].as_str() {
+        Some(name) => serde_json::from_value(name.to_uppercase().into()).ok()?,
+        None => Dialect::default(),
+    };
+    let timetable = Timetable::new(expression, time_zone(zone).ok()?, dialect).ok()?;
     let mut lines = vec![format!("{name}: {} ({zone})", timetable.description())];
     if schedule["enabled"] == false {
         lines.push("  disabled".to_owned());
+    } else if is_paused {
+        lines.push("  paused".to_owned());
     } else {
         let next = timetable.due_times(now).take(DUE_TIMES_LISTED);
         lines.extend(next.map(|it| format!("  due {}", timetable.describe(it).local)));
     }
-    lines.extend(warning(expression).map(|why| format!("warning: {name}: {why}")));
+    lines.extend(warning(expression, dialect).map(|why| format!("warning: {name}: {why}")));
     Some(lines)
 }

@@ -1,0 +1,154 @@
+//! Outputs: the lines `KEY=VALUE` that a task writes to the file `$REGENCY_OUTPUT`, and that become variables of the runs
+//! that depend on it. The agent sends the file with the task's last update, so they are committed with its success.
+
+use regency_workload::template::Labels;
+
+use crate::Catalog;
+use crate::conditions::ancestors;
+use crate::run::Run;
+use crate::spec::{JobSpec, check_gang_bytes};
+use crate::task_info::{GANG_VARIABLES, LOCAL_GANG_VARIABLES};
+use crate::workflow::in_dependency_order;
+
+/// A run gets at most the full outputs of so many others.
+const INHERITED_RUNS_MAX: usize = 8;
+/// Of our own variables, and those of ld.so(8) and of bash's functions.
+const RESERVED_PREFIXES: [&str; 6] = [
+    "REGENCY_",
+    "MESOS_",
+    "MARATHON_",
+    "LIBPROCESS_",
+    "LD_",
+    "BASH",
+];
+/// Our own, and those by which shells, the C library and interpreters find or run code.
+const RESERVED_NAMES: [&str; 18] = [
+    "HOST",
+    "CUDA_VISIBLE_DEVICES",
+    "NVIDIA_VISIBLE_DEVICES",
+    "PATH",
+    "HOME",
+    "IFS",
+    "PS4",
+    "SHELLOPTS",
+    "GCONV_PATH",
+    "GLIBC_TUNABLES",
+    "PYTHONHOME",
+    "PYTHONPATH",
+    "NODE_OPTIONS",
+    "PERL5LIB",
+    "PERL5OPT",
+    "RUBYLIB",
+    "RUBYOPT",
+    "JAVA_TOOL_OPTIONS",
+];
+
+/// Adds the file of an attempt that succeeded to its run, whole or not at all. No error quotes a value, since not all
+/// who see the run may read its sandbox.
+pub(crate) fn record(run: &mut Run, file: &[u8]) -> Result<(), String> {
+    let mut all = parse(file).map_err(|why| format!("$REGENCY_OUTPUT {why}"))?;
+    if all.is_empty() || !run.has_children {
+        return Ok(());
+    }
+    for (name, value) in &run.outputs {
+        if all.entry(name.clone()).or_insert_with(|| value.clone()) != value {
+            return Err(format!(
+                "$REGENCY_OUTPUT sets {name}, which has another value from another index; put $REGENCY_INDEX into the name"
+            ));
+        }
+    }
+    let limit = run.limits.output_bytes;
+    if size(&all) > limit {
+        return Err(format!(
+            "$REGENCY_OUTPUT of all indexes has {} bytes; the limit is {limit} (--job-output-bytes-max)",
+            size(&all)
+        ));
+    }
+    run.outputs = all;
+    Ok(())
+}
+
+/// The outputs of all runs that `run` depends on. A run overrides those that it depends on.
+pub(crate) fn inherited(catalog: &Catalog, run: &Run) -> Labels {
+    let mut earlier = ancestors(catalog, run, |_| true);
+    if earlier.iter().all(|it| it.outputs.is_empty()) {
+        return Labels::new();
+    }
+    earlier.sort_by_key(|it| &it.key.job);
+    let ordered = in_dependency_order(earlier, |child, parent| {
+        child.parents.iter().any(|it| it.id == parent.key.job)
+    });
+    ordered
+        .into_iter()
+        .flat_map(|it| it.outputs.clone())
+        .collect()
+}
+
+/// Checks that the tasks of a run can be launched with the outputs that it inherits.
+pub(crate) fn check_inherited(catalog: &Catalog, job: &JobSpec, run: &Run) -> Result<(), String> {
+    let mut variables = inherited(catalog, run);
+    if variables.is_empty() {
+        return Ok(());
+    }
+    let limit = INHERITED_RUNS_MAX * run.limits.output_bytes;
+    if size(&variables) > limit {
+        return Err(format!(
+            "the outputs of the steps before it have {} bytes; the limit is {limit}, {INHERITED_RUNS_MAX} times --job-output-bytes-max",
+            size(&variables)
+        ));
+    }
+    variables.extend(run.origin.env.clone());
+    check_gang_bytes(job, &variables)
+        .map_err(|why| format!("with the outputs of the steps before it, {why}"))
+}
+
+/// The bytes of the shortest file with these values.
+pub(crate) fn size(values: &Labels) -> usize {
+    let lines = values
+        .iter()
+        .map(|(name, value)| name.len() + value.len() + 2);
+    lines.sum::<usize>().saturating_sub(1)
+}
+
+fn parse(file: &[u8]) -> Result<Labels, String> {
+    let text = str::from_utf8(file)
+        .map_err(|error| format!("is not UTF-8 at byte {}", error.valid_up_to()))?;
+    let mut values = Labels::new();
+    for (number, line) in (1..).zip(text.trim_start_matches('\u{feff}').lines()) {
+        let line = line.trim_start();
+        if line.is_empty() || line.starts_with('#') {
+            continue;
+        }
+        let Some((name, value)) = line.split_once('=').filter(|(name, _)| is_name(name)) else {
+            return Err(format!(
+                "line {number} is not KEY=VALUE with a key of letters, digits and '_'; a value has one line"
+            ));
+        };
+        if is_reserved(name) {
+            return Err(format!(
+                "line {number} sets {name}, which is reserved; choose another name"
+            ));
+        }
+        if value.contains(|it: char| it.is_control() && it != '\t') {
+            return Err(format!(
+                "line {number} has a control character in the value of {name}"
+            ));
+        }
+        values.insert(name.to_owned(), value.to_owned());
+    }
+    Ok(values)
+}
+
+fn is_name(text: &str) -> bool {
+    text.starts_with(|it: char| !it.is_ascii_digit())
+        && text
+            .chars()
+            .all(|it| it.is_ascii_alphanumeric() || it == '_')
+}
+
+fn is_reserved(name: &str) -> bool {
+    RESERVED_PREFIXES.iter().any(|it| name.starts_with(it))
+        || [&RESERVED_NAMES[..], &GANG_VARIABLES, &LOCAL_GANG_VARIABLES]
+            .iter()
+            .any(|names| names.contains(&name))
+}

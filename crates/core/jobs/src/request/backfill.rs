@@ -1,0 +1,140 @@
+//! Backfills: one write creates the runs of a workflow for a range of past due times.
+
+use std::collections::BTreeSet;
+
+use regency_api::jobs::{Backfill, Backfilled, Submission};
+use regency_types::WallTime;
+use regency_workload::Error;
+
+use super::{Planner, Subject};
+use crate::JobId;
+use crate::cron::{RangeEnd, Timetable};
+use crate::draft::reserved_size;
+use crate::run::{Due, short_message};
+use crate::spec::{ConcurrencyPolicy, JobSpec, Schedule};
+
+/// Most runs of one backfill; each takes one write.
+const RUNS_MAX: usize = 4_000;
+
+impl Planner<'_> {
+    pub(super) fn backfill(&mut self, id: &JobId, request: &Backfill) -> Result<Subject, Error> {
+        let job = self.scheduled_job(id)?;
+        let jobs = self.workflow_jobs(id);
+        let ids: BTreeSet<_> = jobs.iter().map(|it| &it.job.id).collect();
+        let submission = Submission {
+            priority: request.priority,
+            env: request.env.clone(),
+            ..Submission::default()
+        };
+        let mut trigger = self.trigger(jobs, &submission, 0)?;
+        self.require_pipelines("a backfill")?;
+        let schedule = named_schedule(job, request.schedule.as_deref())?;
+        let timetable = schedule.timetable().map_err(Error::Conflict)?;
+        let in_range = self.due_times(&timetable, request, RUNS_MAX / ids.len())?;
+        let taken = self.taken_times(id, &ids, schedule);
+        let times: Vec<_> = in_range.iter().filter(|it| !taken.contains(it)).collect();
+        let Some((first, last)) = times.first().zip(times.last()) else {
+            return Err(Error::Conflict(format!(
+                "All {} due time(s) have an unfinished run; 'regency job history {id}' lists them",
+                in_range.len()
+            )));
+        };
+        // A receipt recognizes a repetition.
+        trigger.origin.request = None;
+        trigger.origin.is_backfill = true;
+        trigger.origin.is_exclusive = schedule.concurrency_policy != ConcurrencyPolicy::Allow;
+        for time in &times {
+            trigger.origin.due = Some(Due {
+                job: id.clone(),
+                schedule: schedule.id.clone(),
+                time: **time,
+            });
+            for run in trigger.runs(&self.draft) {
+                self.draft.put_run(run);
+            }
+            self.admit()?;
+        }
+        let size = reserved_size(self.draft.changed_runs());
+        if self.draft.has_large_backlog(self.cx.limits, &ids, size) {
+            return Err(Error::Forbidden(format!(
+                "the backfill takes {size}; with the unfinished runs of its jobs that is over a quarter of the job store. Choose a shorter range, or see 'regency store list'"
+            )));
+        }
+        Ok(Subject::Backfilled(Backfilled {
+            due_times: times.len(),
+            first: timetable.describe(**first),
+            last: timetable.describe(**last),
+            skipped: in_range.len() - times.len(),
+            sequential: trigger.origin.is_exclusive,
+        }))
+    }
+
+    /// At least one, and none in the future, which the schedule would start again.
+    fn due_times(
+        &self,
+        timetable: &Timetable,
+        request: &Backfill,
+        limit: usize,
+    ) -> Result<Vec<WallTime>, Error> {
+        let parse = |path: &'static str, text: &str, end| {
+            timetable.parse_time(text, end).ok_or_else(|| {
+                Error::invalid(path, format!("is '{}'; expected a date or time after 1970, such as 2026-03-01, 2026-03-01T06:00 or 2026-03-01T06:00Z", short_message(text)))
+            })
+        };
+        let from = parse("/from", &request.from, RangeEnd::First)?;
+        let to = match &request.to {
+            Some(text) => parse("/to", text, RangeEnd::Last)?,
+            None => self.cx.wall,
+        };
+        let local = |time: WallTime| timetable.describe(WallTime(time.0 / 1000 * 1000)).local;
+        let all = timetable.due_times(WallTime(from.0 - 1));
+        let times: Vec<_> = all.take_while(|it| *it <= to).take(limit + 1).collect();
+        let refusal = match times.iter().find(|it| **it > self.cx.wall) {
+            Some(future) => format!(
+                "includes the due time {}, which is in the future; leave it out to end now",
+                local(*future)
+            ),
+            None if times.is_empty() => {
+                format!("leaves no due time from {} to {}", local(from), local(to))
+            }
+            None if times.len() > limit => format!(
+                "gives over {limit} due times, and a backfill creates at most {RUNS_MAX} runs; end this one at {}",
+                local(times[limit - 1])
+            ),
+            None => return Ok(times),
+        };
+        Err(Error::invalid("/to", refusal))
+    }
+
+    /// The due times of a schedule that have an unfinished run.
+    fn taken_times(
+        &self,
+        id: &JobId,
+        workflow: &BTreeSet<&JobId>,
+        schedule: &Schedule,
+    ) -> BTreeSet<WallTime> {
+        let unfinished = workflow
+            .iter()
+            .flat_map(|it| self.catalog.unfinished_runs(it));
+        unfinished
+            .filter_map(|run| run.origin.due.as_ref())
+            .filter(|due| due.job == *id && due.schedule == schedule.id)
+            .map(|due| due.time)
+            .collect()
+    }
+}
+
+fn named_schedule<'a>(job: &'a JobSpec, name: Option<&str>) -> Result<&'a Schedule, Error> {
+    let is_meant =
+        |it: &&Schedule| name.map_or(job.schedules.len() == 1, |name| it.id.as_str() == name);
+    job.schedules.iter().find(is_meant).ok_or_else(|| {
+        let ids: Vec<_> = job.schedules.iter().map(|it| it.id.as_str()).collect();
+        let given = name.map_or("missing".to_owned(), |it| {
+            format!("'{}'", short_message(it))
+        });
+        Error::invalid(
+            "/schedule",
+            format!("is {given}; name one of {}", ids.join(", ")),
+        )
+    })
+}

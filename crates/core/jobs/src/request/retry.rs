@@ -1,0 +1,133 @@
+//! The request that repeats what did not succeed in a workflow.
+
+use std::collections::BTreeSet;
+
+use regency_workload::Error;
+
+use super::runs::{check_selection, followers};
+use super::{Planner, Subject};
+use crate::conditions::skip_if_failure_is_left_out;
+use crate::run::{IndexSet, Outcome, Run};
+use crate::spec::ConcurrencyPolicy;
+use crate::{JobId, RunId};
+
+impl Planner<'_> {
+    /// Succeeded indexes are not repeated, unless the size of the array has changed. The newest definitions are used,
+    /// since a retry usually follows a correction. All that follows a repeated failure is repeated, such as a clean-up.
+    pub(super) fn retry(&mut self, job: &JobId, id: &RunId) -> Result<Subject, Error> {
+        let (catalog, key) = (self.catalog, self.own_run(job, id)?.key.clone());
+        let runs: Vec<_> = catalog
+            .workflow_runs(&key.id)
+            .filter(|it| !catalog.is_removed(it))
+            .collect();
+        if runs
+            .iter()
+            .any(|it| self.is_repeated(it.retry_request.as_ref()))
+        {
+            return Ok(Subject::Run(key));
+        }
+        let failed = runs.iter().filter(|it| it.is_unsuccessful());
+        let failed: BTreeSet<_> = failed.map(|it| &it.key.job).collect();
+        if failed.is_empty() {
+            return Err(Error::Conflict(format!(
+                "Nothing in run {} has failed, timed out or was stopped",
+                key.id
+            )));
+        }
+        self.refuse_overlap(&key.id)?;
+        let followers = followers(&runs, failed.clone());
+        if let Some(run) = followers
+            .iter()
+            .find(|it| it.started.is_some() && it.end.is_none())
+        {
+            return Err(Error::Conflict(format!(
+                "'{}' follows the failure and is running; retry when it has ended",
+                run.key.job
+            )));
+        }
+        let is_follower = |run: &Run| followers.iter().any(|it| it.key == run.key);
+        for run in runs
+            .iter()
+            .filter(|run| failed.contains(&run.key.job) || (run.end.is_some() && is_follower(run)))
+        {
+            let repeated = self.repeated(run)?;
+            self.draft.put_run(repeated);
+        }
+        self.admit()?;
+        Ok(Subject::Run(key))
+    }
+
+    /// A retry keeps the policy of its workflow's schedules. Later due times see the retried run as unfinished.
+    fn refuse_overlap(&self, id: &RunId) -> Result<(), Error> {
+        let catalog = self.catalog;
+        let jobs = || catalog.workflow_runs(id).map(|it| &it.key.job);
+        let allows_overlap = jobs()
+            .filter_map(|job| catalog.definition(job))
+            .flat_map(|it| &it.job.schedules)
+            .all(|it| it.concurrency_policy == ConcurrencyPolicy::Allow);
+        if allows_overlap {
+            return Ok(());
+        }
+        let mut unfinished = jobs().flat_map(|job| catalog.unfinished_runs(job));
+        match unfinished.find(|it| it.key.id != *id) {
+            Some(other) => Err(Error::Conflict(format!(
+                "Run {} of '{}' is unfinished, and the concurrencyPolicy allows no second one; retry when it has ended, or stop it",
+                other.key.id, other.key.job
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    fn repeated(&self, ended: &Run) -> Result<Run, Error> {
+        let definition = self.own_job(&ended.key.job)?;
+        let mut run = Run {
+            epoch: self.draft.epoch(),
+            retry_request: self.digest.clone(),
+            submitted: self.cx.now,
+            started: None,
+            awaits_turn: false,
+            starting_deadline_seconds: None,
+            stop: None,
+            is_preempted: false,
+            end: None,
+            ..ended.clone()
+        };
+        if ended.end.is_some_and(|it| it.outcome == Outcome::Skipped) {
+            skip_if_failure_is_left_out(&mut run, &definition.job);
+        }
+        let is_kept = |parent: &JobId| self.catalog.runs.contains_key(&ended.key.sibling(parent));
+        match run.parents.iter().find(|it| !is_kept(&it.id)) {
+            Some(parent) if run.launches == 0 => {
+                let message = format!(
+                    "The run of '{}' is no longer kept; start a new run",
+                    parent.id
+                );
+                return Err(Error::Conflict(message));
+            }
+            _ => run.parents.retain(|it| is_kept(&it.id)),
+        }
+        if let Some(Err(why)) = run
+            .selection
+            .as_ref()
+            .map(|it| check_selection(it, &definition.job))
+        {
+            return Err(Error::Conflict(format!(
+                "The indexes of this run no longer fit: {why}; start a new run"
+            )));
+        }
+        run.pending.append(&mut run.failed);
+        if run.count != definition.job.run.n_indexes() || run.pending.is_empty() {
+            run.count = definition.job.run.n_indexes();
+            run.pending = run
+                .selection
+                .clone()
+                .unwrap_or_else(|| IndexSet::below(run.count));
+            run.outputs.clear();
+        }
+        if let Some(failure) = run.first_failure.take() {
+            run.keep_attempt(failure);
+        }
+        run.use_definition(definition, self.draft.run_limits(self.cx.limits));
+        Ok(run)
+    }
+}

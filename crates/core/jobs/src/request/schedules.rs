@@ -1,0 +1,117 @@
+//! The records of schedules in requests: their beginning, pause and resumption.
+
+use regency_api::jobs::AppliedJob;
+use regency_workload::Error;
+
+use super::{Planner, Subject};
+use crate::spec::{JobSpec, Schedule};
+use crate::workflow::Graph;
+use crate::{Definition, JobId};
+
+impl<'a> Planner<'a> {
+    /// It passes a full store, and needs no right to secrets.
+    pub(super) fn pause(&mut self, id: &JobId) -> Result<Subject, Error> {
+        let job = self.scheduled_job(id)?;
+        self.workflow_jobs(id)
+            .iter()
+            .try_for_each(|it| self.authorize_stop(it))?;
+        self.require_pipelines("a pause")?;
+        let mut record = self.draft.record(id);
+        if record.paused.replace(self.cx.wall).is_some() {
+            return Ok(Subject::Job(self.applied(job, "unchanged")));
+        }
+        self.draft.put_record(id, record);
+        Ok(Subject::Job(self.applied(job, "changed")))
+    }
+
+    pub(super) fn resume(&mut self, id: &JobId) -> Result<Subject, Error> {
+        let job = self.scheduled_job(id)?;
+        self.workflow_jobs(id)
+            .iter()
+            .try_for_each(|it| self.authorize(it))?;
+        let mut record = self.draft.record(id);
+        if record.paused.take().is_none() {
+            return Ok(Subject::Job(self.applied(job, "unchanged")));
+        }
+        self.draft.put_record(id, record);
+        self.start_schedules(job, &[]);
+        Ok(Subject::Job(self.applied(job, "changed")))
+    }
+
+    /// A job with schedules that the caller may see.
+    pub(super) fn scheduled_job(&self, id: &JobId) -> Result<&'a JobSpec, Error> {
+        let job = &self.catalog.visible_job(id, self.cx.rights)?.job;
+        if !job.schedules.is_empty() {
+            return Ok(job);
+        }
+        let scheduled = self
+            .workflow_jobs(id)
+            .into_iter()
+            .find(|it| !it.job.schedules.is_empty() && self.cx.rights.may_view(Some(&it.run_as())));
+        Err(Error::Conflict(match scheduled {
+            Some(other) => format!(
+                "Job '{id}' has no schedule; name '{}', whose schedules start its workflow",
+                other.job.id
+            ),
+            None => format!("Job '{id}' has no schedule"),
+        }))
+    }
+
+    /// The stored jobs that the schedules of this one start.
+    pub(super) fn workflow_jobs(&self, id: &JobId) -> Vec<&'a Definition> {
+        let catalog = self.catalog;
+        let ids = Graph::new(catalog, &[]).workflow(id).into_iter();
+        ids.filter_map(|id| Some(&**catalog.definition(id)?))
+            .collect()
+    }
+
+    pub(super) fn applied(&self, job: &JobSpec, change: &str) -> AppliedJob {
+        let paused = self.draft.record(&job.id).paused.is_some();
+        let active = job.schedules.iter().filter(|it| it.enabled && !paused);
+        let next = active
+            .filter_map(|it| it.timetable().ok())
+            .filter_map(|it| Some(it.describe(it.next(self.cx.wall)?)))
+            .min_by_key(|it| it.ms);
+        AppliedJob {
+            id: job.id.to_string(),
+            change: change.to_owned(),
+            next,
+            paused,
+        }
+    }
+
+    /// A schedule that is new, enabled again or has other times begins now: it catches up on nothing.
+    pub(super) fn start_schedules(&mut self, job: &JobSpec, before: &[Schedule]) {
+        let stored = self.draft.record(&job.id);
+        let mut record = stored.clone();
+        record
+            .schedules
+            .retain(|id, _| job.schedules.iter().any(|it| it.id == *id));
+        record.paused.take_if(|_| job.schedules.is_empty());
+        let times = |it: &Schedule| {
+            (
+                it.id.clone(),
+                it.cron.clone(),
+                it.timezone.clone(),
+                it.dialect,
+                it.enabled,
+            )
+        };
+        for schedule in job
+            .schedules
+            .iter()
+            .filter(|new| !before.iter().any(|old| times(old) == times(new)))
+        {
+            let cursor = record.schedules.entry(schedule.id.clone()).or_default();
+            // Without agreed clocks the engine sets the beginning later.
+            cursor.handled = cursor
+                .handled
+                .max(Some(self.cx.wall))
+                .filter(|_| self.cx.is_wall_agreed);
+            cursor.epoch = self.draft.epoch();
+        }
+        if record != stored {
+            self.draft.put_record(&job.id, record);
+        }
+    }
+}

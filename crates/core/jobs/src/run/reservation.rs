@@ -1,0 +1,70 @@
+//! The room that an unfinished run reserves in the store, so that a full store refuses no later write of it.
+
+use serde::{Deserialize, Serialize};
+
+use super::{DRAINED, MESSAGE_BYTES_MAX, RECENT_MAX, Run};
+use crate::Definition;
+use crate::spec::is_default;
+
+/// Upper bounds of the JSON of a run's parts.
+const FIXED_BYTES: usize = 700 + MESSAGE_BYTES_MAX;
+const ACTIVE_BYTES: usize = 200;
+pub(super) const ENDED_BYTES: usize = 280 + MESSAGE_BYTES_MAX;
+const DRAINED_BYTES: usize = 280 + DRAINED.len();
+const RETRY_BYTES: usize = 60;
+const INDEX_BYTES: usize = 7;
+
+/// The limits with which a run was created. They are 0 below feature level 15.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct RunLimits {
+    /// The size of its outputs, as lines.
+    pub(crate) output_bytes: usize,
+    /// The indexes that may wait for a retry without taking a slot.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) delayed_indexes: u32,
+}
+
+impl Run {
+    /// Gives the run this definition, and reserves the room that it can take with it.
+    pub(crate) fn use_definition(&mut self, definition: &Definition, limits: RunLimits) {
+        let spec = &definition.job.run;
+        self.version = definition.version;
+        self.is_gang = spec.gang.is_some();
+        self.user = definition.run_as().user;
+        self.priority = self.origin.priority.unwrap_or(spec.priority);
+        let n_slots = spec.slots().min(self.count);
+        self.limits = RunLimits {
+            output_bytes: limits.output_bytes.max(self.limits.output_bytes),
+            delayed_indexes: match spec.has_retries() {
+                true => limits.delayed_indexes.min(self.count - n_slots),
+                false => 0,
+            },
+        };
+        let variable = serde_json::json!([
+            self.origin,
+            self.parents,
+            self.user,
+            self.submitter,
+            self.key.job,
+            self.selection,
+            self.limits
+        ]);
+        let is_single =
+            self.count == 1 && !spec.has_retries() && !spec.preemptible && self.launches == 0;
+        let attempts = match is_single {
+            // Its active attempt is smaller than the ended one that replaces it.
+            true => DRAINED_BYTES + ENDED_BYTES,
+            false => n_slots as usize * ACTIVE_BYTES + (RECENT_MAX + 1) * ENDED_BYTES,
+        };
+        // The line `A=` grows most in JSON, from 3 bytes to 7.
+        let outputs = usize::from(self.has_children) * self.limits.output_bytes * 7 / 3;
+        self.reserved = FIXED_BYTES
+            + variable.to_string().len()
+            + attempts
+            + outputs
+            + self.limits.delayed_indexes as usize * RETRY_BYTES
+            + self.count as usize * INDEX_BYTES
+            + self.reserved_for_pools(spec);
+    }
+}

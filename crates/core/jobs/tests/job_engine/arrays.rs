@@ -1,0 +1,77 @@
+//! The indexes of a run: chosen ones, those that wait for a retry, and those that a drain has ended.
+
+use regency_api::jobs::Submission;
+use regency_wire::v1::task_status::Reason;
+
+use super::*;
+
+fn indexes(text: &str) -> Request {
+    let submission = Submission {
+        indexes: Some(text.to_owned()),
+        ..Submission::default()
+    };
+    Request::Submit(job_id("sweep"), submission)
+}
+
+#[test]
+fn only_chosen_indexes_run_also_in_a_retry_of_a_larger_array() {
+    let mut jobs = Jobs::new(&[job("sweep", json!({"count": 10}))]);
+    for (text, part) in [("", "is empty"), ("3-", "'3-'"), ("0-4294967295", "0 to 9")] {
+        let refusal = format!("{:?}", jobs.request(&indexes(text)).unwrap_err());
+        assert!(refusal.contains(part), "{refusal}");
+    }
+    jobs.request(&indexes("7-8, 3")).unwrap();
+    jobs.settle();
+    assert_eq!(jobs.running(), ["sweep.3", "sweep.7", "sweep.8"]);
+    [0, 1, 0].into_iter().for_each(|it| jobs.exit(it));
+    let counts = jobs.runs("sweep")[0].indexes;
+    assert_eq!([counts.succeeded, counts.failed, counts.skipped], [2, 1, 7]);
+    jobs.request(&Request::Apply(job("sweep", json!({"count": 20}))))
+        .unwrap();
+    jobs.request(&Request::Retry(job_id("sweep"), "latest".into()))
+        .unwrap();
+    jobs.settle();
+    assert_eq!(jobs.running(), ["sweep.3", "sweep.7", "sweep.8"]);
+}
+
+#[test]
+fn a_delay_takes_no_slot_and_a_retry_waits_for_one() {
+    let run = json!({"count": 4, "parallelism": 1, "retries": {"count": 1, "delaySeconds": 600}});
+    let mut jobs = Jobs::new(&[job("sweep", run)]);
+    jobs.submit("sweep");
+    jobs.settle();
+    [1, 1].into_iter().for_each(|it| jobs.exit(it));
+    jobs.pass(600);
+    for index in [2, 0, 1, 3] {
+        assert_eq!(jobs.running(), [format!("sweep.{index}")]);
+        jobs.exit(0);
+    }
+}
+
+#[test]
+fn a_drain_costs_neither_a_retry_nor_room_in_the_store() {
+    for run in [json!({}), json!({"gang": 1})] {
+        let mut jobs = Jobs::new(&[job("sweep", run)]);
+        jobs.submit("sweep");
+        jobs.settle();
+        let reserved = jobs.catalog.store_usage().total().bytes;
+        let status = TaskStatus {
+            reason: Some(Reason::AgentDraining.into()),
+            ..TaskStatus::default()
+        };
+        for state in [TaskState::Killed, TaskState::GoneByOperator] {
+            jobs.cluster.report_status(&jobs.tasks()[0], state, &status);
+            jobs.settle();
+            jobs.pass(1);
+        }
+        let attempts: Vec<_> = jobs.runs("sweep")[0]
+            .attempts
+            .iter()
+            .map(|it| (it.attempt, it.state))
+            .collect();
+        assert_eq!(attempts, [(1, RunState::Preempted), (1, RunState::Running)]);
+        assert_eq!(jobs.catalog.store_usage().total().bytes, reserved);
+        jobs.report(TaskState::Killed, "");
+        assert_eq!(jobs.states("sweep"), [RunState::Failed]);
+    }
+}

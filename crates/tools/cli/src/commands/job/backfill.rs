@@ -1,0 +1,73 @@
+//! The command `regency job backfill`.
+
+use regency_api::jobs::{Backfill, Backfilled};
+
+use super::api::JobClient;
+use super::{show, variable};
+use crate::commands::QueryFlags;
+
+/// Flags of `regency job backfill`.
+#[derive(Debug, Clone, clap::Args)]
+pub(crate) struct BackfillFlags {
+    /// Id of the job that has the schedule.
+    job: String,
+    /// First day or time, such as 2026-03-01 or 2026-03-01T06:00; without an offset, in the zone of the schedule.
+    #[arg(long, value_name = "TIME")]
+    from: String,
+    /// Last day or time, which is included; now without it.
+    #[arg(long, value_name = "TIME")]
+    to: Option<String>,
+    /// Id of the schedule, if the job has several.
+    #[arg(long, value_name = "ID")]
+    schedule: Option<String>,
+    /// Set an environment variable in these runs; may be repeated.
+    #[arg(short, long, value_name = "NAME=VALUE", value_parser = variable)]
+    env: Vec<(String, String)>,
+    /// Priority of these runs from 0 to 100, instead of that of their jobs.
+    #[arg(long, value_name = "N")]
+    priority: Option<u8>,
+    /// Show the number of due times, and start nothing.
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    common: QueryFlags,
+}
+
+pub(super) async fn run(flags: BackfillFlags) -> anyhow::Result<()> {
+    let request = Backfill {
+        from: flags.from,
+        to: flags.to,
+        schedule: flags.schedule,
+        priority: flags.priority,
+        env: flags.env.into_iter().collect(),
+    };
+    let api = JobClient::connect(&flags.common.masters).await?;
+    let result = api.backfill(&flags.job, &request, flags.dry_run).await?;
+    show(&flags.common, &result, || {
+        report(&flags.job, &result, flags.dry_run)
+    })
+}
+
+fn report(job: &str, result: &Backfilled, is_dry_run: bool) -> String {
+    let verb = if is_dry_run { "would queue" } else { "queued" };
+    let mut lines = vec![format!(
+        "{job}: {verb} {} due time(s) from {} to {}",
+        result.due_times, result.first.local, result.last.local
+    )];
+    lines.push(match result.sequential {
+        true => "they run one after the other".to_owned(),
+        false => "they start in order and may overlap, since concurrencyPolicy is ALLOW".to_owned(),
+    });
+    if result.skipped > 0 {
+        lines.push(format!(
+            "{} other(s) already have an unfinished run",
+            result.skipped
+        ));
+    }
+    if !is_dry_run {
+        lines.push(format!(
+            "see 'regency job status {job}', or end them with 'regency job stop {job}'"
+        ));
+    }
+    lines.join("\n")
+}
