@@ -2,6 +2,7 @@
 
 mod attach;
 mod authorize;
+mod backlog;
 mod convert;
 #[cfg(test)]
 mod entry_tests;

@@ -29,7 +29,7 @@ use super::attach::{MESSAGE_ROOM, Outbox, SessionEnded};
 use super::pings::{Pinger, ms};
 use super::resync::ResyncParts;
 use super::send_queue::SendQueue;
-use super::{authorize, convert, executor, incoming, notices, outgoing};
+use super::{authorize, backlog, convert, executor, incoming, notices, outgoing};
 use crate::failpoint::failpoint;
 use crate::leader::{AttachmentEnd, Leader, Mail, Mailbox};
 use crate::metrics::mesos::{self, Count, count_either};
@@ -132,7 +132,7 @@ impl<'a> SessionDriver<'a> {
             let step = tokio::select! {
                 message = arrivals.observe(incoming.message(), || driver.record_contact()) => {
                     let Ok(Some(message)) = message else { return Ok(()) };
-                    driver.read(message).boxed()
+                    driver.read_backlog(message, incoming).boxed()
                 }
                 room = outbox.wait_for_room(), if !driver.unsent.is_empty() => {
                     room?;
@@ -162,6 +162,27 @@ impl<'a> SessionDriver<'a> {
             };
             step.await?;
         }
+    }
+
+    /// Handles a message together with the reports that wait behind it.
+    async fn read_backlog(
+        &mut self,
+        mut first: wire::AgentMessage,
+        incoming: &mut AgentMessages,
+    ) -> Result<(), SessionEnded> {
+        let mut stream = Ok(());
+        let arrived = std::iter::from_fn(|| match incoming.message().now_or_never()? {
+            Ok(Some(message)) => Some(message),
+            Ok(None) | Err(_) => {
+                stream = Err(SessionEnded);
+                None
+            }
+        });
+        let next = backlog::join_reports(&mut first, arrived);
+        for message in std::iter::once(first).chain(next) {
+            self.read(message).await?;
+        }
+        stream
     }
 
     /// Handles a message of the agent, which may be a part of a resync.

@@ -61,6 +61,9 @@ impl<H: Host> Driver<H> {
         actions: Vec<Action>,
     ) -> anyhow::Result<Vec<Action>> {
         self.volumes_to_destroy.extend(volumes);
+        if self.outage.is_none() {
+            records = self.deferred.due(records, &actions);
+        }
         if self.outage.is_none()
             && !records.is_empty()
             && let Err(error) = self.write_step(&mut records).await?

@@ -24,8 +24,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use regency_agent_core::{
-    CheckpointCursors, ContainerId, Core, Cx, IdSource, Input, LaunchId, RecoveredProcess, Step,
-    StreamNo,
+    CheckpointCursors, ContainerId, Core, Cx, DeferredRecords, IdSource, Input, LaunchId,
+    RecoveredProcess, Step, StreamNo,
 };
 use regency_rpc::proto::regency::agent::v1 as rpc;
 use regency_runtime::{Clock, IdGenerator, RandomIds, SystemClock};
@@ -63,6 +63,8 @@ pub(crate) struct Driver<H> {
     log: Option<Log>,
     /// The cursors of the last checkpoint.
     written: CheckpointCursors,
+    /// Empty during an outage.
+    deferred: DeferredRecords,
     outage: Option<DiskOutage>,
     /// Volumes whose data must go before the next checkpoint.
     volumes_to_destroy: VecDeque<Bytes>,
@@ -114,6 +116,7 @@ impl<H: Host> Driver<H> {
     ) -> Self {
         Self {
             written: CheckpointCursors::from(core.durable()),
+            deferred: DeferredRecords::default(),
             outage: None,
             volumes_to_destroy: VecDeque::new(),
             failed_starts: Vec::new(),

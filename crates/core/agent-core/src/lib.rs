@@ -24,7 +24,8 @@
 //! [`message`] (protocol with the master), [`step`] (output), [`machine`] (transitions).
 
 pub mod check;
-pub mod durable;
+pub mod deferral;
+mod durable;
 pub mod executor;
 pub mod exit;
 pub mod launch;
@@ -37,6 +38,7 @@ pub mod step;
 pub mod update;
 
 pub use check::{CheckResult, CheckStatus, HealthRule, KillCause};
+pub use deferral::DeferredRecords;
 pub use durable::{DurableState, Record, Task, TaskPhase};
 pub use executor::{
     Executor, ExecutorEvent, ExecutorPhase, ExecutorUpdate, InstanceId, Subscription,
