@@ -3,9 +3,9 @@
 
 use croner::Cron;
 use croner::parser::CronParser;
-use jiff::Timestamp;
-use jiff::civil::{Date, DateTime, Time};
+use jiff::civil::{Date, DateTime};
 use jiff::tz::{AmbiguousOffset, TimeZone};
+use jiff::{SignedDuration, Timestamp};
 use regency_api::jobs::DueTime;
 use regency_types::WallTime;
 use schemars::JsonSchema;
@@ -232,10 +232,17 @@ impl Timetable {
             // The parser of local times would ignore the name of a zone.
             Err(_) if text.contains('[') => return None,
             Err(_) if text.contains(['T', 't', ' ']) => self.resolve(text.parse().ok()?)?,
-            Err(_) => self.resolve(text.parse::<Date>().ok()?.to_datetime(match end {
-                RangeEnd::First => Time::MIN,
-                RangeEnd::Last => Time::MAX,
-            }))?,
+            Err(_) => {
+                let day: Date = text.parse().ok()?;
+                match end {
+                    RangeEnd::First => self.resolve(day.into())?,
+                    // Its last hour may be skipped or repeated.
+                    RangeEnd::Last => self
+                        .resolve(day.tomorrow().ok()?.into())?
+                        .checked_sub(SignedDuration::from_millis(1))
+                        .ok()?,
+                }
+            }
         };
         u64::try_from(instant.as_millisecond())
             .ok()
@@ -398,5 +405,17 @@ mod tests {
         ] {
             assert_eq!(warning(plain, Dialect::Cron), None);
         }
+    }
+
+    #[test]
+    fn a_day_ends_after_its_repeated_last_hour() {
+        let table = Timetable::new(
+            "@hourly",
+            time_zone("America/Santiago").unwrap(),
+            Dialect::Cron,
+        )
+        .unwrap();
+        let end = table.parse_time("2024-04-06", RangeEnd::Last).unwrap();
+        assert_eq!(table.describe(end).local, "2024-04-06T23:59:59.999-04:00");
     }
 }

@@ -2,7 +2,7 @@
 //! the status shows them, so the reported reason is the real one.
 
 use crate::conditions::unfinished_ancestor;
-use crate::run::{Due, Outcome, Run};
+use crate::run::{Outcome, Run};
 use crate::spec::{ConcurrencyPolicy, Condition};
 use crate::{Catalog, JobId, RunKey};
 
@@ -120,24 +120,28 @@ pub(crate) fn rivals_after_restore<'a>(
     catalog: &'a Catalog,
     run: &'a Run,
 ) -> impl Iterator<Item = &'a Run> {
-    let allows_overlap = |due: &Due| {
-        let mut schedules = catalog
-            .definition(&due.job)
-            .into_iter()
-            .flat_map(|it| &it.job.schedules);
-        !run.origin.is_exclusive
-            && schedules.all(|it| it.concurrency_policy == ConcurrencyPolicy::Allow)
+    let forbids_overlap = |run: &Run| {
+        run.origin.is_exclusive
+            || (!run.origin.is_backfill && policy(catalog, run) == Some(ConcurrencyPolicy::Forbid))
     };
-    let has_rivals = catalog.state.ancestors().next().is_some()
-        && !run.origin.due.as_ref().is_none_or(allows_overlap);
+    let has_rivals = catalog.state.ancestors().next().is_some() && forbids_overlap(run);
     let workflow = has_rivals.then(|| catalog.workflow_runs(&run.key.id));
     let unfinished = workflow
         .into_iter()
         .flatten()
         .flat_map(|it| catalog.unfinished_runs(&it.key.job));
-    unfinished.map(|it| &**it).filter(|it| {
-        (it.origin.is_exclusive || run.origin.is_exclusive)
-            && it.origin.due.is_some()
-            && it.key.id != run.key.id
-    })
+    unfinished
+        .map(|it| &**it)
+        .filter(move |it| it.key.id != run.key.id && forbids_overlap(it))
+}
+
+/// That of the schedule which has started the run.
+fn policy(catalog: &Catalog, run: &Run) -> Option<ConcurrencyPolicy> {
+    let due = run.origin.due.as_ref()?;
+    let mut schedules = catalog.definition(&due.job)?.job.schedules.iter();
+    Some(
+        schedules
+            .find(|it| it.id == due.schedule)?
+            .concurrency_policy,
+    )
 }

@@ -74,11 +74,7 @@ impl Observation<'_> {
     ) {
         if ended.outcome == Outcome::Succeeded
             && run.limits.output_bytes > 0
-            && let Some(task) = self
-                .inputs
-                .catalog
-                .task_of(self.run, attempt)
-                .or_else(|| self.completed_task(attempt))
+            && let Some(task) = self.inputs.catalog.task_of(self.run, attempt)
             && let Some(file) = decode(&task.status).data
             && let Err(why) = outputs::record(run, &file)
         {
@@ -219,12 +215,14 @@ impl Observation<'_> {
                 ended(Outcome::Preempted, "preempted")
             }
             TaskState::Killed if self.run.stop.is_some() => ended(Outcome::Stopped, message),
-            TaskState::Killed | TaskState::GoneByOperator if has_reason(Reason::AgentDraining) => {
+            TaskState::Killed | TaskState::GoneByOperator
+                if has_reason(Reason::AgentDraining) && self.run.is_drain_free() =>
+            {
                 ended(Outcome::Preempted, DRAINED)
             }
             TaskState::Killed => ended(
                 Outcome::Failed,
-                &format!("killed by an operator: {message}"),
+                &format!("killed by an operator or a drain: {message}"),
             ),
             TaskState::Failed
                 if has_reason(Reason::ContainerLaunchFailed) && exit_status(message).is_none() =>

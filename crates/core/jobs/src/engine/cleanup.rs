@@ -8,6 +8,7 @@ use regency_workload::store::{Capacity, Owner};
 
 use super::Inputs;
 use crate::JobId;
+use crate::conditions::ancestors;
 use crate::document::Key;
 use crate::draft::Draft;
 use crate::job::{Job, Revision};
@@ -103,10 +104,18 @@ fn prune_runs(
         PruneReason::Room { kept, .. } => (kept, SHORT_RETENTION),
     };
     let mut record = None;
-    let last_failure = LazyCell::new(|| {
-        let recent = job.finished.iter().rev().take(inputs.limits.runs_kept);
-        let mut recent = recent.filter_map(|(_, run)| catalog.run_of(id, run));
-        recent.find(|run| run.is_unsuccessful()).map(|run| &run.key)
+    // A backfill displaces neither.
+    let last_run_and_failure = LazyCell::new(|| {
+        let newest_first = || {
+            catalog
+                .finished_runs(id)
+                .rev()
+                .filter(|run| !run.origin.is_backfill)
+        };
+        let failure = newest_first()
+            .take(inputs.limits.runs_kept)
+            .find(|run| run.is_unsuccessful());
+        [newest_first().next(), failure].map(|run| run.map(|it| &it.key))
     });
     // A failure that is kept would be a problem again without the backfill that has made up for it.
     let failed_times = LazyCell::new(|| {
@@ -147,7 +156,7 @@ fn prune_runs(
             continue;
         }
         if draft.is_changed(&Key::Run(run.key.clone()))
-            || (is_current && *last_failure == Some(&run.key))
+            || (is_current && last_run_and_failure.contains(&Some(&run.key)))
             || is_needed(inputs, run, draft)
             || (is_current && (serves_retry(inputs, run, reason) || closes_gap(run)))
         {
@@ -180,7 +189,14 @@ fn is_needed(inputs: Inputs<'_>, run: &Run, draft: &Draft<'_>) -> bool {
 fn serves_retry(inputs: Inputs<'_>, run: &Run, reason: PruneReason) -> bool {
     let workflow = || inputs.catalog.workflow_runs(&run.key.id);
     let has_outputs = || workflow().any(|it| !it.outputs.is_empty());
-    (!run.is_unsuccessful() && has_outputs() && workflow().any(|it| it.is_unsuccessful()))
+    let is_followed_by = |other: &Run| {
+        ancestors(inputs.catalog, other, |_| true)
+            .iter()
+            .any(|it| it.key == run.key)
+    };
+    // A failure keeps only the failures before it, or none would ever go.
+    let is_needed_by = |failure: &Run| !run.is_unsuccessful() || is_followed_by(failure);
+    (has_outputs() && workflow().any(|it| it.is_unsuccessful() && is_needed_by(it)))
         || (matches!(reason, PruneReason::Age)
             && workflow().any(|it| it.is_backfill_gap(inputs.now)))
 }

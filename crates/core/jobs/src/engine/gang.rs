@@ -5,7 +5,9 @@ use regency_types::{ClusterTime, DurationMs, TaskState};
 
 use super::attempt::{Observation, Verdict};
 use super::progress::RELAUNCH_DELAY;
-use crate::run::{ActiveAttempt, EndedAttempt, GangAbort, IndexSet, Outcome, PendingRetry, Run};
+use crate::run::{
+    ActiveAttempt, DRAINED, EndedAttempt, GangAbort, IndexSet, Outcome, PendingRetry, Run,
+};
 
 /// Records the end of one member. Until the last has ended, those that did not succeed count as waiting.
 pub(super) fn record_end(
@@ -32,6 +34,8 @@ pub(super) fn record_end(
             (ended, true)
         }
         Verdict::Ended(ended) => {
+            // Other members may have failed first, on their connections to this one.
+            run.abort.take_if(|_| ended.message == DRAINED);
             let is_held = ended.outcome == Outcome::Lost && seen.inputs.catalog.is_held(seen.run);
             let is_free = is_held || ended.outcome == Outcome::Preempted;
             (ended, is_free)

@@ -116,7 +116,7 @@ fn start_workflow(
     );
     let workflow = Graph::new(catalog, &[]).workflow(job);
     let all_unfinished = || workflow.iter().flat_map(|id| catalog.unfinished_runs(id));
-    // A backfill is waited for: it costs no due time, and none replaces it.
+    // A backfill is waited for: the policy applies only among the other runs.
     let mut unfinished = all_unfinished().filter(|it| !it.origin.is_backfill);
     if policy == ConcurrencyPolicy::Forbid
         && (unfinished.any(|it| draft.run(&it.key).is_some_and(|it| it.end.is_none()))
@@ -126,9 +126,11 @@ fn start_workflow(
     {
         return Start::Missed(MissCause::Overlap);
     }
+    let follows_backfill =
+        policy != ConcurrencyPolicy::Allow && all_unfinished().any(|it| it.origin.is_backfill);
     let is_exclusive = match policy {
         ConcurrencyPolicy::Allow => false,
-        ConcurrencyPolicy::Forbid => all_unfinished().any(|it| it.origin.is_backfill),
+        ConcurrencyPolicy::Forbid => follows_backfill,
         ConcurrencyPolicy::Replace | ConcurrencyPolicy::Queue => true,
     };
     let trigger = Trigger {
@@ -164,6 +166,7 @@ fn start_workflow(
         return Start::NextRound;
     }
     for mut run in runs {
+        run.awaits_turn = follows_backfill;
         if schedule.dialect == Dialect::Metronome && run.parents.is_empty() && !is_exclusive {
             run.starting_deadline_seconds = Some(schedule.starting_deadline_seconds);
         }

@@ -32,10 +32,13 @@ impl Planner<'_> {
         let timetable = schedule.timetable().map_err(Error::Conflict)?;
         let in_range = self.due_times(&timetable, request, RUNS_MAX / ids.len())?;
         let taken = self.taken_times(id, &ids, schedule);
-        let times: Vec<_> = in_range.iter().filter(|it| !taken.contains(it)).collect();
+        let times: Vec<_> = in_range
+            .iter()
+            .filter(|it| !taken.contains(it) && !self.is_imminent(id, schedule, **it))
+            .collect();
         let Some((first, last)) = times.first().zip(times.last()) else {
             return Err(Error::Conflict(format!(
-                "All {} due time(s) have an unfinished run; 'regency job history {id}' lists them",
+                "All {} due time(s) have an unfinished run, or are about to start; 'regency job history {id}' lists them",
                 in_range.len()
             )));
         };
@@ -104,6 +107,16 @@ impl Planner<'_> {
             None => return Ok(times),
         };
         Err(Error::invalid("/to", refusal))
+    }
+
+    /// Whether the schedule has yet to handle a past due time, and may still start it.
+    fn is_imminent(&self, id: &JobId, schedule: &Schedule, time: WallTime) -> bool {
+        let record = &self.catalog.jobs[id].record;
+        let handled = record.schedules.get(&schedule.id).and_then(|it| it.handled);
+        schedule.enabled
+            && record.paused.is_none()
+            && handled.is_some_and(|it| it < time)
+            && self.cx.wall.0 - time.0 <= u64::from(schedule.starting_deadline_seconds) * 1000
     }
 
     /// The due times of a schedule that have an unfinished run.

@@ -85,6 +85,10 @@ impl Planner<'_> {
             retry_request: self.digest.clone(),
             submitted: self.cx.now,
             started: None,
+            has_children: self
+                .catalog
+                .workflow_runs(&ended.key.id)
+                .any(|it| it.parents.iter().any(|parent| parent.id == ended.key.job)),
             awaits_turn: false,
             starting_deadline_seconds: None,
             stop: None,

@@ -10,7 +10,7 @@ use serde_json::Value;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{Planner, Subject};
-use crate::conditions::{skip_if_failure_is_left_out, survives_stop};
+use crate::conditions::{skip_if_failure_is_left_out, survives_stop, unstarted_backfill_steps};
 use crate::run::{IndexSet, Origin, Outcome, Run, short_message};
 use crate::spec::{JobSpec, PRIORITY_MAX, check_gang_bytes};
 use crate::workflow::{Graph, Trigger, in_dependency_order};
@@ -159,7 +159,10 @@ impl<'a> Planner<'a> {
     pub(super) fn stop_all(&mut self, id: &JobId) -> Result<Subject, Error> {
         self.stoppable_job(id)?;
         // The newest first, so that none of them starts in the room of one that was stopped.
-        let runs: Vec<_> = self.catalog.unfinished_runs(id).rev().collect();
+        let named = self.catalog.unfinished_runs(id).rev();
+        let runs: Vec<_> = named
+            .flat_map(|run| unstarted_backfill_steps(self.catalog, run).chain([run]))
+            .collect();
         let users: BTreeSet<RunAs> = runs
             .iter()
             .filter_map(|run| Some(self.catalog.definition_of(run)?.run_as().for_stopping()))

@@ -72,7 +72,7 @@ pub(crate) struct Run {
     pub(crate) created: WallTime,
     /// The time of its creation, its last retry or its turn in a backfill, from which its deadlines count.
     pub(crate) submitted: ClusterTime,
-    /// Whether its turn in a backfill has not come yet.
+    /// Whether its turn in or after a backfill has not come yet.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) awaits_turn: bool,
     /// It is given up if it has launched nothing after this time.

@@ -26,6 +26,11 @@ pub(crate) struct RunLimits {
 }
 
 impl Run {
+    /// Whether it has reserved the room for an attempt that a drain ends.
+    pub(crate) fn is_drain_free(&self) -> bool {
+        self.limits != RunLimits::default()
+    }
+
     /// Gives the run this definition, and reserves the room that it can take with it.
     pub(crate) fn use_definition(&mut self, definition: &Definition, limits: RunLimits) {
         let spec = &definition.job.run;

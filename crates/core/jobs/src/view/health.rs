@@ -202,10 +202,10 @@ impl View<'_> {
 
     /// The due times whose newest run is a failure in a backfill.
     fn backfill_gaps(&self, job: &JobId) -> Option<String> {
-        let backfilled = self
-            .catalog
-            .finished_runs(job)
-            .filter(|it| it.origin.is_backfill);
+        let backfilled = self.catalog.finished_runs(job).filter(|it| {
+            it.origin.is_backfill
+                && (it.exit_status() == Some(0) || it.is_backfill_gap(self.reader.now))
+        });
         let newest: BTreeMap<_, _> = backfilled
             .filter_map(|run| Some((run.origin.due.as_ref()?.time, run)))
             .collect();

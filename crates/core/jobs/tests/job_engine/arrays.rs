@@ -75,3 +75,20 @@ fn a_drain_costs_neither_a_retry_nor_room_in_the_store() {
         assert_eq!(jobs.states("sweep"), [RunState::Failed]);
     }
 }
+
+#[test]
+fn a_gang_starts_again_although_a_member_fails_before_the_drained_one_has_ended() {
+    let mut jobs = Jobs::new(&[job("train", json!({"gang": 2}))]);
+    jobs.submit("train");
+    jobs.settle();
+    jobs.exit(1);
+    let status = TaskStatus {
+        reason: Some(Reason::AgentDraining.into()),
+        ..TaskStatus::default()
+    };
+    jobs.cluster
+        .report_status(&jobs.tasks()[0], TaskState::Killed, &status);
+    jobs.settle();
+    jobs.pass(1);
+    assert_eq!(jobs.running(), ["train.0", "train.1"]);
+}

@@ -126,3 +126,41 @@ fn after_a_restore_a_released_run_waits_for_a_later_one_that_is_running() {
     jobs.exit(0);
     assert_eq!(jobs.states("daily"), [Running, Waiting, Succeeded]);
 }
+
+#[test]
+fn its_stop_cleans_up_only_what_has_begun_and_keeps_the_last_scheduled_failure() {
+    let mut jobs = daily("QUEUE", json!({}));
+    jobs.limits.runs_kept = 1;
+    jobs.pass(DAY_SECONDS);
+    jobs.exit(1);
+    let mut clean_up = child("clean-up", &["daily"]);
+    clean_up["dependencies"][0]["condition"] = json!("done");
+    jobs.request(&Request::Apply(clean_up)).unwrap();
+    backfill(&mut jobs, "1970-01-03", "1970-01-05").unwrap();
+    jobs.request(&Request::StopAll(job_id("daily"))).unwrap();
+    jobs.report(TaskState::Killed, "");
+    jobs.exit(0);
+    assert_eq!(
+        jobs.states("clean-up"),
+        [Succeeded, RunState::Stopped, RunState::Stopped]
+    );
+    jobs.pass(7200);
+    assert_eq!(runbooks(&jobs), ["job-failed"]);
+}
+
+#[test]
+fn it_leaves_an_overdue_time_to_the_schedule_whose_deadline_waits_too() {
+    let mut jobs = daily("FORBID", json!({"deadlineSeconds": 100}));
+    jobs.cluster.now += DurationMs::from_secs(DAY_SECONDS);
+    assert_eq!(
+        backfill(&mut jobs, "1970-01-10", "1970-01-12")
+            .unwrap()
+            .skipped,
+        1
+    );
+    for _ in 0..3 {
+        jobs.pass(90);
+        jobs.exit(0);
+    }
+    assert_eq!(jobs.states("daily"), [Succeeded; 3]);
+}

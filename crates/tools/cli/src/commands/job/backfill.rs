@@ -60,7 +60,7 @@ fn report(job: &str, result: &Backfilled, is_dry_run: bool) -> String {
     });
     if result.skipped > 0 {
         lines.push(format!(
-            "{} other(s) already have an unfinished run",
+            "{} other(s) have an unfinished run, or are about to start",
             result.skipped
         ));
     }
