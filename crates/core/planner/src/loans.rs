@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use prost::Message as _;
 use regency_allocator::ClusterView;
 use regency_resources::{Quantities, Sign, Tally, role};
-use regency_state::model::{Framework, Task};
+use regency_state::model::{Agent, Framework, Task};
 use regency_state::{State, charged};
 use regency_types::ClusterTime;
 use regency_wire::v1::TaskInfo;
@@ -57,7 +57,7 @@ pub fn reclaimable(
 #[derive(Debug, Default)]
 pub struct Loans {
     state: State,
-    /// The resources of preemptible tasks, by pool.
+    /// The resources of preemptible tasks on agents that take work, by pool.
     preemptible: BTreeMap<String, Tally>,
     /// For each lender, the last time at which an outside framework wanted offers in it, or may have.
     last_wanted: BTreeMap<String, ClusterTime>,
@@ -94,9 +94,24 @@ impl Loans {
 
     fn follow_tasks(&mut self, state: &State) {
         let before = std::mem::replace(&mut self.state, state.clone());
-        for change in state.tasks_since(&before) {
-            for (sign, task) in [(Sign::Plus, change.after), (Sign::Minus, change.before)] {
-                if let Some(task) = task.filter(|it| it.is_charged() && is_preemptible(it)) {
+        let mut changed: BTreeSet<_> = state
+            .tasks_since(&before)
+            .filter_map(|it| Some(&it.after.or(it.before)?.key))
+            .collect();
+        for change in state.agents_since(&before) {
+            if let Some((old, new)) = change.before.zip(change.after)
+                && takes_work(old) != takes_work(new)
+            {
+                changed.extend(&new.tasks);
+            }
+        }
+        for key in changed {
+            for (sign, state) in [(Sign::Plus, state), (Sign::Minus, &before)] {
+                if let Some(task) = state.task(key)
+                    && task.is_charged()
+                    && state.agent(&task.agent).is_some_and(|it| takes_work(it))
+                    && is_preemptible(task)
+                {
                     let pool = role::top(&task.role).to_owned();
                     let tally = self.preemptible.entry(pool).or_default();
                     tally.count(sign, charged(&task.resources).iter());
@@ -132,6 +147,11 @@ impl Loans {
             }
         }
     }
+}
+
+/// Elsewhere the room of a borrower is of no use to its lender.
+fn takes_work(agent: &Agent) -> bool {
+    !agent.deactivated && agent.evacuation.is_none()
 }
 
 fn is_preemptible(task: &Task) -> bool {

@@ -158,6 +158,26 @@ fn borrowers_do_not_keep_a_framework_from_resources_outside_of_all_guarantees() 
 }
 
 #[test]
+fn borrowers_on_a_deactivated_agent_cover_no_guarantee() {
+    let mut it = Pools::new(
+        2,
+        json!({"owner": {"guarantee": {"cpus": 4}, "lend": true}, "guest": {}}),
+    );
+    it.start(
+        "spot",
+        json!({"pools": ["guest"], "preemptible": true, "cpus": 4}),
+    );
+    let agent = it.jobs.tasks()[0].agent.clone();
+    it.jobs
+        .commit(Command::DeactivateAgent(regency_state::DeactivateAgent {
+            agent,
+        }));
+    it.subscribe("other", 100);
+    it.pass(60);
+    assert_eq!(it.running(), json!({"spot": 1}));
+}
+
+#[test]
 fn a_higher_pool_preempts_a_lower_one_only_above_its_guarantee() {
     let low = json!({"guarantee": {"cpus": 3}, "minRunTimeSeconds": 0});
     let mut it = Pools::new(2, json!({"low": low, "high": {"priority": 60}, "peer": {}}));
