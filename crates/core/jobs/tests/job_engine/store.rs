@@ -186,3 +186,26 @@ fn jobs_with_a_lifetime_go_after_their_workflow_has_ended() {
     }
     assert_eq!(jobs.documents(), ["jobs/head", "jobs/job/unused@1"]);
 }
+
+#[test]
+fn documents_of_feature_level_15_keep_their_meaning() {
+    let mut jobs = Jobs::new(&[]);
+    let lines = include_str!("../../../../../master/src/documents/fixtures/level-15.txt").lines();
+    let writes = lines
+        .map(|it| it.split_once(' ').unwrap())
+        .map(|(key, value)| DocumentWrite {
+            key: key.to_owned(),
+            expected: None,
+            value: Some(value.into()),
+            principal: None,
+        });
+    jobs.commit(Command::WriteDocuments(WriteDocuments {
+        writes: writes.collect(),
+    }));
+    let extract = jobs.status("extract");
+    assert_eq!(extract.summary.paused_ms, Some(950_400_000));
+    assert_eq!(extract.definition["schedules"][0]["dialect"], "METRONOME");
+    assert!(extract.runs[0].backfill);
+    assert_eq!(extract.runs[1].outputs["ROWS"], "7");
+    assert_eq!(jobs.runs("sweep")[0].indexes.skipped, 7);
+}
