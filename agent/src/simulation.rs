@@ -25,7 +25,7 @@ use tokio::task::JoinSet;
 
 use crate::containerizer::abilities;
 use crate::containerizer::isolation::Isolation;
-use crate::containerizer::tasks::TaskEvent;
+use crate::containerizer::tasks::{OutputFileError, TaskEvent};
 use crate::containerizer::volumes::VolumeError;
 use crate::flags::AgentFlags;
 use crate::run::{EVENTS_MAX, timing};
@@ -250,6 +250,10 @@ impl Host for SimulatedHost {
 
     fn grant_resources(&mut self, _: &DurableState, _: &Launch) -> anyhow::Result<()> {
         Ok(())
+    }
+
+    fn read_output(&self, _: &AgentId, _: &Launch) -> Option<Result<Bytes, OutputFileError>> {
+        None
     }
 
     fn keep(&mut self, id: LaunchId, held: ContainerId) {

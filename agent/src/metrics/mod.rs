@@ -130,6 +130,8 @@ regency_telemetry::catalogue! {
         [REASON => ["plain", "executor_unauthenticated", "executor_unauthorized"]];
     /// Bytes of `stdout` and `stderr` that are gone: `rotated` beyond `--max-rotated-files`, or `unwritten`, as on a full disk.
     OUTPUT_DROPPED_BYTES_TOTAL = "regency_agent_output_dropped_bytes_total", Counter, Process, [REASON => DropCause::NAMES];
+    /// Tasks that failed because their file `$REGENCY_OUTPUT` was too large or unreadable.
+    OUTPUT_FILES_REFUSED_TOTAL = "regency_agent_output_files_refused_total", Counter, Process;
     /// Bytes of sandboxes and logs that operators read.
     FILE_BYTES_TOTAL = "regency_agent_file_bytes_total", Counter, Process;
 

@@ -10,7 +10,7 @@ use regency_types::AgentId;
 
 use crate::containerizer::checks::Checks;
 use crate::containerizer::launcher::PreparedShim;
-use crate::containerizer::tasks::Tasks;
+use crate::containerizer::tasks::{OutputFileError, Tasks};
 use crate::containerizer::volumes::VolumeError;
 
 /// A host that runs processes. Results of its operations arrive later, each as a
@@ -63,6 +63,13 @@ pub(crate) trait Host: Send {
 
     /// Ends a process.
     fn destroy(&mut self, id: &LaunchId);
+
+    /// The content of the output file of a task that has ended; `None` if it requested no file.
+    fn read_output(
+        &self,
+        agent: &AgentId,
+        launch: &Launch,
+    ) -> Option<Result<Bytes, OutputFileError>>;
 
     /// A process is gone, or never came.
     fn ended(&mut self, id: &LaunchId);
@@ -143,6 +150,14 @@ impl Host for LocalHost {
 
     fn destroy(&mut self, id: &LaunchId) {
         self.tasks.destroy(id);
+    }
+
+    fn read_output(
+        &self,
+        agent: &AgentId,
+        launch: &Launch,
+    ) -> Option<Result<Bytes, OutputFileError>> {
+        self.tasks.read_output(agent, launch)
     }
 
     fn ended(&mut self, id: &LaunchId) {

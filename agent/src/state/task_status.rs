@@ -68,7 +68,9 @@ fn status(
         Source::Executor => WireSource::Executor,
     };
     let running = update.state == TaskState::Running;
-    let description = Some(&report.description).filter(|known| running && !known.is_empty());
+    let finished = update.state == TaskState::Finished;
+    let description =
+        Some(&report.description).filter(|known| (running || finished) && !known.is_empty());
     // This agent encoded it.
     let description = description.and_then(|known| v1::TaskStatus::decode(known.clone()).ok());
     let task_id = report.id.key.task.to_string();
@@ -90,16 +92,29 @@ fn status(
         timestamp: Some(update.timestamp.as_secs_f64()),
         uuid: Some(Bytes::copy_from_slice(&update.uuid.to_bytes())),
         container_status: by_executor
-            .then(|| container_status(report, constants, description.as_ref())),
-        // Only with the first news of that it runs, as in Mesos (docker/executor.cpp).
+            .then(|| container_status(report, constants, description.as_ref().filter(|_| running))),
+        // Docker's comes only with the first TASK_RUNNING, as in Mesos (docker/executor.cpp).
         data: description
             .filter(|_| update.reason.is_none())
+            .filter(|known| finished == (known.state == TaskState::Finished.number()))
             .and_then(|known| known.data),
         healthy: update.healthy,
         check_status: update.check_status.map(check_status),
         limitation: limitation(&update.limitation),
         ..v1::TaskStatus::default()
     }
+}
+
+/// A task's description with the content of its output file as `data`. The state marks that as the data of TASK_FINISHED;
+/// it replaces the output of `docker inspect`, whose container has ended.
+pub(crate) fn with_output(description: &Bytes, output: Bytes) -> Bytes {
+    let status = v1::TaskStatus {
+        state: TaskState::Finished.number(),
+        data: Some(output),
+        // This agent encoded it.
+        ..v1::TaskStatus::decode(description.clone()).unwrap_or_default()
+    };
+    status.encode_to_vec().into()
 }
 
 /// The resources that were exceeded, when there are any.
@@ -181,7 +196,10 @@ pub(crate) fn for_operator(
         latest_state: task.latest_state,
         task_info: Bytes::new(),
     };
-    status(update, &report, constants, agent_id)
+    let mut status = status(update, &report, constants, agent_id);
+    // The right to view a task does not cover a file of its sandbox.
+    status.data.take_if(|_| update.state == TaskState::Finished);
+    status
 }
 
 /// The newest status of a task whose updates are all acknowledged, rebuilt from the checkpoints.

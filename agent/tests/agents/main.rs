@@ -14,6 +14,7 @@ mod limits;
 mod malformed;
 mod operator;
 mod output;
+mod output_file;
 mod released;
 mod restarts;
 mod security;

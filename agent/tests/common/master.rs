@@ -79,7 +79,7 @@ impl ClusterState {
         }
     }
 
-    fn acknowledge(&mut self, task: &str, generation: u64, uuid: Bytes) {
+    pub(crate) fn acknowledge(&mut self, task: &str, generation: u64, uuid: Bytes) {
         self.commands
             .push(rpc::command::Command::Acknowledge(rpc::Acknowledge {
                 framework_id: FRAMEWORK.to_owned(),

@@ -24,6 +24,9 @@ pub(crate) enum SpecError {
     /// It requests an isolation feature that its container cannot have.
     #[error("{0}")]
     Container(String),
+    /// The limit of its output file is no number.
+    #[error("the variable REGENCY_OUTPUT_BYTES_MAX is {0:?}; give a number of bytes")]
+    OutputLimit(String),
     /// Its volumes are invalid.
     #[error("{0}")]
     Volumes(String),

@@ -1,6 +1,6 @@
 //! Launch setup for tasks and executors that run in Docker, and the `docker exec` command of their checks.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use prost::Message;
 use regency_agent_core::{ContainerId, Executor, InstanceId, Launch};
@@ -9,7 +9,7 @@ use regency_wire::{resources, v1};
 
 use super::sandbox::{self, SandboxPlan};
 use super::spec::{Runnable, TaskSetup, confinement, owner_for};
-use super::{environment, grants};
+use super::{environment, grants, output_file};
 use crate::containerizer::docker::arguments::{
     self, ContainerSettings, MesosImage, Variables, is_docker,
 };
@@ -34,6 +34,7 @@ struct Workload {
     grant: Grant,
     variables: Vec<(String, String)>,
     secrets: Vec<(String, String)>,
+    output_variable: Option<(String, String)>,
 }
 
 fn docker_of(context: &LaunchContext) -> Result<&Docker, SpecError> {
@@ -58,6 +59,7 @@ pub(super) fn task_setup(
         grant: grants::for_task(launch, &task)?,
         variables: environment::for_docker_task(context, agent_id, launch, &framework, &task),
         secrets: Vec::new(),
+        output_variable: output_file::variable(&task, Path::new(arguments::SANDBOX))?,
     };
     setup(context, occupant, &framework, task)
 }
@@ -77,6 +79,7 @@ pub(super) fn executor_setup(
         link: sandbox::latest(&sandbox),
         sandbox,
         asker: VolumeConsumer::Docker,
+        output_variable: None,
         grant: grants::for_executor(executor, &info)?,
         variables: environment::for_docker_executor(context, agent_id, id, executor),
         secrets: environment::token(context, id, executor)
@@ -129,7 +132,9 @@ fn setup(
     // Marathon's `TaskBuilder` sets it, and log shippers filter by it.
     let task_id = Some(task.task_id.value.clone()).filter(|it| !it.is_empty());
     labels.extend(task_id.map(|it| ("MESOS_TASK_ID", it)));
+    let creates_output_file = occupant.output_variable.is_some();
     let given = ContainerSettings {
+        overrides: Vec::from_iter(occupant.output_variable),
         name: docker::name(container),
         sandbox: sandbox.clone(),
         is_in_group: asker == VolumeConsumer::DockerInGroup,
@@ -167,6 +172,7 @@ fn setup(
     Ok(TaskSetup {
         work: Runnable::Docker(Box::new(order), grant),
         plan,
+        creates_output_file,
         uris: task.command.map(|command| command.uris).unwrap_or_default(),
     })
 }

@@ -21,6 +21,7 @@
 //! | `MESOS_EXECUTOR_AUTHENTICATION_TOKEN` | only of executors, on an agent with TLS, authentication or ACLs |
 //! | `MESOS_TASK_ID`, `MESOS_CONTAINER_IP` | only of tasks; the agent's address |
 //! | `MESOS_ALLOCATION_ROLE` | only of tasks: the role it was launched for |
+//! | `REGENCY_OUTPUT` | only of tasks that request an [output file](super::output_file) |
 //!
 //! Later ones replace earlier ones of the same name. Tasks of groups get nothing that is only of use to an
 //! executor. The markers ([`EnvMarkers`]) come on top of all.

@@ -6,6 +6,7 @@
 //! * [`spec`]: the shim's spec for a task, with its [`environment`], [`sandbox`] and allocated resources ([`grants`]).
 //! * [`docker_setup`]: the same for Docker. [`docker_takeover`]: Docker containers whose shim is gone.
 //! * [`executor_volumes`]: persistent volumes of the tasks of custom executors.
+//! * [`output_file`]: the file in which a command leaves data for its framework.
 //! * [`prepare`]: the steps from a spec to a ready shim. [`recover`]: the shims of an earlier run of the agent.
 
 mod docker_setup;
@@ -14,6 +15,7 @@ mod environment;
 mod event;
 mod executor_volumes;
 mod grants;
+mod output_file;
 mod prepare;
 mod recover;
 mod sandbox;
@@ -46,6 +48,7 @@ use spec::TaskSetup;
 
 pub(crate) use event::TaskEvent;
 pub(crate) use grants::adopt as adopt_grants;
+pub(crate) use output_file::OutputFileError;
 #[cfg(test)]
 pub(crate) use recover::tests::started as started_for_test;
 pub(crate) use recover::{clean, find};
@@ -256,6 +259,15 @@ impl Tasks {
             // Its end is about to be noticed.
             tracing::debug!(launch = %id, %error, "task process has already exited");
         }
+    }
+
+    /// The content of the output file of a task that has ended; `None` if it requested no file.
+    pub(crate) fn read_output(
+        &self,
+        agent: &AgentId,
+        launch: &Launch,
+    ) -> Option<Result<Bytes, OutputFileError>> {
+        output_file::read(&self.context.paths, agent, launch)
     }
 
     /// Lets go of a process that ended, or never came to be.

@@ -8,6 +8,7 @@ use anyhow::Context;
 use regency_agent_core::ContainerId;
 use tokio::sync::{Semaphore, oneshot};
 
+use super::output_file;
 use super::spec::{Runnable, TaskSetup};
 use crate::containerizer::docker;
 use crate::containerizer::fetch::{Destination, Fetcher};
@@ -62,6 +63,7 @@ impl Preparer {
             mut work,
             plan,
             uris,
+            creates_output_file,
         } = setup.await??;
         if let Runnable::Command(spec, _) = &mut work
             && spec.owner.is_some()
@@ -77,7 +79,12 @@ impl Preparer {
         let plan = Arc::new(plan);
         let made = Arc::clone(&plan);
         retry_on_full_disk(&self.context, move |context| {
-            made.make(context.paths.root())
+            made.make(context.paths.root())?;
+            if creates_output_file {
+                output_file::create_for_image(&made.path)
+                    .map_err(SetupError::file("make $REGENCY_OUTPUT in", &made.path))?;
+            }
+            Ok(())
         })
         .await?;
         drop(permit);

@@ -9,7 +9,7 @@ use regency_wire::abilities::has_image;
 use regency_wire::{resources, v1};
 
 use super::sandbox::{self, SandboxPlan};
-use super::{docker_setup, environment, grants};
+use super::{docker_setup, environment, grants, output_file};
 use crate::containerizer::docker;
 use crate::containerizer::isolation::{Grant, features};
 use crate::containerizer::launcher::command::{SpecError, owner, program};
@@ -29,6 +29,8 @@ pub(super) struct TaskSetup {
     pub(super) plan: SandboxPlan,
     /// Files it wants in its sandbox.
     pub(super) uris: Vec<v1::command_info::Uri>,
+    /// Whether the agent creates the output file, which a command otherwise does itself.
+    pub(super) creates_output_file: bool,
 }
 
 /// The thing that a shim runs: a command or a Docker container.
@@ -67,7 +69,12 @@ pub(super) fn task_setup(
     };
     let uris = task.command.ok_or(SpecError::NoCommand)?.uris;
     let work = Runnable::Command(spec, grant);
-    Ok(TaskSetup { work, plan, uris })
+    Ok(TaskSetup {
+        work,
+        plan,
+        uris,
+        creates_output_file: false,
+    })
 }
 
 /// Returns the command spec of `launch`.
@@ -80,8 +87,9 @@ fn launch_spec(
     let task = v1::TaskInfo::decode(&launch.task_info[..]).map_err(SpecError::Unreadable)?;
     let framework = v1::FrameworkInfo::decode(framework_info).map_err(SpecError::Unreadable)?;
     let sandbox: PathBuf = context.paths.sandbox_of(agent_id, launch);
-    let environment =
+    let mut environment =
         environment::for_command(context, agent_id, launch, &framework, &task, &sandbox);
+    environment.extend(output_file::variable(&task, &sandbox)?);
     let confinement = confinement(context, task.container.as_ref())?;
     let command = task.command.ok_or(SpecError::NoCommand)?;
     let owner = owner_for(context, command.user.as_deref(), &framework)?;
@@ -217,7 +225,12 @@ pub(super) fn executor_setup(
         output: context.output,
     };
     let work = Runnable::Command(spec, grant);
-    Ok(TaskSetup { work, plan, uris })
+    Ok(TaskSetup {
+        work,
+        plan,
+        uris,
+        creates_output_file: false,
+    })
 }
 
 /// The sandbox that those of the tasks of a built-in executor lie in. It stays the agent's own, so that no

@@ -4,7 +4,7 @@
 //! after that. New inputs gather during a sync, so a busy agent syncs once for many of them.
 //!
 //! * `batch`: the inputs of a step. `master`: messages from and to the master. `calls`: calls of executors.
-//! * `grants`: resources that executors get with their tasks.
+//! * `grants`: resources that executors get with their tasks. `task_output`: the data of tasks that finish.
 //! * `disk`: checkpoint writes, and their failures. `slow_write`: keep-alives during a write.
 //! * `inventory`: the record of reservations, and what a restored cluster is sent.
 //! * `actions`: all other actions.
@@ -17,6 +17,7 @@ mod grants;
 mod inventory;
 mod master;
 mod slow_write;
+mod task_output;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -146,10 +147,22 @@ impl<H: Host> Driver<H> {
     /// When the result cannot be made durable.
     pub(crate) async fn recover(
         &mut self,
-        facts: BTreeMap<LaunchId, RecoveredProcess>,
+        mut facts: BTreeMap<LaunchId, RecoveredProcess>,
     ) -> anyhow::Result<()> {
         let boot = self.constants.boot;
-        let step = self.step(|core, cx| core.recover(boot, &facts, cx));
+        let mut outputs = Vec::new();
+        for (id, fact) in &mut facts {
+            if let RecoveredProcess::Ended(exit, limitation, _) = fact {
+                outputs.extend(self.collect_output(id, *exit, limitation));
+            }
+        }
+        let step = self.step(|core, cx| {
+            // They only add to the records of their tasks, which must not have ended yet.
+            for output in outputs {
+                core.handle(output, cx);
+            }
+            core.recover(boot, &facts, cx);
+        });
         self.carry_out(step).await
     }
 
@@ -245,7 +258,12 @@ impl<H: Host> Driver<H> {
                 let described = description.map(|description| Input::Described(id, description));
                 batch.inputs.extend(described);
             }
-            TaskEvent::Input(input) => {
+            TaskEvent::Input(mut input) => {
+                if let Input::Ended(id, exit, limitation) = &mut input {
+                    batch
+                        .inputs
+                        .extend(self.collect_output(id, *exit, limitation));
+                }
                 if let Input::LaunchFailed(..) = &input {
                     counters::launch_failed();
                 }

@@ -48,6 +48,8 @@ pub(crate) struct ContainerSettings {
     pub(crate) wanted: Option<ResourceLimits>,
     /// Variables; those of the command replace them.
     pub(crate) variables: Vec<(String, String)>,
+    /// Variables that replace those of the command.
+    pub(crate) overrides: Vec<(String, String)>,
     /// By which the agent finds its containers.
     pub(crate) labels: Vec<(&'static str, String)>,
     /// Persistent volumes among its resources.
@@ -170,6 +172,7 @@ fn variables(command: &v1::CommandInfo, given: &ContainerSettings) -> Variables 
     all.extend(given.variables.iter().cloned().map(open));
     all.extend(secret(command).map(|(name, value)| (name, (value, true))));
     all.extend(plain(command).map(open));
+    all.extend(given.overrides.iter().cloned().map(open));
     all.extend(
         given
             .secrets

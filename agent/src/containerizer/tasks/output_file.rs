@@ -1,0 +1,133 @@
+//! The file `$REGENCY_OUTPUT`, whose content becomes the `data` of a command task's TASK_FINISHED.
+
+use std::fs::{File, OpenOptions, Permissions};
+use std::io::{self, Read as _};
+use std::os::fd::AsRawFd as _;
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, fchown};
+use std::path::Path;
+
+use bytes::Bytes;
+use nix::libc::{O_NOFOLLOW, O_NONBLOCK, O_PATH};
+use prost::Message as _;
+use regency_agent_core::Launch;
+use regency_types::AgentId;
+use regency_wire::abilities::has_image;
+use regency_wire::v1;
+
+use crate::containerizer::launcher::command::SpecError;
+use crate::store::work_dir::Paths;
+
+/// The variable by which a task requests the file, and limits its size.
+const LIMIT_VARIABLE: &str = "REGENCY_OUTPUT_BYTES_MAX";
+const PATH_VARIABLE: &str = "REGENCY_OUTPUT";
+/// Running tasks keep it over an upgrade of the agent, so it is a stored form.
+const FILE_NAME: &str = ".regency-output";
+/// The limit of tasks that request more.
+const BYTES_MAX: u64 = 64 << 10;
+
+/// The reason that a task fails although its command succeeded.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum OutputFileError {
+    #[error("$REGENCY_OUTPUT has {size} bytes, more than the limit of {limit}")]
+    TooLarge { size: u64, limit: u64 },
+    #[error(
+        "$REGENCY_OUTPUT cannot be read: {cause}; write a regular file of at most {limit} bytes"
+    )]
+    Unreadable { cause: io::Error, limit: u64 },
+}
+
+/// The most bytes of a task's file; `None` if it requests no file.
+fn limit(task: &v1::TaskInfo) -> Result<Option<u64>, SpecError> {
+    let environment = task.command.iter().flat_map(|it| &it.environment);
+    let mut variables = environment.flat_map(|it| &it.variables);
+    let Some(variable) = variables.rfind(|it| it.name == LIMIT_VARIABLE) else {
+        return Ok(None);
+    };
+    match variable.value().parse::<u64>() {
+        Ok(bytes) => Ok(Some(bytes.min(BYTES_MAX))),
+        Err(_) => Err(SpecError::OutputLimit(
+            variable.value().chars().take(40).collect(),
+        )),
+    }
+}
+
+/// The variable with the file's path, if the task requests one. `sandbox` is the path that the task sees.
+pub(super) fn variable(
+    task: &v1::TaskInfo,
+    sandbox: &Path,
+) -> Result<Option<(String, String)>, SpecError> {
+    let path = || sandbox.join(FILE_NAME).to_string_lossy().into_owned();
+    Ok(limit(task)?.map(|_| (PATH_VARIABLE.to_owned(), path())))
+}
+
+/// Creates the file for the user of an image, who may not write to the sandbox itself. It does so only where
+/// [`crate::store::sandbox::open_to_container`] keeps the other users of the machine away.
+pub(super) fn create_for_image(sandbox: &Path) -> io::Result<()> {
+    if sandbox.join("..").metadata()?.mode() & 0o001 != 0 {
+        return Ok(());
+    }
+    let directory = sandbox.metadata()?;
+    let file = File::create_new(sandbox.join(FILE_NAME))?;
+    fchown(&file, Some(directory.uid()), Some(directory.gid()))?;
+    // The sandbox's group reaches the file from the machine, so it must not write. But an image's user without a group
+    // of its own has that of root (Dockerfile reference, USER).
+    let mode = if directory.gid() == 0 { 0o666 } else { 0o646 };
+    file.set_permissions(Permissions::from_mode(mode))
+}
+
+/// The content of the file of a task that has ended; `None` if it requested no file.
+pub(super) fn read(
+    paths: &Paths,
+    agent: &AgentId,
+    launch: &Launch,
+) -> Option<Result<Bytes, OutputFileError>> {
+    // With a description or a limit that cannot be read, it was not given a file.
+    let task = v1::TaskInfo::decode(launch.task_info.clone()).ok()?;
+    let limit = limit(&task).ok()??;
+    let is_image = task.container.as_ref().is_some_and(has_image);
+    Some(read_in(&paths.sandbox_of(agent, launch), is_image, limit))
+}
+
+fn read_in(sandbox: &Path, is_image: bool, limit: u64) -> Result<Bytes, OutputFileError> {
+    let unreadable = |cause| OutputFileError::Unreadable { cause, limit };
+    let Some(file) = open(sandbox, is_image).map_err(unreadable)? else {
+        return Ok(Bytes::new());
+    };
+    let mut content = Vec::new();
+    (&file)
+        .take(limit + 1)
+        .read_to_end(&mut content)
+        .map_err(unreadable)?;
+    if content.len() as u64 > limit {
+        let size = file.metadata().map_err(unreadable)?.len();
+        return Err(OutputFileError::TooLarge { size, limit });
+    }
+    Ok(content.into())
+}
+
+/// Opens the file if it exists, but lends the task none of the agent's rights.
+fn open(sandbox: &Path, is_image: bool) -> io::Result<Option<File>> {
+    let with_flags =
+        |flags, path: &Path| OpenOptions::new().read(true).custom_flags(flags).open(path);
+    // These flags give a handle of the link, pipe or device itself, without opening it (open(2), O_PATH).
+    let handle = match with_flags(O_PATH | O_NOFOLLOW, &sandbox.join(FILE_NAME)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        handle => handle?,
+    };
+    let file = handle.metadata()?;
+    if !file.is_file() {
+        return Err(io::Error::other(
+            "it is a link, a directory or a special file",
+        ));
+    }
+    let user = sandbox.metadata()?.uid();
+    let may_switch_user = is_image || user == 0;
+    let is_own = file.uid() == user || (may_switch_user && file.nlink() == 1);
+    if !is_own || file.mode() & 0o400 == 0 {
+        return Err(io::Error::other(
+            "the task's user does not own it, or may not read it",
+        ));
+    }
+    let same_file = format!("/proc/self/fd/{}", handle.as_raw_fd());
+    with_flags(O_NONBLOCK, Path::new(&same_file)).map(Some)
+}
