@@ -32,6 +32,7 @@ use crate::containerizer::disk_usage;
 use crate::containerizer::docker::{self, Docker};
 use crate::containerizer::fetch::{self, Fetcher};
 use crate::containerizer::gc;
+use crate::containerizer::gpus::GpuAllocator;
 use crate::containerizer::isolation::{self, Isolation, Isolator};
 use crate::containerizer::launcher::{
     ForkServer, LaunchContext, PreparedShim, Shim, ShimProgram, strays,
@@ -52,7 +53,7 @@ use crate::session::driver::{Driver, Inbox};
 use crate::session::executors::ExecutorCall;
 use crate::session::host::LocalHost;
 use crate::shim::protocol::dropped_file;
-use crate::state::constants::AgentConstants;
+use crate::state::constants::{AgentConstants, ContainerSupport};
 use crate::state::description::{self, AgentDescription};
 use crate::state::history::History;
 use crate::state::view::ViewRequest;
@@ -189,6 +190,12 @@ impl Startup {
         let bound = listener.local_addr()?;
         let remembered = directory.remembered();
         let description = AgentDescription::new(flags, bound, directory.root(), &remembered)?;
+        let offered_gpus = description.resources.scalar("gpus");
+        let gpus = flags
+            .nvidia_gpu_devices
+            .clone()
+            .map(|devices| GpuAllocator::new(devices, offered_gpus, directory.paths()))
+            .transpose()?;
         let choice = isolation::IsolatorSelection::new(&flags.isolation, &remembered)?;
         let (log, epoch, mut durable) = open_checkpoints(&directory)?;
         let boot = process::boot_id().context("the kernel does not tell its boot id")?;
@@ -220,6 +227,7 @@ impl Startup {
             disk: Arc::default(),
             full: Arc::default(),
             isolation: Arc::new(isolation),
+            gpus,
         });
         Ok(Self {
             directory,
@@ -290,6 +298,12 @@ async fn recover_tasks(
             kill_strays(&context);
             let found = tasks::find(&context, &durable)
                 .context("cannot look for the tasks that ran before")?;
+            if let Some(gpus) = &context.gpus {
+                gpus.recover(
+                    &durable,
+                    &tasks::running_containers(&context, &durable, &found.0),
+                )?;
+            }
             tasks::clean(&context, &durable);
             tasks::adopt_grants(&context, &durable);
             // Before anything needs space.
@@ -404,7 +418,10 @@ fn constants(
         security: Some(security.clone()),
         docker_stop_timeout: flags.docker.docker_stop_timeout.map(duration_ms),
         faults: Arc::clone(&context.faults),
-        abilities: abilities::supported(&context.isolation, context.docker.is_some()),
+        support: ContainerSupport {
+            abilities: abilities::supported(&context.isolation, context.docker.is_some()),
+            assigns_gpus: context.gpus.is_some(),
+        },
         waiting_status_bytes_max: flags.updates.max_waiting_status_bytes,
     }
 }

@@ -24,6 +24,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use crate::containerizer::abilities;
+use crate::containerizer::gpus::VisibleGpus;
 use crate::containerizer::isolation::Isolation;
 use crate::containerizer::tasks::{OutputFileError, TaskEvent};
 use crate::containerizer::volumes::VolumeError;
@@ -32,7 +33,7 @@ use crate::run::{EVENTS_MAX, timing};
 use crate::session::attach;
 use crate::session::driver::{Driver, Inbox};
 use crate::session::host::Host;
-use crate::state::constants::AgentConstants;
+use crate::state::constants::{AgentConstants, ContainerSupport};
 use crate::state::description::AgentDescription;
 use crate::state::history::History;
 use crate::store::checkpoint::{Log, RecoveredLog};
@@ -248,6 +249,12 @@ impl Host for SimulatedHost {
         self.fail_launch(id);
     }
 
+    fn assign_gpus(&mut self, _: &DurableState) {}
+
+    fn visible_gpus(&self, _: ContainerId) -> Option<VisibleGpus> {
+        None
+    }
+
     fn grant_resources(&mut self, _: &DurableState, _: &Launch) -> anyhow::Result<()> {
         Ok(())
     }
@@ -344,7 +351,10 @@ pub async fn run(flags: AgentFlags, machine: SimulatedMachine) -> anyhow::Result
         security: None,
         docker_stop_timeout: None,
         faults: Arc::default(),
-        abilities: abilities::supported(&Isolation::measuring(), false),
+        support: ContainerSupport {
+            abilities: abilities::supported(&Isolation::measuring(), false),
+            assigns_gpus: false,
+        },
         waiting_status_bytes_max: flags.updates.max_waiting_status_bytes,
     };
     let (facts, alive) = machine.find(&durable);

@@ -8,6 +8,7 @@
 //! * [`launcher`]: starting, signalling and recovering shims, for both kinds.
 //! * [`docker`]: creating and managing Docker containers. The client that it shares with shims is in `shim::docker`.
 //! * [`isolation`]: isolators and cgroups. [`abilities`]: the resulting features, as advertised to the masters.
+//! * [`gpus`]: the devices that each container gets.
 //! * [`fetch`]: downloads into sandboxes. [`volumes`]: host, sandbox and persistent volumes.
 //! * [`gc`]: removal of old sandboxes. [`disk_usage`]: disk quotas. [`disk_pressure`]: a full or read-only disk.
 
@@ -18,6 +19,7 @@ pub(crate) mod disk_usage;
 pub(crate) mod docker;
 pub(crate) mod fetch;
 pub(crate) mod gc;
+pub(crate) mod gpus;
 pub(crate) mod isolation;
 pub(crate) mod launcher;
 pub(crate) mod operator_containers;

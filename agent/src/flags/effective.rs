@@ -100,6 +100,7 @@ mod tests {
             "--advertise_port=1",
             "--hostname=h",
             "--resources=cpus:1",
+            "--nvidia_gpu_devices=0,1",
             "--domain={}",
             "--fetcher_cache_dir=/c",
             "--frameworks_home=/h",

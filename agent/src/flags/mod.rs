@@ -5,6 +5,7 @@
 mod container_dns;
 mod docker;
 mod effective;
+mod gpu_devices;
 mod isolation;
 mod operator;
 mod output;
@@ -26,6 +27,7 @@ pub use container_dns::{ContainerDns, Dns, NetworkDns, NetworkMode};
 pub(crate) use docker::{AllowedParameters, is_parameter_name, normalize_docker_config};
 pub use docker::{DockerConfig, DockerFlags};
 pub use effective::EffectiveFlags;
+pub(crate) use gpu_devices::GpuDevices;
 pub(crate) use isolation::AllowedCapabilities;
 pub use isolation::IsolationFlags;
 pub use operator::OperatorFlags;
@@ -82,6 +84,11 @@ pub struct AgentFlags {
     /// from a file. Omitted cpus, mem, disk and ports are detected once and stored.
     #[arg(long, env = "MESOS_RESOURCES")]
     pub resources: Option<String>,
+
+    /// GPUs to assign to tasks, by their indexes in nvidia-smi, as in 0,1. --resources must have as many gpus. Default:
+    /// gpus are only counted.
+    #[arg(long, alias = "nvidia_gpu_devices", value_name = "LIST")]
+    pub nvidia_gpu_devices: Option<GpuDevices>,
 
     /// Role to which --resources without a role are reserved; "*" leaves them unreserved.
     #[arg(long, alias = "default_role", default_value = "*")]

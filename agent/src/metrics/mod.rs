@@ -81,6 +81,8 @@ regency_telemetry::catalogue! {
     RECOVERY_SECONDS = "regency_agent_recovery_seconds", Gauge, Process;
     /// Tasks that run, or whose end is not acknowledged.
     TASKS = "regency_agent_tasks", FromZero, Process;
+    /// Devices of `--nvidia-gpu-devices` that tasks and executors hold.
+    GPUS_ASSIGNED = "regency_agent_gpus_assigned", FromZero, Process;
     /// Status updates that no framework acknowledged yet.
     UPDATES_PENDING = "regency_agent_updates_pending", FromZero, Process;
     /// Time to make a batch of records durable.

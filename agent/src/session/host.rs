@@ -9,6 +9,7 @@ use regency_agent_core::{ContainerId, DurableState, Executor, InstanceId, Launch
 use regency_types::AgentId;
 
 use crate::containerizer::checks::Checks;
+use crate::containerizer::gpus::VisibleGpus;
 use crate::containerizer::launcher::PreparedShim;
 use crate::containerizer::tasks::{OutputFileError, Tasks};
 use crate::containerizer::volumes::VolumeError;
@@ -39,6 +40,12 @@ pub(crate) trait Host: Send {
         executor: Executor,
         framework_info: Bytes,
     );
+
+    /// Frees the GPUs of what has ended, and assigns GPUs to what waits.
+    fn assign_gpus(&mut self, durable: &DurableState);
+
+    /// The GPUs of a task; `None` if this host assigns none.
+    fn visible_gpus(&self, container: ContainerId) -> Option<VisibleGpus>;
 
     /// Adds a task to what the container of its executor may use.
     ///
@@ -125,6 +132,14 @@ impl Host for LocalHost {
 
     fn grant_resources(&mut self, durable: &DurableState, launch: &Launch) -> anyhow::Result<()> {
         self.tasks.grant_resources(durable, launch)
+    }
+
+    fn assign_gpus(&mut self, durable: &DurableState) {
+        self.tasks.assign_gpus(durable);
+    }
+
+    fn visible_gpus(&self, container: ContainerId) -> Option<VisibleGpus> {
+        self.tasks.visible_gpus(container)
     }
 
     fn keep(&mut self, id: LaunchId, held: PreparedShim) {

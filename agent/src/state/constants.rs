@@ -19,8 +19,7 @@ pub(crate) struct AgentConstants {
     pub(crate) info: v1::AgentInfo,
     /// "ip:port" of the agent's HTTP listener.
     pub(crate) address: SocketAddr,
-    /// The container features that this agent supports.
-    pub(crate) abilities: BTreeSet<Ability>,
+    pub(crate) support: ContainerSupport,
     /// The current faults.
     pub(crate) faults: Arc<Faults>,
     /// The source of security notices; `None` in simulations.
@@ -29,4 +28,12 @@ pub(crate) struct AgentConstants {
     pub(crate) docker_stop_timeout: Option<DurationMs>,
     /// Bytes of status updates that may wait here.
     pub(crate) waiting_status_bytes_max: u64,
+}
+
+/// The container features that this agent supports.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct ContainerSupport {
+    /// Those that it advertises to the masters.
+    pub(crate) abilities: BTreeSet<Ability>,
+    pub(crate) assigns_gpus: bool,
 }

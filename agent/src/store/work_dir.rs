@@ -11,7 +11,7 @@
 //! <work_dir>/meta/agent/token-key        signs the tokens of executors
 //! <work_dir>/meta/agent/tls.{pem,key}    the certificate that it got by a join token
 //! <work_dir>/meta/agent/dropped-output   how much output of commands was dropped
-//! <work_dir>/meta/tasks/<container>/     the folder of each shim
+//! <work_dir>/meta/tasks/<container>/     the folder of each shim, with the GPUs of its container
 //! <work_dir>/meta/containers/<container>/[containers/<nested>/…]   records of nested and standalone containers
 //! <work_dir>/containers/<container>/     sandboxes of standalone ones
 //! <work_dir>/fetch/<epoch>/              files fetched with `cache`, emptied at each start

@@ -40,7 +40,7 @@ pub(super) fn state(about: &AgentDetails<'_>, view: &View, caller: &Caller) -> J
             false => completed.push(framework_json(framework)),
         }
     }
-    let capabilities = agent_capabilities(&view.constants.abilities).into_iter();
+    let capabilities = agent_capabilities(&view.constants.support.abilities).into_iter();
     let capabilities: Vec<_> = capabilities.map(|one| one.as_str_name()).collect();
     let mut state = json!({
         "version": MESOS_VERSION,

@@ -155,6 +155,15 @@ pub(crate) fn read(
             _ if name == ALL_GROUPS => &groups,
             (Some((_, isolators)), _) => isolators,
             (None, Some((_, isolator))) => std::slice::from_ref(isolator),
+            (None, None) if matches!(name, "gpu/nvidia" | "cgroups/devices") => {
+                return Err(NameError::Missing {
+                    name: name.to_owned(),
+                    why:
+                        "devices are not isolated, and --nvidia-gpu-devices assigns GPUs without it"
+                            .to_owned(),
+                    present: AvailableIsolators(present),
+                });
+            }
             (None, None) => {
                 let name = name.to_owned();
                 return Err(NameError::Unknown {

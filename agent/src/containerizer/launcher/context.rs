@@ -4,12 +4,14 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use regency_agent_core::ContainerId;
 use regency_types::{AgentEpoch, BootId};
 use tokio::sync::Notify;
 
 use super::fork_server::ForkServer;
 use super::program::ShimProgram;
 use crate::containerizer::docker::Docker;
+use crate::containerizer::gpus::{GpuAllocator, VisibleGpus};
 use crate::containerizer::isolation::{DiskUsages, Isolation};
 use crate::containerizer::volumes::VolumeRules;
 use crate::flags::AllowedCapabilities;
@@ -59,4 +61,13 @@ pub(crate) struct LaunchContext {
     pub(crate) full: Arc<Notify>,
     /// The isolation of containers.
     pub(crate) isolation: Arc<Isolation>,
+    /// Assigns GPUs, when this agent does (`--nvidia-gpu-devices`).
+    pub(crate) gpus: Option<GpuAllocator>,
+}
+
+impl LaunchContext {
+    /// The GPUs of a task or an executor; `None` if this agent assigns none.
+    pub(crate) fn visible_gpus(&self, container: ContainerId) -> Option<VisibleGpus> {
+        Some(self.gpus.as_ref()?.visible(container))
+    }
 }

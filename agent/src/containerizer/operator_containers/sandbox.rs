@@ -10,6 +10,7 @@ use regency_wire::v1;
 use super::name::ContainerName;
 use super::record::ContainerConfig;
 use super::request::Placement;
+use crate::containerizer::gpus::GPU_VARIABLES;
 use crate::containerizer::launcher::LaunchContext;
 use crate::containerizer::launcher::command::{SpecError, owner};
 use crate::containerizer::launcher::environment::{command_variables, common_variables, named};
@@ -55,7 +56,13 @@ pub(super) fn make(
             };
             sandbox::make(&base, &within, owner, context.volumes.mode)
                 .with_context(|| format!("cannot make the sandbox {}", within.display()))?;
-            let config = config(context, name, command, owner, base, within);
+            let mut config = config(context, name, command, owner, base, within);
+            if context.gpus.is_some() {
+                // First, so that an executor can give it a part of its own devices.
+                let mut inherited = around.config.environment;
+                inherited.retain(|(name, _)| GPU_VARIABLES.contains(&name.as_str()));
+                config.environment.splice(..0, inherited);
+            }
             Ok((config, Some(around.process)))
         }
         Placement::Beside(around) => {

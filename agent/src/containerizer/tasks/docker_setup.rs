@@ -144,6 +144,7 @@ fn setup(
         persistent: persistent.cloned().collect(),
         wanted: of_tasks.map(|tasks| [tasks, grant.wanted].into_iter().sum()),
         limits: docker.limits,
+        gpus: context.visible_gpus(container),
         dns: docker.dns.clone(),
         policy: docker.policy.clone(),
     };

@@ -21,6 +21,7 @@
 //! | `MESOS_EXECUTOR_AUTHENTICATION_TOKEN` | only of executors, on an agent with TLS, authentication or ACLs |
 //! | `MESOS_TASK_ID`, `MESOS_CONTAINER_IP` | only of tasks; the agent's address |
 //! | `MESOS_ALLOCATION_ROLE` | only of tasks: the role it was launched for |
+//! | `CUDA_VISIBLE_DEVICES`, `CUDA_DEVICE_ORDER`, `NVIDIA_VISIBLE_DEVICES` | only with `--nvidia-gpu-devices` |
 //! | `REGENCY_OUTPUT` | only of tasks that request an [output file](super::output_file) |
 //!
 //! Later ones replace earlier ones of the same name. Tasks of groups get nothing that is only of use to an
@@ -105,8 +106,19 @@ pub(super) fn for_executor(
         .chain(executor_api_variables(context, grace))
         .chain(command_variables(command))
         .chain(token(context, id, executor))
+        .chain(gpu_variables(context, executor.container))
         .chain(EnvMarkers::for_task(context, executor.container).variables())
         .collect()
+}
+
+fn gpu_variables(
+    context: &LaunchContext,
+    container: ContainerId,
+) -> impl Iterator<Item = (String, String)> {
+    context
+        .visible_gpus(container)
+        .into_iter()
+        .flat_map(|it| it.variables())
 }
 
 /// A span as Mesos writes it, in the largest unit that needs no fraction.
@@ -155,6 +167,7 @@ pub(super) fn for_command(
         .chain(api.into_iter().flatten())
         .chain(task.command.iter().flat_map(command_variables))
         .chain(role(&task.resources, framework))
+        .chain(gpu_variables(context, container))
         .chain(EnvMarkers::for_task(context, container).variables())
         .collect()
 }

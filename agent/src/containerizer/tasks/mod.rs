@@ -36,6 +36,7 @@ use tokio::task::JoinSet;
 use crate::containerizer::docker;
 use crate::containerizer::fetch::Fetcher;
 use crate::containerizer::gc::sandboxes;
+use crate::containerizer::gpus::VisibleGpus;
 use crate::containerizer::launcher::command::SpecError;
 use crate::containerizer::launcher::{LaunchContext, PreparedShim, SetupError, Shim, ShimSocket};
 use crate::containerizer::volumes::{self, VolumeError};
@@ -51,7 +52,7 @@ pub(crate) use grants::adopt as adopt_grants;
 pub(crate) use output_file::OutputFileError;
 #[cfg(test)]
 pub(crate) use recover::tests::started as started_for_test;
-pub(crate) use recover::{clean, find};
+pub(crate) use recover::{clean, find, running_containers};
 pub(crate) use spec::{for_check as check_spec, running_spec};
 
 /// Limit of queued stop requests for a Docker container; the last one counts.
@@ -311,6 +312,17 @@ impl Tasks {
         self.collect();
     }
 
+    /// Frees the GPUs of what has ended, and assigns GPUs to what waits.
+    pub(crate) fn assign_gpus(&self, durable: &DurableState) {
+        if let Some(gpus) = &self.context.gpus {
+            gpus.assign(durable);
+        }
+    }
+
+    pub(crate) fn visible_gpus(&self, container: ContainerId) -> Option<VisibleGpus> {
+        self.context.visible_gpus(container)
+    }
+
     /// Adds a task to what the container of its executor is given.
     ///
     /// # Errors
@@ -325,6 +337,9 @@ impl Tasks {
             return Ok(());
         };
         let context = &self.context;
+        if let Some(gpus) = &context.gpus {
+            gpus.check(launch.container)?;
+        }
         let is_new = !self.wanted.contains_key(id) && !self.shims.contains_key(id);
         let mounted = executor_volumes::provide(context, durable, executor, launch, is_new)?;
         if !mounted.is_empty() {

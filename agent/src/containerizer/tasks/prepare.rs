@@ -56,6 +56,12 @@ impl Preparer {
         mut wanted: oneshot::Receiver<()>,
     ) -> anyhow::Result<PreparedShim> {
         let context = Arc::clone(&self.context);
+        if let Some(gpus) = &self.context.gpus {
+            tokio::select! {
+                assigned = gpus.wait(container, context.shutdown_grace) => assigned?,
+                _ = &mut wanted => anyhow::bail!("the task was killed while it waited for GPUs"),
+            }
+        }
         // Never closed, so a permit always comes.
         let permit = self.permits.acquire().await;
         let setup = tokio::task::spawn_blocking(move || setup(&context));

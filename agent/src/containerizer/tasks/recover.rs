@@ -40,6 +40,20 @@ pub(crate) fn find(
     Ok((facts, alive))
 }
 
+/// The containers that may still run. One of Docker can count as alive after a reboot, until Docker reports its end.
+pub(crate) fn running_containers(
+    context: &LaunchContext,
+    durable: &DurableState,
+    facts: &BTreeMap<LaunchId, RecoveredProcess>,
+) -> BTreeSet<ContainerId> {
+    started(durable)
+        .filter(|(id, process, _)| {
+            process.boot == context.boot && facts.get(id) == Some(&RecoveredProcess::Alive)
+        })
+        .map(|(_, _, container)| container)
+        .collect()
+}
+
 /// The process of every started task and executor.
 fn started(durable: &DurableState) -> impl Iterator<Item = (&LaunchId, ProcessRef, ContainerId)> {
     let tasks = durable
@@ -152,6 +166,7 @@ pub(crate) mod tests {
             recovery_timeout: Duration::ZERO,
             backoff_max: Duration::ZERO,
             docker: None,
+            gpus: None,
             output: OutputLimits::default(),
             volumes: Arc::default(),
             capabilities: crate::flags::AllowedCapabilities::default(),

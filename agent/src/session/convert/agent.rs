@@ -44,7 +44,7 @@ pub(crate) fn to_master(
             report_seq,
             command_seq,
             digest: bytes_of(digest.0.to_be_bytes()),
-            abilities: abilities::to_names(&constants.abilities),
+            abilities: abilities::to_names(&constants.support.abilities),
             follows_ping_schedule: true,
             stores_reservations: true,
             // Set by `attach`, which knows the address.
@@ -188,13 +188,13 @@ fn report_of(
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
 
     use regency_agent_core::{ContainerId, Source, Update};
     use regency_types::{AgentEpoch, BootId, TaskState, UpdateUuid, WallTime};
     use regency_wire::v1;
 
     use super::*;
+    use crate::state::constants::ContainerSupport;
 
     fn constants() -> AgentConstants {
         AgentConstants {
@@ -205,7 +205,7 @@ mod tests {
             security: None,
             docker_stop_timeout: None,
             faults: std::sync::Arc::default(),
-            abilities: BTreeSet::new(),
+            support: ContainerSupport::default(),
             waiting_status_bytes_max: 0,
         }
     }

@@ -1,31 +1,29 @@
 //! Decoding of the master's commands.
 
-use std::collections::BTreeSet;
-
 use bytes::Bytes;
 use prost::Message;
 use regency_agent_core::{Command, LaunchId, NumberedCommand};
 use regency_rpc::proto::regency::agent::v1 as rpc;
 use regency_types::{DurationMs, FrameworkId, UpdateUuid};
-use regency_wire::abilities::Ability;
 use regency_wire::v1;
 
 use super::ids::{MessageError, id, instance, launch_id};
 use super::launch::{launch, launch_group};
+use crate::state::constants::ContainerSupport;
 
-/// Reads one command for an agent with these abilities.
+/// Reads one command for an agent with these features.
 ///
 /// # Errors
 /// When it is invalid.
 pub(super) fn command(
     command: rpc::Command,
-    abilities: &BTreeSet<Ability>,
+    support: &ContainerSupport,
 ) -> Result<NumberedCommand, MessageError> {
     use rpc::command::Command as Wire;
     let seq = command.command_seq;
     let command = match command.command.ok_or(MessageError::Missing("command"))? {
-        Wire::Launch(launch) => self::launch(launch, abilities)?,
-        Wire::LaunchGroup(group) => launch_group(group, abilities)?,
+        Wire::Launch(launch) => self::launch(launch, support)?,
+        Wire::LaunchGroup(group) => launch_group(group, support)?,
         Wire::Kill(kill) => Command::Kill {
             id: launch_id(&kill.framework_id, &kill.task_id, kill.generation)?,
             grace: kill.grace_ms.map(DurationMs),

@@ -1,13 +1,11 @@
 //! Decoding of task launches: the fields that the state machine needs, and the reason if this agent cannot run a task.
 
-use std::collections::BTreeSet;
-
 use bytes::Bytes;
 use prost::Message;
 use regency_agent_core::{Command, GroupMember};
 use regency_rpc::proto::regency::agent::v1 as rpc;
 use regency_types::DurationMs;
-use regency_wire::abilities::{self, Ability};
+use regency_wire::abilities;
 use regency_wire::v1;
 use regency_wire::v1::framework_info::capability::Type as Capability;
 use regency_wire::validate::task as validate;
@@ -16,17 +14,18 @@ use super::ids::{MessageError, instance, launch_id};
 use crate::containerizer::checks::CheckPlans;
 use crate::containerizer::docker::arguments::{self, is_docker};
 use crate::containerizer::volumes::{self, VolumeConsumer};
+use crate::state::constants::ContainerSupport;
 
 pub(super) fn launch(
     launch: rpc::Launch,
-    abilities: &BTreeSet<Ability>,
+    support: &ContainerSupport,
 ) -> Result<Command, MessageError> {
     let (killing_state, unreadable) = framework_of(&launch.framework_info);
     let member = member(
         &launch.framework_id,
         launch.generation,
         launch.task_info,
-        |task| defect(task, abilities),
+        |task| defect(task, support),
     )?;
     Ok(Command::Launch {
         id: member.id,
@@ -44,7 +43,7 @@ pub(super) fn launch(
 
 pub(super) fn launch_group(
     group: rpc::LaunchGroup,
-    abilities: &BTreeSet<Ability>,
+    support: &ContainerSupport,
 ) -> Result<Command, MessageError> {
     let (killing_state, unreadable) = framework_of(&group.framework_info);
     let members = group.tasks.into_iter().map(|task| {
@@ -52,7 +51,7 @@ pub(super) fn launch_group(
             &group.framework_id,
             task.generation,
             task.task_info,
-            |task| defect_in_group(task, abilities),
+            |task| defect_in_group(task, support),
         )?;
         Ok(GroupMember {
             defect: unreadable.clone().or(member.defect),
@@ -124,28 +123,28 @@ fn span(duration: Option<&v1::DurationInfo>) -> Option<DurationMs> {
     Some(DurationMs(nanoseconds / 1_000_000))
 }
 
-/// Returns the reason why an agent with these abilities cannot run a task, if any.
-fn defect(task: &v1::TaskInfo, abilities: &BTreeSet<Ability>) -> Option<String> {
+/// Returns the reason why an agent with these features cannot run a task, if any.
+fn defect(task: &v1::TaskInfo, support: &ContainerSupport) -> Option<String> {
     if task.executor.is_some() {
         // How it is run is for the executor to know.
         return None;
     }
     defect_of(
         task,
-        abilities,
+        support,
         VolumeConsumer::for_task(task.container.as_ref(), false),
     )
 }
 
-/// Returns the reason why an agent with these abilities cannot run a task of a group, if any.
-fn defect_in_group(task: &v1::TaskInfo, abilities: &BTreeSet<Ability>) -> Option<String> {
+/// Returns the reason why an agent with these features cannot run a task of a group, if any.
+fn defect_in_group(task: &v1::TaskInfo, support: &ContainerSupport) -> Option<String> {
     let own = v1::executor_info::Type::Default;
     if task.executor.as_ref().is_some_and(|e| e.r#type() != own) {
         return None;
     }
     defect_of(
         task,
-        abilities,
+        support,
         VolumeConsumer::for_task(task.container.as_ref(), true),
     )
 }
@@ -153,19 +152,23 @@ fn defect_in_group(task: &v1::TaskInfo, abilities: &BTreeSet<Ability>) -> Option
 /// The masters refuse such tasks, too; the agent may have been started with other flags since.
 fn defect_of(
     task: &v1::TaskInfo,
-    abilities: &BTreeSet<Ability>,
+    support: &ContainerSupport,
     asker: VolumeConsumer,
 ) -> Option<String> {
     let Some(command) = &task.command else {
         return Some("Task has no command".to_owned());
     };
     let valid = validate::command_in(command, task.container.as_ref());
-    let missing = || abilities::missing(&abilities::needed_by_task(task), abilities);
+    let missing = || abilities::missing(&abilities::needed_by_task(task), &support.abilities);
     let container = task.container.as_ref();
     let volumes = || volumes::parse_volumes(container?, asker).err();
     let docker = || {
-        arguments::defect(task, asker == VolumeConsumer::DockerInGroup)
-            .filter(|_| asker.is_docker())
+        arguments::defect(
+            task,
+            asker == VolumeConsumer::DockerInGroup,
+            support.assigns_gpus,
+        )
+        .filter(|_| asker.is_docker())
     };
     let grouped = (asker == VolumeConsumer::DockerInGroup && is_docker(container))
         .then(|| "Tasks of a group cannot run in Docker containers".to_owned());
@@ -196,7 +199,7 @@ mod tests {
             task_info: task.encode_to_vec().into(),
             executor: None,
         };
-        self::launch(launch, &BTreeSet::new()).expect("a launch")
+        self::launch(launch, &ContainerSupport::default()).expect("a launch")
     }
 
     #[test]

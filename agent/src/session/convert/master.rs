@@ -1,25 +1,23 @@
 //! Decoding of messages from the master.
 
-use std::collections::BTreeSet;
-
 use prost::Message as _;
 use regency_agent_core::{Adoption, Drain, Fence, MasterMessage, Refusal};
 use regency_rpc::proto::regency::agent::v1 as rpc;
 use regency_types::{
     AgentId, ClusterId, DurationMs, ExecutorId, FrameworkId, NodeId, Term, WallTime,
 };
-use regency_wire::abilities::Ability;
 
 use super::command::command;
 use super::ids::{MessageError, id};
+use crate::state::constants::ContainerSupport;
 
-/// Decodes a message for an agent with these abilities.
+/// Decodes a message for an agent with these features.
 ///
 /// # Errors
 /// When it is invalid.
 pub(crate) fn from_master(
     message: rpc::MasterMessage,
-    abilities: &BTreeSet<Ability>,
+    support: &ContainerSupport,
 ) -> Result<(Fence, MasterMessage), MessageError> {
     use rpc::master_message::Message as Wire;
     let message_of = message.message.ok_or(MessageError::Missing("message"))?;
@@ -50,7 +48,7 @@ pub(crate) fn from_master(
         },
         Wire::Commands(commands) => {
             let commands = commands.commands.into_iter();
-            let commands = commands.map(|one| command(one, abilities));
+            let commands = commands.map(|one| command(one, support));
             MasterMessage::Commands(commands.collect::<Result<_, _>>()?)
         }
         // It belongs on the stream of a leader watch.
@@ -112,7 +110,7 @@ mod tests {
 
     #[test]
     fn a_message_without_sense_is_an_error() {
-        let read = |message| from_master(message, &BTreeSet::new());
+        let read = |message| from_master(message, &ContainerSupport::default());
         let message = |cluster: &[u8], message| rpc::MasterMessage {
             cluster_id: Bytes::copy_from_slice(cluster),
             term: 1,

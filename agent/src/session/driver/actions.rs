@@ -82,7 +82,8 @@ impl<H: Host> Driver<H> {
     /// Sends an event to an executor; an executor without a stream is brought up to date when it resubscribes.
     fn send_to_executor(&mut self, id: &InstanceId, event: ExecutorEvent) {
         let durable = self.core.durable();
-        match executors::event::wire(event, id, durable, &self.constants.info) {
+        let gpus = |container| self.host.visible_gpus(container);
+        match executors::event::wire(event, id, durable, &self.constants.info, gpus) {
             Some(event) => {
                 self.executors.send(id, event);
             }

@@ -124,6 +124,7 @@ impl<H: Host> Driver<H> {
                 return Ok(Err(error));
             }
         }
+        self.host.assign_gpus(self.core.durable());
         self.grant_resources(records);
         loop {
             // Of this very step: nothing is decided while it is being written.

@@ -36,7 +36,7 @@ impl<H: Host> Driver<H> {
                     }
                     _ => {}
                 }
-                match convert::from_master(message, &self.constants.abilities) {
+                match convert::from_master(message, &self.constants.support) {
                     Ok((fence, mut message)) => {
                         if let Some(grace) = self.constants.docker_stop_timeout {
                             docker::set_default_grace(&mut message, grace);

@@ -1,12 +1,13 @@
 //! Conversion of the state machine's executor events into events of the v1 executor API.
 
 use prost::Message;
-use regency_agent_core::{DurableState, ExecutorEvent, InstanceId, LaunchId};
+use regency_agent_core::{ContainerId, DurableState, ExecutorEvent, InstanceId, LaunchId};
 use regency_types::DurationMs;
 use regency_wire::v1;
 use regency_wire::v1::executor::Event;
 use regency_wire::v1::executor::event::{self, Type};
 
+use crate::containerizer::gpus::VisibleGpus;
 use crate::store::work_dir::container_name;
 
 fn empty_event(event_type: Type) -> Event {
@@ -27,6 +28,7 @@ pub(crate) fn wire(
     id: &InstanceId,
     durable: &DurableState,
     agent: &v1::AgentInfo,
+    gpus: impl Fn(ContainerId) -> Option<VisibleGpus>,
 ) -> Option<Event> {
     Some(match event {
         ExecutorEvent::Subscribed => Event {
@@ -35,12 +37,12 @@ pub(crate) fn wire(
         },
         ExecutorEvent::Launch(task) => Event {
             launch: Some(event::Launch {
-                task: task_info(&task, durable)?,
+                task: task_info(&task, durable, &gpus)?,
             }),
             ..empty_event(Type::Launch)
         },
         ExecutorEvent::LaunchGroup(tasks) => {
-            let tasks = tasks.iter().map(|task| task_info(task, durable));
+            let tasks = tasks.iter().map(|task| task_info(task, durable, &gpus));
             let tasks = tasks.collect::<Option<_>>()?;
             Event {
                 launch_group: Some(event::LaunchGroup {
@@ -77,12 +79,19 @@ pub(crate) fn wire(
 
 /// A task as its framework described it. Of its executor it only names who that is: the description is
 /// that of the executor itself.
-fn task_info(task: &LaunchId, durable: &DurableState) -> Option<v1::TaskInfo> {
+fn task_info(
+    task: &LaunchId,
+    durable: &DurableState,
+    gpus: impl Fn(ContainerId) -> Option<VisibleGpus>,
+) -> Option<v1::TaskInfo> {
     let launch = &durable.tasks.get(task)?.launch;
     let mut task = v1::TaskInfo::decode(launch.task_info.clone()).ok()?;
     let executor = launch.executor.as_ref();
     if let Some(executor) = executor.and_then(|id| durable.executors.get(id)) {
         task.executor = Some(v1::ExecutorInfo::decode(executor.info.clone()).ok()?);
+    }
+    if let Some(gpus) = gpus(launch.container) {
+        gpus.add_label(&mut task);
     }
     Some(task)
 }

@@ -36,7 +36,32 @@ pub(super) fn task_options(
     parameters: &Parameters,
 ) -> Result<Vec<String>, String> {
     let allocated = resources::from_wire(&task.resources).map_err(|error| error.to_string())?;
-    let gpus = allocated.resources.scalar("gpus");
+    let gpus = gpu_option(task, allocated.resources.scalar("gpus"), given, parameters)?;
+    let own = ResourceLimits::new(&allocated.resources, &task.limits).map_err(|e| e.to_string())?;
+    let options = options(&given.wanted.unwrap_or(own), given.limits);
+    let options = options.into_iter();
+    Ok(options
+        .filter_map(|it| fit(it, parameters))
+        .chain(gpus)
+        .collect())
+}
+
+/// The option for the devices that the agent has assigned. Where it assigns none, a task with `gpus` must name its own.
+fn gpu_option(
+    task: &v1::TaskInfo,
+    gpus: Milli,
+    given: &ContainerSettings,
+    parameters: &Parameters,
+) -> Result<Option<String>, String> {
+    if let Some(assigned) = &given.gpus {
+        return match parameters.value("gpus") {
+            None => Ok(assigned.docker_option()),
+            Some(value) => Err(format!(
+                "'container.docker.parameters': 'gpus' is '{value}', but this agent assigns the devices itself \
+                 (--nvidia-gpu-devices); ask only for the resource 'gpus'"
+            )),
+        };
+    }
     let docker = task.container.as_ref().and_then(|it| it.docker.as_ref());
     let has_devices = docker.is_some_and(|it| it.privileged())
         || GPU_OPTIONS
@@ -45,14 +70,11 @@ pub(super) fn task_options(
     if gpus > Milli(0) && !has_devices {
         return Err(format!(
             "the task asks for {} of 'gpus', and this agent assigns no devices to containers; name them with the parameter \
-             'gpus' of a container of the type DOCKER",
+             'gpus' of a container of the type DOCKER, or start the agent with --nvidia-gpu-devices",
             gpus.to_f64()
         ));
     }
-    let own = ResourceLimits::new(&allocated.resources, &task.limits).map_err(|e| e.to_string())?;
-    let options = options(&given.wanted.unwrap_or(own), given.limits);
-    let options = options.into_iter();
-    Ok(options.filter_map(|it| fit(it, parameters)).collect())
+    Ok(None)
 }
 
 /// Fits an option to parameters that would change its meaning, or that Docker refuses beside it.

@@ -25,6 +25,7 @@ pub(crate) use self::mesos_image::MesosImage;
 pub(crate) use self::variables::{Secrets, Variables};
 use super::PullPolicy;
 use super::policy::DockerPolicy;
+use crate::containerizer::gpus::VisibleGpus;
 use crate::containerizer::isolation::ResourceLimits;
 use crate::containerizer::launcher::environment::{plain, secret};
 use crate::containerizer::volumes::Volume;
@@ -55,6 +56,8 @@ pub(crate) struct ContainerSettings {
     /// Persistent volumes among its resources.
     pub(crate) persistent: Vec<Volume>,
     pub(crate) limits: LimitRules,
+    /// `None` if the agent assigns no GPUs.
+    pub(crate) gpus: Option<VisibleGpus>,
     /// Name servers of containers that bring none.
     pub(crate) dns: Option<ContainerDns>,
     pub(crate) policy: DockerPolicy,
@@ -80,8 +83,18 @@ pub(crate) fn is_docker(container: Option<&v1::ContainerInfo>) -> bool {
     container.is_some_and(|one| one.r#type == v1::container_info::Type::Docker as i32)
 }
 
+/// Whether a container is privileged. A parameter comes later than the field, so it wins.
+pub(crate) fn is_privileged(docker: &v1::container_info::DockerInfo) -> bool {
+    match parameters::parse(docker) {
+        Ok(parameters) if parameters.value("privileged").is_some() => {
+            parameters.is_on("privileged")
+        }
+        _ => docker.privileged(),
+    }
+}
+
 /// Returns the reason why Docker cannot run a task, if any.
-pub(crate) fn defect(task: &v1::TaskInfo, is_in_group: bool) -> Option<String> {
+pub(crate) fn defect(task: &v1::TaskInfo, is_in_group: bool, assigns_gpus: bool) -> Option<String> {
     let mut task = task.clone();
     if !is_docker(task.container.as_ref())
         && let Err(why) = MesosImage::translate(&mut task, None, &Confinement::default())
@@ -92,6 +105,7 @@ pub(crate) fn defect(task: &v1::TaskInfo, is_in_group: bool) -> Option<String> {
         &task,
         &ContainerSettings {
             is_in_group,
+            gpus: assigns_gpus.then(VisibleGpus::default),
             ..ContainerSettings::default()
         },
     )
@@ -172,6 +186,7 @@ fn variables(command: &v1::CommandInfo, given: &ContainerSettings) -> Variables 
     all.extend(given.variables.iter().cloned().map(open));
     all.extend(secret(command).map(|(name, value)| (name, (value, true))));
     all.extend(plain(command).map(open));
+    all.extend(given.gpus.iter().flat_map(VisibleGpus::variables).map(open));
     all.extend(given.overrides.iter().cloned().map(open));
     all.extend(
         given

@@ -5,6 +5,7 @@ use std::path::Path;
 use serde_json::{Value, json};
 
 use super::*;
+use crate::containerizer::gpus::DeviceNumbering;
 
 const PORTS: &str =
     r#"{"name": "ports", "type": "RANGES", "ranges": {"range": [{"begin": 31000, "end": 31001}]}}"#;
@@ -338,6 +339,33 @@ fn persistent_volumes_are_in_the_sandbox() {
         .list;
     let expected = r#"--mount=type=bind,"source=/w/volumes/v","target=/mnt/mesos/sandbox/db""#;
     assert!(all.contains(&expected.to_owned()), "{all:?}");
+}
+
+#[test]
+fn a_container_gets_only_the_gpus_that_were_assigned() {
+    let with = |devices: &[u32], docker| {
+        let task = task(none(), none(), docker);
+        let numbering = DeviceNumbering::for_container(task.container.as_ref());
+        let gpus = Some(VisibleGpus::new(devices, devices, numbering));
+        for_task(&task, &ContainerSettings { gpus, ..given() }).map(|it| it.list.join(" "))
+    };
+    let parameter = |key, value| json!({"parameters": [{"key": key, "value": value}]});
+    for (docker, expected) in [
+        (none(), r#"--gpus="device=2,5" "#),
+        (none(), "CUDA_VISIBLE_DEVICES=0,1 "),
+        (json!({"privileged": true}), "CUDA_VISIBLE_DEVICES=2,5 "),
+        (parameter("privileged", "1"), "CUDA_VISIBLE_DEVICES=2,5 "),
+    ] {
+        let line = with(&[2, 5], docker).expect("a good task");
+        assert!(line.contains(expected), "{line}");
+    }
+    let line = with(&[], none()).expect("a good task");
+    assert!(
+        line.contains("NVIDIA_VISIBLE_DEVICES=void") && !line.contains("--gpus"),
+        "{line}"
+    );
+    let error = with(&[], parameter("gpus", "all")).expect_err("its own choice");
+    assert!(error.contains("'gpus' is 'all'"), "{error}");
 }
 
 #[test]

@@ -1,0 +1,139 @@
+//! Assignment of the GPUs of `--nvidia-gpu-devices` to tasks and executors.
+//!
+//! * [`table`]: the choice of devices. [`record`]: the files from which a restarted agent knows them.
+//! * [`visible`]: the variables and options that give them to a container.
+
+mod record;
+mod table;
+mod visible;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use anyhow::{anyhow, bail, ensure};
+use regency_agent_core::{ContainerId, DurableState};
+use regency_resources::Milli;
+use tokio::sync::watch;
+
+use crate::flags::GpuDevices;
+use crate::metrics;
+use crate::store::work_dir::Paths;
+use table::GpuTable;
+#[cfg(test)]
+pub(crate) use visible::DeviceNumbering;
+pub(crate) use visible::{GPU_VARIABLES, VisibleGpus};
+
+/// The time that a killed container may take to end, after its grace period.
+const RELEASE_TIMEOUT: Duration = Duration::from_mins(1);
+
+/// The GPUs of this agent.
+#[derive(Debug)]
+pub(crate) struct GpuAllocator {
+    paths: Paths,
+    table: watch::Sender<GpuTable>,
+}
+
+impl GpuAllocator {
+    /// # Errors
+    /// When the agent has `offered` another number of gpus, as in Mesos (isolators/gpu/allocator.cpp,
+    /// `enumerateGpuResources`).
+    pub(crate) fn new(devices: GpuDevices, offered: Milli, paths: Paths) -> anyhow::Result<Self> {
+        let count = devices.0.len();
+        ensure!(
+            offered == Milli::from_f64(count as f64)?,
+            "--nvidia-gpu-devices lists {count} device(s), but --resources has gpus:{}; give gpus:{count}, or change the list",
+            offered.to_f64()
+        );
+        let table = watch::Sender::new(GpuTable {
+            devices: devices.0,
+            claims: BTreeMap::new(),
+        });
+        Ok(Self { paths, table })
+    }
+
+    /// Takes over the devices of the containers that an earlier run of the agent left `running`. Blocks.
+    ///
+    /// # Errors
+    /// When the devices of one are unknown.
+    pub(crate) fn recover(
+        &self,
+        durable: &DurableState,
+        running: &BTreeSet<ContainerId>,
+    ) -> anyhow::Result<()> {
+        let mut restored = Ok(());
+        self.update(durable, |table| {
+            restored = record::restore(&self.paths, table, running)
+        });
+        restored
+    }
+
+    /// Frees the devices of what has ended, and assigns devices to what waits. Blocks.
+    pub(crate) fn assign(&self, durable: &DurableState) {
+        self.update(durable, |table| {
+            for container in table.waiting() {
+                let mut assignment = table.choose(container);
+                if let Some(Ok(devices)) = &assignment
+                    && !devices.is_empty()
+                    && let Err(error) = record::write(&self.paths, container, devices)
+                {
+                    assignment = Some(Err(format!("cannot record the task's GPUs: {error}")));
+                }
+                table
+                    .claims
+                    .entry(container)
+                    .and_modify(|it| it.assignment = assignment);
+            }
+        });
+    }
+
+    fn update(&self, durable: &DurableState, change: impl FnOnce(&mut GpuTable)) {
+        self.table.send_modify(|table| {
+            table.follow(durable);
+            change(table);
+            ::metrics::gauge!(metrics::GPUS_ASSIGNED).set(table.holders().len() as f64);
+        });
+    }
+
+    /// Waits until a container has its devices. The masters offer those of a removed framework at once, while its tasks
+    /// still have the `shutdown_grace` to end.
+    ///
+    /// # Errors
+    /// When it gets none.
+    pub(crate) async fn wait(
+        &self,
+        container: ContainerId,
+        shutdown_grace: Duration,
+    ) -> anyhow::Result<()> {
+        let limit = shutdown_grace.saturating_add(RELEASE_TIMEOUT);
+        let mut table = self.table.subscribe();
+        let decided = table.wait_for(|table| {
+            table
+                .effective_claim(container)
+                .is_none_or(|it| it.assignment.is_some())
+        });
+        if tokio::time::timeout(limit, decided).await.is_err() {
+            bail!(
+                "too few GPUs became free within {}; the tasks that have them do not end",
+                humantime::format_duration(limit)
+            );
+        }
+        self.check(container)
+    }
+
+    /// # Errors
+    /// The reason why a container was refused its devices.
+    pub(crate) fn check(&self, container: ContainerId) -> anyhow::Result<()> {
+        let table = self.table.borrow();
+        match table
+            .effective_claim(container)
+            .and_then(|it| it.assignment.as_ref())
+        {
+            Some(Err(why)) => Err(anyhow!("{why}")),
+            Some(Ok(_)) | None => Ok(()),
+        }
+    }
+
+    pub(crate) fn visible(&self, container: ContainerId) -> VisibleGpus {
+        self.table.borrow().visible(container)
+    }
+}

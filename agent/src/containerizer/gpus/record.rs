@@ -1,0 +1,53 @@
+//! The file `gpus` in the folder of a container's shim: the indexes of its devices, if it has any, as a JSON list.
+//!
+//! It is a stored form, and is written before the container starts. It needs no sync, because whatever loses it also ends
+//! the container.
+
+use std::collections::BTreeSet;
+use std::io::{self, Write as _};
+
+use anyhow::{Context as _, ensure};
+use regency_agent_core::ContainerId;
+
+use super::table::GpuTable;
+use crate::os::files;
+use crate::store::work_dir::Paths;
+
+const FILE_NAME: &str = "gpus";
+
+pub(super) fn write(paths: &Paths, container: ContainerId, devices: &[u32]) -> io::Result<()> {
+    let folder = paths.shim(container);
+    std::fs::create_dir_all(&folder)?;
+    files::create_private(&folder.join(FILE_NAME))?.write_all(&serde_json::to_vec(devices)?)
+}
+
+/// Gives the containers that are `running`, with their tasks and groups, the devices that were recorded for them.
+pub(super) fn restore(
+    paths: &Paths,
+    table: &mut GpuTable,
+    running: &BTreeSet<ContainerId>,
+) -> anyhow::Result<()> {
+    let groups: BTreeSet<_> = running
+        .iter()
+        .filter_map(|it| table.claims.get(it)?.parent)
+        .collect();
+    for (container, claim) in &mut table.claims {
+        let process = claim.executor.unwrap_or(*container);
+        if !running.contains(&process) && !groups.contains(container) {
+            continue;
+        }
+        ensure!(
+            claim.count == 0 || paths.shim(process).join(FILE_NAME).exists(),
+            "{} has gpus and was started without --nvidia-gpu-devices, so its devices are unknown; start the agent without \
+             the flag, and add it when that has ended",
+            claim.id
+        );
+        let path = paths.shim(*container).join(FILE_NAME);
+        let unreadable = || format!("cannot read the GPUs in {}", path.display());
+        let text = files::read_if_there(&path).with_context(unreadable)?;
+        let devices =
+            serde_json::from_str(text.as_deref().unwrap_or("[]")).with_context(unreadable)?;
+        claim.assignment = Some(Ok(devices));
+    }
+    Ok(())
+}

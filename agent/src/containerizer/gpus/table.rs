@@ -1,0 +1,212 @@
+//! The table of the GPUs that containers need and hold. It follows the agent's durable state, and does no I/O.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use prost::Message as _;
+use regency_agent_core::{ContainerId, DurableState, Executor, Launch, LaunchId, TaskPhase};
+use regency_wire::v1;
+
+use super::visible::{DeviceNumbering, VisibleGpus};
+use crate::state::model;
+
+/// The devices of a container, or the reason why it gets none.
+pub(super) type Assignment = Result<Vec<u32>, String>;
+
+/// The need for GPUs of a task or executor that has not ended.
+#[derive(Debug)]
+pub(super) struct GpuClaim {
+    pub(super) id: LaunchId,
+    /// The `gpus` among its own resources.
+    pub(super) count: usize,
+    /// The custom executor that runs this task.
+    pub(super) executor: Option<ContainerId>,
+    /// The built-in executor of this task's group.
+    pub(super) parent: Option<ContainerId>,
+    /// `None` while it waits. A custom executor has its own devices, followed by those for its tasks.
+    pub(super) assignment: Option<Assignment>,
+    numbering: DeviceNumbering,
+    /// Whether the first task of this executor is still to arrive.
+    awaits_first_task: bool,
+    /// Whether the tasks of this executor were forgotten with their framework, although they may still run.
+    is_torn_down: bool,
+}
+
+impl GpuClaim {
+    fn new(
+        id: &LaunchId,
+        resources: &[v1::Resource],
+        container: Option<&v1::ContainerInfo>,
+    ) -> Self {
+        Self {
+            id: id.clone(),
+            // The masters refuse fractions.
+            count: model::sum(resources).scalar("gpus").to_f64().ceil() as usize,
+            executor: None,
+            parent: None,
+            assignment: None,
+            numbering: DeviceNumbering::for_container(container),
+            awaits_first_task: false,
+            is_torn_down: false,
+        }
+    }
+
+    fn for_executor(id: &LaunchId, executor: &Executor) -> Self {
+        // If it cannot be read, its launch fails for that.
+        let info = v1::ExecutorInfo::decode(executor.info.clone()).unwrap_or_default();
+        Self::new(id, &info.resources, info.container.as_deref())
+    }
+
+    fn for_task(launch: &Launch, durable: &DurableState) -> Self {
+        let info = v1::TaskInfo::decode(launch.task_info.clone()).unwrap_or_default();
+        let custom = launch.executor.as_ref().filter(|_| !launch.has_command());
+        Self {
+            executor: custom.and_then(|id| Some(durable.executors.get(id)?.container)),
+            parent: launch.parent,
+            ..Self::new(&launch.id, &info.resources, info.container.as_ref())
+        }
+    }
+
+    pub(super) fn devices(&self) -> &[u32] {
+        match &self.assignment {
+            Some(Ok(devices)) => devices,
+            Some(Err(_)) | None => &[],
+        }
+    }
+
+    /// The devices that no other container may get.
+    fn held(&self) -> impl Iterator<Item = u32> {
+        let count = if self.is_torn_down {
+            usize::MAX
+        } else {
+            self.count
+        };
+        self.devices().iter().copied().take(count)
+    }
+}
+
+/// The agent's devices, and the claims on them.
+#[derive(Debug)]
+pub(super) struct GpuTable {
+    pub(super) devices: BTreeSet<u32>,
+    pub(super) claims: BTreeMap<ContainerId, GpuClaim>,
+}
+
+impl GpuTable {
+    /// Adds the claims of new containers, and drops those of ended ones.
+    pub(super) fn follow(&mut self, durable: &DurableState) {
+        let mut earlier = std::mem::take(&mut self.claims);
+        for (id, executor) in durable.executors.iter().filter(|(_, it)| !it.is_ended()) {
+            let known = earlier.remove(&executor.container);
+            let mut claim = known.unwrap_or_else(|| GpuClaim::for_executor(id, executor));
+            claim.awaits_first_task = durable.command_seq == executor.command_seq;
+            claim.is_torn_down = executor.silent;
+            self.claims.insert(executor.container, claim);
+        }
+        for task in durable
+            .tasks
+            .values()
+            .filter(|it| it.phase != TaskPhase::Ended)
+        {
+            let known = earlier.remove(&task.launch.container);
+            let claim = known.unwrap_or_else(|| GpuClaim::for_task(&task.launch, durable));
+            self.claims.insert(task.launch.container, claim);
+        }
+    }
+
+    /// The containers without an assignment, oldest first, and each executor directly before its tasks.
+    pub(super) fn waiting(&self) -> Vec<ContainerId> {
+        let mut waiting =
+            Vec::from_iter(self.claims.iter().filter(|(_, it)| it.assignment.is_none()));
+        waiting.sort_by_key(|(_, claim)| {
+            let executor = claim.executor.and_then(|it| self.claims.get(&it));
+            (
+                executor.unwrap_or(claim).id.generation,
+                executor.is_some(),
+                claim.id.generation,
+            )
+        });
+        waiting
+            .into_iter()
+            .map(|(container, _)| *container)
+            .collect()
+    }
+
+    /// The assignment of a waiting container; `None` if it has to wait on.
+    pub(super) fn choose(&self, container: ContainerId) -> Option<Assignment> {
+        let claim = self
+            .claims
+            .get(&container)
+            .filter(|it| !it.awaits_first_task)?;
+        if let Some(executor) = claim.executor.filter(|_| claim.count > 0) {
+            return self.choose_within(executor, claim.count);
+        }
+        let tasks = self
+            .claims
+            .values()
+            .filter(|it| it.executor == Some(container));
+        let count = claim.count + tasks.map(|it| it.count).sum::<usize>();
+        let holders = self.holders();
+        let mut free = Vec::from_iter(
+            self.devices
+                .iter()
+                .copied()
+                .filter(|it| !holders.contains_key(it)),
+        );
+        // An idle executor can use no other devices than those that it was started with, so they go last.
+        free.sort_by_cached_key(|device| {
+            self.claims.values().any(|it| it.devices().contains(device))
+        });
+        Some(Ok(free.get(..count)?.to_vec()))
+    }
+
+    /// Chooses among the devices of a custom executor, whose environment cannot change.
+    fn choose_within(&self, container: ContainerId, count: usize) -> Option<Assignment> {
+        const REMEDY: &str = "launch the task with a new executor";
+        let executor = self
+            .claims
+            .get(&container)
+            .filter(|it| it.assignment.is_some())?;
+        let holders = self.holders();
+        let mut free = Vec::new();
+        for device in executor.devices().iter().skip(executor.count) {
+            match holders.get(device) {
+                None => free.push(*device),
+                Some(holder) if holder.executor == Some(container) => {}
+                Some(_) => {
+                    return Some(Err(format!(
+                        "the executor was started with the GPU {device}, which another task has now; {REMEDY}"
+                    )));
+                }
+            }
+        }
+        Some(free.get(..count).map(<[u32]>::to_vec).ok_or_else(|| {
+            format!("the task asks for {count} of 'gpus', and {} of those that its executor was started with are free; {REMEDY}", free.len())
+        }))
+    }
+
+    pub(super) fn holders(&self) -> BTreeMap<u32, &GpuClaim> {
+        let claims = self.claims.values();
+        claims
+            .flat_map(|claim| claim.held().map(move |device| (device, claim)))
+            .collect()
+    }
+
+    /// The claim whose devices a container uses: a task of a group without `gpus` uses those of its executor.
+    pub(super) fn effective_claim(&self, container: ContainerId) -> Option<&GpuClaim> {
+        let own = self.claims.get(&container)?;
+        let parent = own.parent.filter(|_| own.count == 0);
+        parent.and_then(|it| self.claims.get(&it)).or(Some(own))
+    }
+
+    /// The devices of a container; none once it has ended.
+    pub(super) fn visible(&self, container: ContainerId) -> VisibleGpus {
+        let Some(own) = self.claims.get(&container) else {
+            return VisibleGpus::default();
+        };
+        let devices = self.effective_claim(container).unwrap_or(own).devices();
+        match own.executor.and_then(|it| self.claims.get(&it)) {
+            Some(executor) => VisibleGpus::new(devices, executor.devices(), executor.numbering),
+            None => VisibleGpus::new(devices, devices, own.numbering),
+        }
+    }
+}

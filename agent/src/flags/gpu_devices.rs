@@ -1,0 +1,45 @@
+//! The value of `--nvidia-gpu-devices`.
+
+use std::collections::BTreeSet;
+use std::str::FromStr;
+
+/// The indexes of the GPUs that an agent assigns; never empty.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct GpuDevices(pub(crate) BTreeSet<u32>);
+
+impl FromStr for GpuDevices {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let mut devices = BTreeSet::new();
+        for word in text.split(',').map(str::trim) {
+            let Ok(index) = word.parse() else {
+                return Err(format!(
+                    "'{word}' is no index of a GPU; give those that 'nvidia-smi -L' lists, as in 0,1"
+                ));
+            };
+            if !devices.insert(index) {
+                return Err(format!("the GPU {index} is listed twice"));
+            }
+        }
+        Ok(Self(devices))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn devices_are_distinct_indexes() {
+        assert_eq!("3, 0".parse(), Ok(GpuDevices([0, 3].into())));
+        for (bad, part) in [
+            ("", "''"),
+            ("0,all", "'all'"),
+            ("1,01", "1 is listed twice"),
+        ] {
+            let error = bad.parse::<GpuDevices>().expect_err(bad);
+            assert!(error.contains(part), "{error}");
+        }
+    }
+}
