@@ -134,7 +134,7 @@ pub async fn run_until(
 
     let mut jobs = TaskSet::new();
     if let Some(enrollment) = enrollment {
-        jobs.spawn_endless("certificate", enrollment.keep_renewed());
+        jobs.spawn_endless("certificate", enrollment.keep_renewed(security.tls.clone()));
     }
     spawn_disk_watchers(&mut jobs, &flags, &context, &senders);
     spawn_docker_watchers(&mut jobs, &context, &senders);

@@ -8,7 +8,9 @@ use regency_api::routes::AGENT_CERTIFICATES;
 use regency_api::tokens::{CertificateRequest, IssuedCertificate};
 use regency_http::Http;
 use regency_runtime::{Backoff, text};
-use regency_tls::{Files, KeyFiles, Mode, Tls};
+use regency_tls::issue::RenewalReason;
+use regency_tls::{Files, KeyFiles, Mode, RenewalStatus, Tls};
+use tokio::time::Instant;
 
 use crate::flags::AgentFlags;
 use crate::store::work_dir::WorkDirectory;
@@ -16,8 +18,9 @@ use crate::store::work_dir::WorkDirectory;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 const RETRY_FIRST: Duration = Duration::from_secs(1);
 const JOIN_RETRY_MAX: Duration = Duration::from_secs(10);
-/// The file and the clock may change during a wait.
-const CHECK_INTERVAL: Duration = Duration::from_mins(10);
+const RENEWAL_RETRY_MAX: Duration = Duration::from_mins(10);
+/// Short, so that a change of the CAs shows as a problem before its next step.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A response that repeating the request would not change.
 #[derive(Debug, thiserror::Error)]
@@ -33,6 +36,10 @@ pub(crate) struct Enrollment {
     ca: PathBuf,
     token_file: Option<PathBuf>,
     masters: Vec<String>,
+    /// The agent's name and address; none if the operator chose the hosts of the certificate.
+    hosts: Vec<String>,
+    /// Whether the certificate is the agent's own file, so that it has no hosts that the operator added.
+    is_in_work_dir: bool,
 }
 
 impl Enrollment {
@@ -50,7 +57,17 @@ impl Enrollment {
                 master.rsplit_once(':').map_or(&**master, |(host, _)| host)
             )
         };
+        let is_in_work_dir = security.tls.tls_cert.is_none();
+        let mut hosts = Vec::new();
+        if is_in_work_dir || security.join_token_file.is_some() {
+            let name = text::non_blank(flags.hostname.as_deref()).map(str::to_owned);
+            hosts.extend(name.or_else(|| sysinfo::System::host_name().ok()));
+            let ip = flags.advertise_ip.unwrap_or(flags.ip);
+            hosts.extend((!ip.is_unspecified()).then(|| ip.to_string()));
+        }
         let enrollment = Self {
+            hosts,
+            is_in_work_dir,
             own: KeyFiles {
                 key: security
                     .tls
@@ -69,35 +86,26 @@ impl Enrollment {
             },
         };
         if !enrollment.own.cert.exists() {
-            let name = text::non_blank(flags.hostname.as_deref())
-                .map(str::to_owned)
-                .or_else(|| sysinfo::System::host_name().ok());
-            let ip = Some(flags.advertise_ip.unwrap_or(flags.ip)).filter(|it| !it.is_unspecified());
-            enrollment
-                .join_when_reachable(&Vec::from_iter(
-                    name.into_iter().chain(ip.map(|it| it.to_string())),
-                ))
-                .await?;
-        } else if enrollment.own.read_certificate()?.expires_at < SystemTime::now()
-            && let Err(error) = enrollment.renew_if_due().await
+            enrollment.join_when_reachable().await?;
+        } else if let Some(reason) = enrollment
+            .renewal_reason()?
+            .filter(RenewalReason::is_invalid)
+            && let Err(error) = enrollment.renew(&reason).await
         {
-            // Masters accept it for 30 more days, and the tasks need their agent.
-            tracing::warn!(
-                error = format!("{error:#}"),
-                "cannot replace expired certificate"
-            );
+            // Masters accept an expired one for 30 more days, and the tasks need their agent.
+            tracing::warn!(%reason, error = format!("{error:#}"), "cannot replace certificate");
         }
         Ok(Some(enrollment))
     }
 
-    async fn join_when_reachable(&self, hosts: &[String]) -> anyhow::Result<()> {
+    async fn join_when_reachable(&self) -> anyhow::Result<()> {
         let (mut backoff, http) = (
             Backoff::new(RETRY_FIRST, JOIN_RETRY_MAX),
             self.client(None)?,
         );
         let request = CertificateRequest {
             token: Some(self.token()?),
-            csr: self.own.signing_request(hosts)?,
+            csr: self.own.signing_request(&self.hosts)?,
         };
         loop {
             match self.request(&http, &request).await {
@@ -110,57 +118,82 @@ impl Enrollment {
         }
     }
 
-    /// For the life of the agent. If it keeps failing, the masters report the certificate before it expires.
-    pub(crate) async fn keep_renewed(self) {
-        let mut backoff = Backoff::new(RETRY_FIRST, CHECK_INTERVAL);
+    /// For the life of the agent. A renewal that fails is a notice of `tls`, which the masters list as a problem.
+    pub(crate) async fn keep_renewed(self, tls: Tls) {
+        let mut backoff = Backoff::new(RETRY_FIRST, RENEWAL_RETRY_MAX);
+        let mut failed_reason = None;
+        let mut retry_at = Instant::now();
         loop {
-            let pause = self
-                .renew_if_due()
-                .await
-                .inspect(|_| backoff.reset())
-                .unwrap_or_else(|error| {
-                    tracing::warn!(
-                        error = format!("{error:#}"),
-                        "cannot renew certificate; retrying"
-                    );
-                    backoff.next_delay()
-                });
-            tokio::time::sleep(pause.clamp(RETRY_FIRST, CHECK_INTERVAL)).await;
+            match self.renewal_reason() {
+                Ok(None) => {
+                    failed_reason = None;
+                    backoff.reset();
+                    tls.set_renewal(RenewalStatus::Automatic);
+                }
+                Ok(reason) if reason == failed_reason && Instant::now() < retry_at => {}
+                Ok(Some(reason)) => {
+                    if let Err(error) = self.renew(&reason).await {
+                        tracing::warn!(%reason, error = format!("{error:#}"), "cannot renew certificate; retrying");
+                        tls.set_renewal(RenewalStatus::Overdue(format!(
+                            "certificate {reason}, and its renewal fails: {error:#}"
+                        )));
+                        failed_reason = Some(reason);
+                        retry_at = Instant::now() + backoff.next_delay();
+                    }
+                }
+                Err(error) => tls.set_renewal(RenewalStatus::Overdue(format!(
+                    "certificate cannot be renewed: {error:#}"
+                ))),
+            }
+            tokio::time::sleep(CHECK_INTERVAL).await;
         }
     }
 
-    /// Returns the time until the next renewal.
-    async fn renew_if_due(&self) -> anyhow::Result<Duration> {
-        let (own, now) = (self.own.read_certificate()?, SystemTime::now());
-        if own.renew_at <= now {
-            let mut request = CertificateRequest {
-                csr: self.own.signing_request(&own.hosts)?,
-                token: None,
-            };
-            match async {
-                self.request(&self.client(Some(self.own.clone()))?, &request)
-                    .await
+    fn renewal_reason(&self) -> anyhow::Result<Option<RenewalReason>> {
+        let own = self.own.read_certificate(&self.ca)?;
+        Ok(own.renewal_reason(&self.hosts, SystemTime::now()))
+    }
+
+    /// Replaces the certificate. The token stands in only for an invalid one, so that it undoes no revocation.
+    async fn renew(&self, reason: &RenewalReason) -> anyhow::Result<()> {
+        let mut request = CertificateRequest {
+            csr: self.own.signing_request(&self.next_hosts()?)?,
+            token: None,
+        };
+        let by_certificate = async {
+            self.request(&self.client(Some(self.own.clone()))?, &request)
+                .await
+        };
+        match by_certificate.await {
+            Err(error) if reason.is_invalid() => {
+                request.token = Some(self.token().context(error)?);
+                self.request(&self.client(None)?, &request).await?;
             }
-            .await
-            {
-                Err(error) if own.expires_at < now => {
-                    request.token = Some(self.token().context(error)?);
-                    self.request(&self.client(None)?, &request).await?;
-                }
-                result => result?,
-            }
+            result => result?,
         }
-        self.own
-            .read_certificate()?
-            .renew_at
-            .duration_since(now)
-            .context("the new certificate is due for renewal already; check the clock")
+        match self.renewal_reason()? {
+            None => Ok(()),
+            Some(RenewalReason::NewerCa(_)) => bail!(
+                "the masters sign with an older CA; put the new one into their --agent-ca-dir"
+            ),
+            Some(reason) => bail!("the new certificate {reason}; check the clocks"),
+        }
+    }
+
+    /// The hosts of the next certificate. The first stays, because masters derive the name for a token from it.
+    fn next_hosts(&self) -> anyhow::Result<Vec<String>> {
+        let mut own = self.own.read_certificate(&self.ca)?;
+        if self.is_in_work_dir && !own.missing_hosts(&self.hosts).is_empty() {
+            own.hosts.truncate(1);
+        }
+        let missing = own.missing_hosts(&self.hosts);
+        Ok([own.hosts, missing].concat())
     }
 
     fn token(&self) -> anyhow::Result<String> {
         let path = self.token_file.as_ref().with_context(|| {
             format!(
-                "{} is missing or has expired; add --join-token-file",
+                "{} is missing or no longer valid; add --join-token-file",
                 self.own.cert.display()
             )
         })?;
@@ -201,6 +234,7 @@ impl Enrollment {
                 Ok(response) if response.status.is_success() => {
                     self.own.write_certificate(
                         &serde_json::from_slice::<IssuedCertificate>(&response.body)?.certificate,
+                        &self.ca,
                     )?;
                     tracing::info!(master, file = %self.own.cert.display(), "received certificate");
                     return Ok(());

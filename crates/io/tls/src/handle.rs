@@ -12,7 +12,10 @@ use crate::certified_peers::CertifiedPeers;
 use crate::material::TlsMaterial;
 use crate::plain_peers::PlainPeers;
 use crate::trust::CertificateUsage;
-use crate::{Acceptor, Connector, Expected, Files, Identity, Mode, Port, Status, TlsError, reload};
+use crate::{
+    Acceptor, Connector, Expected, Files, Identity, Mode, Port, RenewalStatus, Status, TlsError,
+    reload,
+};
 
 /// The default timeout of a handshake.
 pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -52,6 +55,7 @@ pub(crate) struct LoadedFiles {
     pub(crate) material: Arc<TlsMaterial>,
     /// The reason why the current files are not in use.
     pub(crate) invalid: Option<TlsError>,
+    renewal: RenewalStatus,
 }
 
 impl Tls {
@@ -83,6 +87,7 @@ impl Tls {
             loaded: Mutex::new(LoadedFiles {
                 material,
                 invalid: None,
+                renewal: RenewalStatus::Manual,
             }),
             logged: Mutex::default(),
         });
@@ -108,6 +113,13 @@ impl Tls {
     #[must_use]
     pub fn status(&self) -> Status {
         self.0.as_deref().map(Shared::status).unwrap_or_default()
+    }
+
+    /// Sets the status of the renewal, which decides the warnings about this process's certificate.
+    pub fn set_renewal(&self, renewal: RenewalStatus) {
+        if let Some(shared) = &self.0 {
+            shared.loaded().renewal = renewal;
+        }
     }
 
     /// For the connections that are made to `port`.
@@ -160,6 +172,7 @@ impl Shared {
             crl_next_update_ms: next_update.map(|at| at * 1000),
             files_invalid: loaded.invalid.as_ref().map(ToString::to_string),
             plain_peers: self.plain.list(Instant::now()),
+            renewal: loaded.renewal.clone(),
         }
     }
 

@@ -36,6 +36,6 @@ pub use flags::TlsFlags;
 pub use handle::Tls;
 pub use identity::{Identity, Transport};
 pub use mode::Mode;
-pub use status::{PlainPeer, Status};
+pub use status::{PlainPeer, RenewalStatus, Status};
 pub use stream::Stream;
 pub use trust::{EXPIRY_GRACE, EXPIRY_WARNING, Expected};

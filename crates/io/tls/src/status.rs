@@ -29,6 +29,21 @@ pub struct Status {
     pub files_invalid: Option<String>,
     /// The peers that `require` would lock out.
     pub plain_peers: Vec<PlainPeer>,
+    /// Known only to the process itself, which reports it among its notices.
+    #[serde(skip)]
+    pub renewal: RenewalStatus,
+}
+
+/// The renewal of a process's own certificate.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub enum RenewalStatus {
+    /// An operator replaces it.
+    #[default]
+    Manual,
+    /// The process renews it, so a near expiry is no problem.
+    Automatic,
+    /// The process fails to renew it; with the warning for operators.
+    Overdue(String),
 }
 
 /// A machine that has a connection without TLS, or had one recently.
@@ -70,6 +85,11 @@ impl Status {
                 date(end + EXPIRY_GRACE.as_secs())
             ));
         }
+        let (end, what) = match &self.renewal {
+            RenewalStatus::Manual => (end, what),
+            RenewalStatus::Automatic => (self.ca_expires_ms? / 1000, "CA"),
+            RenewalStatus::Overdue(warning) => return Some(warning.clone()),
+        };
         if now + EXPIRY_WARNING.as_secs() > end {
             return Some(format!("{what} expires at {}; replace it", date(end)));
         }

@@ -1,8 +1,7 @@
 //! Certificates that masters sign for agents. An agent's key never leaves its machine.
 
-use std::net::IpAddr;
 use std::path::Path;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime};
 
 use rcgen::{
     CertificateParams, CertificateSigningRequestParams, KeyPair, PublicKeyData as _, SanType,
@@ -10,9 +9,8 @@ use rcgen::{
 use regency_runtime::files::OWNER_FILE;
 use ring::digest::{SHA256, digest};
 use rustls::pki_types::ServerName;
-use x509_parser::extensions::GeneralName;
 
-use super::{Authority, DAY, PUBLIC_FILE, SigningCa, Validity, leaf_params, write};
+use super::{Authority, DAY, SigningCa, Validity, leaf_params, write};
 use crate::files::Pem;
 use crate::name::{AGENT, ClusterIdentity};
 use crate::{Identity, KeyFiles, TlsError};
@@ -117,54 +115,7 @@ impl AgentSigner {
     }
 }
 
-/// The facts about an agent's certificate that its renewal needs.
-#[derive(Debug)]
-pub struct OwnCertificate {
-    /// The middle of its life.
-    pub renew_at: SystemTime,
-    /// Its end.
-    pub expires_at: SystemTime,
-    /// Its host names and addresses.
-    pub hosts: Vec<String>,
-}
-
 impl KeyFiles {
-    /// # Errors
-    /// When the certificate cannot be read.
-    pub fn read_certificate(&self) -> Result<OwnCertificate, TlsError> {
-        let own = &Pem::read(&self.cert)?.certificates()?[0];
-        let (_, parsed) =
-            x509_parser::parse_x509_certificate(&own.der).map_err(TlsError::internal)?;
-        let names = parsed
-            .subject_alternative_name()
-            .map_err(TlsError::internal)?;
-        let hosts = names
-            .iter()
-            .flat_map(|it| &it.value.general_names)
-            .filter_map(|name| match *name {
-                GeneralName::DNSName(name) => Some(name.to_owned()),
-                GeneralName::IPAddress(bytes) => Some(
-                    <[u8; 4]>::try_from(bytes)
-                        .map(IpAddr::from)
-                        .or(<[u8; 16]>::try_from(bytes).map(IpAddr::from))
-                        .ok()?
-                        .to_string(),
-                ),
-                _ => None,
-            });
-        // Ours are dated back by a day.
-        let issued = Some(own.not_before + DAY.as_secs())
-            .filter(|it| *it < own.not_after)
-            .unwrap_or(own.not_before);
-        let [renew_at, expires_at] = [issued.midpoint(own.not_after), own.not_after]
-            .map(|it| UNIX_EPOCH + Duration::from_secs(it));
-        Ok(OwnCertificate {
-            renew_at,
-            expires_at,
-            hosts: hosts.collect(),
-        })
-    }
-
     /// A signing request in PEM for the key, which is made if it is missing.
     ///
     /// # Errors
@@ -187,13 +138,5 @@ impl KeyFiles {
         });
         request
             .map_err(|error| file.error(format!("cannot request a certificate with it: {error}")))
-    }
-
-    /// Replaces the certificate in one step.
-    ///
-    /// # Errors
-    /// When it cannot be written.
-    pub fn write_certificate(&self, pem: &str) -> Result<(), TlsError> {
-        write(&self.cert, pem, PUBLIC_FILE)
     }
 }

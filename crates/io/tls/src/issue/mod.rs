@@ -9,6 +9,7 @@
 //! | `KIND-NAME.pem`, `KIND-NAME.key` | one master, agent or client |
 
 mod agent;
+mod renewal;
 mod revoke;
 
 use std::fs::DirBuilder;
@@ -23,7 +24,8 @@ use rcgen::{
 use regency_runtime::files::{OWNER_DIR, OWNER_FILE, write_atomically};
 use rustls::pki_types::ServerName;
 
-pub use self::agent::{AgentSigner, OwnCertificate, SigningRequest};
+pub use self::agent::{AgentSigner, SigningRequest};
+pub use self::renewal::{OwnCertificate, RenewalReason};
 use crate::certificate::{Certificate, date};
 use crate::files::Pem;
 use crate::name::{self, AGENT, CLIENT, ClusterIdentity, IssuerScope, MASTER};
