@@ -10,6 +10,7 @@ mod ports;
 mod proxy;
 mod raw;
 mod revocation;
+mod sandboxes;
 mod services;
 mod terminals;
 mod views;

@@ -11,19 +11,31 @@ use regency_wire::v1::executor_info::Type;
 use super::permissions::{executor_user, task_user};
 use crate::query;
 
-/// Authorizes reading a path. If its owner is unknown, the caller needs the rights for every possible owner.
-pub(crate) fn authorize(
+/// The verdict on a path that is not refused.
+#[must_use]
+pub(crate) enum PathAccess<'a> {
+    Allowed,
+    /// The masters do not know the users of this executor, so [`authorize_users`] must get them from its agent.
+    UnknownUsers {
+        framework: &'a str,
+        executor: &'a str,
+    },
+}
+
+/// Authorizes reading a path. If it names no executor, the caller needs the rights for every possible owner.
+pub(crate) fn authorize<'a>(
     caller: &Caller,
     state: &State,
     agent: &AgentId,
-    path: &str,
-) -> Result<(), AccessDenied> {
+    path: &'a str,
+) -> Result<PathAccess<'a>, AccessDenied> {
     let parts: Vec<&str> = path
         .split('/')
         .filter(|part| !matches!(*part, "" | "."))
         .collect();
     if let ["slave" | "agent", "log"] = parts[..] {
-        return caller.authorize(Action::AccessMesosLogs, None);
+        caller.authorize(Action::AccessMesosLogs, None)?;
+        return Ok(PathAccess::Allowed);
     }
     let from = parts
         .iter()
@@ -31,12 +43,29 @@ pub(crate) fn authorize(
         .filter(|_| !parts.contains(&".."));
     let Some([_, framework, "executors", executor, ..]) = from.map(|from| &parts[from..]) else {
         caller.authorize_all(Action::AccessSandboxes)?;
-        return caller.authorize(Action::AccessMesosLogs, None);
+        caller.authorize(Action::AccessMesosLogs, None)?;
+        return Ok(PathAccess::Allowed);
     };
     if caller.may_all(Action::AccessSandboxes) {
-        return Ok(());
+        return Ok(PathAccess::Allowed);
     }
     let users = executor_users(state, agent, framework, executor);
+    if users.is_empty() {
+        caller.authorize_any(&[Action::AccessSandboxes])?;
+        return Ok(PathAccess::UnknownUsers {
+            framework,
+            executor,
+        });
+    }
+    authorize_users(caller, &users)?;
+    Ok(PathAccess::Allowed)
+}
+
+/// Authorizes reading the sandboxes of these users. Without any, the caller needs the rights for every user.
+pub(crate) fn authorize_users(
+    caller: &Caller,
+    users: &BTreeSet<String>,
+) -> Result<(), AccessDenied> {
     if users.is_empty() {
         return caller.authorize_all(Action::AccessSandboxes);
     }

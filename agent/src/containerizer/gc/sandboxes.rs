@@ -62,7 +62,7 @@ pub(crate) fn find(work_dir: &Path) -> io::Result<Vec<Sandbox>> {
 }
 
 /// The folders in a folder, no links; none, when it is not there (any more).
-fn folders(folder: &Path) -> io::Result<Vec<PathBuf>> {
+pub(crate) fn folders(folder: &Path) -> io::Result<Vec<PathBuf>> {
     let entries = match std::fs::read_dir(folder) {
         Ok(entries) => entries,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),

@@ -2,12 +2,13 @@
 //! reachable.
 //!
 //! * [`virtual_path`]: maps a requested path to a file. [`open_file`]: reads a file, or a rotated output as one file.
-//! * [`permission`]: authorization by the ACLs.
+//! * [`permission`]: authorization by the ACLs. [`search`]: the sandboxes of an executor id.
 //! * [`http`]: the older endpoints. The v1 calls are in `operator::calls`.
 
 pub(super) mod http;
 mod open_file;
 mod permission;
+mod search;
 pub(crate) mod virtual_path;
 
 use std::collections::BTreeMap;
@@ -27,6 +28,7 @@ use crate::metrics;
 use crate::os::process::user_name;
 use open_file::OpenFile;
 use permission::FileAuthorizer;
+use search::SandboxQuery;
 use virtual_path::{PathError, Sandbox, VirtualPath};
 
 /// Most entries of a directory that are listed; the rest is left out.
@@ -59,6 +61,8 @@ pub(super) enum FileError {
     IsDirectory(String),
     #[error("'{0}' is neither a file nor a directory")]
     NoFile(String),
+    #[error("'{0}' matches more than {ENTRIES_MAX} sandboxes; give more of the id")]
+    TooManySandboxes(String),
     #[error("'{path}' cannot be read: {source}")]
     Io { path: String, source: io::Error },
 }
@@ -82,9 +86,9 @@ impl From<FileError> for HttpError {
     fn from(error: FileError) -> Self {
         use axum::http::StatusCode;
         let code = match &error {
-            FileError::NoPlace(PathError::Malformed(_)) | FileError::IsDirectory(_) => {
-                StatusCode::BAD_REQUEST
-            }
+            FileError::NoPlace(PathError::Malformed(_))
+            | FileError::IsDirectory(_)
+            | FileError::TooManySandboxes(_) => StatusCode::BAD_REQUEST,
             FileError::NoPlace(PathError::Unknown(_))
             | FileError::NoLog
             | FileError::Missing(_) => StatusCode::NOT_FOUND,
@@ -122,6 +126,9 @@ impl FileBrowser {
 
     /// Lists a directory, sorted by path. For a file the list is empty, as in Mesos.
     pub(super) fn list(&self, path: &str) -> Result<Vec<v1::FileInfo>, FileError> {
+        if let Some(query) = SandboxQuery::parse(path) {
+            return self.search(path, &query);
+        }
         let VirtualPath::Sandbox { sandbox, within } = VirtualPath::parse(path, &self.work_dir)?
         else {
             self.open(path)?;
@@ -350,6 +357,22 @@ mod tests {
         assert_eq!(kind(&listed[0]), 0o120_000);
         let file = format!("/{RUN}/latest/stdout");
         assert_eq!(files.list(&file).expect("a file"), []);
+    }
+
+    #[test]
+    fn sandboxes_are_found_by_an_id_or_its_beginning() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let files = files(folder.path());
+        let other = folder
+            .path()
+            .join("slaves/S1/frameworks/f/executors/e2/runs/d");
+        std::fs::create_dir_all(other).expect("a sandbox");
+        let search = |id| files.list(&format!("/frameworks/f/executors/{id}"));
+        for (id, count) in [("e", 1), ("e*", 2), ("e2*", 1), ("x", 0)] {
+            assert_eq!(search(id).expect(id).len(), count, "{id}");
+        }
+        assert_eq!(search("e").expect("a list")[0].path, format!("/{RUN}/c"));
+        assert_eq!(code(search("..").expect_err("no id")), 400);
     }
 
     #[test]

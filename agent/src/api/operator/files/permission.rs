@@ -39,6 +39,12 @@ impl FileAuthorizer {
         self.caller.authorize(Action::AccessMesosLogs, None)
     }
 
+    /// Whether a search shows this sandbox, whose directory belongs to `owner`.
+    pub(super) fn may_list(&self, sandbox: &Path, owner: &str) -> bool {
+        let user = self.users.get(sandbox).map_or(owner, String::as_str);
+        self.caller.may(Action::AccessSandboxes, Some(user))
+    }
+
     /// `sandbox` is the directory that was opened, not a link to it. A sandbox is kept longer than its executor is
     /// remembered; then its owner `uid` counts.
     pub(super) fn authorize_sandbox(&self, sandbox: &Path, uid: u32) -> Result<(), AccessDenied> {

@@ -32,7 +32,7 @@ const INTERRUPTED: u8 = 130;
 
 /// The content of standard output.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Output {
+pub(super) enum FollowOutput {
     AllAttempts,
     /// The attempts before a retry were shown then.
     NewAttempts,
@@ -45,7 +45,7 @@ pub(super) async fn until_end(
     api: &JobClient,
     job: &str,
     workflow: Workflow,
-    output: Output,
+    output: FollowOutput,
 ) -> anyhow::Result<ExitCode> {
     let id = workflow.id.clone();
     let jobs: Vec<&str> = workflow.runs.iter().map(|it| it.job.as_str()).collect();
@@ -62,7 +62,7 @@ pub(super) async fn until_end(
             return Ok(INTERRUPTED.into());
         }
     };
-    if output == Output::Json {
+    if output == FollowOutput::Json {
         print(serde_json::to_string(&ended)?)?;
     }
     let Some(failed) = first_failure(&ended) else {
@@ -110,14 +110,14 @@ struct Follower<'a> {
 }
 
 impl<'a> Follower<'a> {
-    fn new(api: &'a JobClient, workflow: &Workflow, output: Output) -> Self {
+    fn new(api: &'a JobClient, workflow: &Workflow, output: FollowOutput) -> Self {
         let is_over = workflow.runs.iter().all(|it| it.state.has_ended());
         let attempts = workflow.runs.iter().flat_map(|it| &it.attempts);
-        let earlier =
-            attempts.filter(|it| it.state.has_ended() && !is_over && output == Output::NewAttempts);
+        let earlier = attempts
+            .filter(|it| it.state.has_ended() && !is_over && output == FollowOutput::NewAttempts);
         Self {
             api,
-            shows_output: output != Output::Json,
+            shows_output: output != FollowOutput::Json,
             shown: BTreeMap::new(),
             copies: earlier.map(|it| (it.task_id.clone(), None)).collect(),
         }

@@ -15,7 +15,7 @@ use regency_api::routes::ORPHAN_RUNS;
 use serde_json::json;
 
 use self::api::JobClient;
-use self::follow::Output;
+use self::follow::FollowOutput;
 pub(super) use self::report::time;
 use super::execute::{block_on_status, print};
 use super::request::below;
@@ -219,7 +219,7 @@ pub(crate) fn run(command: JobCommand) -> anyhow::Result<ExitCode> {
                     &api,
                     &job,
                     api.workflow(&job, &run).await?,
-                    Output::AllAttempts,
+                    FollowOutput::AllAttempts,
                 )
                 .await
             }
@@ -235,8 +235,10 @@ async fn wait(
     flags: &WaitFlags,
 ) -> anyhow::Result<ExitCode> {
     match (flags.detach, flags.common.json) {
-        (false, true) => return follow::until_end(api, job, workflow, Output::Json).await,
-        (false, false) => return follow::until_end(api, job, workflow, Output::NewAttempts).await,
+        (false, true) => return follow::until_end(api, job, workflow, FollowOutput::Json).await,
+        (false, false) => {
+            return follow::until_end(api, job, workflow, FollowOutput::NewAttempts).await;
+        }
         (true, true) => print(json!(workflow))?,
         (true, false) => print(workflow.id)?,
     }

@@ -1,18 +1,17 @@
 //! The output of a run, from the sandboxes of its attempts.
 
-use std::collections::BTreeMap;
+mod lookup;
+
 use std::io::Write as _;
 
 use anyhow::{bail, ensure};
 use regency_api::jobs::Run;
-use regency_jobs::RunKey;
 use regency_telemetry::printable_lines;
 use tokio::sync::watch;
 
 use super::api::JobClient;
 use crate::commands::tasks::logs::copy_output;
-use crate::commands::tasks::sandbox::{CopyError, Sandbox};
-use crate::commands::tasks::sandboxes_with_prefix;
+use crate::commands::tasks::sandbox::CopyError;
 
 /// The part of a run's output to print.
 #[derive(Debug, Clone, Copy, Default, clap::Args)]
@@ -52,8 +51,7 @@ pub(super) async fn show(
         "{} is an array, so --attempt needs --index",
         run.job
     );
-    let mut all = sandboxes(api, run, attempt).await?;
-    all.retain(|it, _| index.is_none_or(|index| index == *it));
+    let all = lookup::sandboxes(&api.0, run, selection).await?;
     if all.is_empty() && run.launches == 0 {
         bail!(
             "run {} of {} has launched nothing: {}",
@@ -110,39 +108,8 @@ pub(super) async fn show(
     }
     ensure!(
         n_read >= launched.max(n_known),
-        "the output of {} index(es) is not available: its agent is away, or the masters no longer keep its task",
+        "the output of {} index(es) is not available: it was not launched, its agent is away, or its sandbox was removed or is closed to you",
         launched.max(n_known) - n_read
     );
     Ok(())
-}
-
-/// The task and sandbox of the last known attempt of each index, or of the last with this number.
-async fn sandboxes(
-    api: &JobClient,
-    run: &Run,
-    attempt: Option<u32>,
-) -> anyhow::Result<BTreeMap<u32, (String, Sandbox)>> {
-    let wanted = run
-        .attempts
-        .iter()
-        .filter(|it| attempt.is_none_or(|number| it.attempt == number));
-    let listed = wanted.filter_map(|it| {
-        Some((
-            it.task_id.clone(),
-            Sandbox::for_command_task(it.agent_id.as_ref()?, &it.framework_id, &it.task_id),
-        ))
-    });
-    let mut tasks: Vec<_> = listed.collect();
-    if run.indexes.total > 1 && attempt.is_none() {
-        tasks.extend(sandboxes_with_prefix(&api.0, &format!("{}_{}_", run.job, run.id)).await?);
-    }
-    let mut placed: Vec<_> = tasks
-        .into_iter()
-        .filter_map(|it| Some((RunKey::from_task_id(&it.0)?, it)))
-        .collect();
-    placed.sort_by_key(|((_, _, launch), _)| *launch);
-    Ok(placed
-        .into_iter()
-        .map(|((_, index, _), task)| (index, task))
-        .collect())
 }

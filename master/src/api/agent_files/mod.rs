@@ -4,6 +4,9 @@
 //! Requests go only to a registered agent, at its registered address, and only to its `/files/…` routes. Redirects are
 //! not followed.
 
+mod search;
+
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,12 +22,25 @@ use regency_types::AgentId;
 
 use super::responses::text;
 use super::workload::RequestContext;
-use crate::access::sandbox;
+use crate::access::sandbox::{self, PathAccess};
 use crate::context::MasterContext;
 use crate::metrics;
 
 /// Time limit for the start of an agent's response, and for pauses within it.
 const AGENT_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The files of one agent, for one caller.
+#[derive(Clone, Copy)]
+struct AgentFileClient<'a> {
+    cx: &'a MasterContext,
+    caller: &'a Caller,
+    agent_id: &'a str,
+    address: &'a str,
+}
+
+fn refuse(code: StatusCode, why: String) -> Box<Response<Body>> {
+    Box::new(text(code, why))
+}
 
 pub(super) async fn proxy(mut request: RequestContext, route: &str) -> Response<Body> {
     let agent_id = request.path("agent_id").to_owned();
@@ -52,7 +68,6 @@ async fn request_from_agent(
     route: &str,
     head: &mut Parts,
 ) -> Result<Response<Body>, Box<Response<Body>>> {
-    let refuse = |code, why: String| Box::new(text(code, why));
     let applied = cx.consensus.state().get();
     let agent = AgentId::new(agent_id).ok();
     let agent = agent.and_then(|id| applied.state.agent(&id).cloned());
@@ -65,19 +80,59 @@ async fn request_from_agent(
         .map_err(|error| error.into_response())?;
     let Query(parameters) = Query::<Vec<(String, String)>>::try_from_uri(&head.uri)
         .map_err(|error| error.into_response())?;
-    for (_, path) in parameters.iter().filter(|(name, _)| name == "path") {
-        sandbox::authorize(&caller, &applied.state, &agent.id, path)
+    let client = AgentFileClient {
+        cx,
+        caller: &caller,
+        agent_id,
+        address: &agent.spec.address,
+    };
+    let paths: BTreeSet<_> = parameters
+        .iter()
+        .filter(|(name, _)| name == "path")
+        .map(|(_, path)| path)
+        .collect();
+    for path in &paths {
+        if route == "browse" && search::is_query(path) {
+            return client.search(path).await;
+        }
+        let access = sandbox::authorize(&caller, &applied.state, &agent.id, path)
             .map_err(|denied| denied.into_response())?;
+        if let PathAccess::UnknownUsers {
+            framework,
+            executor,
+        } = access
+        {
+            // One request costs the agent at most one search.
+            let users = match paths.len() {
+                1 => client.owners(framework, executor).await?,
+                _ => BTreeSet::new(),
+            };
+            sandbox::authorize_users(&caller, &users).map_err(|denied| denied.into_response())?;
+        }
     }
+    let query = head.uri.query().unwrap_or_default();
+    let path = format!("/files/{route}?{query}");
+    forward(client, &path, head).await
+}
+
+/// Sends an authorized request to the agent, within the limits of this master.
+async fn forward(
+    client: AgentFileClient<'_>,
+    path: &str,
+    head: &mut Parts,
+) -> Result<Response<Body>, Box<Response<Body>>> {
+    let AgentFileClient {
+        cx,
+        caller,
+        agent_id,
+        address,
+    } = client;
     let files = &cx.agent_files;
     let Ok(permit) = Arc::clone(&files.requests).try_acquire_owned() else {
         let why = "as many requests for files of agents as --agent-file-requests-max allows are in \
                    progress; try again later, or ask the agent itself";
         return Err(refuse(StatusCode::SERVICE_UNAVAILABLE, why.to_owned()));
     };
-    let address = &agent.spec.address;
-    let query = head.uri.query().unwrap_or_default();
-    let path = format!("/files/{route}?{query}");
     // Headers meant for this master are not forwarded to the agent.
     let wanted = [header::RANGE, header::ACCEPT_ENCODING];
     let headers = wanted.into_iter().filter_map(|name| {
@@ -87,7 +142,7 @@ async fn request_from_agent(
     head.headers = headers.collect::<HeaderMap>();
     caller.set_forwarded_principal(&mut head.headers);
     let http = cx.http.for_agents();
-    let answer = http.forward(address, &path, head, Bytes::new(), AGENT_TIMEOUT);
+    let answer = http.forward(address, path, head, Bytes::new(), AGENT_TIMEOUT);
     let answer = answer.await.map_err(|error| {
         let why = format!("agent {agent_id} does not answer: {error}");
         refuse(StatusCode::BAD_GATEWAY, why)

@@ -1,0 +1,142 @@
+//! The lookup of a run's sandboxes: in the run, among the masters' tasks, and on the agents for what both have forgotten.
+
+use std::collections::BTreeMap;
+use std::io::Write as _;
+use std::time::Duration;
+
+use anyhow::{Context as _, bail};
+use futures::StreamExt as _;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use regency_api::jobs::Run;
+use regency_api::routes;
+use regency_jobs::RunKey;
+use regency_operator::{CallError, OperatorClient};
+use regency_telemetry::printable_lines;
+use serde::Deserialize;
+
+use super::LogSelection;
+use crate::commands::request::get_agents;
+use crate::commands::tasks::sandbox::Sandbox;
+use crate::commands::tasks::sandboxes_with_prefix;
+
+/// The agents that are searched at a time: a quarter of the default `--agent-file-requests-max`.
+const SEARCHES_MAX: usize = 16;
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Sandboxes by the ids of their tasks.
+type TaskSandboxes = BTreeMap<String, Sandbox>;
+
+/// The task and sandbox of each selected index: of its last attempt, or of the last with the selected number.
+pub(super) async fn sandboxes(
+    client: &OperatorClient,
+    run: &Run,
+    selection: LogSelection,
+) -> anyhow::Result<BTreeMap<u32, (String, Sandbox)>> {
+    let mut tasks = TaskSandboxes::new();
+    for attempt in &run.attempts {
+        if let Some(agent) = &attempt.agent_id
+            && selection.attempt.is_none_or(|it| it == attempt.attempt)
+        {
+            let sandbox = Sandbox::for_command_task(agent, &attempt.framework_id, &attempt.task_id);
+            tasks.insert(attempt.task_id.clone(), sandbox);
+        }
+    }
+    let lacks_launches = |tasks: &TaskSandboxes| (tasks.len() as u64) < run.launches;
+    if run.indexes.total > 1 && selection.attempt.is_none() && lacks_launches(&tasks) {
+        let index = selection.index.map(|it| format!("{it}_"));
+        let prefix = format!("{}_{}_{}", run.job, run.id, index.unwrap_or_default());
+        let remembered = last_launches(sandboxes_with_prefix(client, &prefix).await?);
+        // The masters forget the oldest tasks first, so they have the last attempt of an index or none.
+        let n_indexes = selection
+            .index
+            .map_or(run.indexes.total - run.indexes.waiting, |_| 1);
+        let is_complete = remembered.len() >= n_indexes as usize;
+        tasks.extend(remembered.into_values());
+        if !is_complete && let Some(attempt) = run.attempts.first() {
+            tasks.extend(search_agents(client, &attempt.framework_id, &prefix).await?);
+        }
+    }
+    let mut found = last_launches(tasks);
+    found.retain(|index, _| selection.index.is_none_or(|it| it == *index));
+    Ok(found)
+}
+
+/// The task that was launched last for each index.
+fn last_launches(
+    tasks: impl IntoIterator<Item = (String, Sandbox)>,
+) -> BTreeMap<u32, (String, Sandbox)> {
+    let mut placed: Vec<_> = tasks
+        .into_iter()
+        .filter_map(|it| Some((RunKey::from_task_id(&it.0)?, it)))
+        .collect();
+    placed.sort_by_key(|((_, _, launch), _)| *launch);
+    placed
+        .into_iter()
+        .map(|((_, index, _), task)| (index, task))
+        .collect()
+}
+
+/// Searches all agents for the tasks whose ids begin with `prefix`. Agents that fail are reported on stderr.
+async fn search_agents(
+    client: &OperatorClient,
+    framework: &str,
+    prefix: &str,
+) -> anyhow::Result<TaskSandboxes> {
+    let agents = get_agents(client).await?.body;
+    let ids = agents.into_iter().filter_map(|it| it.agent_info.id);
+    let mut searches = futures::stream::iter(ids)
+        .map(|id| async move {
+            search_agent(client, &id.value, framework, prefix)
+                .await
+                .context(id.value)
+        })
+        .buffer_unordered(SEARCHES_MAX);
+    let mut found = TaskSandboxes::new();
+    let mut failures = Vec::new();
+    while let Some(result) = searches.next().await {
+        match result {
+            Ok(tasks) => found.extend(tasks),
+            Err(error) => failures.push(error),
+        }
+    }
+    if let Some(first) = failures.first() {
+        let text = format!(
+            "cannot search {} agent(s) for output, such as {first:#}",
+            failures.len()
+        );
+        writeln!(std::io::stderr(), "{}", printable_lines(&text))?;
+    }
+    Ok(found)
+}
+
+async fn search_agent(
+    client: &OperatorClient,
+    agent: &str,
+    framework: &str,
+    prefix: &str,
+) -> anyhow::Result<TaskSandboxes> {
+    #[derive(Deserialize)]
+    struct SandboxEntry {
+        path: String,
+    }
+    let encode = |text: &str| utf8_percent_encode(text, NON_ALPHANUMERIC).to_string();
+    let executors = format!("/frameworks/{framework}/executors/");
+    let path = encode(&format!("{executors}{prefix}*"));
+    let url = format!("{}/browse?path={path}", routes::agent_files(&encode(agent)));
+    let response = tokio::time::timeout(SEARCH_TIMEOUT, client.get(&url)).await;
+    let entries = match response.context("no response")? {
+        Err(CallError::UnexpectedResponse(_)) => bail!("it has left, or its release has no search"),
+        response => Vec::<SandboxEntry>::deserialize(response?)?,
+    };
+    let tasks = entries
+        .iter()
+        .filter_map(|it| it.path.strip_prefix(&executors)?.split('/').next());
+    Ok(tasks
+        .map(|task| {
+            (
+                task.to_owned(),
+                Sandbox::for_command_task(agent, framework, task),
+            )
+        })
+        .collect())
+}

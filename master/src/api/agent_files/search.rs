@@ -1,0 +1,87 @@
+//! An agent's search for sandboxes, which outlive the masters' memory of their tasks.
+
+use std::collections::BTreeSet;
+
+use axum::Json;
+use axum::body::{Body, to_bytes};
+use axum::http::{Request, Response, StatusCode};
+use axum::response::IntoResponse as _;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use regency_auth::Action;
+use serde::{Deserialize, Serialize};
+
+use super::{AgentFileClient, forward, refuse};
+
+/// Room for the 10,000 sandboxes that an agent lists at most.
+const LISTING_BYTES_MAX: usize = 8 << 20;
+
+/// A sandbox in a response of `/files/browse`.
+#[derive(Serialize, Deserialize)]
+struct SandboxEntry {
+    path: String,
+    /// The name of its owner.
+    uid: String,
+    gid: String,
+    mode: String,
+    mtime: f64,
+    nlink: Option<u64>,
+    size: u64,
+}
+
+/// Whether agents answer this path with a list of sandboxes.
+pub(super) fn is_query(path: &str) -> bool {
+    matches!(
+        Vec::from_iter(path.split('/'))[..],
+        ["", "frameworks", _, "executors", _]
+    )
+}
+
+impl AgentFileClient<'_> {
+    /// The matching sandboxes that the caller may read. The agent may have no ACLs of its own.
+    pub(super) async fn search(self, path: &str) -> Result<Response<Body>, Box<Response<Body>>> {
+        self.caller
+            .authorize_any(&[Action::AccessSandboxes])
+            .map_err(|denied| denied.into_response())?;
+        let mut found = self.list(path).await?;
+        found.retain(|it| self.caller.may(Action::AccessSandboxes, Some(&it.uid)));
+        Ok(Json(found).into_response())
+    }
+
+    /// The owners of an executor's sandboxes; none if the agent refuses the search, as earlier releases do.
+    pub(super) async fn owners(
+        self,
+        framework: &str,
+        executor: &str,
+    ) -> Result<BTreeSet<String>, Box<Response<Body>>> {
+        match self
+            .list(&format!("/frameworks/{framework}/executors/{executor}"))
+            .await
+        {
+            Ok(found) => Ok(found.into_iter().map(|it| it.uid).collect()),
+            Err(response) if response.status().is_client_error() => Ok(BTreeSet::new()),
+            Err(response) => Err(response),
+        }
+    }
+
+    async fn list(self, path: &str) -> Result<Vec<SandboxEntry>, Box<Response<Body>>> {
+        let url = format!(
+            "/files/browse?path={}",
+            utf8_percent_encode(path, NON_ALPHANUMERIC)
+        );
+        let (mut head, ()) = Request::new(()).into_parts();
+        let response = forward(self, &url, &mut head).await?;
+        if !response.status().is_success() {
+            return Err(response.into());
+        }
+        let unreadable = |why: String| {
+            let why = format!(
+                "cannot read the list of sandboxes of agent {}: {why}",
+                self.agent_id
+            );
+            refuse(StatusCode::BAD_GATEWAY, why)
+        };
+        let body = to_bytes(response.into_body(), LISTING_BYTES_MAX).await;
+        let body = body.map_err(|error| unreadable(error.to_string()))?;
+        serde_json::from_slice(&body).map_err(|error| unreadable(error.to_string()))
+    }
+}
