@@ -299,10 +299,7 @@ async fn recover_tasks(
             let found = tasks::find(&context, &durable)
                 .context("cannot look for the tasks that ran before")?;
             if let Some(gpus) = &context.gpus {
-                gpus.recover(
-                    &durable,
-                    &tasks::running_containers(&context, &durable, &found.0),
-                )?;
+                gpus.recover(&durable, &tasks::running_containers(&durable, &found.0))?;
             }
             tasks::clean(&context, &durable);
             tasks::adopt_grants(&context, &durable);

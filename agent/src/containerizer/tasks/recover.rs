@@ -40,17 +40,14 @@ pub(crate) fn find(
     Ok((facts, alive))
 }
 
-/// The containers that may still run. One of Docker can count as alive after a reboot, until Docker reports its end.
+/// The containers whose processes were found alive.
 pub(crate) fn running_containers(
-    context: &LaunchContext,
     durable: &DurableState,
     facts: &BTreeMap<LaunchId, RecoveredProcess>,
 ) -> BTreeSet<ContainerId> {
     started(durable)
-        .filter(|(id, process, _)| {
-            process.boot == context.boot && facts.get(id) == Some(&RecoveredProcess::Alive)
-        })
-        .map(|(_, _, container)| container)
+        .filter(|(id, ..)| facts.get(id) == Some(&RecoveredProcess::Alive))
+        .map(|(.., container)| container)
         .collect()
 }
 
