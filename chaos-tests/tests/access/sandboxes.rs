@@ -10,7 +10,7 @@ async fn a_forgotten_sandbox_is_found_and_read_with_the_rights_for_its_owner() {
     let world = Fixture::with_one_master().await;
     let master = &world.leader;
     let agent = read(
-        &world.admin,
+        &world.admin.for_agents(),
         &world.cluster.info(Member::Agent(1)).http,
         "/state",
     )
