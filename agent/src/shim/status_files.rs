@@ -1,14 +1,17 @@
 //! The files that a shim writes in its folder besides the exit file: the command's pid, the mark of a SIGTERM, and the
-//! exceeded limit.
+//! exceeded limit. The output file of the command is synced with them.
 
+use std::fs::File;
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
+use nix::libc::{O_NOFOLLOW, O_NONBLOCK};
 use nix::unistd::Pid;
 use regency_agent_core::Limitation;
 
 use super::oom::OomWatcher;
 use super::output::log_line;
-use super::protocol::constants::TERMINATED_FILE;
+use super::protocol::constants::{OUTPUT_FILE, TERMINATED_FILE};
 use super::protocol::{command_file, limit_file};
 use crate::os::files;
 use crate::os::process::start_ticks;
@@ -45,5 +48,27 @@ pub(super) fn write_limitation(folder: &Path, limitation: &Limitation) {
     // How it ended matters more.
     if let Err(error) = limit_file::write(folder, limitation) {
         log_line(&format!("cannot write '{}': {error}", limitation.message));
+    }
+}
+
+/// Must precede the exit file, or a power failure could leave a success without its output.
+pub(super) fn sync_output_file(sandbox: &Path) {
+    let path = sandbox.join(OUTPUT_FILE);
+    // The agent judges any other kind of file.
+    if !path
+        .symlink_metadata()
+        .is_ok_and(|it| it.is_file() && it.len() > 0)
+    {
+        return;
+    }
+    let file = File::options()
+        .read(true)
+        .custom_flags(O_NOFOLLOW | O_NONBLOCK)
+        .open(&path);
+    if let Err(error) = file
+        .and_then(|it| it.sync_all())
+        .and_then(|()| File::open(sandbox)?.sync_all())
+    {
+        log_line(&format!("cannot sync $REGENCY_OUTPUT: {error}"));
     }
 }

@@ -18,7 +18,7 @@ use super::protocol::constants::{RUNNING, STARTED_FILE};
 use super::protocol::exit_file;
 use super::protocol::spec::CommandSpec;
 use super::status_files::{
-    mark_terminated, write_command_pid, write_limitation, write_oom_limitation,
+    mark_terminated, sync_output_file, write_command_pid, write_limitation, write_oom_limitation,
 };
 use crate::os::files;
 
@@ -59,6 +59,7 @@ pub(super) fn run(folder: &Path) -> anyhow::Result<()> {
                 };
                 descendants::kill_all();
                 copies.finish();
+                sync_output_file(&spec.sandbox);
                 write_oom_limitation(folder, &mut memory);
                 exit
             }

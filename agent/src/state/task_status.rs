@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use prost::Message;
 use regency_agent_core::message::Report;
-use regency_agent_core::{CheckStatus, DurableState, Exit, Reason, Source, Update};
+use regency_agent_core::{CheckStatus, DurableState, Exit, Reason, Source, Task, Update};
 use regency_types::{AgentId, TaskState};
 use regency_wire::v1;
 
@@ -114,7 +114,10 @@ pub(crate) fn with_output(description: &Bytes, output: Bytes) -> Bytes {
         // This agent encoded it.
         ..v1::TaskStatus::decode(description.clone()).unwrap_or_default()
     };
-    status.encode_to_vec().into()
+    // Protobuf allows a field twice, and in any order.
+    [&Task::OUTPUT_MARKER[..], &status.encode_to_vec()]
+        .concat()
+        .into()
 }
 
 /// The resources that were exceeded, when there are any.
@@ -175,7 +178,7 @@ fn container_status(
 /// An update of a task as the operator API returns it.
 pub(crate) fn for_operator(
     update: &Update,
-    task: &regency_agent_core::Task,
+    task: &Task,
     constants: &AgentConstants,
     agent_id: Option<&AgentId>,
 ) -> v1::TaskStatus {
@@ -204,7 +207,7 @@ pub(crate) fn for_operator(
 
 /// The newest status of a task whose updates are all acknowledged, rebuilt from the checkpoints.
 pub(crate) fn last_acknowledged(
-    task: &regency_agent_core::Task,
+    task: &Task,
     durable: &DurableState,
     constants: &AgentConstants,
 ) -> Option<v1::TaskStatus> {

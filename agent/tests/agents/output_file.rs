@@ -87,7 +87,18 @@ async fn the_file_is_read_after_a_restart_and_then_checkpointed() {
     agent.crash().await;
     std::fs::write(agent.sandbox("t").join("go"), "").expect("a sandbox");
     until_true("the task ended", || !lives(shim)).await;
+    let report_seq = master.with(|memory| memory.applied_report_seq);
     agent.start_and_attach(&master).await;
+    until_true("the end is reported", || {
+        master.with(|memory| memory.applied_report_seq > report_seq)
+    })
+    .await;
+    let latest = master.with(|memory| memory.latest[&("t".to_owned(), generation)]);
+    assert_eq!(
+        latest,
+        regency_types::TaskState::Running.number(),
+        "not ahead of its output"
+    );
     agent.crash().await;
     std::fs::remove_file(agent.sandbox("t").join(".regency-output")).expect("a file");
     master.with(|memory| memory.acknowledges = true);

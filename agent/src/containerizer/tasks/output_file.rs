@@ -15,13 +15,12 @@ use regency_wire::abilities::has_image;
 use regency_wire::v1;
 
 use crate::containerizer::launcher::command::SpecError;
+use crate::shim::protocol::constants::OUTPUT_FILE;
 use crate::store::work_dir::Paths;
 
 /// The variable by which a task requests the file, and limits its size.
 const LIMIT_VARIABLE: &str = "REGENCY_OUTPUT_BYTES_MAX";
 const PATH_VARIABLE: &str = "REGENCY_OUTPUT";
-/// Running tasks keep it over an upgrade of the agent, so it is a stored form.
-const FILE_NAME: &str = ".regency-output";
 /// The limit of tasks that request more.
 const BYTES_MAX: u64 = 64 << 10;
 
@@ -56,7 +55,7 @@ pub(super) fn variable(
     task: &v1::TaskInfo,
     sandbox: &Path,
 ) -> Result<Option<(String, String)>, SpecError> {
-    let path = || sandbox.join(FILE_NAME).to_string_lossy().into_owned();
+    let path = || sandbox.join(OUTPUT_FILE).to_string_lossy().into_owned();
     Ok(limit(task)?.map(|_| (PATH_VARIABLE.to_owned(), path())))
 }
 
@@ -67,7 +66,7 @@ pub(super) fn create_for_image(sandbox: &Path) -> io::Result<()> {
         return Ok(());
     }
     let directory = sandbox.metadata()?;
-    let file = File::create_new(sandbox.join(FILE_NAME))?;
+    let file = File::create_new(sandbox.join(OUTPUT_FILE))?;
     fchown(&file, Some(directory.uid()), Some(directory.gid()))?;
     // The sandbox's group reaches the file from the machine, so it must not write. But an image's user without a group
     // of its own has that of root (Dockerfile reference, USER).
@@ -110,7 +109,7 @@ fn open(sandbox: &Path, is_image: bool) -> io::Result<Option<File>> {
     let with_flags =
         |flags, path: &Path| OpenOptions::new().read(true).custom_flags(flags).open(path);
     // These flags give a handle of the link, pipe or device itself, without opening it (open(2), O_PATH).
-    let handle = match with_flags(O_PATH | O_NOFOLLOW, &sandbox.join(FILE_NAME)) {
+    let handle = match with_flags(O_PATH | O_NOFOLLOW, &sandbox.join(OUTPUT_FILE)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         handle => handle?,
     };

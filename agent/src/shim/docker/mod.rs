@@ -54,6 +54,7 @@ pub(super) fn run(folder: &Path) -> anyhow::Result<()> {
         let output = ContainerOutput::start(&spec, outputs, Arc::clone(&start));
         let (told, stops) = mpsc::channel(STOPS_MAX);
         regency_runtime::spawn(pass_on(folder.to_owned(), signals, told));
+        let sandbox = spec.sandbox.clone();
         let mut follower = ContainerWatcher::new(spec, start, stops, log_line);
         let mut socket = Some(socket);
         let Termination { exit, limitation } = loop {
@@ -63,6 +64,7 @@ pub(super) fn run(folder: &Path) -> anyhow::Result<()> {
             }
         };
         output.finish().await;
+        status_files::sync_output_file(&sandbox);
         if let Some(limitation) = &limitation {
             status_files::write_limitation(folder, limitation);
         }

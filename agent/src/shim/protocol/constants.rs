@@ -74,3 +74,6 @@ pub(crate) const GO: &str = "go\n";
 
 /// Kills the command and everything that descends from it.
 pub(crate) const DESTROY_SIGNAL: Signal = Signal::SIGUSR1;
+
+/// The file `$REGENCY_OUTPUT` in a sandbox. Running tasks keep it over an upgrade of the agent, so it is a stored form.
+pub(crate) const OUTPUT_FILE: &str = ".regency-output";

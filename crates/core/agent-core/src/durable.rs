@@ -74,6 +74,21 @@ pub struct Task {
 }
 
 impl Task {
+    /// The beginning of a description that has the output of its command: the encoded field `state: TASK_FINISHED` of a
+    /// `TaskStatus`. Any other description begins with field 1.
+    pub const OUTPUT_MARKER: [u8; 2] = [0x10, 0x02];
+
+    /// The newest state that the masters may know. A success is not reported ahead of the update with its output, which
+    /// could be lost with this agent.
+    pub(crate) fn reported_state(&self) -> TaskState {
+        let has_output = self.latest_state == TaskState::Finished
+            && self.description.starts_with(&Self::OUTPUT_MARKER);
+        match has_output && self.updates.len() > 1 {
+            true => TaskState::Running,
+            false => self.latest_state,
+        }
+    }
+
     fn new(launch: Launch) -> Self {
         let check_status = launch.check;
         Self {
@@ -504,7 +519,7 @@ impl DurableState {
         for (id, task) in &self.tasks {
             if !task.silent {
                 let head = task.updates.front().map(|update| update.uuid);
-                digest.task(&id.key, id.generation, task.latest_state, head);
+                digest.task(&id.key, id.generation, task.reported_state(), head);
             }
         }
         for (id, executor) in &self.executors {

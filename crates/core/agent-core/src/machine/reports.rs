@@ -59,7 +59,7 @@ pub(super) fn report(core: &Core, id: &LaunchId, report_seq: u64) -> Option<Repo
         executor: task.launch.executor.clone(),
         description: task.description.clone(),
         head: task.updates.front().cloned(),
-        latest_state: task.latest_state,
+        latest_state: task.reported_state(),
         task_info: Bytes::new(),
     })
 }
