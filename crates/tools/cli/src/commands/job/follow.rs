@@ -137,7 +137,18 @@ impl<'a> Follower<'a> {
                 }
             }
             if workflow.runs.iter().all(|it| it.state.has_ended()) {
-                return Ok(workflow);
+                let is_gone = |job: &&String| workflow.runs.iter().all(|it| it.job != **job);
+                let mut unfinished = self
+                    .shown
+                    .iter()
+                    .filter(|(_, it)| !it.state.has_ended())
+                    .map(|(job, _)| job);
+                return match unfinished.find(is_gone) {
+                    Some(job) => Err(anyhow::anyhow!(
+                        "the job {job} was removed before its run had ended"
+                    )),
+                    None => Ok(workflow),
+                };
             }
             sleep(pause).await;
             pause = (pause * 5 / 4).min(PAUSE_MAX);
@@ -196,7 +207,7 @@ impl<'a> Follower<'a> {
                     .any(|index| index == it.index.to_string())
             });
             let shown = match failed {
-                _ if run.indexes.total <= ARRAY_OUTPUT_MAX => {
+                _ if run.indexes.total - run.indexes.skipped <= ARRAY_OUTPUT_MAX => {
                     logs::show(self.api, run, LogSelection::default()).await
                 }
                 Some(attempt) => {

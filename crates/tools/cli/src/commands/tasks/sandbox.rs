@@ -22,6 +22,8 @@ const PAUSE_FIRST: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 /// Time for which failed reads are retried after the task has ended.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(15);
+/// The same for a file that does not exist; a master may lag, and an agent may be rotating it.
+const MISSING_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The end of a file in which its last lines are looked for.
 const TAIL_BYTES: u64 = 1 << 20;
@@ -85,6 +87,8 @@ enum ReadOutcome {
     NothingNew,
     /// A failure that may be temporary, with its reason.
     Failed(String),
+    /// The file does not exist.
+    Missing(String),
     /// The caller is not admitted.
     Denied(Denied),
 }
@@ -139,7 +143,17 @@ impl SandboxReader {
                     let (file, why) = (self.file, denied.to_string());
                     return Err(CopyError::Unreadable { file, why });
                 }
-                ReadOutcome::Failed(why) => {
+                ReadOutcome::Missing(why)
+                    if was_over
+                        && failing_since
+                            .is_some_and(|it: Instant| it.elapsed() > MISSING_TIMEOUT) =>
+                {
+                    return Err(CopyError::Unreadable {
+                        file: self.file,
+                        why,
+                    });
+                }
+                ReadOutcome::Failed(why) | ReadOutcome::Missing(why) => {
                     tracing::debug!(file = self.file, why, "cannot read output yet");
                     let since = *failing_since.get_or_insert_with(Instant::now);
                     if was_over && since.elapsed() > RETRY_TIMEOUT {
@@ -212,20 +226,22 @@ impl SandboxReader {
         }
     }
 
-    /// The first master that has the file or denies access, with its response; or else the last failure.
+    /// The first master that has the file or denies access, with its response; or else a failure, which is `Missing`
+    /// only if all masters say so.
     async fn get(
         &self,
         url: &str,
         headers: &[(&'static str, &str)],
-    ) -> Result<(String, Answer), String> {
+    ) -> Result<(String, Answer), ReadOutcome> {
         let http = self.client.http();
         let send = |master: String| async move {
             match http.get_with(&master, url, headers, ANSWER_TIMEOUT).await {
                 // A master that lags may not know the agent.
-                Ok(answer) if answer.status.is_server_error() || answer.status == 404 => {
-                    Err(answer.text())
+                Ok(answer) if answer.status == 404 => Err(ReadOutcome::Missing(answer.text())),
+                Ok(answer) if answer.status.is_server_error() => {
+                    Err(ReadOutcome::Failed(answer.text()))
                 }
-                result => result.map_err(|error| error.to_string()),
+                result => result.map_err(|error| ReadOutcome::Failed(error.to_string())),
             }
         };
         let mut search = self.client.search(RequestKind::Read);
@@ -237,10 +253,11 @@ impl SandboxReader {
                 .await;
             match hedged.result {
                 Ok(answer) => return Ok((hedged.master, answer)),
-                Err(why) => failure = Some(why),
+                Err(_) if matches!(failure, Some(ReadOutcome::Failed(_))) => {}
+                Err(outcome) => failure = Some(outcome),
             }
         }
-        Err(failure.or(search.failure).unwrap_or_default())
+        Err(failure.unwrap_or_else(|| ReadOutcome::Failed(search.failure.unwrap_or_default())))
     }
 
     async fn read_chunk(&mut self) -> ReadOutcome {
@@ -249,7 +266,7 @@ impl SandboxReader {
         let url = format!("{}/download?{}", self.files, self.path);
         let (master, answer) = match self.get(&url, &headers).await {
             Ok(response) => response,
-            Err(why) => return ReadOutcome::Failed(why),
+            Err(outcome) => return outcome,
         };
         if let Err(denied) = Denied::check(&master, answer.denial()) {
             return ReadOutcome::Denied(denied);
@@ -279,7 +296,7 @@ impl SandboxReader {
         let answer = match self.get(&url, &[]).await {
             Ok((_, answer)) if answer.status.is_success() => answer,
             Ok((_, answer)) => return ReadOutcome::Failed(answer.text()),
-            Err(why) => return ReadOutcome::Failed(why),
+            Err(outcome) => return outcome,
         };
         let Some(first) = file_offset(&answer).filter(|first| *first > self.offset) else {
             return ReadOutcome::Failed("it does not say where the output begins".to_owned());

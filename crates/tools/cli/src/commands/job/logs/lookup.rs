@@ -47,9 +47,10 @@ pub(super) async fn sandboxes(
         let prefix = format!("{}_{}_{}", run.job, run.id, index.unwrap_or_default());
         let remembered = last_launches(sandboxes_with_prefix(client, &prefix).await?);
         // The masters forget the oldest tasks first, so they have the last attempt of an index or none.
-        let n_indexes = selection
-            .index
-            .map_or(run.indexes.total - run.indexes.waiting, |_| 1);
+        let n_indexes = selection.index.map_or(
+            run.indexes.total - run.indexes.waiting - run.indexes.skipped,
+            |_| 1,
+        );
         let is_complete = remembered.len() >= n_indexes as usize;
         tasks.extend(remembered.into_values());
         if !is_complete && let Some(attempt) = run.attempts.first() {

@@ -70,7 +70,7 @@ pub(super) async fn show(
     let launched = if index.is_some() {
         1
     } else {
-        (total - run.indexes.waiting) as usize
+        (total - run.indexes.waiting - run.indexes.skipped) as usize
     };
     let (n_known, mut stderr) = (all.len(), std::io::stderr());
     let mut n_read = n_known;
