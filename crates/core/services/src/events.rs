@@ -14,7 +14,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use self::bodies::{
-    Envelope, HealthStatusChange, InstanceChange, InstanceHealthChange, StatusUpdate,
+    HealthStatusChange, InstanceChange, InstanceHealthChange, MarathonEvent, StatusUpdate,
 };
 use crate::instance::instance_of;
 use crate::{
@@ -35,14 +35,14 @@ pub struct Event {
 
 impl Event {
     fn new(kind: &'static str, at: WallTime, fields: impl Serialize) -> Self {
-        let envelope = Envelope {
+        let event = MarathonEvent {
             fields,
             event_type: kind,
             timestamp: timestamp(at),
         };
         Self {
             kind,
-            data: serde_json::to_string(&envelope).expect("the fields are an object"),
+            data: serde_json::to_string(&event).expect("the fields are an object"),
             concerns: Vec::new(),
         }
     }

@@ -9,7 +9,7 @@ use crate::{PathId, Version};
 /// Any event.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Envelope<T> {
+pub(super) struct MarathonEvent<T> {
     #[serde(flatten)]
     pub(super) fields: T,
     pub(super) event_type: &'static str,
