@@ -5,6 +5,7 @@ use regency_auth::{AccessDenied, Action, Caller, operation};
 use regency_resources::{Reservation, Resources};
 use regency_state::model::{FrameworkSpec, OwnedId, RoleConfig};
 use regency_state::{Command, ResourceOperation, State, UpdatePool};
+use regency_types::TaskKey;
 use regency_wire::v1::{CommandInfo, ExecutorInfo, FrameworkInfo, TaskInfo};
 
 /// Authorizes the command of an operator.
@@ -56,11 +57,37 @@ pub(crate) fn authorize_command(
         Command::DeactivateAgent(_) => unnamed(Action::DeactivateAgents),
         Command::ReactivateAgent(_) => unnamed(Action::ReactivateAgents),
         Command::MarkAgentGone(_) => unnamed(Action::MarkAgentsGone),
+        Command::KillTask(c) if is_own_task(caller, state, &c.task) => Ok(()),
         Command::KillTask(_) => {
             caller.authorize(Action::AdministerCluster, Some(operation::KILL_TASKS))
         }
         _ => caller.authorize_all(Action::AdministerCluster),
     }
+}
+
+/// Whether the caller could also end a task by other means: through its app or job, as its scheduler, or by a teardown.
+fn is_own_task(caller: &Caller, state: &State, key: &TaskKey) -> bool {
+    let Some(framework) = state.framework(&key.framework) else {
+        return false;
+    };
+    let is_allowed = |action, object: &str| caller.is_allowed(action, Some(object));
+    if !regency_workload::framework::is_reserved(framework.id.as_str()) {
+        let owner = state.owner(&OwnedId::Framework(framework.id.clone()));
+        let mut roles = framework.spec.roles.iter();
+        let is_scheduler = owner.is_some()
+            && owner == caller.principal()
+            && roles.all(|role| is_allowed(Action::RegisterFrameworks, role));
+        return is_scheduler || is_allowed(Action::TeardownFrameworks, owner.unwrap_or_default());
+    }
+    // A kill that comes just after the end of the task is no denial.
+    let ended = || framework.completed_tasks.iter().find(|it| it.key == *key);
+    state.task(key).or_else(ended).is_some_and(|task| {
+        let info = crate::query::task::info(task);
+        let user = task_user(&info, &framework.spec.user);
+        is_allowed(Action::ViewTasks, user)
+            && is_allowed(Action::RunTasks, user)
+            && is_allowed(Action::RegisterFrameworks, &task.role)
+    })
 }
 
 /// Authorizes a subscription to these roles.

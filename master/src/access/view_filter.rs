@@ -5,12 +5,13 @@
 use std::sync::Arc;
 
 use regency_auth::{AccessDenied, Action, Caller};
-use regency_state::model::{Executor, Framework, Task};
+use regency_state::model::{Executor, Framework, OwnedId, Task};
 use regency_state::{State, Visibility};
 use regency_types::FrameworkId;
 use regency_wire::v1::master::Event;
 
 use super::permissions::{executor_user, framework_user, task_user};
+use crate::query::explain::ExplainInput;
 use crate::query::v1::events::{EventOwner, OperatorEvent};
 use crate::query::{self, LocalState, MasterIdentity, View};
 
@@ -99,6 +100,24 @@ impl ViewFilter {
         if !self.caller.may(Action::ViewFlags, None) {
             Arc::make_mut(identity).flags.clear();
         }
+    }
+
+    /// Removes the hidden tasks from the input of an explanation, which afterwards can explain only tasks.
+    pub(crate) fn filter_tasks(&self, input: &mut ExplainInput) {
+        if self.hides_nothing() {
+            return;
+        }
+        input.state = input.state.filtered(self);
+        if self.caller.may_all(Action::ViewTasks) {
+            return;
+        }
+        // A retained status does not name the user of its task.
+        let is_own = |id: &FrameworkId| {
+            let owner = input.state.owner(&OwnedId::Framework(id.clone()));
+            owner.is_some() && owner == self.caller.principal()
+        };
+        let ids = input.state.frameworks().map(|it| it.id.clone());
+        input.status_frameworks = Some(ids.filter(is_own).collect());
     }
 
     /// The event as this caller may see it.

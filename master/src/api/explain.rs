@@ -30,14 +30,16 @@ pub(super) async fn explain(
     caller: Caller,
     uri: Uri,
 ) -> Response<Body> {
-    // An explanation often names other frameworks and roles.
-    if let Err(denied) = ViewFilter::for_caller(&caller).require_all() {
-        return denied.into_response();
-    }
     let question = match parse_query(&uri) {
         Ok(question) => question,
         Err(reason) => return text(StatusCode::BAD_REQUEST, reason),
     };
+    let filter = ViewFilter::for_caller(&caller);
+    let is_about_task = matches!(question, ExplainQuery::Task { .. });
+    // An explanation of offers often names other frameworks and roles.
+    if !is_about_task && let Err(denied) = filter.require_all() {
+        return denied.into_response();
+    }
     let unavailable = |why: String| text(StatusCode::SERVICE_UNAVAILABLE, why);
     let leader = match cx.leader() {
         CurrentLeader::Here(leader) => leader,
@@ -56,8 +58,14 @@ pub(super) async fn explain(
         return unavailable("this master does not lead any more".to_owned());
     };
     let live = cx.live();
-    respond_on_read_pool(move || explanation_response(&leader.explain_input(live, now), &question))
-        .await
+    respond_on_read_pool(move || {
+        let mut input = leader.explain_input(live, now);
+        if is_about_task {
+            filter.filter_tasks(&mut input);
+        }
+        explanation_response(&input, &question)
+    })
+    .await
 }
 
 fn explanation_response(outlook: &ExplainInput, question: &ExplainQuery) -> Response<Body> {

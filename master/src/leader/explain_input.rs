@@ -41,6 +41,7 @@ impl Leader {
             unreachable_max: self.config.registry_limits.max_age,
             offer_timeout: self.config.offer_timeout.unwrap_or(OFFER_TIMEOUT),
             state,
+            status_frameworks: None,
         }
     }
 }

@@ -210,7 +210,9 @@ impl Caller {
         }
     }
 
-    fn is_allowed(&self, action: Action, object: Option<&str>) -> bool {
+    /// What the ACLs say, whether or not they are enforced. Nothing is recorded, so a denial must lead to another check.
+    #[must_use]
+    pub fn is_allowed(&self, action: Action, object: Option<&str>) -> bool {
         let acls = self.policy.acls.as_ref();
         acls.is_none_or(|acls| acls.allows(self.principal(), action, object))
     }

@@ -19,7 +19,7 @@ mod task;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use regency_allocator::{ClusterView, Cycle, Options};
@@ -34,6 +34,8 @@ pub(crate) use lookup::NotFound;
 #[derive(Debug, Clone)]
 pub(crate) struct ExplainInput {
     pub(crate) state: State,
+    /// The frameworks whose retained statuses the reader may see; `None` for all.
+    pub(crate) status_frameworks: Option<BTreeSet<FrameworkId>>,
     /// The cluster as the next allocation sees it.
     pub(crate) view: ClusterView,
     pub(crate) options: Options,

@@ -89,7 +89,11 @@ fn index_tasks<'s>(
     }
     let mut all = BTreeMap::new();
     for framework in meant {
-        for (_, status) in &framework.retained {
+        let shows_statuses = outlook
+            .status_frameworks
+            .as_ref()
+            .is_none_or(|it| it.contains(&framework.id));
+        for (_, status) in framework.retained.iter().filter(|_| shows_statuses) {
             let key = (&framework.id, status.task_id.as_str());
             all.insert(key, (framework, TaskEntry::Refused(status)));
         }

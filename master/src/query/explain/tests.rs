@@ -39,6 +39,7 @@ fn explain_input(cluster: &Cluster, away: &[&AgentId]) -> ExplainInput {
             .iter()
             .map(|id| ((*id).clone(), Duration::from_secs(20)))
             .collect::<BTreeMap<_, _>>(),
+        status_frameworks: None,
         agent_timeout: Duration::from_secs(75),
         unreachable_max: DurationMs::from_secs(14 * 24 * 3600),
         offer_timeout: Duration::from_secs(30),
