@@ -3,7 +3,7 @@
 use regency_chaos_tests::cluster::Member;
 use regency_client::v1::TaskState;
 use regency_client::v1::task_status::Reason;
-use regency_testkit::wait::{PATIENCE, eventually};
+use regency_testkit::wait::{PATIENCE, eventually, until};
 use serde_json::{Value, json};
 
 use crate::fixture::{Fixture, JSON, body, call, quota, read, run, task};
@@ -151,6 +151,16 @@ async fn each_write_is_refused_to_one_and_recorded_for_the_other() {
                 .iter()
                 .all(|record| record["principal"] == "admin" && record["object"] != ""),
         "{audit}"
+    );
+    let follower_log = &world.cluster.info(Member::Master(leader % 3 + 1)).log;
+    let log = until("a follower has logged each record once", || async {
+        let log = std::fs::read_to_string(follower_log).unwrap();
+        (log.matches("event=audit").count() == 1 + rest.len()).then_some(log)
+    })
+    .await;
+    assert!(
+        log.contains(r#"principal="team" action="update_quota" object="team""#),
+        "{log}"
     );
 }
 

@@ -135,6 +135,8 @@ events! {
     INFO MembersChanged = "members_changed" "membership changed" { promoted: text, removed: text, voters: text }
     /// All masters support a newer feature level, which is now in effect
     INFO FeatureLevelRaised = "feature_level_raised" "feature level raised; all members support it" { feature_level: number }
+    /// A record was added to the audit trail. `principal` is empty for an anonymous caller
+    INFO Audit = "audit" "audit record" { index: number, time_ms: number, principal: text, action: text, object: text }
     /// An agent registered for the first time
     INFO AgentRegistered = "agent_registered" "agent registered" { agent_id: word, hostname: text, address: text }
     /// The connection of an agent to the leader ended. Its tasks keep running

@@ -38,7 +38,7 @@ use super::{LeaderLocation, OperatorContext, Unavailable};
 use crate::access::view_filter::ViewFilter;
 use crate::api::read_pool::spawn_on_read_pool;
 use crate::context::{CurrentLeader, MasterContext};
-use crate::event_log::state_changes;
+use crate::event_log::{audit_records, state_changes};
 use crate::metrics::mesos::count_operations;
 use crate::query::v1::events::{heartbeat, subscribed};
 
@@ -172,6 +172,7 @@ pub(crate) async fn follow_log(cx: MasterContext, hub: Arc<EventHub>) {
                 cx.figures.follow(&entry.state);
                 cx.services.feed.follow(entry.index, &entry.state, entry.follows);
                 let earlier = std::mem::replace(&mut before, entry.state.clone());
+                audit_records::log(&earlier, &entry.state);
                 // The first one to be received follows what was read above.
                 if entry.follows || entry.index == last + 1 {
                     if cx.leading().is_some() {

@@ -1,0 +1,31 @@
+//! The log events of audit records. Every master logs them, since a leader may die between a commit and its line.
+
+use regency_state::State;
+use regency_state::model::AuditRecord;
+use regency_telemetry::ClusterEvent;
+
+/// Logs the records that were added between two states, which may be many entries apart.
+pub(crate) fn log(before: &State, after: &State) {
+    for record in added_records(before, after) {
+        ClusterEvent::Audit {
+            index: record.index,
+            time_ms: record.wall.0,
+            principal: record.principal.clone().unwrap_or_default(),
+            action: record.action.clone(),
+            object: record.object.clone(),
+        }
+        .log();
+    }
+}
+
+fn added_records<'a>(before: &State, after: &'a State) -> Vec<&'a AuditRecord> {
+    // Not by index: the trail of a restored cluster has the indexes of two logs.
+    let last_known = before.audit_trail().next_back();
+    let newest = after
+        .audit_trail()
+        .rev()
+        .take_while(|it| Some(*it) != last_known);
+    let mut records: Vec<&AuditRecord> = newest.map(AsRef::as_ref).collect();
+    records.reverse();
+    records
+}
