@@ -5,7 +5,7 @@ use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse as _, Response};
 use regency_api::problems::ProblemReport;
-use regency_auth::{Action, Caller};
+use regency_auth::Caller;
 
 use super::{responses, spawn_on_read_pool};
 use crate::context::{CurrentLeader, MasterContext};
@@ -25,11 +25,9 @@ pub(super) async fn list(State(cx): State<MasterContext>, caller: Caller, uri: U
         }
     };
     let encode = move || {
-        let sees_frameworks =
-            caller.may_all(Action::ViewFrameworks) && caller.may_all(Action::ViewRoles);
         let rights = WorkloadRights(caller);
         let catalog = cx.services.catalog(&cx.consensus);
-        let problems = problems::current(&cx, &leader, &rights, sees_frameworks);
+        let problems = problems::current(&cx, &leader, &rights, rights.sees_frameworks_and_roles());
         let services = status_counts(&catalog, &rights, cx.clock.wall()).into_iter();
         let services = services.map(|(status, n_apps)| (status.to_owned(), n_apps as u64));
         Json(ProblemReport {

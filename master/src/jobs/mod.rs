@@ -172,11 +172,7 @@ impl Jobs {
 
     /// The pools that a caller may see.
     pub(crate) fn visible_pools(&self, rights: &WorkloadRights) -> Vec<Pool> {
-        let may_see = |pool: &Pool| {
-            [Action::ViewRoles, Action::GetQuotas]
-                .into_iter()
-                .all(|action| rights.0.may(action, Some(&pool.name)))
-        };
+        let may_see = |pool: &Pool| rights.may_view_pool(&pool.name);
         self.pools(rights).into_iter().filter(may_see).collect()
     }
 

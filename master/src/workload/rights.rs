@@ -21,6 +21,10 @@ fn required_actions(app: &RunAs) -> impl Iterator<Item = (Action, &str)> {
 }
 
 impl WorkloadRights {
+    pub(crate) fn sees_frameworks_and_roles(&self) -> bool {
+        self.may_view_frameworks() && self.0.may_all(Action::ViewRoles)
+    }
+
     /// Checks that its author may still run an app or job, and that its secrets can be read. Refusals are not counted,
     /// because the engine calls this in every round.
     pub(crate) fn check_launch(
@@ -56,6 +60,16 @@ impl Rights for WorkloadRights {
             Some(app) => self.0.may(Action::ViewTasks, Some(&app.user)),
             None => self.0.may_all(Action::ViewTasks),
         }
+    }
+
+    fn may_view_pool(&self, pool: &str) -> bool {
+        [Action::ViewRoles, Action::GetQuotas]
+            .into_iter()
+            .all(|action| self.0.may(action, Some(pool)))
+    }
+
+    fn may_view_frameworks(&self) -> bool {
+        self.0.may_all(Action::ViewFrameworks)
     }
 
     fn authorize(&self, app: Option<&RunAs>) -> Result<(), String> {

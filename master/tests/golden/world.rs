@@ -126,7 +126,7 @@ impl OperatorContext for FakeMaster {
         keys(&self.view.state, &standing)
     }
 
-    fn metrics_text(&self) -> String {
+    fn metrics_text(&self, _: &regency_auth::Caller) -> String {
         "regency_test 1\n".to_owned()
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use regency_resources::{Milli, Quantities, Resources, Sign};
+use regency_workload::Rights;
 use regency_workload::explain::{agents, nearest_miss};
 use regency_workload::fit::Mismatch;
 
@@ -62,6 +63,28 @@ pub enum Cause {
     },
 }
 
+/// Somebody else whom a cause names, unless the ACLs hide them from its reader.
+#[derive(Debug, Clone, Copy)]
+pub enum Rival<'a> {
+    /// The app or run that has a claim.
+    Claimant(&'a Owner),
+    /// The pool of a claim or of a guarantee.
+    Pool(&'a str),
+    /// The outside frameworks that hold offers.
+    Frameworks,
+}
+
+impl Rival<'_> {
+    /// Whether a reader may know it. Only the catalog of an app or job can decide about a claimant.
+    pub fn is_visible(self, rights: &dyn Rights, may_see: impl Fn(&Owner) -> bool) -> bool {
+        match self {
+            Self::Claimant(owner) => may_see(owner),
+            Self::Pool(pool) => rights.may_view_pool(pool),
+            Self::Frameworks => rights.may_view_frameworks(),
+        }
+    }
+}
+
 /// A cause with its outlook.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Diagnosis {
@@ -95,9 +118,13 @@ impl Cause {
         matches!(self, Self::Room { .. } | Self::Offered(_))
     }
 
-    /// The cause in words. `may_see` is whether the reader may know the owner of a claim.
+    /// The cause in words. `may_see` is whether the reader may know a rival.
     #[must_use]
-    pub fn describe(&self, may_see: &dyn Fn(&Owner) -> bool) -> String {
+    pub fn describe(&self, may_see: &dyn Fn(Rival<'_>) -> bool) -> String {
+        let pool_text = |pool: &str| match may_see(Rival::Pool(pool)) {
+            true => format!("pool '{pool}'"),
+            false => "a pool that you may not view".to_owned(),
+        };
         match self {
             Self::Room {
                 n_agents,
@@ -109,15 +136,21 @@ impl Cause {
                 };
                 format!("{} room{outlook}", agents(*n_agents, "has", "have"))
             }
+            Self::Offered(_) if !may_see(Rival::Frameworks) => {
+                "its room is offered to other frameworks; offers that are held expire".to_owned()
+            }
             Self::Offered(frameworks) => format!(
                 "its room is offered to {}; offers that are held expire",
                 some_of(frameworks.iter().map(|it| format!("framework '{it}'")))
             ),
             Self::Claims(claims) => {
-                let names = claims.iter().map(|(owner, pool)| match may_see(owner) {
-                    true => format!("{owner} in pool '{pool}'"),
-                    false => format!("another user in pool '{pool}'"),
-                });
+                let names =
+                    claims
+                        .iter()
+                        .map(|(owner, pool)| match may_see(Rival::Claimant(owner)) {
+                            true => format!("{owner} in {}", pool_text(pool)),
+                            false => format!("another user in {}", pool_text(pool)),
+                        });
                 format!("waits for what is kept by the claim of {}", some_of(names))
             }
             Self::Limit {
@@ -140,9 +173,12 @@ impl Cause {
             } => {
                 let names = holders.iter().map(|(pool, lends)| match lends {
                     true => {
-                        format!("pool '{pool}', which lends while no framework wants offers in it")
+                        format!(
+                            "{}, which lends while no framework wants offers in it",
+                            pool_text(pool)
+                        )
                     }
-                    false => format!("pool '{pool}', which does not lend"),
+                    false => format!("{}, which does not lend", pool_text(pool)),
                 });
                 format!(
                     "waits because the free {resource} are kept for the guarantee of {}",
@@ -514,6 +550,23 @@ mod tests {
             let cause = site.cause("web");
             assert!(cause.contains(words), "{cause}");
             assert_eq!(preview, format!("0 of 1 fit; {cause}"));
+        }
+    }
+
+    #[test]
+    fn a_hidden_rival_is_not_named() {
+        let name = || "payroll".to_owned();
+        for cause in [
+            super::Cause::Offered(vec![name()]),
+            super::Cause::Claims(vec![(super::Owner::app("/payroll"), name())]),
+            super::Cause::Guarantees {
+                resource: "cpus".to_owned(),
+                holders: vec![(name(), true), (name(), false)],
+                could_borrow: false,
+            },
+        ] {
+            assert!(cause.describe(&|_| true).contains("payroll"));
+            assert!(!cause.describe(&|_| false).contains("payroll"));
         }
     }
 

@@ -66,7 +66,7 @@ mod shape;
 mod trial;
 
 pub use assignments::{Assignments, OwnedOffers, Stop};
-pub use cause::{Cause, Diagnosis, WaitingApp};
+pub use cause::{Cause, Diagnosis, Rival, WaitingApp};
 pub use cluster::{ActiveRun, Cluster, Conditions, Node, NodeKind, PoolName};
 pub use demand::{
     AppDemands, Bidder, Demand, Lane, Owner, Restart, RunDemands, Tender, Terms, VolumeDemand,

@@ -6,6 +6,7 @@ use regency_state::charged;
 use regency_state::model::Task;
 
 use crate::allowance::{Allowance, Shortage};
+use crate::cause::Rival;
 use crate::cluster::{Cluster, Node, NodeKind, PoolName, Tenant};
 use crate::demand::Owner;
 use crate::placement::{Access, QuotaRules, Request};
@@ -276,11 +277,11 @@ impl<'a> Trial<'a> {
     }
 
     /// Places tasks one by one on the agents in use. If not all fit, returns how many do and the cause. `may_see` is
-    /// whether the reader may know the owner of a claim.
+    /// whether the reader may know a rival.
     pub fn preview(
         &mut self,
         tasks: &PendingTasks<'a>,
-        may_see: &dyn Fn(&Owner) -> bool,
+        may_see: &dyn Fn(Rival<'_>) -> bool,
     ) -> Option<String> {
         self.cluster.confirm_claims_before(&tasks.owner);
         let singly = PendingTasks {
@@ -308,7 +309,7 @@ impl<'a> Trial<'a> {
     pub fn probe(
         &mut self,
         tasks: &PendingTasks<'a>,
-        may_see: &dyn Fn(&Owner) -> bool,
+        may_see: &dyn Fn(Rival<'_>) -> bool,
     ) -> Option<String> {
         self.all_or_none(|trial| Err(trial.preview(tasks, may_see)))
             .err()

@@ -33,6 +33,16 @@ pub trait Rights {
     /// Whether the caller may see such an app or job.
     fn may_view(&self, app: Option<&RunAs>) -> bool;
 
+    /// Whether the caller may know of a pool.
+    fn may_view_pool(&self, _pool: &str) -> bool {
+        true
+    }
+
+    /// Whether the caller may know of every outside framework.
+    fn may_view_frameworks(&self) -> bool {
+        true
+    }
+
     /// Checks that the caller may run, change or stop such an app or job.
     ///
     /// # Errors

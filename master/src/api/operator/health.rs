@@ -9,6 +9,7 @@ use axum::http::header::LOCATION;
 use axum::http::{HeaderValue, Response, StatusCode};
 use regency_state::MasterInfo;
 
+use super::authorized::Operator;
 use super::error::OperatorError;
 use super::{LeaderLocation, OperatorContext, reply, route_with_master_prefix};
 use crate::api::responses::no_leader;
@@ -65,6 +66,6 @@ fn host_and_port(master: &MasterInfo) -> String {
     }
 }
 
-async fn metrics<C: OperatorContext>(State(cx): State<C>) -> Response<Body> {
-    reply::body(PROMETHEUS, cx.metrics_text())
+async fn metrics<C: OperatorContext>(cx: Operator<C>) -> Response<Body> {
+    reply::body(PROMETHEUS, cx.metrics_text(&cx.caller))
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use regency_auth::Caller;
 use regency_raft_store::{MemberView, ProposeError};
 use regency_state::{Command, State, Verdict};
 
@@ -163,7 +164,7 @@ impl OperatorContext for LiveContext {
         mesos::keys(&consensus.state().get().state, &standing)
     }
 
-    fn metrics_text(&self) -> String {
-        super::scrape::render(&self.api)
+    fn metrics_text(&self, caller: &Caller) -> String {
+        super::scrape::render(&self.api, caller)
     }
 }

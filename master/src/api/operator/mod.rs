@@ -57,6 +57,7 @@ use axum::Router;
 use axum::body::Body;
 use axum::http::{Response, StatusCode};
 use axum::routing::{MethodRouter, any};
+use regency_auth::Caller;
 use regency_raft_store::ProposeError;
 use regency_state::{Command, State, Verdict};
 use tower_http::compression::CompressionLayer;
@@ -155,7 +156,7 @@ pub trait OperatorContext: Clone + Send + Sync + 'static {
     fn mesos_counters(&self) -> BTreeMap<String, f64>;
 
     /// This process' metrics in the text form of Prometheus.
-    fn metrics_text(&self) -> String;
+    fn metrics_text(&self, caller: &Caller) -> String;
 }
 
 /// All routes of the operator side. What is not found is for the caller to answer, with

@@ -3,16 +3,18 @@
 use std::time::Instant;
 
 use ::metrics::{gauge, histogram};
-use regency_services::Unrestricted;
+use regency_auth::{Action, Caller, Realm};
 use regency_workload::store::Store;
 
 use crate::context::MasterContext;
 use crate::metrics::services::ServicesSample;
 use crate::metrics::{self, SCRAPE_SECONDS, STREAM_BYTES_MAX};
 use crate::problems;
+use crate::workload::WorkloadRights;
 
-/// All metrics of this master, in Prometheus' text format.
-pub(super) fn render(cx: &MasterContext) -> String {
+/// The metrics of this master that the caller may see, in Prometheus' text format.
+pub(super) fn render(cx: &MasterContext, caller: &Caller) -> String {
+    let rights = &scrape_rights(cx, caller);
     let begun = Instant::now();
     let consensus = &cx.consensus;
     consensus.refresh_metrics();
@@ -23,18 +25,39 @@ pub(super) fn render(cx: &MasterContext) -> String {
         + &metrics::leadership::text(&consensus.state().get().state)
         + &service_gauges(cx)
         + &job_gauges(cx)
-        + &metrics::pools::text(cx.jobs.pools(&Unrestricted))
-        + &scaling_gauges(cx)
+        + &metrics::pools::text(cx.jobs.visible_pools(rights))
+        + &scaling_gauges(cx, rights)
         + &credential_gauges(cx)
         + &metrics::backups::text(crate::backups::age(
             &consensus.state().get().state,
             cx.clock.wall(),
         ))
         + &write_gauges(cx)
-        + &problem_gauges(cx)
-        + &cx.figures.text(consensus.newest_entry_age());
+        + &problem_gauges(cx, rights)
+        + &cluster_gauges(cx, rights);
     histogram!(SCRAPE_SECONDS).record(begun.elapsed());
     text
+}
+
+/// Nothing is hidden where anybody may scrape, nor from a principal that may read Mesos' metrics.
+fn scrape_rights(cx: &MasterContext, caller: &Caller) -> WorkloadRights {
+    let sees_all = !cx.access.authenticates(Realm::Metrics)
+        || caller.may(Action::GetEndpoints, Some("/metrics/snapshot"));
+    WorkloadRights(if sees_all {
+        Caller::default()
+    } else {
+        caller.clone()
+    })
+}
+
+fn cluster_gauges(cx: &MasterContext, rights: &WorkloadRights) -> String {
+    let text = cx.figures.text(cx.consensus.newest_entry_age());
+    if rights.0.may_all(Action::ViewRoles) {
+        return text;
+    }
+    text.split_inclusive('\n')
+        .filter(|line| !line.starts_with("regency_role_"))
+        .collect()
 }
 
 fn service_gauges(cx: &MasterContext) -> String {
@@ -83,13 +106,13 @@ fn write_gauges(cx: &MasterContext) -> String {
     metrics::writes::text(cx.writes.n_waiting(), receipts.count())
 }
 
-fn scaling_gauges(cx: &MasterContext) -> String {
+fn scaling_gauges(cx: &MasterContext, rights: &WorkloadRights) -> String {
     if cx.leading().is_none() {
         return String::new();
     }
     let (catalog, autoscaler) = (cx.services.catalog(&cx.consensus), cx.scaling.autoscaler());
     let apps = catalog
-        .apps(&Unrestricted)
+        .apps(rights)
         .filter_map(|(it, _)| Some((it.id.as_str(), autoscaler.status(it)?)));
     metrics::scaling::text(
         &apps.take(metrics::scaling::APPS_MAX).collect::<Vec<_>>(),
@@ -97,10 +120,10 @@ fn scaling_gauges(cx: &MasterContext) -> String {
     )
 }
 
-fn problem_gauges(cx: &MasterContext) -> String {
+fn problem_gauges(cx: &MasterContext, rights: &WorkloadRights) -> String {
     let problems = cx
         .leading()
-        .map(|leader| problems::current(cx, &leader, &Unrestricted, true));
+        .map(|leader| problems::current(cx, &leader, rights, rights.sees_frameworks_and_roles()));
     let series = problems
         .as_ref()
         .map(|all| all.iter().map(|it| [&*it.runbook, &*it.subject]).collect());

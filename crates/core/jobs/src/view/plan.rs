@@ -49,7 +49,7 @@ impl View<'_> {
                         .unwrap_or_default(),
                     obstacle: check_launch(&new.run_as())
                         .err()
-                        .or_else(|| trial.probe(&tasks, &|owner| view.may_see(owner))),
+                        .or_else(|| trial.probe(&tasks, &|rival| view.may_see_rival(rival))),
                     ..ChangePlan::default()
                 })
             });

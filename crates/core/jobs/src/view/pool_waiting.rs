@@ -1,6 +1,6 @@
 //! The reason why a run that waits only for resources gets none: its pool, a claim, a price or its budget.
 
-use regency_planner::{Cause, Cluster, Diagnosis, Owner, PoolName, Shape};
+use regency_planner::{Cause, Cluster, Diagnosis, Owner, PoolName, Rival, Shape};
 use regency_resources::Milli;
 use regency_state::model::Pricing;
 use regency_workload::explain::agents;
@@ -111,7 +111,7 @@ impl<'a> View<'a> {
 
     /// A cause in words, with what it means for the job.
     pub(super) fn describe_cause(&self, cause: &Cause, spec: &RunSpec) -> String {
-        let text = cause.describe(&|owner| self.may_see(owner));
+        let text = cause.describe(&|rival| self.may_see_rival(rival));
         let size = spec.gang.map(|it| it as usize);
         match *cause {
             // Clients take this beginning for a wait that is no news.
@@ -143,6 +143,10 @@ impl<'a> View<'a> {
             },
             _ => text,
         }
+    }
+
+    pub(super) fn may_see_rival(&self, rival: Rival<'_>) -> bool {
+        rival.is_visible(self.reader.rights, |owner| self.may_see(owner))
     }
 
     /// Whether the reader may know the owner of a claim.

@@ -180,7 +180,7 @@ impl View<'_> {
                     .id
                     .as_ref()
                     .map_or("an app".to_owned(), |id| format!("app {id}"));
-                let why = cause.describe(&|owner| self.may_see(owner));
+                let why = cause.describe(&|rival| self.may_see_rival(rival));
                 shortfall.cause.get_or_insert(format!("{name}: {why}"));
             }
         }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use regency_api::plan::{AppVersion, ChangePlan, FieldChange, VersionList};
-use regency_planner::{ActiveRun, Cluster, Conditions, Owner, Trial};
+use regency_planner::{ActiveRun, Cluster, Conditions, Owner, Rival, Trial};
 use regency_workload::framework::SERVICES;
 use regency_workload::preview::{author_change, field_changes};
 use serde_json::json;
@@ -92,7 +92,7 @@ pub fn changes(
         .collect();
     cluster.add_claims(|claim| !changed.contains(claim.owner.as_str()));
     let mut trial = Trial::new(cluster);
-    let may_see = |owner: &Owner| super::queue::may_see(after, rights, owner);
+    let may_see = |rival: Rival<'_>| super::queue::may_see(after, rights, rival);
     let mut all = Vec::new();
     let wiped = after.wiped_instances();
     for service in deployment

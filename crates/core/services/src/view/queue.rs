@@ -1,7 +1,7 @@
 //! The JSON of `/v2/queue`: the reasons for which an app's instances are not launched. The planner finds them on
 //! request, from all agents.
 
-use regency_planner::{Cluster, Node, Owner};
+use regency_planner::{Cluster, Node, Rival};
 use regency_resources::Resources;
 use regency_types::{ClusterTime, WallTime};
 use regency_workload::fit::Mismatch;
@@ -43,10 +43,12 @@ pub struct QueueView<'a> {
     pub wall: WallTime,
 }
 
-/// Whether a reader may know the owner of a claim.
-pub(super) fn may_see(catalog: &Catalog, rights: &dyn Rights, owner: &Owner) -> bool {
-    let app = owner.as_app().and_then(|id| PathId::new(id).ok());
-    rights.may_view(None) || app.is_some_and(|id| catalog.app(&id, rights).is_ok())
+/// Whether a reader may know a rival.
+pub(super) fn may_see(catalog: &Catalog, rights: &dyn Rights, rival: Rival<'_>) -> bool {
+    rival.is_visible(rights, |owner| {
+        let app = owner.as_app().and_then(|id| PathId::new(id).ok());
+        rights.may_view(None) || app.is_some_and(|id| catalog.app(&id, rights).is_ok())
+    })
 }
 
 impl<'a> QueueView<'a> {
@@ -65,7 +67,7 @@ impl<'a> QueueView<'a> {
                 let cause = demand
                     .diagnose(self.catalog, self.region, &mut self.cluster)
                     .cause;
-                let why = cause.describe(&|owner| may_see(self.catalog, self.rights, owner));
+                let why = cause.describe(&|rival| may_see(self.catalog, self.rights, rival));
                 match demand.count {
                     0 => format!(
                         "the old instance keeps running until its successor has room: {why}"
