@@ -12,6 +12,7 @@ mod raw;
 mod revocation;
 mod sandboxes;
 mod services;
+mod teams;
 mod terminals;
 mod views;
 mod writes;

@@ -43,6 +43,8 @@ mod secrets;
 mod status;
 mod stores;
 mod streamed_body;
+#[cfg(test)]
+mod team_tests;
 mod term_watch;
 #[cfg(test)]
 pub(crate) mod testing;

@@ -2,7 +2,7 @@
 
 use axum::Json;
 use regency_api::tokens::{CallerIdentity, CreatedToken, TokenList, TokenStatus};
-use regency_auth::{Action, ISSUED_TOKEN_PREFIX, SecretDigest, operation};
+use regency_auth::{Action, Caller, ISSUED_TOKEN_PREFIX, SecretDigest, operation};
 use regency_workload::Error;
 use regency_workload::store::Store;
 
@@ -87,7 +87,20 @@ pub(super) async fn create(request: RequestContext) -> Result<Json<CreatedToken>
             "this request has already created the token {id}, whose text is not stored; if you lack it, revoke it and create another"
         )).into());
     }
-    Ok(Json(CreatedToken { token, status }))
+    let warning = principal_warning(&request.rights.0, &status);
+    Ok(Json(CreatedToken {
+        token,
+        warning,
+        status,
+    }))
+}
+
+/// A token for an unknown principal is not refused, because it may be made before its ACLs.
+fn principal_warning(caller: &Caller, token: &TokenStatus) -> Option<String> {
+    let principal = token.principal.as_deref().filter(|_| !token.join)?;
+    (!caller.acls()?.names_principal(principal)).then(|| {
+        format!("no ACL names the principal '{principal}', so it may do only what everybody may")
+    })
 }
 
 pub(super) async fn revoke(request: RequestContext) -> Result<Json<TokenStatus>, WorkloadError> {

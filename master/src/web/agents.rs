@@ -6,7 +6,7 @@ use maud::{Markup, html};
 use prost::Message as _;
 use regency_api::short_id;
 use regency_resources::Quantities;
-use regency_state::model::{Agent, AgentPhase, DrainProgress};
+use regency_state::model::{Agent, AgentPhase, DrainProgress, OwnedId};
 use regency_types::AgentId;
 use regency_wire::legacy::Attributes;
 use regency_wire::v1::AgentInfo;
@@ -126,6 +126,7 @@ pub(super) fn detail_page(look: &PageContext, id: &str, listing: &TableQuery) ->
         agent: id.to_owned(),
         path: "/slave/log".to_owned(),
     };
+    let name = look.state().owner(&OwnedId::Agent(agent.id.clone()));
     let buttons = html! {
         a.button href=(log.viewer()) { "Log" }
         @if agent.drain.is_none() { (PageAction::Drain(id.to_owned()).button(look)) }
@@ -137,6 +138,7 @@ pub(super) fn detail_page(look: &PageContext, id: &str, listing: &TableQuery) ->
         div.card {
             (definition_list(vec![
                 ("ID", html! { (agent.id) }),
+                ("Certificate name", html! { (name.unwrap_or_default()) }),
                 ("Address", html! { (agent.spec.address) }),
                 ("Version", html! { (agent.spec.version) }),
                 ("Registered", time_element(agent.registered)),

@@ -72,6 +72,13 @@ impl Rights for WorkloadRights {
         self.0.may_all(Action::ViewFrameworks)
     }
 
+    fn is_allowed_to(&self, principal: Option<&str>, app: &RunAs) -> bool {
+        self.0.acls().is_none_or(|acls| {
+            required_actions(app)
+                .all(|(action, object)| acls.allows(principal, action, Some(object)))
+        })
+    }
+
     fn authorize(&self, app: Option<&RunAs>) -> Result<(), String> {
         let verdict = match app {
             Some(app) => required_actions(app)

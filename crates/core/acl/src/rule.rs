@@ -101,6 +101,13 @@ impl Acls {
             .map_or(self.permissive, Entry::allows)
     }
 
+    /// Whether any entry lists this principal by its name.
+    #[must_use]
+    pub fn names_principal(&self, principal: &str) -> bool {
+        let mut entries = self.lists.values().flatten();
+        entries.any(|entry| matches!(&entry.principals, Entity::Some { names, .. } if names.contains(principal)))
+    }
+
     fn entries_for(&self, principal: Option<&str>, action: Action) -> impl Iterator<Item = &Entry> {
         let entries = self.lists.get(&action).into_iter().flatten();
         entries.filter(move |entry| entry.principals.matches(principal))

@@ -17,6 +17,8 @@ use crate::shape::{Shape, quantities};
 const VISITS_MAX: usize = 20_000_000;
 /// The cost of matching a task against a node, in looks.
 const FIT_VISITS: usize = 40;
+/// What each pattern that backtracks adds to that.
+const BACKTRACKING_VISITS: usize = 1_000;
 
 /// Tasks of one shape that need room.
 #[derive(Debug, Clone)]
@@ -62,6 +64,8 @@ type TrialRank = (NodeKind, bool, NodeRank);
 pub struct Trial<'a> {
     cluster: Cluster<'a>,
     steps: Vec<Step<'a>>,
+    /// The calls of `all_or_none` in progress. Without one, no step can be undone.
+    n_open_attempts: usize,
     visits_left: usize,
 }
 
@@ -73,6 +77,7 @@ impl<'a> Trial<'a> {
         Self {
             cluster,
             steps: Vec::new(),
+            n_open_attempts: 0,
             visits_left: VISITS_MAX,
         }
     }
@@ -126,10 +131,22 @@ impl<'a> Trial<'a> {
         attempt: impl FnOnce(&mut Self) -> Result<(), E>,
     ) -> Result<(), E> {
         let n_steps = self.steps.len();
-        attempt(self).inspect_err(|_| {
+        self.n_open_attempts += 1;
+        let result = attempt(self).inspect_err(|_| {
             let steps = self.steps.split_off(n_steps);
             steps.into_iter().rev().for_each(|it| self.undo(it));
-        })
+        });
+        self.n_open_attempts -= 1;
+        if self.n_open_attempts == 0 {
+            self.steps.clear();
+        }
+        result
+    }
+
+    fn spend(&mut self, visits: usize) -> Result<(), Obstacle> {
+        let left = self.visits_left.checked_sub(visits);
+        self.visits_left = left.unwrap_or(0);
+        left.map(drop).ok_or(Obstacle::Budget)
     }
 
     fn undo(&mut self, step: Step<'a>) {
@@ -234,9 +251,12 @@ impl<'a> Trial<'a> {
         let is_at_limit = limits
             .check(&quantities(shape.amounts_with_new_volumes()))
             .is_err();
-        let mut n_fits = 1;
+        let mut n_fits = 0;
+        let fit_visits = fit_visits(shape);
         let try_node = |at: usize| {
-            if is_at_limit && !cluster.nodes[at].has_reservations() {
+            if (is_at_limit && !cluster.nodes[at].has_reservations())
+                || n_fits * fit_visits > self.visits_left
+            {
                 return Err(None);
             }
             n_fits += 1;
@@ -245,9 +265,7 @@ impl<'a> Trial<'a> {
             Ok(resources)
         };
         let best = queue.best(shape, |at| rank(&cluster.nodes[at], shape), try_node);
-        let visits_left = self.visits_left.checked_sub(n_fits * FIT_VISITS);
-        self.visits_left = visits_left.unwrap_or(0);
-        visits_left.ok_or(Obstacle::Budget)?;
+        self.spend(FIT_VISITS + cluster.accounts.len() + n_fits * fit_visits)?;
         let (at, resources) = best.ok_or(if is_at_limit {
             Obstacle::Limit
         } else {
@@ -290,7 +308,9 @@ impl<'a> Trial<'a> {
         };
         let mut shapes = tasks.shapes.clone();
         let (n_placed, result) = self.place_shapes(&singly, &mut shapes, &|it| it.is_in_use);
-        let why = match result.err()? {
+        let obstacle = result.err()?;
+        let diagnosis_visits = self.cluster.nodes.len() * fit_visits(shapes.first()?);
+        let why = match self.spend(diagnosis_visits).err().unwrap_or(obstacle) {
             Obstacle::Budget => {
                 "the others were not tried, because the request is too large".to_owned()
             }
@@ -315,6 +335,12 @@ impl<'a> Trial<'a> {
             .err()
             .flatten()
     }
+}
+
+fn fit_visits(shape: &Shape<'_>) -> usize {
+    let constraints = shape.needs.demand.constraints;
+    let n_backtracking = constraints.iter().filter(|it| it.backtracks()).count();
+    FIT_VISITS + shape.ports.len() + constraints.len() + n_backtracking * BACKTRACKING_VISITS
 }
 
 fn access(tasks: &PendingTasks<'_>) -> Access<'static> {

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use fancy_regex::{Regex, RegexBuilder};
 use imbl::OrdMap;
 use prost::Message as _;
 use regency_resources::Milli;
@@ -14,13 +13,10 @@ use regency_wire::resources::attributes_from_wire;
 use regency_wire::v1::AgentInfo;
 
 use crate::Violations;
+use crate::pattern::Pattern;
 
 /// Most constraints of one app or job. Each is evaluated on each agent, and may hold a compiled pattern.
 const CONSTRAINTS_MAX: usize = 32;
-/// Size of a compiled pattern.
-const PATTERN_BYTES_MAX: usize = 1024 * 1024;
-/// Steps of a pattern with look-around or back references on one value; beyond them the agent is not admitted.
-const BACKTRACKS_MAX: usize = 10_000;
 
 /// The attribute that names the group of an agent.
 pub const GROUP_ATTRIBUTE: &str = "regency_group";
@@ -115,8 +111,8 @@ fn attribute_text(shown: &str) -> String {
 #[derive(Debug, Clone)]
 enum Operator {
     Is(String),
-    Like(Regex),
-    Unlike(Regex),
+    Like(Pattern),
+    Unlike(Pattern),
     /// All instances have the value of the first.
     Cluster,
     /// Instances are spread evenly over the values, whose number may be given.
@@ -135,6 +131,12 @@ pub struct Constraint {
 }
 
 impl Constraint {
+    /// Whether its pattern may take thousands of steps on one agent.
+    #[must_use]
+    pub fn backtracks(&self) -> bool {
+        matches!(&self.operator, Operator::Like(it) | Operator::Unlike(it) if it.backtracks)
+    }
+
     /// Whether its operator is GROUP_BY.
     #[must_use]
     pub fn is_group_by(&self) -> bool {
@@ -184,8 +186,8 @@ impl Constraint {
             ("MAX_PER", _) => Operator::MaxPer(number()?),
             ("IS" | "LIKE" | "UNLIKE", "") => return Err(format!("{name} needs a value")),
             ("IS" | "CLUSTER", _) => Operator::Is(value.to_owned()),
-            ("LIKE", _) => Operator::Like(compile_anchored(value)?),
-            ("UNLIKE", _) => Operator::Unlike(compile_anchored(value)?),
+            ("LIKE", _) => Operator::Like(Pattern::new(value)?),
+            ("UNLIKE", _) => Operator::Unlike(Pattern::new(value)?),
             _ => {
                 return Err(format!(
                     "'{name}' is not one of UNIQUE, CLUSTER, GROUP_BY, LIKE, UNLIKE, MAX_PER and IS"
@@ -226,8 +228,8 @@ impl Constraint {
                 let number = |text: &str| text.parse::<Milli>().ok();
                 wanted == value || number(wanted).is_some_and(|it| Some(it) == number(value))
             }
-            Operator::Like(pattern) => pattern.is_match(value).is_ok_and(|it| it),
-            Operator::Unlike(pattern) => pattern.is_match(value).is_ok_and(|it| !it),
+            Operator::Like(pattern) => pattern.matches(value) == Some(true),
+            Operator::Unlike(pattern) => pattern.matches(value) == Some(false),
             Operator::Cluster => here > 0 || placed.is_empty(),
             // Placement spreads these, since it knows which hosts are full.
             Operator::GroupBy(_) if self.is_spread_over_hosts() => true,
@@ -248,18 +250,6 @@ fn is_below_share(here: usize, placed: &BTreeMap<&str, usize>, wanted: usize, n:
     let share = wanted / n;
     let beyond_shares: usize = placed.values().map(|it| it.saturating_sub(share)).sum();
     here < share || (here == share && beyond_shares < wanted % n)
-}
-
-fn compile_anchored(pattern: &str) -> Result<Regex, String> {
-    let build = |text: &str| {
-        RegexBuilder::new(text)
-            .delegate_size_limit(PATTERN_BYTES_MAX)
-            .backtrack_limit(BACKTRACKS_MAX)
-            .build()
-            .map_err(|why| format!("'{pattern}' is not a valid regular expression: {why}"))
-    };
-    // Compile the bare pattern first: `a)(b` is valid between parentheses.
-    build(pattern).and_then(|_| build(&format!("^(?:{pattern})$")))
 }
 
 /// The constraints of an app or job, each with the number of tasks at each value of its field.

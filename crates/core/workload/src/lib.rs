@@ -6,7 +6,7 @@
 //! | [`document`], [`store`] | kinds and envelope of documents; capacities and their owners |
 //! | [`schema`], [`json`], [`Error`] | reading of definitions |
 //! | [`template`] | the command and container of a task |
-//! | [`constraint`], [`fit`], [`explain`] | whether a task fits on an agent, and why it fits on none |
+//! | [`constraint`], [`pattern`], [`fit`], [`explain`] | whether a task fits on an agent, and why it fits on none |
 //! | [`preview`] | the effect of a change before it is made |
 //! | [`offers`], [`roles`], [`Call`] | their offers and scheduler calls |
 //! | [`restore`] | the phases after a restore, and the drains that it holds |
@@ -21,6 +21,7 @@ pub mod fit;
 pub mod framework;
 pub mod json;
 pub mod offers;
+pub mod pattern;
 pub mod preview;
 pub mod restore;
 mod rights;

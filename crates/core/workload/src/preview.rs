@@ -4,9 +4,35 @@ use std::collections::BTreeSet;
 
 use regency_api::plan::FieldChange;
 use regency_state::{Command, DocumentWrite, Proposal, State, WriteDocuments};
-use serde_json::Value;
+use serde::Serialize;
+use serde_json::{Value, json};
 
 use crate::Error;
+
+/// The size of the changed fields in one plan, after which no further definitions are compared.
+const FIELDS_BYTES_MAX: usize = 4 << 20;
+
+/// The size of the changed fields that one plan lists. A small request can replace many large definitions.
+#[derive(Debug, Default)]
+pub struct FieldBudget {
+    used_bytes: usize,
+}
+
+impl FieldBudget {
+    /// The [`field_changes`] of two definitions, or one entry that says that the budget is used up.
+    pub fn compare<T: Serialize>(&mut self, before: &T, after: &T) -> Vec<FieldChange> {
+        if self.used_bytes > FIELDS_BYTES_MAX {
+            return vec![FieldChange {
+                path: "(fields)".to_owned(),
+                before: Value::Null,
+                after: "not compared, because the request is too large".into(),
+            }];
+        }
+        let changes = field_changes(&json!(before), &json!(after));
+        self.used_bytes += serde_json::to_vec(&changes).expect("they are JSON").len();
+        changes
+    }
+}
 
 /// The state after some writes.
 ///
@@ -66,4 +92,17 @@ pub fn field_changes(before: &Value, after: &Value) -> Vec<FieldChange> {
     let mut all = Vec::new();
     compare("", before, after, &mut all);
     all
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_plan_reports_when_it_compares_no_further() {
+        let mut budget = FieldBudget::default();
+        let large = json!({"cmd": "x".repeat(FIELDS_BYTES_MAX)});
+        assert_eq!(budget.compare(&large, &json!({}))[0].path, "cmd");
+        assert_eq!(budget.compare(&large, &json!({}))[0].path, "(fields)");
+    }
 }

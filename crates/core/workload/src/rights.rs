@@ -43,6 +43,11 @@ pub trait Rights {
         true
     }
 
+    /// Whether the ACLs let some principal manage such an app or job. A denial is not recorded.
+    fn is_allowed_to(&self, _principal: Option<&str>, _app: &RunAs) -> bool {
+        true
+    }
+
     /// Checks that the caller may run, change or stop such an app or job.
     ///
     /// # Errors

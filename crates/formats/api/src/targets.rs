@@ -29,6 +29,12 @@ pub struct TargetLabels {
         skip_serializing_if = "Option::is_none"
     )]
     pub agent_id: Option<String>,
+    /// For an agent, the name in its certificate, which `register_agents` applies to.
+    #[serde(
+        rename = "__meta_regency_agent_name",
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub agent_name: Option<String>,
     /// For an agent, its state: `active`, `deactivated`, `draining`, `drained` or `unreachable`.
     #[serde(
         rename = "__meta_regency_agent_state",

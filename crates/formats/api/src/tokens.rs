@@ -52,6 +52,9 @@ pub struct CallerIdentity {
 pub struct CreatedToken {
     /// Its text, which is never returned again.
     pub token: String,
+    /// A hint that it may not work as intended.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
     /// Its record.
     #[serde(flatten)]
     pub status: TokenStatus,

@@ -6,7 +6,7 @@ use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use regency_acl::Action;
+use regency_acl::{Acls, Action};
 
 use crate::access::Access;
 use crate::credential::Credential;
@@ -142,6 +142,12 @@ impl Caller {
     pub fn may_all(&self, action: Action) -> bool {
         let acls = self.policy.acls.as_ref();
         acls.is_none_or(|acls| acls.allows_all(self.principal(), action))
+    }
+
+    /// The ACLs that were in force when the request came, for questions about other principals.
+    #[must_use]
+    pub fn acls(&self) -> Option<&Acls> {
+        self.policy.acls.as_ref()
     }
 
     /// Callers of one process with equal principals and revisions get the same decisions.

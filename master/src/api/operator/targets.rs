@@ -11,7 +11,7 @@ use axum::routing::get;
 use regency_api::routes;
 use regency_api::targets::{Target, TargetLabels};
 use regency_state::State as ClusterState;
-use regency_state::model::{Agent, AgentPhase, DrainProgress};
+use regency_state::model::{Agent, AgentPhase, DrainProgress, OwnedId};
 use regency_wire::content::APPLICATION_JSON;
 
 use super::OperatorContext;
@@ -95,6 +95,9 @@ fn agent_targets(state: &ClusterState) -> impl Iterator<Item = Target> {
             kind: Some("agent".to_owned()),
             hostname: Some(agent.spec.hostname.clone()),
             agent_id: Some(agent.id.to_string()),
+            agent_name: state
+                .owner(&OwnedId::Agent(agent.id.clone()))
+                .map(str::to_owned),
             agent_state: Some(condition(agent).to_owned()),
             agent_faults: Some(agent.spec.faults().collect::<Vec<_>>().join(",")),
             node: None,

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use axum::http::Method;
 use regency_testkit::malformed::Request;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::table::{Route, RouteEffect};
 use super::{TABLE, find};
@@ -181,6 +181,98 @@ async fn every_route_that_stops_or_removes_passes_a_full_store() {
             );
         }
     }
+}
+
+/// A body of the route's type whose definition has a pattern, and far more tasks than fit.
+fn costly_body(route: &Route, pattern: &str) -> Option<Value> {
+    let app = json!({"id": "/site/web", "cmd": "true", "cpus": 0.1, "instances": u32::MAX, "constraints": [["hostname", "UNLIKE", pattern]]});
+    let placement =
+        json!({"constraints": [{"attribute": "hostname", "operator": "UNLIKE", "value": pattern}]});
+    let job =
+        json!({"id": "backup", "run": {"cmd": "true", "count": 100_000, "placement": placement}});
+    let schema = json!(route.body?(&mut schemars::SchemaGenerator::default()));
+    let is_list = schema["type"] == "array";
+    let reference = if is_list {
+        &schema["items"]["$ref"]
+    } else {
+        &schema["$ref"]
+    };
+    let mut body = match reference.as_str()?.rsplit('/').next()? {
+        "App" => app,
+        "Group" => json!({"id": "/site", "apps": [app]}),
+        "JobSpec" => job,
+        _ => return None,
+    };
+    if route.id.contains("create") {
+        let renamed = body
+            .to_string()
+            .replace("/site", "/site/new")
+            .replace("backup", "new");
+        body = renamed.parse().expect("JSON");
+    }
+    Some(if is_list { json!([body]) } else { body })
+}
+
+#[tokio::test]
+async fn every_route_that_plans_answers_a_costly_request_or_refuses_it() {
+    let fixture = &WorkloadMaster::start().await;
+    let placeholders = &fixture.populate().await;
+    // For the routes that plan with what is stored.
+    fixture
+        .ok(
+            "PUT /v2/apps/site/huge",
+            json!({"cmd": "true", "instances": u32::MAX}),
+        )
+        .await;
+    let large_pattern = r"(?=\w{15})".repeat(2_000);
+    let mut refusing = BTreeSet::new();
+    for route in TABLE.routes() {
+        let visit = Visit {
+            fixture,
+            placeholders,
+            route,
+        };
+        let send = async |query: &str, body: Option<Value>| {
+            let mut request = visit.request(ADMIN, query);
+            if let Some(body) = body {
+                request.body = body.to_string().into();
+            }
+            visit.send_without_effect(&request).await
+        };
+        if route.has_parameter("plan") {
+            let (status, text) = send("dryRun=true&plan=true", costly_body(route, "none")).await;
+            assert!(status == 200 && text.len() < 10_000, "{}: {text}", route.id);
+        }
+        if let Some(body) = costly_body(route, &large_pattern) {
+            let (status, text) = send("", Some(body)).await;
+            assert!(
+                status == 422 && text.contains("the patterns of this request"),
+                "{}: {text}",
+                route.id
+            );
+            refusing.insert(route.id.as_str());
+        }
+    }
+    assert!(
+        refusing.is_superset(&["put_apps", "put_group", "apply_jobs"].into()),
+        "{refusing:?}"
+    );
+
+    // Each of these apps is within the budget of a trial, and both together are not.
+    let constraints = vec![["hostname", "UNLIKE", "(?=none)."]; 32];
+    let app = |id| json!({"id": id, "cmd": "true", "cpus": 0, "mem": 0.001, "portDefinitions": [], "instances": 400, "constraints": constraints});
+    let response = fixture
+        .ok(
+            "PUT /v2/apps?dryRun=true&plan=true",
+            json!([app("a"), app("b")]),
+        )
+        .await;
+    let obstacle = |n: usize| response["plan"][n]["obstacle"].as_str();
+    assert_eq!(obstacle(0), None);
+    assert!(
+        obstacle(1).is_some_and(|it| it.contains("not tried")),
+        "{response}"
+    );
 }
 
 #[test]

@@ -23,6 +23,8 @@ pub(crate) const ADMIN: &str = "admin";
 pub(crate) const VIEWER: &str = "viewer";
 /// It may do everything but use secrets.
 pub(crate) const ON_CALL: &str = "on-call";
+/// Each may see and run the tasks of the user and the role of its own name.
+pub(crate) const TEAMS: [&str; 2] = ["bank", "shop"];
 
 pub(crate) struct WorkloadMaster {
     pub(crate) master: TestMaster,
@@ -36,10 +38,11 @@ fn acls() -> Value {
             _ if action.list().starts_with("view_") => vec![ADMIN, ON_CALL, VIEWER],
             _ => vec![ADMIN, ON_CALL, "golden-principal"],
         };
-        (
-            action.list(),
-            json!([{"principals": {"values": principals}, action.object_key(): {"type": "ANY"}}]),
-        )
+let mut entries = vec![json!({"principals": {"values": principals}, action.object_key(): {"type": "ANY"}})];
+if matches!(action, Action::ViewTasks | Action::RunTasks | Action::RegisterFrameworks) {
+entries.extend(TEAMS.map(|team| json!({"principals": {"values": [team]}, action.object_key(): {"values": [team]}})));
+}
+(action.list(), json!(entries))
     });
     lists.chain([("permissive", json!(false))]).collect()
 }
@@ -68,7 +71,7 @@ pub(crate) fn request(principal: &str, line: &str, body: &Value) -> Request {
 impl WorkloadMaster {
     pub(crate) async fn start() -> Self {
         let folder = tempfile::tempdir().expect("a folder");
-        let tokens = [ADMIN, VIEWER, ON_CALL]
+        let tokens = [ADMIN, VIEWER, ON_CALL, TEAMS[0], TEAMS[1]]
             .map(|it| json!({"principal": it, "token": format!("token-of-{it}")}));
         let files = [
             ("acls", acls().to_string()),

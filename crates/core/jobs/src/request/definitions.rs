@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use regency_api::jobs::{Applied, AppliedJob, Stopped};
 use regency_workload::Error;
+use regency_workload::pattern::PatternBudget;
 use serde_json::Value;
 
 use super::{Planner, Subject};
@@ -59,6 +60,12 @@ impl Planner<'_> {
                 jobs,
                 plan: Vec::new(),
             }));
+        }
+        let mut patterns = PatternBudget::default();
+        for (n, job) in jobs.iter().enumerate() {
+            patterns
+                .charge(&job.run.placement.rules(), "/run/placement/constraints")
+                .map_err(|error| locate(n, error))?;
         }
         let graph = Graph::new(self.catalog, &jobs);
         let mut ids = BTreeSet::new();

@@ -6,7 +6,7 @@ use regency_resources::{Milli, role};
 use regency_types::WallTime;
 use regency_wire::validate::container::container as validate_container;
 use regency_workload::constraint::Constraint;
-use regency_workload::template::{self, Network, NetworkMode};
+use regency_workload::template::{self, Network, NetworkMode, VolumePath};
 use regency_workload::{Error, Violations};
 
 use super::{JobSpec, PARALLELISM_MAX, RunSpec, pools};
@@ -25,6 +25,14 @@ const YEAR_SECONDS: f64 = 365.0 * 24.0 * 3600.0;
 pub(crate) fn check(job: &JobSpec, before: Option<&JobSpec>, now: WallTime) -> Result<(), Error> {
     let mut wrong = Violations::default();
     run(&job.run, &mut wrong);
+    // The schedules of a job that an earlier release has stored can still be changed.
+    if before.is_none_or(|it| it.run != job.run) {
+        let paths = job.run.volumes.iter().map(|it| VolumePath {
+            path: &it.container_path,
+            is_secret: it.secret.is_some(),
+        });
+        template::validate_secret_paths(paths, job.run.command().has_image, "/volumes", &mut wrong);
+    }
     wrong.into_result().map_err(|error| error.below("/run"))?;
     let mut wrong = Violations::default();
     schedules(job, before, now, &mut wrong);

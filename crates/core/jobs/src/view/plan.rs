@@ -5,8 +5,7 @@ use regency_api::plan::ChangePlan;
 use regency_planner::Trial;
 use regency_state::State;
 use regency_workload::RunAs;
-use regency_workload::preview::{author_change, field_changes};
-use serde_json::json;
+use regency_workload::preview::{FieldBudget, author_change};
 
 use super::View;
 use crate::JobId;
@@ -24,6 +23,7 @@ impl View<'_> {
         catalog.advance(after);
         let view = View::new(&catalog, self.reader);
         let mut trial = Trial::new(view.survey());
+        let mut field_budget = FieldBudget::default();
         let plans = applied
             .jobs
             .iter()
@@ -39,7 +39,7 @@ impl View<'_> {
                     action: old.map_or("create", |_| "update").to_owned(),
                     fields: visible
                         .map(|old| {
-                            let mut fields = field_changes(&json!(old.job), &json!(new.job));
+                            let mut fields = field_budget.compare(&old.job, &new.job);
                             fields.extend(author_change(
                                 old.author.as_deref(),
                                 new.author.as_deref(),

@@ -236,3 +236,36 @@ impl<'a> View<'a> {
         ))
     }
 }
+
+/// The rule of a preemption, which is stored as text. It names at most one other pool, and a role has no spaces.
+pub(super) fn without_hidden_pool(rule: &str, may_view: impl Fn(&str) -> bool) -> String {
+    let Some((head, rest)) = rule.split_once("pool '") else {
+        return rule.to_owned();
+    };
+    let word = rest.split(' ').next().unwrap_or_default();
+    // A long rule was cut, and lacks the closing quote.
+    let pool = word.rsplit_once('\'').map_or(word, |(pool, _)| pool);
+    match may_view(pool) {
+        true => rule.to_owned(),
+        false => format!(
+            "{head}pool (hidden){}",
+            rest.get(pool.len() + 1..).unwrap_or_default()
+        ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_rule_of_a_preemption_names_no_hidden_pool() {
+        for (rule, expected) in [
+            ("of pool 'bank', in which", "of pool (hidden), in which"),
+            ("of pool 'ban", "of pool (hidden)"),
+            ("pool 'shop' is above", "pool 'shop' is above"),
+        ] {
+            assert_eq!(without_hidden_pool(rule, |it| it == "shop"), expected);
+        }
+    }
+}

@@ -9,6 +9,7 @@ use regency_workload::Error;
 use regency_workload::framework::JOBS;
 
 use super::View;
+use super::pool_waiting::without_hidden_pool;
 use crate::engine::started;
 use crate::run::{ActiveAttempt, EndedAttempt, Outcome, Preemption, Run};
 use crate::workflow::in_dependency_order;
@@ -146,7 +147,9 @@ impl View<'_> {
     }
 
     pub(super) fn preemption(&self, it: &Preemption) -> api::Preemption {
-        let rule = &it.cause.rule;
+        let rule = without_hidden_pool(&it.cause.rule, |pool| {
+            self.reader.rights.may_view_pool(pool)
+        });
         api::Preemption {
             number: it.number,
             time_ms: it.wall.0,
@@ -156,7 +159,7 @@ impl View<'_> {
                     format!("for {name}, {rule}")
                 }
                 Some(_) => format!("for the work of another user, {rule}"),
-                None => rule.clone(),
+                None => rule,
             },
         }
     }

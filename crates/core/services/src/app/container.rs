@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 
 use regency_workload::Violations;
-use regency_workload::template::{Containerizer, Docker, Network, NetworkMode, VolumeMode};
+use regency_workload::template::{
+    self, Containerizer, Docker, Network, NetworkMode, VolumeMode, VolumePath,
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -101,6 +103,15 @@ impl App {
     pub(crate) fn is_resident(&self) -> bool {
         self.persistent_volumes().next().is_some()
     }
+}
+
+pub(super) fn validate_secret_paths(app: &App, wrong: &mut Violations) {
+    let volumes = app.container.iter().flat_map(|it| &it.volumes);
+    let paths = volumes.map(|it| VolumePath {
+        path: &it.container_path,
+        is_secret: it.secret.is_some(),
+    });
+    template::validate_secret_paths(paths, app.image().is_some(), "/container/volumes", wrong);
 }
 
 pub(super) fn validate(app: &App, wrong: &mut Violations) {

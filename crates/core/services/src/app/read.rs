@@ -4,12 +4,13 @@ use std::sync::LazyLock;
 
 use regency_workload::Violations;
 use regency_workload::json::{deserialize_with_path, object};
+use regency_workload::pattern::PatternBudget;
 use regency_workload::schema::field_schemas;
 use serde_json::{Value, json};
 
 use super::{
-    App, Network, NetworkMode, UnreachableStrategy, UnreachableTimeouts, UpgradeStrategy, legacy,
-    schema, validate,
+    App, Network, NetworkMode, UnreachableStrategy, UnreachableTimeouts, UpgradeStrategy,
+    container, legacy, schema, validate,
 };
 use crate::{Error, PathId};
 
@@ -43,6 +44,7 @@ pub(crate) fn read(
     body: &Value,
     base: Option<&App>,
     defaults: Defaults<'_>,
+    patterns: &mut PatternBudget,
 ) -> Result<App, Error> {
     let mut spelled = body.clone();
     schema::APP.normalize_enum_case(&mut spelled);
@@ -85,9 +87,14 @@ pub(crate) fn read(
         }
     }
     complete(&mut app, &merged);
+    patterns.charge(&app.constraints, "/constraints")?;
     let mut wrong = Violations::default();
     find_misspelt("", &merged, &json!(app), &mut wrong);
     validate::app(&app, &mut wrong);
+    // An app that an earlier release has stored can still be scaled.
+    if given.contains_key("container") {
+        container::validate_secret_paths(&app, &mut wrong);
+    }
     wrong.into_result()?;
     validate::task(&app)?;
     Ok(app)

@@ -19,6 +19,7 @@ fn app(mut body: Value) -> Result<App, Error> {
             role: "*",
             network: None,
         },
+        &mut Default::default(),
     )
 }
 

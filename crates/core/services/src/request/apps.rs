@@ -1,9 +1,10 @@
 //! Marathon requests on apps and tasks: create, update, restart, kill.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use regency_types::TaskId;
 use regency_workload::json::deserialize_with_path;
+use regency_workload::pattern::PatternBudget;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -117,7 +118,7 @@ impl Draft<'_> {
             role: enforced.as_deref().unwrap_or(self.cx.defaults.role),
             ..self.cx.defaults
         };
-        let app = app::read(id, group, body, base, defaults)?;
+        let app = app::read(id, group, body, base, defaults, &mut self.patterns)?;
         // A request that changes nothing but the count would be ignored.
         if base.is_some_and(|it| it.instances != app.instances && it.has_config_of(&app))
             && !given.contains_key("autoscale")
@@ -125,7 +126,15 @@ impl Draft<'_> {
             refuse_manual_scaling(&app)?;
         }
         let is_whole = || {
-            app::read(id, group, body, None, defaults).is_ok_and(|alone| {
+            app::read(
+                id,
+                group,
+                body,
+                None,
+                defaults,
+                &mut PatternBudget::default(),
+            )
+            .is_ok_and(|alone| {
                 self.with_service_ports(alone) == self.with_service_ports(app.clone())
             })
         };
@@ -137,6 +146,9 @@ impl Draft<'_> {
             && (base.is_none() || is_whole())
         {
             self.confirmed.insert(id.clone());
+        }
+        if self.catalog.definition(id).is_none() {
+            self.check_foreign_groups(&app)?;
         }
         self.define(app, None)
     }
@@ -226,10 +238,14 @@ impl Draft<'_> {
                 vec![found.ok_or_else(|| Error::unknown("Task", task))?]
             }
             TaskSelection::Listed(body) => {
-                let resident: Vec<_> = catalog
+                let resident: BTreeMap<&str, _> = catalog
                     .services
                     .values()
-                    .filter(|it| !it.volumes.is_empty())
+                    .flat_map(|it| {
+                        it.volumes
+                            .values()
+                            .map(move |set| (set.instance.as_str(), it))
+                    })
                     .collect();
                 let found = deserialize_with_path::<Listed>(body)?
                     .ids
@@ -237,8 +253,9 @@ impl Draft<'_> {
                     .filter_map(|task| match catalog.instances.get(&task) {
                         Some(instance) => Some((instance.app().clone(), task)),
                         None => {
-                            let owner =
-                                resident.iter().find(|it| it.volumes_of(&task).is_some())?;
+                            let owner = resident
+                                .get(instance_of(&task))
+                                .filter(|it| it.volumes_of(&task).is_some())?;
                             named(owner, &task)
                         }
                     });

@@ -13,6 +13,25 @@ struct Graph<'a> {
     groups: &'a BTreeMap<PathId, Option<Group>>,
 }
 
+/// Groups and paths are vertices too, so that a dependency between two groups is not an edge for each pair of apps.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum Vertex<'a> {
+    App(&'a PathId),
+    /// The dependencies that a group passes on to its apps.
+    Group(PathId),
+    /// The apps at and below the path that a dependency names.
+    Target(&'a PathId),
+}
+
+impl<'a> Vertex<'a> {
+    fn app(&self) -> Option<&'a PathId> {
+        match self {
+            Self::App(id) => Some(id),
+            Self::Group(_) | Self::Target(_) => None,
+        }
+    }
+}
+
 impl<'a> Graph<'a> {
     fn app(&self, id: &PathId) -> Option<&'a Definition> {
         let stored = || self.catalog.definition(id).map(|it| &**it);
@@ -37,14 +56,23 @@ impl<'a> Graph<'a> {
             .collect()
     }
 
-    /// The apps that one depends on, itself or through the groups around it.
-    fn needs(&self, app: &PathId) -> BTreeSet<&'a PathId> {
-        let inherited = app
-            .ancestors()
-            .filter_map(|id| Some(&self.group(&id)?.dependencies));
-        let own = self.app(app).map(|it| &it.app.dependencies);
-        let declared = inherited.chain(own).flatten();
-        declared.flat_map(|path| self.within(path)).collect()
+    fn successors(&self, vertex: &Vertex<'a>) -> Vec<Vertex<'a>> {
+        match vertex {
+            Vertex::App(id) => {
+                let own = self.app(id).into_iter().flat_map(|it| &it.app.dependencies);
+                let groups = id.ancestors().filter(|it| self.group(it).is_some());
+                own.map(Vertex::Target)
+                    .chain(groups.map(Vertex::Group))
+                    .collect()
+            }
+            Vertex::Group(id) => self
+                .group(id)
+                .into_iter()
+                .flat_map(|it| &it.dependencies)
+                .map(Vertex::Target)
+                .collect(),
+            Vertex::Target(path) => self.within(path).into_iter().map(Vertex::App).collect(),
+        }
     }
 
     /// The length of the longest chain of dependencies from each of `roots`. Without recursion: clients
@@ -53,33 +81,53 @@ impl<'a> Graph<'a> {
         &self,
         roots: impl Iterator<Item = &'a PathId>,
     ) -> Result<BTreeMap<&'a PathId, usize>, Error> {
-        let mut depths = BTreeMap::new();
-        for root in roots {
-            let mut path = vec![(root, self.needs(root), 0)];
-            while let Some((app, open, depth)) = path.last_mut() {
-                let Some(next) = open.first().copied() else {
-                    depths.insert(*app, *depth);
+        // `None` while a vertex is on the path.
+        let mut depths: BTreeMap<Vertex<'a>, Option<usize>> = BTreeMap::new();
+        for root in roots.map(Vertex::App) {
+            if depths.contains_key(&root) {
+                continue;
+            }
+            depths.insert(root.clone(), None);
+            let mut path = vec![(root.clone(), self.successors(&root), 0)];
+            while let Some((vertex, open, depth)) = path.last_mut() {
+                let Some(next) = open.last().cloned() else {
+                    depths.insert(vertex.clone(), Some(*depth));
                     path.pop();
                     continue;
                 };
-                if let Some(below) = depths.get(next) {
-                    *depth = (below + 1).max(*depth);
-                    open.pop_first();
-                } else if let Some(start) = path.iter().position(|(app, ..)| *app == next) {
-                    let cycle: Vec<&str> =
-                        path[start..].iter().map(|(app, ..)| app.as_str()).collect();
-                    let cycle = cycle.join(" -> ");
-                    return Err(Error::invalid(
-                        "/dependencies",
-                        format!("Dependency graph has cyclic dependencies: {cycle} -> {next}"),
-                    ));
-                } else {
-                    path.push((next, self.needs(next), 0));
+                match depths.get(&next) {
+                    Some(Some(below)) => {
+                        *depth = (below + usize::from(next.app().is_some())).max(*depth);
+                        open.pop();
+                    }
+                    Some(None) => {
+                        let cycle = path.iter().map(|(it, ..)| it).skip_while(|it| **it != next);
+                        return Err(cycle_error(cycle.filter_map(Vertex::app)));
+                    }
+                    None => {
+                        depths.insert(next.clone(), None);
+                        path.push((next.clone(), self.successors(&next), 0));
+                    }
                 }
             }
         }
-        Ok(depths)
+        Ok(depths
+            .into_iter()
+            .filter_map(|(vertex, depth)| vertex.app().zip(depth))
+            .collect())
     }
+}
+
+fn cycle_error<'a>(apps: impl Iterator<Item = &'a PathId>) -> Error {
+    let mut ids: Vec<&str> = apps.map(PathId::as_str).collect();
+    ids.extend(ids.first().copied());
+    Error::invalid(
+        "/dependencies",
+        format!(
+            "Dependency graph has cyclic dependencies: {}",
+            ids.join(" -> ")
+        ),
+    )
 }
 
 /// The changes of a request, in steps. Deleted apps come first, which frees their resources.

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use regency_api::plan::VersionOutcome;
 use regency_api::short_id;
 use regency_state::{FEATURE_LEVEL_AUTOSCALING, FEATURE_LEVEL_ORPHANS, FEATURE_LEVEL_SECRETS};
+use regency_workload::pattern::PatternBudget;
 
 use super::Context;
 use crate::app::{App, ServicePorts};
@@ -34,10 +35,15 @@ pub(super) struct Draft<'a> {
     pub(super) destroys_volumes: bool,
     /// Apps that it defines whole, and that are under review or run as orphans.
     pub(super) confirmed: BTreeSet<PathId>,
+    /// Groups of other principals to which the caller was found to be allowed to add apps.
+    pub(super) shared_groups: BTreeSet<PathId>,
     /// Set if the request is an automatic rollback.
     pub(super) rollback_reason: Option<&'a str>,
     /// Whether the caller was allowed anything.
     pub(super) is_authorized: Cell<bool>,
+    pub(super) patterns: PatternBudget,
+    /// The size of `apps` as JSON.
+    pub(super) app_bytes: usize,
     /// The service ports in use, with those of this request.
     service_ports: ServicePorts,
 }
@@ -68,8 +74,11 @@ impl<'a> Draft<'a> {
             is_rollback: false,
             destroys_volumes: false,
             confirmed: BTreeSet::new(),
+            shared_groups: BTreeSet::new(),
             rollback_reason: None,
             is_authorized: Cell::new(false),
+            patterns: PatternBudget::default(),
+            app_bytes: 0,
             service_ports: catalog.service_ports.clone(),
         }
     }
@@ -181,6 +190,7 @@ impl<'a> Draft<'a> {
                 return Ok(());
             }
         }
+        self.add_app_bytes(&app)?;
         let created = before.map_or(version, |it| it.created);
         let previous = service.zip(before.map(|it| it.version));
         let previous_number = previous.and_then(|(service, it)| service.version_number(it));
@@ -312,19 +322,16 @@ impl<'a> Draft<'a> {
         if before.map(settings) == group.as_ref().map(settings) {
             return Ok(());
         }
-        let apps: BTreeSet<RunAs> = self
-            .catalog
-            .within(id)
-            .filter_map(|it| Some(it.definition()?.app.run_as()))
-            .map(|app| {
-                if group.is_none() {
-                    app.for_stopping()
-                } else {
-                    app
-                }
-            })
-            .collect();
-        apps.iter().try_for_each(|app| self.authorize(Some(app)))?;
+        let mut apps = BTreeMap::new();
+        for member in self.catalog.within(id).filter_map(|it| it.definition()) {
+            let run_as = match group {
+                Some(_) => member.app.run_as(),
+                None => member.app.run_as().for_stopping(),
+            };
+            apps.insert(run_as, &member.app.id);
+        }
+        apps.iter()
+            .try_for_each(|(run_as, app)| self.authorize_member(app, run_as))?;
         let is_own = match before {
             Some(group) => group.author == self.record.author,
             None => self.apps.keys().any(|app| app.is_within(id)),

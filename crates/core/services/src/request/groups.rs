@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use regency_workload::json::deserialize_with_path;
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 use serde_json::Value;
 
 use super::apps::{id_in, member_id};
@@ -11,14 +12,15 @@ use super::{Draft, UpdateMode};
 use crate::app::times;
 use crate::{Error, Group, PathId, Unrestricted, Version, view};
 
-/// The JSON body of a group. A list that is given replaces the group's; an absent one leaves it unchanged.
+/// The JSON body of a group. A list that is given replaces the group's; an absent one leaves it unchanged. Members are
+/// read in place, or each level of a tree would copy all below it.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Body {
-    apps: Option<Vec<Value>>,
-    groups: Option<Vec<Value>>,
+    apps: Option<Vec<IgnoredAny>>,
+    groups: Option<Vec<IgnoredAny>>,
     dependencies: Option<Vec<String>>,
-    pods: Option<Vec<Value>>,
+    pods: Option<Vec<IgnoredAny>>,
     enforce_role: Option<bool>,
     scale_by: Option<f64>,
     version: Option<Version>,
@@ -45,7 +47,7 @@ impl Draft<'_> {
                 "Group {id} is already created. Use PUT to change this group."
             )));
         }
-        self.put_group(&id, deserialize_with_path(body)?, &mut BTreeSet::new())
+        self.put_group(&id, body, &mut BTreeSet::new())
     }
 
     pub(super) fn update_group(&mut self, at: &PathId, body: &Value) -> Result<(), Error> {
@@ -60,9 +62,10 @@ impl Draft<'_> {
             }
             _ => at.clone(),
         };
-        let body: Body = deserialize_with_path(body)?;
-        let defines = body.apps.is_some() || body.groups.is_some() || body.dependencies.is_some();
-        match (body.scale_by, body.version) {
+        let fields: Body = deserialize_with_path(body)?;
+        let defines =
+            fields.apps.is_some() || fields.groups.is_some() || fields.dependencies.is_some();
+        match (fields.scale_by, fields.version) {
             (Some(factor), None) if !defines => self.scale_group(&id, factor),
             (None, Some(version)) if !defines => self.restore_group(&id, version),
             _ => self.put_group(&id, body, &mut BTreeSet::new()),
@@ -86,9 +89,11 @@ impl Draft<'_> {
     fn put_group(
         &mut self,
         id: &PathId,
-        body: Body,
+        json: &Value,
         seen: &mut BTreeSet<PathId>,
     ) -> Result<(), Error> {
+        let body: Body = deserialize_with_path(json)?;
+        let members = |list: &str| json[list].as_array().into_iter().flatten();
         for (is_set, path, message) in [
             (
                 body.pods.is_some_and(|it| !it.is_empty()),
@@ -115,22 +120,22 @@ impl Draft<'_> {
             .enforce_role
             .unwrap_or(before.is_some_and(|it| it.enforce_role));
         self.enforced.insert(id.clone(), enforce_role);
-        for (n, app) in body.apps.iter().flatten().enumerate() {
+        for (n, app) in members("apps").enumerate() {
             member_id(app, id, seen)
                 .and_then(|member| self.put_app(&member, id, app, UpdateMode::Replace))
                 .map_err(|error| error.below(&format!("/apps({n})")))?;
         }
-        let mut subgroups = Vec::new();
-        for (n, group) in body.groups.iter().flatten().enumerate() {
+        let mut subgroups = BTreeSet::new();
+        for (n, group) in members("groups").enumerate() {
             let below = |error: Error| error.below(&format!("/groups({n})"));
             let member = member_id(group, id, seen).map_err(below)?;
-            deserialize_with_path(group)
-                .and_then(|body| self.put_group(&member, body, seen))
-                .map_err(below)?;
-            subgroups.push(member);
+            self.put_group(&member, group, seen).map_err(below)?;
+            subgroups.insert(member);
         }
         let is_left_out = |it: &PathId| {
-            body.groups.is_some() && !subgroups.iter().any(|group| it.is_within(group))
+            body.groups.is_some()
+                && !subgroups.contains(it)
+                && !it.ancestors().any(|group| subgroups.contains(&group))
         };
         self.prune(
             id,
@@ -178,11 +183,16 @@ impl Draft<'_> {
         let catalog = self.catalog;
         self.record.scope.insert(id.clone());
         for service in catalog.within(id).filter(|it| it.id != *id && apps(&it.id)) {
+            if let Some(definition) = service.definition() {
+                self.authorize_member(&service.id, &definition.app.run_as().for_stopping())?;
+            }
             self.delete(&service.id)?;
         }
         let mut doomed = catalog
             .groups
-            .keys()
+            .range(id.clone()..)
+            .map(|(it, _)| it)
+            .take_while(|it| it.as_str().starts_with(id.as_str()))
             .filter(|it| it.is_within(id) && groups(it));
         doomed.try_for_each(|group| self.set_group(group, None))
     }
@@ -197,6 +207,7 @@ impl Draft<'_> {
         }
         for definition in self.catalog.within(id).filter_map(|it| it.definition()) {
             let app = &definition.app;
+            self.authorize_member(&app.id, &app.run_as().for_stopping())?;
             let instances = times(app.instances, factor).ceil();
             if instances > f64::from(u32::MAX) {
                 return Err(Error::invalid(

@@ -3,6 +3,7 @@
 mod apps;
 mod dependencies;
 mod draft;
+mod group_rights;
 mod groups;
 mod locks;
 mod removal;

@@ -9,11 +9,13 @@ use regency_workload::document::{self, ENTRY_OVERHEAD_BYTES, WRITE_OVERHEAD_BYTE
 use regency_workload::store::{Owner, StoreSize, has_free_slot};
 
 use super::{Draft, Plan, dependencies};
+use crate::app::App;
 use crate::document::Key;
 use crate::{Definition, Deployment, DeploymentEnd, Error, Group, PathId};
 
 /// Room in a document for the end of a deployment.
 const END_BYTES: usize = 1024;
+const ENTRY_ADVICE: &str = "split the request, or raise --max-proposal-bytes on all masters";
 
 impl Draft<'_> {
     pub(super) fn seal(mut self) -> Result<Plan, Error> {
@@ -96,6 +98,21 @@ impl Draft<'_> {
         let message = format!(
             "changes more than {max} apps and groups, less one for each further deployment that it supersedes; {}",
             self.advice("split the request")
+        );
+        Err(Error::invalid("/", message))
+    }
+
+    /// Ends a request as soon as its apps cannot fit in an entry: a few bytes can ask for a copy of every stored app.
+    pub(super) fn add_app_bytes(&mut self, app: &App) -> Result<(), Error> {
+        self.app_bytes += serde_json::to_vec(app).expect("an app is JSON").len();
+        let max = self.cx.entry_bytes_max;
+        if self.app_bytes <= max {
+            return Ok(());
+        }
+        let message = format!(
+            "the change takes at least {} bytes; the limit is {max}; {}",
+            self.app_bytes,
+            self.advice(ENTRY_ADVICE)
         );
         Err(Error::invalid("/", message))
     }
@@ -215,8 +232,7 @@ impl Draft<'_> {
             .entry_bytes
             .min(self.cx.entry_bytes_max.saturating_sub(overhead));
         if bytes > entry_max {
-            let advice =
-                self.advice("split the request, or raise --max-proposal-bytes on all masters");
+            let advice = self.advice(ENTRY_ADVICE);
             return too_large("the change", bytes, entry_max, advice);
         }
         self.check_room(StoreSize::new(writes.len(), bytes))

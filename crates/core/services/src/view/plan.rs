@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use regency_api::plan::{AppVersion, ChangePlan, FieldChange, VersionList};
 use regency_planner::{ActiveRun, Cluster, Conditions, Owner, Rival, Trial};
 use regency_workload::framework::SERVICES;
-use regency_workload::preview::{author_change, field_changes};
+use regency_workload::pattern::PatternBudget;
+use regency_workload::preview::{FieldBudget, author_change, field_changes};
 use serde_json::json;
 
 use crate::instance::instance_of;
@@ -94,6 +95,8 @@ pub fn changes(
     let mut trial = Trial::new(cluster);
     let may_see = |rival: Rival<'_>| super::queue::may_see(after, rights, rival);
     let mut all = Vec::new();
+    let mut field_budget = FieldBudget::default();
+    let mut patterns = PatternBudget::default();
     let wiped = after.wiped_instances();
     for service in deployment
         .changes
@@ -116,7 +119,7 @@ pub fn changes(
                 .filter(|it| rights.may_view(Some(&it.app.run_as())))
                 .zip(new)
                 .map(|(old, new)| {
-                    let mut fields = differences(old, new);
+                    let mut fields = field_budget.compare(&old.app, &new.app);
                     fields.extend(author_change(old.author.as_deref(), new.author.as_deref()));
                     fields
                 })
@@ -126,6 +129,13 @@ pub fn changes(
             obstacle: None,
             volumes: super::volume::changes(service, &wiped, rights),
         };
+        // Scaling a group or rolling it back brings patterns that the request has not counted.
+        if new.is_some_and(|it| patterns.charge(&it.app.constraints, "").is_err()) {
+            plan.obstacle =
+                (plan.starts > 0).then(|| "not tried, because the request is too large".to_owned());
+            all.push(plan);
+            continue;
+        }
         let n_volumes = plan.volumes.adopted.len()
             + service
                 .volumes

@@ -3,6 +3,7 @@
 mod command;
 mod container;
 mod secret;
+mod secret_paths;
 
 use std::collections::BTreeMap;
 
@@ -15,6 +16,7 @@ pub use self::container::{
     ContainerTemplate, Containerizer, Docker, Network, NetworkMode, Parameter, VolumeMode,
 };
 pub use self::secret::{EnvValue, Environment, SecretReference, SecretSources};
+pub use self::secret_paths::{VolumePath, validate_secret_paths};
 use crate::Error;
 
 /// Most bytes of one task, so that a log entry has room for it and for others.

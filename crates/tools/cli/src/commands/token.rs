@@ -70,6 +70,13 @@ pub(crate) fn run(command: TokenCommand) -> anyhow::Result<ExitCode> {
                     Some(body),
                 )
                 .await?;
+                if let Some(warning) = &created.warning {
+                    writeln!(
+                        std::io::stderr(),
+                        "warning: {}",
+                        regency_telemetry::printable(warning)
+                    )?;
+                }
                 if common.json {
                     return print(json!(created));
                 }

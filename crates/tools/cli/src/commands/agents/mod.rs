@@ -366,11 +366,28 @@ fn table(agents: &[Agent], targets: &[Target], drains: &[DrainStatus]) -> String
         };
         [id, agent.agent_info.hostname.clone(), usage]
     });
+    let rows = attached.chain(unreachable_rows(targets));
+    let names: BTreeMap<_, _> = targets
+        .iter()
+        .filter_map(|it| {
+            it.labels
+                .agent_id
+                .as_ref()
+                .zip(it.labels.agent_name.as_deref())
+        })
+        .collect();
+    if names.is_empty() {
+        return super::table::lines(
+            ["id", "hostname", "use"],
+            rows.map(|[id, host, usage]| [agent_name(&id).to_owned(), host, usage]),
+        );
+    }
     super::table::lines(
-        ["id", "hostname", "use"],
-        attached
-            .chain(unreachable_rows(targets))
-            .map(|[id, host, usage]| [agent_name(&id).to_owned(), host, usage]),
+        ["id", "hostname", "use", "certificate"],
+        rows.map(|[id, host, usage]| {
+            let name = names.get(&id).copied().unwrap_or("-");
+            [agent_name(&id).to_owned(), host, usage, name.to_owned()]
+        }),
     )
 }
 

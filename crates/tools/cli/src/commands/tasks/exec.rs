@@ -38,6 +38,14 @@ pub(crate) struct Flags {
     #[arg(short, long)]
     no_stdin: bool,
 
+    /// Pass standard input on. This is the default; the flag is that of `docker exec`.
+    #[arg(short = 'i', long = "interactive", conflicts_with = "no_stdin")]
+    _interactive: bool,
+
+    /// Give the command a terminal if standard input and output are one. This is the default too.
+    #[arg(short = 't', long = "tty", conflicts_with = "no_tty")]
+    _tty: bool,
+
     /// Look only among the tasks of the framework with this id or name.
     #[arg(long, value_name = "FRAMEWORK")]
     framework: Option<String>,
@@ -104,4 +112,22 @@ async fn find_target(client: &OperatorClient, flags: &Flags) -> anyhow::Result<T
                 flags.target
             )
         })
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::{Args as _, FromArgMatches as _};
+
+    use super::*;
+
+    #[test]
+    fn the_flags_of_docker_exec_are_accepted() {
+        let parse = |line: &str| {
+            Flags::augment_args(clap::Command::new("exec")).try_get_matches_from(line.split(' '))
+        };
+        let flags = Flags::from_arg_matches(&parse("exec -it web sh -i").unwrap()).unwrap();
+        assert_eq!(flags.target, "web");
+        assert_eq!(flags.command, ["sh", "-i"]);
+        assert!(parse("exec -tT web").is_err());
+    }
 }

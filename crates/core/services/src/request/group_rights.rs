@@ -1,0 +1,47 @@
+//! Rights within groups. A change of a group needs the rights for its apps, so a stranger's app would block its author.
+
+use super::Draft;
+use crate::app::App;
+use crate::{Error, PathId, RunAs};
+
+impl Draft<'_> {
+    /// Refuses a new app that the author of a group around it could not remove. Administrators may add one, and so may
+    /// those who already have an app there.
+    pub(super) fn check_foreign_groups(&mut self, app: &App) -> Result<(), Error> {
+        let catalog = self.catalog;
+        let rights = self.cx.rights;
+        let run_as = app.run_as().for_stopping();
+        for id in app.id.ancestors().filter(|it| !it.is_root()) {
+            let author = catalog.groups.get(&id).and_then(|it| it.author.as_deref());
+            if author.is_none()
+                || author == rights.principal()
+                || self.shared_groups.contains(&id)
+                || rights.is_allowed_to(author, &run_as)
+            {
+                continue;
+            }
+            let mut members = catalog.within(&id).filter_map(|it| it.definition());
+            let has_own_app = members.any(|it| {
+                rights.is_allowed_to(rights.principal(), &it.app.run_as().for_stopping())
+            });
+            if !has_own_app && rights.authorize(None).is_err() {
+                return Err(Error::Forbidden(format!(
+                    "{} lies in the group {id} of another principal, who could no longer change that group; choose another id, or ask an administrator to add the app",
+                    app.id
+                )));
+            }
+            self.shared_groups.insert(id.clone());
+        }
+        Ok(())
+    }
+
+    /// Authorizes the effect that a change of a group has on one of its apps. The error says what is in the way.
+    pub(super) fn authorize_member(&self, id: &PathId, run_as: &RunAs) -> Result<(), Error> {
+        self.authorize(Some(run_as)).map_err(|denial| {
+            Error::Forbidden(match self.cx.rights.may_view(Some(run_as)) {
+                true => format!("the change of the group concerns the app {id}: {denial}"),
+                false => "the group contains an app of another user; change your apps one by one, or ask an administrator to remove it".to_owned(),
+            })
+        })
+    }
+}

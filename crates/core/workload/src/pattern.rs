@@ -1,0 +1,175 @@
+//! The regular expressions of constraints, and the bound on what one request may compile.
+
+use fancy_regex::{Assertion, Expr, Regex, RegexBuilder};
+
+use crate::Error;
+
+/// Size of one automaton. A pattern that backtracks may have many.
+const AUTOMATON_BYTES_MAX: usize = 1 << 20;
+/// Steps of a pattern with look-around or back references on one value; beyond them the agent is not admitted.
+const BACKTRACKS_MAX: usize = 10_000;
+/// Estimated size of all compiled patterns of one request.
+const REQUEST_BYTES_MAX: usize = 128 << 20;
+/// The estimate for an empty automaton with its caches.
+const AUTOMATON_BYTES: usize = 8 << 10;
+/// The estimate for one character.
+const CHARACTER_BYTES: usize = 128;
+/// The estimate for `.`, and for a class such as `\d` or `[^a]`.
+const SMALL_CLASS_BYTES: usize = 4 << 10;
+/// The estimate for a class that ranges over all of Unicode, such as `\w`.
+const LARGE_CLASS_BYTES: usize = 64 << 10;
+/// A pattern with a capture group also gets a one-pass table (`OnePassEngine::new` in regex-automata).
+const CAPTURES_FACTOR: usize = 8;
+
+/// A regular expression for whole values.
+#[derive(Debug, Clone)]
+pub(crate) struct Pattern {
+    regex: Regex,
+    pub(crate) backtracks: bool,
+}
+
+impl Pattern {
+    pub(crate) fn new(pattern: &str) -> Result<Self, String> {
+        let invalid = |why| format!("'{pattern}' is not a valid regular expression: {why}");
+        // Parse the bare pattern first: `a)(b` is valid between parentheses.
+        let tree = Expr::parse_tree(pattern).map_err(invalid)?;
+        let regex = RegexBuilder::new(&format!("^(?:{pattern})$"))
+            .delegate_size_limit(AUTOMATON_BYTES_MAX)
+            .backtrack_limit(BACKTRACKS_MAX)
+            .build()
+            .map_err(invalid)?;
+        Ok(Self {
+            regex,
+            backtracks: needs_backtracking(&tree.expr),
+        })
+    }
+
+    /// `None` if that takes too many steps.
+    pub(crate) fn matches(&self, value: &str) -> Option<bool> {
+        self.regex.is_match(value).ok()
+    }
+}
+
+/// The memory of the patterns that one request compiles. Ten characters can compile to a megabyte.
+#[derive(Debug, Default)]
+pub struct PatternBudget {
+    used_bytes: usize,
+}
+
+impl PatternBudget {
+    /// Counts the patterns of the constraints at `field`, before they are compiled.
+    ///
+    /// # Errors
+    /// If the budget does not cover them.
+    pub fn charge(&mut self, constraints: &[Vec<String>], field: &str) -> Result<(), Error> {
+        for (n, words) in constraints.iter().enumerate() {
+            if let [_, operator, pattern] = &words[..]
+                && matches!(operator.as_str(), "LIKE" | "UNLIKE")
+            {
+                self.used_bytes = self.used_bytes.saturating_add(pattern_bytes(pattern));
+                if self.used_bytes > REQUEST_BYTES_MAX {
+                    let message = format!(
+                        "with '{pattern:.100}', the patterns of this request may take more than {REQUEST_BYTES_MAX} bytes when compiled; simplify them, or split the request"
+                    );
+                    return Err(Error::invalid(format!("{field}({n})"), message));
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+fn pattern_bytes(pattern: &str) -> usize {
+    let text_bytes = AUTOMATON_BYTES + pattern.len() * CHARACTER_BYTES;
+    if text_bytes > REQUEST_BYTES_MAX {
+        return text_bytes;
+    }
+    // Validation reports a pattern that does not parse.
+    Expr::parse_tree(pattern).map_or(text_bytes, |tree| {
+        let branch_bytes = if needs_backtracking(&tree.expr) {
+            AUTOMATON_BYTES
+        } else {
+            0
+        };
+        let has_captures = tree
+            .expr
+            .has_descendant_or_self(|it| matches!(it, Expr::Group(_)));
+        let factor = if has_captures { CAPTURES_FACTOR } else { 1 };
+        expression_bytes(&tree.expr, branch_bytes)
+            .saturating_mul(factor)
+            .saturating_add(text_bytes)
+    })
+}
+
+/// `branch_bytes` is added for each part that may become an automaton of its own.
+fn expression_bytes(expression: &Expr, branch_bytes: usize) -> usize {
+    let children = expression
+        .children_iter()
+        .map(|it| expression_bytes(it, branch_bytes))
+        .fold(0, usize::saturating_add);
+    let bytes = match expression {
+        Expr::Literal { .. } => return CHARACTER_BYTES,
+        Expr::Any { .. } => SMALL_CLASS_BYTES,
+        Expr::Delegate { inner, casei } => class_bytes(inner, *casei),
+        Expr::Repeat {
+            lo, hi: usize::MAX, ..
+        } => children.saturating_mul(*lo.max(&1)),
+        Expr::Repeat { hi, .. } => children.saturating_mul(*hi.max(&1)),
+        // Calls are inlined without a bound (`max_prog_size` in fancy-regex).
+        Expr::SubroutineCall(_) => usize::MAX,
+        _ => children.saturating_add(CHARACTER_BYTES),
+    };
+    bytes.saturating_add(branch_bytes)
+}
+
+fn class_bytes(class: &str, ignores_case: bool) -> usize {
+    let n_large: usize = [r"\w", r"\W", r"\p", r"\P"]
+        .iter()
+        .map(|it| class.matches(it).count())
+        .sum();
+    let is_plain = class.is_ascii() && !class.contains(['\\', '^']);
+    let base = match (is_plain, ignores_case) {
+        (true, _) => 0,
+        (false, false) => SMALL_CLASS_BYTES,
+        (false, true) => LARGE_CLASS_BYTES,
+    };
+    base + class.len() * CHARACTER_BYTES + n_large * LARGE_CLASS_BYTES
+}
+
+fn needs_backtracking(expression: &Expr) -> bool {
+    expression.has_descendant_or_self(|it| {
+        !matches!(
+            it,
+            Expr::Empty
+                | Expr::Any { .. }
+                | Expr::Literal { .. }
+                | Expr::Delegate { .. }
+                | Expr::Concat(_)
+                | Expr::Alt(_)
+                | Expr::Group(_)
+                | Expr::Repeat { .. }
+                | Expr::Assertion(Assertion::StartText | Assertion::EndText)
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_request_has_room_for_many_plain_patterns_and_for_few_large_ones() {
+        for (pattern, count, is_covered) in [
+            (r"web-[0-9]+\..*", 5_000, true),
+            (r"(?!db)\w+", 1_000, true),
+            (r"\w{15}", 32, true),
+            (r"\w{15}", 200, false),
+            (&r"(?=\w{15})".repeat(200), 1, false),
+            (r"(a\g<1>?\g<1>?\g<1>?)", 1, false),
+        ] {
+            let words = ["rack", "LIKE", pattern].map(str::to_owned).to_vec();
+            let result = PatternBudget::default().charge(&vec![words; count], "/constraints");
+            assert_eq!(result.is_ok(), is_covered, "{count} of {pattern}");
+        }
+    }
+}
