@@ -199,7 +199,7 @@ impl SandboxReader {
                     continue;
                 }
                 ReadOutcome::NothingNew => break,
-                ReadOutcome::Failed(why) => why,
+                ReadOutcome::Failed(why) | ReadOutcome::Missing(why) => why,
                 ReadOutcome::Denied(denied) => denied.to_string(),
             };
             return Err(CopyError::Unreadable {
