@@ -1,7 +1,6 @@
 //! The rules between the runs of one workflow, whether a schedule, a person or a retry has started them.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use crate::Catalog;
 use crate::run::{Outcome, Run};
@@ -64,24 +63,9 @@ pub(crate) fn survives_stop(catalog: &Catalog, run: &Run) -> bool {
     awaited.iter().any(|it| it.end.is_none() && is_clean_up(it)) && !catalog.is_held(run)
 }
 
-/// REPLACE ends all other runs of a workflow, so one that has launched nothing needs no clean-up.
+/// REPLACE and the stop of a backfill end all other runs of a workflow, so one that has launched nothing needs no clean-up.
 pub(crate) fn survives_replacement(catalog: &Catalog, run: &Run) -> bool {
     survives_stop(catalog, run) && catalog.workflow_runs(&run.key.id).any(|it| it.launches > 0)
-}
-
-/// The other steps of a backfilled due time that has launched nothing. The stop of a job ends them too, or a clean-up
-/// would run for each day that was never begun.
-pub(crate) fn unstarted_backfill_steps<'a>(
-    catalog: &'a Catalog,
-    run: &'a Run,
-) -> impl Iterator<Item = &'a Arc<Run>> {
-    let workflow = || catalog.workflow_runs(&run.key.id);
-    let is_unstarted = run.origin.is_backfill && workflow().all(|it| it.launches == 0);
-    is_unstarted
-        .then(workflow)
-        .into_iter()
-        .flatten()
-        .filter(|it| it.key != run.key)
 }
 
 /// A dependency that was left out of the workflow counts as succeeded, so a run that needs its failure is skipped.

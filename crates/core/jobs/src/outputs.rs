@@ -22,7 +22,7 @@ const RESERVED_PREFIXES: [&str; 6] = [
     "BASH",
 ];
 /// Our own, and those by which shells, the C library and interpreters find or run code.
-const RESERVED_NAMES: [&str; 18] = [
+const RESERVED_NAMES: [&str; 32] = [
     "HOST",
     "CUDA_VISIBLE_DEVICES",
     "NVIDIA_VISIBLE_DEVICES",
@@ -35,12 +35,26 @@ const RESERVED_NAMES: [&str; 18] = [
     "GLIBC_TUNABLES",
     "PYTHONHOME",
     "PYTHONPATH",
+    "PYTHONUSERBASE",
+    "PYTHONWARNINGS",
+    "NODE_PATH",
     "NODE_OPTIONS",
+    "PERLLIB",
     "PERL5LIB",
     "PERL5OPT",
     "RUBYLIB",
     "RUBYOPT",
     "JAVA_TOOL_OPTIONS",
+    "JDK_JAVA_OPTIONS",
+    "_JAVA_OPTIONS",
+    "CLASSPATH",
+    "R_PROFILE",
+    "R_PROFILE_USER",
+    "R_LIBS",
+    "LUA_INIT",
+    "LUA_PATH",
+    "LUA_CPATH",
+    "ZDOTDIR",
 ];
 
 /// Adds the file of an attempt that succeeded to its run, whole or not at all. No error quotes a value, since not all

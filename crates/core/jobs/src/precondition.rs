@@ -4,6 +4,7 @@
 use crate::conditions::unfinished_ancestor;
 use crate::run::{Outcome, Run};
 use crate::spec::{ConcurrencyPolicy, Condition};
+use crate::workflow::Graph;
 use crate::{Catalog, JobId, RunKey};
 
 /// The first condition that a run does not meet.
@@ -76,7 +77,8 @@ pub(crate) fn overlapping_orphan(catalog: &Catalog, run: &Run) -> Option<RunKey>
     if catalog.has_orphans(&run.key) {
         return Some(run.key.clone());
     }
-    let jobs = || catalog.workflow_runs(&run.key.id).map(|it| &it.key.job);
+    let workflow = Graph::new(catalog, &[]).workflow_of_runs(&run.key.id);
+    let jobs = || workflow.iter().copied();
     let is_forbidden = jobs()
         .filter_map(|job| catalog.definition(job))
         .flat_map(|it| &it.job.schedules)

@@ -9,6 +9,8 @@ const SHELLS: [&str; 6] = ["sh", "ash", "bash", "dash", "ksh", "zsh"];
 const CHOOSE_FILE: &str =
     r#"job_script=$MESOS_SANDBOX/.job-script; [ -w "$MESOS_SANDBOX" ] || job_script=$(mktemp)"#;
 const FILE: &str = r#""$job_script""#;
+/// The longest argument of a program (execve(2), `MAX_ARG_STRLEN` with pages of 4 KiB).
+pub(crate) const COMMAND_BYTES_MAX: usize = 128 * 1024 - 1;
 
 pub(crate) fn shell_command(cmd: &str, is_in_docker: bool) -> String {
     // Docker signals only the first process, so there the shell must stay free to replace itself.
@@ -19,8 +21,19 @@ pub(crate) fn shell_command(cmd: &str, is_in_docker: bool) -> String {
     let mut programs = line
         .split_whitespace()
         .filter_map(|it| it.rsplit('/').next());
+    let cmd = &match cmd.split('\n').next().is_some_and(|it| it.ends_with('\r')) {
+        true => cmd.replace("\r\n", "\n"),
+        false => cmd.to_owned(),
+    };
+    // Such a script hands its own file to another interpreter.
+    let is_read_twice = cmd.lines().any(|it| {
+        it.contains("exec")
+            && it
+                .split_whitespace()
+                .any(|word| word.trim_matches('"') == "$0")
+    });
     // The trap shares the second line, so errors have the author's line numbers.
-    let script = match programs.any(|it| SHELLS.contains(&it)) {
+    let script = match programs.any(|it| SHELLS.contains(&it)) && !is_read_twice {
         true => quoted(&cmd.replacen('\n', &format!("\n{trap}"), 1)),
         false => quoted(cmd),
     };
@@ -43,4 +56,18 @@ fn interpreter_line(cmd: &str) -> Option<&str> {
 
 fn quoted(text: &str) -> String {
     format!("'{}'", text.replace('\'', r"'\''"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_script_loses_its_carriage_returns_and_one_that_reads_itself_gets_no_trap() {
+        assert_eq!(
+            shell_command("#!/bin/sh\r\nls\r\n", false),
+            shell_command("#!/bin/sh\nls\n", false)
+        );
+        assert!(!shell_command("#!/bin/sh\nexec tclsh \"$0\"\n", false).contains("trap"));
+    }
 }

@@ -84,6 +84,12 @@ impl<'a> Graph<'a> {
         Self::reach([id], |id| [self.parents(id), self.children(id)].concat())
     }
 
+    /// The jobs that have a run with this id, and those that a partial start has left out.
+    pub(crate) fn workflow_of_runs(&self, id: &'a RunId) -> BTreeSet<&'a JobId> {
+        let started = self.catalog.workflow_runs(id).map(|it| &it.key.job);
+        Self::reach(started, |id| [self.parents(id), self.children(id)].concat())
+    }
+
     /// The jobs that a submission of `id` starts: that job, all that depend on it, and what else those depend on,
     /// except for what `id` itself depends on.
     pub(crate) fn submitted_with(&self, id: &'a JobId) -> BTreeSet<&'a JobId> {

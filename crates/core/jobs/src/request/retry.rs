@@ -9,6 +9,7 @@ use super::{Planner, Subject};
 use crate::conditions::skip_if_failure_is_left_out;
 use crate::run::{IndexSet, Outcome, Run};
 use crate::spec::ConcurrencyPolicy;
+use crate::workflow::Graph;
 use crate::{JobId, RunId};
 
 impl Planner<'_> {
@@ -50,7 +51,7 @@ impl Planner<'_> {
             .iter()
             .filter(|run| failed.contains(&run.key.job) || (run.end.is_some() && is_follower(run)))
         {
-            let repeated = self.repeated(run)?;
+            let repeated = self.repeated(run, is_follower(run))?;
             self.draft.put_run(repeated);
         }
         self.admit()?;
@@ -60,7 +61,8 @@ impl Planner<'_> {
     /// A retry keeps the policy of its workflow's schedules. Later due times see the retried run as unfinished.
     fn refuse_overlap(&self, id: &RunId) -> Result<(), Error> {
         let catalog = self.catalog;
-        let jobs = || catalog.workflow_runs(id).map(|it| &it.key.job);
+        let workflow = Graph::new(catalog, &[]).workflow_of_runs(id);
+        let jobs = || workflow.iter().copied();
         let allows_overlap = jobs()
             .filter_map(|job| catalog.definition(job))
             .flat_map(|it| &it.job.schedules)
@@ -78,7 +80,8 @@ impl Planner<'_> {
         }
     }
 
-    fn repeated(&self, ended: &Run) -> Result<Run, Error> {
+    /// A run that `follows_failure` is repeated whole, since its indexes may get other inputs.
+    fn repeated(&self, ended: &Run, follows_failure: bool) -> Result<Run, Error> {
         let definition = self.own_job(&ended.key.job)?;
         let mut run = Run {
             epoch: self.draft.epoch(),
@@ -120,7 +123,8 @@ impl Planner<'_> {
             )));
         }
         run.pending.append(&mut run.failed);
-        if run.count != definition.job.run.n_indexes() || run.pending.is_empty() {
+        if run.count != definition.job.run.n_indexes() || run.pending.is_empty() || follows_failure
+        {
             run.count = definition.job.run.n_indexes();
             run.pending = run
                 .selection

@@ -1,5 +1,6 @@
 //! Requests that submit, stop and release runs.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -10,7 +11,7 @@ use serde_json::Value;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{Planner, Subject};
-use crate::conditions::{skip_if_failure_is_left_out, survives_stop, unstarted_backfill_steps};
+use crate::conditions::{skip_if_failure_is_left_out, survives_replacement, survives_stop};
 use crate::run::{IndexSet, Origin, Outcome, Run, short_message};
 use crate::spec::{JobSpec, PRIORITY_MAX, check_gang_bytes};
 use crate::workflow::{Graph, Trigger, in_dependency_order};
@@ -156,13 +157,23 @@ impl<'a> Planner<'a> {
         })
     }
 
+    /// Stops the runs of a job, and the other steps of its backfills.
     pub(super) fn stop_all(&mut self, id: &JobId) -> Result<Subject, Error> {
         self.stoppable_job(id)?;
-        // The newest first, so that none of them starts in the room of one that was stopped.
-        let named = self.catalog.unfinished_runs(id).rev();
-        let runs: Vec<_> = named
-            .flat_map(|run| unstarted_backfill_steps(self.catalog, run).chain([run]))
+        let workflow = Graph::new(self.catalog, &[]).workflow(id);
+        let is_in_backfill = |run: &Run| {
+            run.origin.is_backfill && run.origin.due.as_ref().is_some_and(|it| it.job == *id)
+        };
+        let mut runs: Vec<_> = workflow
+            .iter()
+            .flat_map(|job| self.catalog.unfinished_runs(job))
+            .filter(|run| {
+                run.key.job == *id
+                    || (is_in_backfill(run) && !survives_replacement(self.catalog, run))
+            })
             .collect();
+        // The newest first, so that none of them starts in the room of one that was stopped.
+        runs.sort_by_key(|run| Reverse(run.position()));
         let users: BTreeSet<RunAs> = runs
             .iter()
             .filter_map(|run| Some(self.catalog.definition_of(run)?.run_as().for_stopping()))

@@ -348,7 +348,8 @@ impl Run {
                 .recent
                 .iter()
                 .position(|it| it.outcome == Outcome::Succeeded);
-            self.recent.remove(success.unwrap_or(0));
+            // The oldest failure is often the cause of the others.
+            self.recent.remove(success.unwrap_or(1));
         }
         self.recent.push(ended);
     }

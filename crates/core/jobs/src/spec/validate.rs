@@ -11,6 +11,7 @@ use regency_workload::{Error, Violations};
 
 use super::{JobSpec, PARALLELISM_MAX, RunSpec, pools};
 use crate::cron::{Timetable, time_zone};
+use crate::shell::{COMMAND_BYTES_MAX, shell_command};
 use crate::task_info;
 
 pub(crate) const PRIORITY_MAX: u8 = 100;
@@ -27,6 +28,7 @@ pub(crate) fn check(job: &JobSpec, before: Option<&JobSpec>, now: WallTime) -> R
     run(&job.run, &mut wrong);
     // The schedules of a job that an earlier release has stored can still be changed.
     if before.is_none_or(|it| it.run != job.run) {
+        command_size(&job.run, &mut wrong);
         let paths = job.run.volumes.iter().map(|it| VolumePath {
             path: &it.container_path,
             is_secret: it.secret.is_some(),
@@ -110,6 +112,16 @@ fn run(run: &RunSpec, wrong: &mut Violations) {
     Constraint::validate(&run.placement.rules(), "/placement/constraints", wrong);
     container(run, wrong);
     numbers(run, wrong);
+}
+
+fn command_size(run: &RunSpec, wrong: &mut Violations) {
+    let bytes = run
+        .cmd
+        .as_ref()
+        .map_or(0, |it| shell_command(it, run.docker.is_some()).len());
+    if bytes > COMMAND_BYTES_MAX {
+        wrong.add("/cmd", format!("has {bytes} bytes as an argument of sh, and Linux takes {COMMAND_BYTES_MAX}; list the script in 'artifacts'"));
+    }
 }
 
 fn container(run: &RunSpec, wrong: &mut Violations) {

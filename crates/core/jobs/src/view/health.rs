@@ -196,15 +196,24 @@ impl View<'_> {
         let newest_first = self.catalog.finished_runs(&run.key.job).rev();
         let mut later = newest_first.take_while(|it| it.sequence > run.sequence);
         later.any(|it| {
-            it.origin.is_backfill && it.origin.due == run.origin.due && it.exit_status() == Some(0)
+            it.origin.is_backfill && it.origin.due == run.origin.due && self.has_ended_well(it)
         })
+    }
+
+    /// Whether a finished run has succeeded, or had no failure to handle.
+    fn has_ended_well(&self, run: &Run) -> bool {
+        run.exit_status() == Some(0)
+            || !self
+                .catalog
+                .workflow_runs(&run.key.id)
+                .any(|it| it.is_unsuccessful())
     }
 
     /// The due times whose newest run is a failure in a backfill.
     fn backfill_gaps(&self, job: &JobId) -> Option<String> {
         let backfilled = self.catalog.finished_runs(job).filter(|it| {
             it.origin.is_backfill
-                && (it.exit_status() == Some(0) || it.is_backfill_gap(self.reader.now))
+                && (self.has_ended_well(it) || it.is_backfill_gap(self.reader.now))
         });
         let newest: BTreeMap<_, _> = backfilled
             .filter_map(|run| Some((run.origin.due.as_ref()?.time, run)))

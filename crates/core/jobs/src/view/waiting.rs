@@ -47,7 +47,10 @@ impl View<'_> {
                 let delayed = run.retrying.iter().filter(|it| it.at > self.reader.now);
                 let retry = delayed.min_by_key(|it| it.at)?;
                 let seconds = retry.at.since(self.reader.now).0.div_ceil(1000);
-                let last = run.recent.iter().rfind(|it| it.index == retry.index);
+                let last = run
+                    .recent
+                    .iter()
+                    .rfind(|it| run.is_gang || it.index == retry.index);
                 let last = last
                     .map(|it| format!("; the last ended with: {}", it.message))
                     .unwrap_or_default();

@@ -164,3 +164,21 @@ fn it_leaves_an_overdue_time_to_the_schedule_whose_deadline_waits_too() {
     }
     assert_eq!(jobs.states("daily"), [Succeeded; 3]);
 }
+
+#[test]
+fn a_later_step_of_it_excludes_the_retry_of_a_partial_run_and_is_stopped_with_it() {
+    let mut jobs = daily("FORBID", json!({}));
+    jobs.request(&Request::Apply(child("load", &["daily"])))
+        .unwrap();
+    let partial = jobs.submit("load");
+    jobs.settle();
+    jobs.exit(1);
+    backfill(&mut jobs, "1970-01-03", "1970-01-03").unwrap();
+    jobs.exit(0);
+    let refusal = jobs
+        .request(&Request::Retry(partial.job, partial.id))
+        .unwrap_err();
+    assert!(refusal.to_string().contains("concurrencyPolicy"));
+    jobs.request(&Request::StopAll(job_id("daily"))).unwrap();
+    assert_eq!(jobs.states("load"), [Failed, RunState::Stopping]);
+}

@@ -113,3 +113,18 @@ fn a_step_fails_that_would_inherit_too_much() {
     assert_eq!(run.state, RunState::Failed);
     assert!(run.reason.as_ref().unwrap().contains("the limit is 2048"));
 }
+
+#[test]
+fn a_retry_repeats_all_indexes_of_a_run_that_follows_the_failure() {
+    let mut array = job("array", json!({"count": 2}));
+    array["dependencies"] = json!([{"id": "source", "condition": "done"}]);
+    let mut jobs = Jobs::new(&[job("source", json!({})), array]);
+    jobs.submit("source");
+    jobs.settle();
+    [1, 0, 1].into_iter().for_each(|it| jobs.exit(it));
+    jobs.request(&Request::Retry(job_id("source"), "latest".into()))
+        .unwrap();
+    jobs.settle();
+    finish(&mut jobs, "A=1");
+    assert_eq!(jobs.running(), ["array.0", "array.1"]);
+}

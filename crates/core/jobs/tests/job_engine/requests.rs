@@ -127,3 +127,10 @@ fn callers_cannot_see_run_change_or_join_the_jobs_of_others() {
         403
     );
 }
+
+#[test]
+fn a_script_that_linux_would_not_start_is_refused() {
+    let script = json!({"id": "a", "run": {"cmd": format!("#!/bin/sh\n{}", "'".repeat(40_000))}});
+    let refusal = Jobs::new(&[]).request(&Request::Apply(script)).unwrap_err();
+    assert!(format!("{refusal:?}").contains("Linux takes 131071"));
+}

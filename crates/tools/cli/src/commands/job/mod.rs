@@ -113,7 +113,7 @@ pub(crate) enum JobCommand {
         #[command(flatten)]
         masters: ClusterFlags,
     },
-    /// Stop one run, or all unfinished runs of a job. Runs that need their success are skipped.
+    /// Stop one run, or all unfinished runs and backfills of a job. Runs that need their success are skipped.
     ///
     /// If the named run has ended, the runs that follow it in its workflow are stopped, except those with a `done` dependency.
     Stop {

@@ -43,6 +43,9 @@ fn details(run: &Run) -> Vec<String> {
             counts.total - counts.skipped
         ));
     }
+    if counts.skipped > 0 {
+        parts.push(format!("{} not chosen", counts.skipped));
+    }
     // While an array runs, its other indexes wait as a matter of course.
     let is_routine = run.state == RunState::Running
         && run

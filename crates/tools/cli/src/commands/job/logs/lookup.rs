@@ -26,12 +26,13 @@ const SEARCH_TIMEOUT: Duration = Duration::from_secs(20);
 /// Sandboxes by the ids of their tasks.
 type TaskSandboxes = BTreeMap<String, Sandbox>;
 
-/// The task and sandbox of each selected index: of its last attempt, or of the last with the selected number.
+/// The task and sandbox of each selected index: of its last attempt, or of all with the selected number. A drain and
+/// `job retry` repeat a number.
 pub(super) async fn sandboxes(
     client: &OperatorClient,
     run: &Run,
     selection: LogSelection,
-) -> anyhow::Result<BTreeMap<u32, (String, Sandbox)>> {
+) -> anyhow::Result<Vec<(u32, (String, Sandbox))>> {
     let mut tasks = TaskSandboxes::new();
     for attempt in &run.attempts {
         if let Some(agent) = &attempt.agent_id
@@ -57,8 +58,11 @@ pub(super) async fn sandboxes(
             tasks.extend(search_agents(client, &attempt.framework_id, &prefix).await?);
         }
     }
-    let mut found = last_launches(tasks);
-    found.retain(|index, _| selection.index.is_none_or(|it| it == *index));
+    let mut found: Vec<_> = match selection.attempt {
+        Some(_) => in_launch_order(tasks).collect(),
+        None => last_launches(tasks).into_iter().collect(),
+    };
+    found.retain(|(index, _)| selection.index.is_none_or(|it| it == *index));
     Ok(found)
 }
 
@@ -66,6 +70,13 @@ pub(super) async fn sandboxes(
 fn last_launches(
     tasks: impl IntoIterator<Item = (String, Sandbox)>,
 ) -> BTreeMap<u32, (String, Sandbox)> {
+    in_launch_order(tasks).collect()
+}
+
+/// Each task with its index.
+fn in_launch_order(
+    tasks: impl IntoIterator<Item = (String, Sandbox)>,
+) -> impl Iterator<Item = (u32, (String, Sandbox))> {
     let mut placed: Vec<_> = tasks
         .into_iter()
         .filter_map(|it| Some((RunKey::from_task_id(&it.0)?, it)))
@@ -74,7 +85,6 @@ fn last_launches(
     placed
         .into_iter()
         .map(|((_, index, _), task)| (index, task))
-        .collect()
 }
 
 /// Searches all agents for the tasks whose ids begin with `prefix`. Agents that fail are reported on stderr.

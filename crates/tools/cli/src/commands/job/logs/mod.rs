@@ -77,6 +77,8 @@ pub(super) async fn show(
     for (at, (task, sandbox)) in all {
         if total > 1 && index.is_none() {
             writeln!(stderr, "--- {} index {at}", run.job)?;
+        } else if n_known > 1 {
+            writeln!(stderr, "--- task {task}")?;
         }
         match copy_output(&api.0, sandbox, tail, watch::channel(true).1).await {
             Ok(()) => {}
