@@ -17,6 +17,7 @@ async fn only_an_administrator_opens_the_group_of_one_team_to_another() {
     let create = "POST /v2/apps";
     for (principal, line, body, refusal) in [
         (bank, change, group("/bank"), None),
+        (ADMIN, change, json!({"dependencies": ["/db"]}), None),
         (
             shop,
             create,

@@ -4,18 +4,36 @@ use regency_state::State;
 use regency_state::model::AuditRecord;
 use regency_telemetry::ClusterEvent;
 
+/// Longer than a line can lag behind its commit.
+const REPEATED_MS: u64 = 60_000;
+
 /// Logs the records that were added between two states, which may be many entries apart.
 pub(crate) fn log(before: &State, after: &State) {
-    for record in added_records(before, after) {
-        ClusterEvent::Audit {
-            index: record.index,
-            time_ms: record.wall.0,
-            principal: record.principal.clone().unwrap_or_default(),
-            action: record.action.clone(),
-            object: record.object.clone(),
-        }
-        .log();
+    added_records(before, after)
+        .into_iter()
+        .for_each(log_record);
+}
+
+/// Logs the last records of the state that a master starts with, since it may have died before their lines.
+pub(crate) fn log_recovered(state: &State) {
+    let newest_ms = state.audit_trail().next_back().map_or(0, |it| it.wall.0);
+    for record in state
+        .audit_trail()
+        .skip_while(|it| it.wall.0 + REPEATED_MS < newest_ms)
+    {
+        log_record(record);
     }
+}
+
+fn log_record(record: &AuditRecord) {
+    ClusterEvent::Audit {
+        index: record.index,
+        time_ms: record.wall.0,
+        principal: record.principal.clone().unwrap_or_default(),
+        action: record.action.clone(),
+        object: record.object.clone(),
+    }
+    .log();
 }
 
 fn added_records<'a>(before: &State, after: &'a State) -> Vec<&'a AuditRecord> {

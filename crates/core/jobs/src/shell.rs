@@ -5,9 +5,8 @@
 const WAIT_ON_SIGTERM: &str = "trap 'wait; exit 143' TERM; ";
 /// The interpreters that understand that.
 const SHELLS: [&str; 6] = ["sh", "ash", "bash", "dash", "ksh", "zsh"];
-/// The user of an image may only be able to read the sandbox.
-const CHOOSE_FILE: &str =
-    r#"job_script=$MESOS_SANDBOX/.job-script; [ -w "$MESOS_SANDBOX" ] || job_script=$(mktemp)"#;
+/// The user of an image may only be able to read the sandbox, and its root may be read-only.
+const CHOOSE_FILE: &str = r#"job_script=$MESOS_SANDBOX/.job-script; [ -w "$MESOS_SANDBOX" ] || job_script=$(mktemp 2>/dev/null || mktemp -p /dev/shm)"#;
 const FILE: &str = r#""$job_script""#;
 /// The longest argument of a program (execve(2), `MAX_ARG_STRLEN` with pages of 4 KiB).
 pub(crate) const COMMAND_BYTES_MAX: usize = 128 * 1024 - 1;

@@ -116,6 +116,15 @@ impl Planner<'_> {
                 self.cx.state.feature_level(),
             )?;
         }
+        if job
+            .run
+            .cmd
+            .iter()
+            .chain(&job.run.args)
+            .any(|it| it.contains("REGENCY_OUTPUT"))
+        {
+            self.require_pipelines("$REGENCY_OUTPUT")?;
+        }
         if job.schedules.iter().any(|it| it.dialect != Dialect::Cron) {
             self.require_pipelines("a schedule with Metronome's meaning")?;
         }

@@ -271,6 +271,7 @@ fn what_an_older_leader_would_misread_needs_the_feature_level() {
             serde_json::from_value(json!({"indexes": "0"})).unwrap(),
         ),
         schedule("0 9 1-7 * 1"),
+        Request::Apply(json!({"id": "a", "run": {"cmd": "echo A=1 > $REGENCY_OUTPUT"}})),
     ] {
         assert!(
             plan(request)

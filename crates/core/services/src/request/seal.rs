@@ -177,6 +177,13 @@ impl Draft<'_> {
         }
         for (id, group) in &self.groups {
             let key = Key::Group(id.clone());
+            // A change does not hand over the group, whose author decides who may add apps.
+            let author = self
+                .catalog
+                .groups
+                .get(id)
+                .and_then(|it| it.author.as_deref())
+                .or(author);
             writes.push(match group.clone() {
                 Some(group) => key.put(state, &Group { version, ..group }, author),
                 None => key.remove(state),

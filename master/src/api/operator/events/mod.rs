@@ -156,6 +156,7 @@ pub(crate) async fn follow_log(cx: MasterContext, hub: Arc<EventHub>) {
     cx.services
         .feed
         .follow(applied.index, &applied.state, false);
+    audit_records::log_recovered(&applied.state);
     let mut last = applied.index;
     let mut before = applied.state.clone();
     drop(applied);
