@@ -222,7 +222,8 @@ mod tests {
         let workflows = [265, 1_065].map(|it| (Profile::Workflows, it));
         for (profile, seed) in mixed.into_iter().chain(contention).chain(workflows) {
             assert_eq!(
-                history::run(profile, seed, &generator::steps(profile, seed), false).violations,
+                history::run(profile, seed, &generator::basic_steps(profile, seed), false)
+                    .violations,
                 [],
                 "seed {seed} of {profile}"
             );

@@ -81,6 +81,24 @@ pub(super) fn mixed(rng: Rng) -> Vec<Step> {
     draw_steps(rng, &FEATURES, &AppName::ALL)
 }
 
+#[cfg(test)]
+pub(super) fn basic(rng: Rng) -> Vec<Step> {
+    let [
+        group,
+        pool,
+        outside,
+        apps,
+        _broken_job,
+        others @ ..,
+        _backfills,
+    ] = FEATURES;
+    let features: Vec<_> = [group, pool, outside, apps]
+        .into_iter()
+        .chain(others)
+        .collect();
+    draw_steps(rng, &features, &AppName::ALL)
+}
+
 pub(super) fn databases(rng: Rng) -> Vec<Step> {
     draw_steps(rng, &DATABASE_FEATURES, &[AppName::Db])
 }

@@ -29,6 +29,17 @@ pub(super) fn steps(profile: Profile, seed: u64) -> Vec<Step> {
         Profile::Bids => pools::bids(&mut rng),
         Profile::Charges => pools::charges(&mut rng),
         Profile::DamagedApps => damaged_apps::steps(&mut rng),
-        Profile::Workflows => workflows::steps(&mut rng),
+        Profile::Workflows => workflows::steps(&mut rng, true),
+    }
+}
+
+/// The history of a seed without backfills, pauses, floods and the broken job of `mixed`. Seeds that once broke a rule
+/// name such a history.
+#[cfg(test)]
+pub(super) fn basic_steps(profile: Profile, seed: u64) -> Vec<Step> {
+    match profile {
+        Profile::Mixed => features::basic(Rng::new(seed)),
+        Profile::Workflows => workflows::steps(&mut Rng::new(seed), false),
+        _ => steps(profile, seed),
     }
 }

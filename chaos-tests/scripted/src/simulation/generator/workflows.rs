@@ -17,20 +17,21 @@ const MACHINE_STEPS: [MachineStep; 4] = [
     MachineStep::Drain,
 ];
 
-pub(super) fn steps(rng: &mut Rng) -> Vec<Step> {
+/// An extended history also has pauses, backfills and floods.
+pub(super) fn steps(rng: &mut Rng, is_extended: bool) -> Vec<Step> {
     let jobs = workflow(rng);
     let mut steps = vec![Step::Cluster(ClusterStep::AddAgent); 2];
     steps.extend([
         Step::Wait(1),
         Step::Workflow("ann", WorkflowStep::Define(jobs.clone())),
     ]);
-    if rng.chance(15) {
+    if is_extended && rng.chance(15) {
         steps.extend(flood(rng));
     }
     for release in 10..30 {
         let job = jobs[rng.index(jobs.len())].spec.id();
         let request = |step| vec![Step::Workflow("ann", step)];
-        steps.extend(match rng.below(17) {
+        steps.extend(match rng.below(16 + u64::from(is_extended)) {
             0..4 => request(WorkflowStep::Start(job)),
             4..7 => request(WorkflowStep::StopLatest(job)),
             7..9 => request(WorkflowStep::RetryLatest(job)),
@@ -40,7 +41,7 @@ pub(super) fn steps(rng: &mut Rng) -> Vec<Step> {
                 from_snapshot: rng.chance(50),
             })],
             14 => vec![Step::Cluster(ClusterStep::SlowLog(30))],
-            15 => request(WorkflowStep::Schedule(
+            15 if is_extended => request(WorkflowStep::Schedule(
                 jobs[0].spec.id(),
                 *rng.pick(&SCHEDULE_STEPS).unwrap(),
             )),
