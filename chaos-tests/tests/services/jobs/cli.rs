@@ -193,7 +193,7 @@ async fn a_failed_script_leaves_its_attempts_and_values_and_is_named_to_the_next
 
 #[tokio::test]
 async fn a_paused_pipeline_is_backfilled_in_order_with_its_outputs() {
-    let (cluster, client) = one_master(&["--job-output-bytes-max=64"]).await;
+    let (cluster, client) = one_master(&["--master-flag=--job-output-bytes-max=64"]).await;
     let ledger = cluster.dir().join("ledger");
     let mut extract = job(
         "extract",

@@ -33,8 +33,9 @@ pub(crate) fn blocker(catalog: &Catalog, run: &Run) -> Option<Blocker> {
         .or(catalog.awaits_agents.then_some(Blocker::AgentsAwaited))
         .or_else(|| overlapping_orphan(catalog, run).map(Blocker::Orphan));
     let overlap = || active_run(catalog, run).map(Blocker::ActiveRun);
-    if run.started.is_some() {
-        return held.or_else(overlap);
+    // After a restore, a run can have started although the backup lacks the end of its parent.
+    if run.started.is_some() && catalog.state.ancestors().next().is_none() {
+        return held;
     }
     let mut open = None;
     for dependency in &run.parents {
@@ -51,7 +52,10 @@ pub(crate) fn blocker(catalog: &Catalog, run: &Run) -> Option<Blocker> {
             Condition::Failed => end.outcome.is_failure(),
             Condition::Done => true,
         };
-        if !is_met {
+        if !is_met && !run.active.is_empty() {
+            // Its tasks are not killed for that.
+            open.get_or_insert_with(|| Blocker::Dependency(id.clone()));
+        } else if !is_met {
             return Some(Blocker::Unsatisfiable(match end.outcome {
                 Outcome::Succeeded => format!("{id} did not fail"),
                 Outcome::Failed | Outcome::Lost | Outcome::Preempted => format!("{id} failed"),
@@ -60,6 +64,9 @@ pub(crate) fn blocker(catalog: &Catalog, run: &Run) -> Option<Blocker> {
                 Outcome::Skipped => format!("{id} was skipped"),
             }));
         }
+    }
+    if run.started.is_some() {
+        return held.or(open).or_else(overlap);
     }
     held.or(open)
         .or_else(|| {

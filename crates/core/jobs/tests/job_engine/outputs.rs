@@ -128,3 +128,22 @@ fn a_retry_repeats_all_indexes_of_a_run_that_follows_the_failure() {
     finish(&mut jobs, "A=1");
     assert_eq!(jobs.running(), ["array.0", "array.1"]);
 }
+
+#[test]
+fn after_a_restore_an_adopted_step_starts_again_only_with_the_outputs_of_its_parent() {
+    let mut load = child("load", &["source"]);
+    load["run"]["retries"] = json!({"count": 1});
+    let mut jobs = Jobs::new(&[job("source", json!({})), load]);
+    let run = jobs.submit("source");
+    jobs.settle();
+    let backup = jobs.cluster.state.clone();
+    finish(&mut jobs, "A=1");
+    jobs.restore(backup);
+    jobs.settle();
+    jobs.exit(1);
+    jobs.request(&Request::Release(run.job, run.id)).unwrap();
+    jobs.pass(10);
+    assert_eq!(jobs.running(), ["source.0"]);
+    finish(&mut jobs, "A=2");
+    assert_eq!(variables(&jobs.tasks()[0])["A"], "2");
+}
