@@ -2,6 +2,7 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+use regency_api::short_id;
 use regency_jobs::request::Request;
 use regency_state::model::Evacuation;
 use regency_state::{Command, MarkAgentGone};
@@ -200,10 +201,27 @@ impl World {
                 self.change_cluster(ClusterStep::AddAgent);
             }
             self.repair();
+            if n >= REPAIRS_MAX / 2 {
+                self.kill_conflicting_orphans();
+            }
             self.wait(28);
         }
         self.outcome.borrow_mut().coverage = coverage;
         self.emit(Event::Repaired);
+    }
+
+    /// The last resort for an app that is held by an instance of its namesake, as the listed problem advises.
+    fn kill_conflicting_orphans(&mut self) {
+        let problems = self.masters.problems(self.wall);
+        for process in self.machines.iter_mut().flat_map(|it| &mut it.processes) {
+            let advice = format!(
+                "else run 'regency kill {}'",
+                short_id::task(process.spec.task.as_str())
+            );
+            if process.is_alive() && problems.iter().any(|it| it.message.contains(&advice)) {
+                process.update(TaskState::Killed, None, self.wall);
+            }
+        }
     }
 
     /// Removes the causes that the masters cannot remove.

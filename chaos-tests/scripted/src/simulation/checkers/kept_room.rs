@@ -61,7 +61,12 @@ fn n_running(world: &World, name: AppName) -> usize {
     let instances = world.instances(name).filter(|(machine, it)| {
         it.signalled.is_none() && world.agent(machine).is_some_and(|it| it.is_active())
     });
-    instances.count()
+    let mut hosts: Vec<_> = instances.map(|(machine, _)| &machine.name).collect();
+    // A new version with this constraint can use the room of only one of them on each host.
+    if world.wanted(name).is_some_and(|it| it.is_unique_per_host) {
+        hosts.dedup();
+    }
+    hosts.len()
 }
 
 /// Returns for how many of `count` instances the app must still have room.
