@@ -22,6 +22,8 @@ use crate::store::format_version::Version;
 const SECRETS_FILE: &str = "secrets";
 /// How long Docker may take to create a container.
 const CREATE_TIMEOUT: Duration = Duration::from_secs(120);
+/// In the error of a client that finds no daemon (observed with Docker 20.10).
+const CONNECTION_FAILURE: &str = "Cannot connect to the Docker daemon";
 /// Pause between probes of an unreachable daemon.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -81,6 +83,7 @@ async fn create_when_reachable(
     order: &DockerLaunch,
 ) -> anyhow::Result<String> {
     let client = &docker.client;
+    let mut is_first_attempt = true;
     loop {
         let created = match get_image(context, docker, folder, order).await {
             Ok(()) => create_once(context, docker, folder, order).await,
@@ -89,7 +92,10 @@ async fn create_when_reachable(
         let Err(error) = created else {
             return created;
         };
-        if is_daemon_reachable(client).await {
+        // The daemon may have returned since the failure.
+        let was_unreachable = std::mem::take(&mut is_first_attempt)
+            && format!("{error:#}").contains(CONNECTION_FAILURE);
+        if !was_unreachable && is_daemon_reachable(client).await {
             return Err(error);
         }
         tracing::warn!(
