@@ -231,6 +231,14 @@ mod tests {
     }
 
     #[test]
+    fn an_agent_with_instances_and_a_waiting_claim_is_not_evacuated_for_ever() {
+        assert_eq!(
+            Campaign::run(Profile::Mixed, 49_296..49_297).failures(0),
+            [""; 0]
+        );
+    }
+
+    #[test]
     fn the_same_seed_gives_the_same_history() {
         let profile = Profile::Mixed;
         (0..5).for_each(|seed| assert_eq!(trace(profile, seed), trace(profile, seed)));

@@ -39,7 +39,7 @@ pub(crate) struct SizingPlan {
     pub(crate) withdrawn: BTreeSet<MachineName>,
     /// Leaving agents that are needed again.
     pub(crate) recalled: BTreeSet<AgentId>,
-    /// Agents that waiting work would use if no claim were in its way.
+    /// Agents that waiting work would use if no claim were in its way, or that it claims beside instances.
     wanted: BTreeSet<AgentId>,
     /// Agents that may begin to leave.
     pub(crate) removable: BTreeSet<AgentId>,
@@ -95,6 +95,23 @@ impl<'a> GroupSizer<'a, '_> {
             // If such an agent left, the claim would end, and the work behind it would recall the agent.
             let wanted = trial.nodes().iter().filter(|it| it.n_placed > 0);
             plan.wanted = wanted.map(|it| it.agent.id.clone()).collect();
+            // A claim would leave its agent together with the instances there, and take the room that they need.
+            let state = self.inputs.state;
+            let has_instances = |agent: &Agent| {
+                agent
+                    .tasks
+                    .iter()
+                    .any(|it| SERVICES.has_id(it.framework.as_str()))
+            };
+            let claimed = lasting_claims
+                .iter()
+                .filter_map(|it| state.claim(it))
+                .flat_map(|it| it.parts.keys());
+            plan.wanted.extend(
+                claimed
+                    .filter(|id| state.agent(id).is_some_and(|it| has_instances(it)))
+                    .cloned(),
+            );
             (trial, leftovers) = self.place_pending(&prospects, &lasting_claims);
         }
         for (tasks, obstacle) in leftovers.iter().take(UNSERVED_MAX) {
