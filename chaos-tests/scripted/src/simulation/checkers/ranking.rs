@@ -5,9 +5,10 @@
 
 use std::collections::BTreeMap;
 
+use regency_services::PathId;
 use regency_state::Command;
 use regency_types::WallTime;
-use regency_workload::framework;
+use regency_workload::{Unrestricted, framework};
 
 use super::checkpoint::Checkpoint;
 use super::oracle::{Cluster, Demand, Origin, Task, demands};
@@ -28,6 +29,8 @@ pub(super) struct RankingChecker {
     /// Whether the outside framework got an offer in this tick.
     has_outside_offer: bool,
     last_failures: BTreeMap<AppName, WallTime>,
+    /// The wanted instances of each app at the end of the last tick.
+    counts: BTreeMap<PathId, u32>,
 }
 
 impl Checker for RankingChecker {
@@ -61,14 +64,28 @@ impl RankingChecker {
         let checkpoint = has_rivals.then(|| Checkpoint::read(world)).flatten();
         let current = checkpoint.map(|it| (it, demands(world)));
         let previous = std::mem::replace(&mut self.previous, current);
+        // The planner hears of a lower count from the service engine, one round after its commit.
+        let has_lower_count = self.update_counts(world);
         if let (Some((before, waited)), Some((after, waiting))) = (previous, &self.previous)
             && after.follows(&before)
+            && !has_lower_count
         {
             for demand in waiting.iter().filter(|it| waited.contains(it)) {
                 self.check(world, &before.cluster, &after.cluster, demand)?;
             }
         }
         Ok(())
+    }
+
+    /// Returns whether an app wants fewer instances than before.
+    fn update_counts(&mut self, world: &World) -> bool {
+        let mut has_lower_count = false;
+        for (_, definition) in world.masters.apps.apps(&Unrestricted) {
+            let app = &definition.app;
+            let before = self.counts.insert(app.id.clone(), app.instances);
+            has_lower_count |= before.is_some_and(|count| count > app.instances);
+        }
+        has_lower_count
     }
 
     fn check(
