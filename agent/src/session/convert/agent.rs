@@ -21,6 +21,7 @@ pub(crate) fn to_master(
     use rpc::agent_message::Message as Wire;
     let faults = || {
         Some(rpc::Faults {
+            discovery: None,
             names: constants.faults.names(),
         })
     };

@@ -289,6 +289,12 @@ fn transaction(rng: &mut Rng) -> Transaction {
         let place = [13, 20, 21, 51][rng.index(4)];
         match command(rng, place) {
             Command::AcceptOffers(it) => all.accepts.push(it),
+            Command::KillTask(it) if rng.chance(50) => {
+                all.withdrawals.push(regency_state::Withdrawal {
+                    task: it.task,
+                    delay: it.grace.unwrap_or_default(),
+                })
+            }
             Command::KillTask(it) => all.kills.push(it),
             Command::AcknowledgeUpdate(it) => all.acknowledgements.push(it),
             Command::WriteDocuments(it) => all.writes.extend(it.writes),

@@ -564,6 +564,7 @@ fn task(rng: &mut Rng) -> Task {
         kill: rng.maybe(|rng| PendingKill {
             grace: rng.maybe(duration),
             command_seq: rng.any_size(),
+            signal_at: rng.maybe(|rng| ClusterTime(rng.any_size())),
         }),
         statuses: rng.several(3, |rng| StatusRecord {
             state: task_state(rng),

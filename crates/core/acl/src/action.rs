@@ -1,6 +1,6 @@
 //! The actions that ACLs authorize: one for each list of an ACL file.
 //!
-//! Names and object keys are those of `include/mesos/authorizer/acls.proto` in Mesos 1.11; the last three are ours.
+//! Names and object keys are those of `include/mesos/authorizer/acls.proto` in Mesos 1.11; the last four are ours.
 
 use std::fmt;
 
@@ -20,8 +20,18 @@ pub mod operation {
     pub const AGENT_GROUPS: &str = "agent_groups";
     /// Create, list and revoke tokens. Only an entry grants it, never `permissive`.
     pub const TOKENS: &str = "tokens";
+    /// Publish routes that may concern the requests of others: without a literal host, or with `@provider`.
+    pub const ROUTES: &str = "routes";
 
-    pub(crate) const ALL: [&str; 6] = [MEMBERS, SNAPSHOTS, AUDIT, KILL_TASKS, AGENT_GROUPS, TOKENS];
+    pub(crate) const ALL: [&str; 7] = [
+        MEMBERS,
+        SNAPSHOTS,
+        AUDIT,
+        KILL_TASKS,
+        AGENT_GROUPS,
+        TOKENS,
+        ROUTES,
+    ];
 }
 
 /// The paths that `get_endpoints` applies to.
@@ -137,6 +147,7 @@ actions! {
     AdministerCluster = "administer_cluster", "operations", OneOf(&operation::ALL);
     UseSecrets = "use_secrets", "secrets", Secrets;
     ManageSecrets = "manage_secrets", "secrets", Secrets;
+    ViewEndpoints = "view_endpoints", "endpoints", Unnamed;
 }
 
 impl fmt::Display for Action {

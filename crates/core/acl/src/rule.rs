@@ -78,8 +78,9 @@ impl Acls {
     #[must_use]
     pub fn allows(&self, principal: Option<&str>, action: Action, object: Option<&str>) -> bool {
         // A token can name any principal, which a file from before there were tokens did not mean to allow.
-        let needs_entry =
-            (action, object) == (Action::AdministerCluster, Some(crate::operation::TOKENS));
+        // Nor did one that hides tasks mean to show their endpoints.
+        let needs_entry = action == Action::ViewEndpoints
+            || (action, object) == (Action::AdministerCluster, Some(crate::operation::TOKENS));
         self.entries_for(principal, action)
             .find(|entry| entry.objects.matches(object))
             .map_or(self.permissive && !needs_entry, Entry::allows)

@@ -21,13 +21,16 @@
 //! | 13 | [`Command::AtomicBatch`]; a larger store of documents; completed tasks without payload; in documents, receipts, capacities and jobs with a lifetime |
 //! | 14 | [`Command::AdoptAgent`], [`Command::PrepareInventory`], last statuses in [`Command::TakeInventory`]; in documents, holds, the volumes of instances, and orders to destroy volumes |
 //! | 15 | in documents, paused jobs, backfills, outputs and chosen indexes of runs, and schedules with a dialect |
+//! | 16 | withdrawals in [`Command::Transaction`]; in documents, stable ports, upstreams and shutdown delays |
 
 use crate::command::{Command, LaunchSpec, Operation};
 use crate::model::AgentSpec;
 
 /// The highest level that this program supports.
-pub const FEATURE_LEVEL: u32 = 15;
+pub const FEATURE_LEVEL: u32 = 16;
 
+/// The level from which on apps and jobs have upstreams, and instances are withdrawn before their signal.
+pub const FEATURE_LEVEL_DISCOVERY: u32 = 16;
 /// The level from which on jobs can be paused and backfilled, and steps pass values.
 pub const FEATURE_LEVEL_PIPELINES: u32 = 15;
 /// The level from which on orphans are kept, and a restored cluster holds what its agents contradict.
@@ -145,6 +148,7 @@ impl Command {
             }
             Self::SetOwner(_) | Self::RemoveSecrets(_) => FEATURE_LEVEL_ACCESS,
             Self::WriteDocuments(_) => 6,
+            Self::Transaction(c) if !c.withdrawals.is_empty() => FEATURE_LEVEL_DISCOVERY,
             Self::Transaction(c) if c.claims.is_empty() => FEATURE_LEVEL_TRANSACTIONS,
             Self::Transaction(_) | Self::UpdatePool(_) => FEATURE_LEVEL_POOLS,
             Self::Batch(_) => FEATURE_LEVEL_SCALE,

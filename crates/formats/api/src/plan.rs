@@ -39,6 +39,9 @@ pub struct ChangePlan {
     /// What would become of its persistent volumes.
     #[serde(skip_serializing_if = "VolumeChanges::is_empty")]
     pub volumes: VolumeChanges,
+    /// Upstreams that lead nowhere, and labels that have no effect.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// The versions of an app that are kept, the newest first.

@@ -87,6 +87,8 @@ pub const ORPHAN_MACHINES: &str = "/regency/orphans/machines";
 pub const ORPHAN_RUNS: &str = "/regency/orphans/runs";
 /// `GET`: a list of [`Target`](crate::targets::Target)s, from any master.
 pub const TARGETS: &str = "/regency/targets";
+/// `GET`: an [`EndpointList`](crate::endpoints::EndpointList), or a stream of them.
+pub const ENDPOINTS: &str = "/regency/endpoints";
 
 /// The prefix under which any master proxies `/files` of an agent. `agent_id` must be percent-encoded.
 #[must_use]

@@ -104,6 +104,7 @@ impl Stored<proto::Task> for Task {
             kill: kill.as_ref().map(|k| proto::task::Kill {
                 grace_ms: k.grace.map(|g| g.0),
                 command_seq: k.command_seq,
+                signal_at_ms: k.signal_at.map(|time| time.0),
             }),
             statuses: store_all(statuses),
             launched_ms: launched.0,
@@ -139,6 +140,7 @@ impl Stored<proto::Task> for Task {
             kill: message.kill.map(|k| PendingKill {
                 grace: k.grace_ms.map(DurationMs),
                 command_seq: k.command_seq,
+                signal_at: k.signal_at_ms.map(ClusterTime),
             }),
             statuses: load_all(message.statuses)?,
             launched: ClusterTime(message.launched_ms),

@@ -34,6 +34,7 @@ pub mod resources;
 mod secret;
 pub mod status;
 mod task;
+pub mod upstreams;
 pub mod validate;
 
 pub use content::{ContentType, DecodeError, decode, encode};

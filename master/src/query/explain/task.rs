@@ -254,6 +254,11 @@ fn live_stage(outlook: &ExplainInput, task: &Task, agent: &Agent, for_long: &str
     }
     let output = || format!("Its output may say more: 'regency logs {}'.", task.key.task);
     let log = || "If that lasts, look at the log of the agent.".to_owned();
+    if task.signal_at().is_some() {
+        let text = "is withdrawn, and gets its signal after its app's shutdownDelaySeconds";
+        let advice = format!("To signal it now, run 'regency kill {}'.", task.key.task);
+        return ("killing", text.to_owned(), advice);
+    }
     if let Some(kill) = &task.kill {
         let text = match agent.confirmed_seq >= kill.command_seq {
             true => format!("is being killed by {name}"),

@@ -127,6 +127,7 @@ pub fn changes(
             starts: wanted - kept.len(),
             stops: stopped.len(),
             obstacle: None,
+            warnings: Vec::new(),
             volumes: super::volume::changes(service, &wiped, rights),
         };
         // Scaling a group or rolling it back brings patterns that the request has not counted.

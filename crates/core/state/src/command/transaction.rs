@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use regency_resources::Resources;
-use regency_types::{AgentId, FrameworkId};
+use regency_types::{AgentId, DurationMs, FrameworkId, TaskKey};
 
 use super::{AcceptOffers, AcknowledgeUpdate, DocumentWrite, KillTask};
 
@@ -16,10 +16,21 @@ pub struct Transaction {
     pub accepts: Vec<AcceptOffers>,
     /// The kill of a task that has ended or is unknown changes nothing.
     pub kills: Vec<KillTask>,
+    /// That of a task that is being killed, has ended or is unknown changes nothing.
+    pub withdrawals: Vec<Withdrawal>,
     /// The acknowledgement of an update that no longer waits changes nothing.
     pub acknowledgements: Vec<AcknowledgeUpdate>,
     /// Applied last and in this order, so they see the kills.
     pub claims: Vec<ClaimChange>,
+}
+
+/// The first half of a kill: the task counts as being killed, but its agent hears nothing until a [`KillTask`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Withdrawal {
+    /// The task.
+    pub task: TaskKey,
+    /// The time until that kill is due.
+    pub delay: DurationMs,
 }
 
 /// A change of the [`Claim`](crate::model::Claim) of one owner.

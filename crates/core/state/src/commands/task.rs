@@ -4,7 +4,7 @@ use regency_types::{DurationMs, Generation, TaskKey};
 
 use crate::applied::ApplyResult;
 use crate::bounds;
-use crate::command::{AcknowledgeUpdate, KillTask};
+use crate::command::{AcknowledgeUpdate, KillTask, Withdrawal};
 use crate::effect::Effect;
 use crate::model::{AgentCommand, PendingKill, Task};
 use crate::outcome::{Outcome, Refusal};
@@ -21,7 +21,10 @@ pub(crate) fn kill(state: &mut State, command: &KillTask) -> ApplyResult {
         return ApplyResult::ok(Outcome::TaskUnknown, Vec::new());
     };
     let elsewhere = command.agent.as_ref().is_some_and(|a| a != &task.agent);
-    let repeated = task.kill.as_ref().is_some_and(|k| k.grace == command.grace);
+    let repeated = task
+        .kill
+        .as_ref()
+        .is_some_and(|k| k.grace == command.grace && k.signal_at.is_none());
     if elsewhere || repeated || task.is_terminal() {
         return ApplyResult::done(Vec::new());
     }
@@ -36,6 +39,20 @@ pub(crate) fn kill(state: &mut State, command: &KillTask) -> ApplyResult {
     ApplyResult::done(vec![Effect::SyncAgent {
         agent: task.agent.clone(),
     }])
+}
+
+/// Marks a task as being killed, without a command for its agent.
+pub(crate) fn withdraw(state: &mut State, command: &Withdrawal) {
+    let signal_at = state.now() + command.delay;
+    if let Some(task) = state.task_mut(&command.task)
+        && !task.is_terminal()
+    {
+        task.kill.get_or_insert(PendingKill {
+            grace: None,
+            command_seq: 0,
+            signal_at: Some(signal_at),
+        });
+    }
 }
 
 /// Queues a kill of a task in its agent's command stream, if the agent exists. Pending kills per task are bounded; a
@@ -63,7 +80,11 @@ pub(crate) fn order_kill(
         _ => agent.push(order),
     };
     if let Some(task) = state.task_mut(&task.key) {
-        task.kill = Some(PendingKill { grace, command_seq });
+        task.kill = Some(PendingKill {
+            grace,
+            command_seq,
+            signal_at: None,
+        });
     }
     true
 }

@@ -35,6 +35,9 @@ fn apply_parts(state: &mut State, command: &Transaction) -> Result<ApplyResult, 
         applied.verdict?;
         all.effects.extend(applied.effects);
     }
+    for withdrawal in &command.withdrawals {
+        task::withdraw(state, withdrawal);
+    }
     for acknowledgement in &command.acknowledgements {
         let applied = task::acknowledge(state, acknowledgement);
         match applied.verdict {

@@ -34,6 +34,10 @@ pub struct AgentSpec {
 /// Marks a fault among the abilities. Every release stores these words without reading unknown ones, so faults need no
 /// feature level (docs/adr/0064).
 const FAULT_PREFIX: &str = "fault:";
+/// Among the abilities while a `regency discovery` runs beside the agent.
+const DISCOVERY: &str = "discovery";
+/// Marks a stable port that this discovery cannot bind.
+const UNBOUND_PREFIX: &str = "discovery-unbound:";
 
 impl AgentSpec {
     /// Returns the faults that keep the agent from running new tasks, such as `disk-full`.
@@ -52,10 +56,35 @@ impl AgentSpec {
         self.abilities.dedup();
     }
 
-    /// Its abilities without the faults.
+    /// Whether a `regency discovery` runs beside the agent.
+    #[must_use]
+    pub fn has_discovery(&self) -> bool {
+        self.abilities.iter().any(|word| word == DISCOVERY)
+    }
+
+    /// The stable ports that its discovery cannot bind.
+    pub fn unbound_ports(&self) -> impl Iterator<Item = u16> {
+        let words = self.abilities.iter();
+        words.filter_map(|word| word.strip_prefix(UNBOUND_PREFIX)?.parse().ok())
+    }
+
+    /// Records a discovery with the ports that it cannot bind, or that there is none.
+    pub fn set_discovery(&mut self, unbound_ports: Option<&[u16]>) {
+        self.abilities
+            .retain(|word| word != DISCOVERY && !word.starts_with(UNBOUND_PREFIX));
+        if let Some(ports) = unbound_ports {
+            self.abilities.push(DISCOVERY.to_owned());
+            let words = ports.iter().map(|port| format!("{UNBOUND_PREFIX}{port}"));
+            self.abilities.extend(words);
+        }
+        self.abilities.sort();
+        self.abilities.dedup();
+    }
+
+    /// Its abilities without faults and unbound ports.
     pub fn lasting_abilities(&self) -> impl Iterator<Item = &str> {
         let words = self.abilities.iter().map(String::as_str);
-        words.filter(|word| !word.starts_with(FAULT_PREFIX))
+        words.filter(|word| !word.starts_with(FAULT_PREFIX) && !word.starts_with(UNBOUND_PREFIX))
     }
 
     /// The names under which its machine may be in a maintenance schedule, the closest one first.

@@ -24,8 +24,10 @@ pub struct UnackedUpdate {
 pub struct PendingKill {
     /// The requested grace period.
     pub grace: Option<DurationMs>,
-    /// The command that carries it to the agent.
+    /// The command that carries it to the agent; 0 while the task is only withdrawn.
     pub command_seq: u64,
+    /// While the task is only withdrawn, the time at which its signal is due.
+    pub signal_at: Option<ClusterTime>,
 }
 
 /// A state a task went through, for display.
@@ -86,6 +88,15 @@ impl Task {
     #[must_use]
     pub fn is_terminal(&self) -> bool {
         self.state.is_terminal()
+    }
+
+    /// The time at which its signal is due, if it is withdrawn and has none yet.
+    #[must_use]
+    pub fn signal_at(&self) -> Option<ClusterTime> {
+        self.kill
+            .as_ref()?
+            .signal_at
+            .filter(|_| !self.is_terminal())
     }
 
     /// Whether it came with an inventory. Its generation does not show that: a relative counts from the same number.

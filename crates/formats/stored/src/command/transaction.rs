@@ -1,7 +1,8 @@
 //! Stored protobuf form of the command that joins scheduler calls and document writes.
 
-use regency_state::Transaction;
-use regency_stored_field::{Stored, StoredError, load_all, store_all};
+use regency_state::{Transaction, Withdrawal};
+use regency_stored_field::{Stored, StoredError, load_all, required, store_all};
+use regency_types::{DurationMs, TaskKey};
 
 use crate::proto;
 
@@ -11,6 +12,7 @@ impl Stored<proto::Transaction> for Transaction {
             writes: store_all(&self.writes),
             accepts: store_all(&self.accepts),
             kills: store_all(&self.kills),
+            withdrawals: store_all(&self.withdrawals),
             acknowledgements: store_all(&self.acknowledgements),
             claims: store_all(&self.claims),
         }
@@ -21,8 +23,25 @@ impl Stored<proto::Transaction> for Transaction {
             writes: load_all(message.writes)?,
             accepts: load_all(message.accepts)?,
             kills: load_all(message.kills)?,
+            withdrawals: load_all(message.withdrawals)?,
             acknowledgements: load_all(message.acknowledgements)?,
             claims: load_all(message.claims)?,
+        })
+    }
+}
+
+impl Stored<proto::Withdrawal> for Withdrawal {
+    fn store(&self) -> proto::Withdrawal {
+        proto::Withdrawal {
+            task: Some(self.task.store()),
+            delay_ms: self.delay.0,
+        }
+    }
+
+    fn load(message: proto::Withdrawal) -> Result<Self, StoredError> {
+        Ok(Self {
+            task: TaskKey::load(required(message.task, "Withdrawal.task")?)?,
+            delay: DurationMs(message.delay_ms),
         })
     }
 }

@@ -1,0 +1,1 @@
+//! The names, VIPs and routes that labels give to apps, and their owners.

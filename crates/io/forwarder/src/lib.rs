@@ -1,0 +1,1 @@
+//! Stable ports and VIPs on one machine.
