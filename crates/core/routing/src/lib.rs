@@ -1,1 +1,24 @@
 //! The names, VIPs and routes that labels give to apps, and their owners.
+//!
+//! [`AppRouting`] is what the labels of one app request. The [`NameRegistry`] holds that of all apps, and grants each
+//! its [`Publication`]. [`traefik_document`] joins the published routes with endpoints. The manual is `docs/traefik.md`.
+
+mod app;
+mod claim;
+mod dns;
+mod error;
+mod label;
+mod marathon_lb;
+mod port;
+mod publication;
+mod registry;
+mod traefik;
+mod vip;
+
+pub use app::{AppRouting, LabelledApp};
+pub use dns::mangle;
+pub use port::LabelledPort;
+pub use publication::Publication;
+pub use registry::{NameOwner, NameRegistry};
+pub use traefik::document::traefik_document;
+pub use vip::{VipHost, VipLabel};

@@ -1,0 +1,233 @@
+//! The decision which of an app's names, VIPs and routes are published.
+
+use std::sync::Arc;
+
+use regency_api::endpoints::RouteObject;
+use thiserror::Error;
+
+use crate::claim::Claim;
+use crate::label::limit_messages;
+use crate::registry::{NameRegistry, Registration};
+use crate::traefik::key::{ObjectKey, ObjectKind};
+use crate::traefik::object::{Privilege, Requirements};
+use crate::vip::VipLabel;
+
+/// Traefik builds a middleware again for each use, so a few nested chains could stall it. This also ends cycles.
+const MAX_REFERENCES: usize = 64;
+
+/// The published part of an app's routing.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Publication {
+    /// Such as `db.shop` and `db-shop`.
+    pub dns_names: Vec<String>,
+    /// Its part of Traefik's configuration.
+    pub routes: Vec<RouteObject>,
+    /// Its virtual addresses.
+    pub vips: Vec<VipLabel>,
+    /// What is left out, why, and what to do. No app of another owner is named.
+    pub problems: Vec<String>,
+}
+
+#[derive(Debug, Error)]
+enum Refusal {
+    #[error("{0} belonged to {rival} when this app was applied; choose another name, or apply again once it is free", rival = rival(.0))]
+    Withheld(Claim),
+    #[error("{0} is also claimed by {rival}, so neither gets it; rename or remove one", rival = rival(.0))]
+    Conflict(Claim),
+    #[error("the apps {0} and {1} define it differently; give them equal labels, or rename one")]
+    Disagreement(Arc<str>, Arc<str>),
+    #[error("{0} needs the operation `routes` of the ACL `administer_cluster`")]
+    Restricted(Privilege),
+    #[error("no app of this role and user has a valid {0}; define it")]
+    Undefined(ObjectKey),
+    #[error("it needs {0}, which is left out")]
+    Dependency(ObjectKey),
+    #[error("its references form a cycle, or are more than {MAX_REFERENCES}")]
+    TooManyReferences,
+}
+
+fn rival(claim: &Claim) -> &'static str {
+    if claim.is_shareable() {
+        "another role or user"
+    } else {
+        "another app"
+    }
+}
+
+/// A refusal with the label that caused it.
+#[derive(Debug, Error)]
+#[error("{label}: {refusal}")]
+struct LabelRefusal<'a> {
+    label: &'a str,
+    refusal: Refusal,
+}
+
+impl NameRegistry {
+    /// What is published of an app; nothing if it is unknown. A change to any app may change the result.
+    ///
+    /// `is_unrestricted` allows routes that can reach beyond the hosts and instances of the app's owner.
+    #[must_use]
+    pub fn publish(&self, app: &str, is_unrestricted: bool) -> Publication {
+        let mut publication = Publication::default();
+        let Some(app) = self.registration(app) else {
+            return publication;
+        };
+        let mut problems = Vec::new();
+        for name in &app.routing.dns_names {
+            match self.check_claim(app, Claim::DnsName(name.clone())) {
+                Ok(()) => publication.dns_names.push(name.clone()),
+                Err(refusal) => problems.push(format!("a name is left out: {refusal}")),
+            }
+        }
+        for (vip, label) in &app.routing.vips {
+            match self.check_claim(app, Claim::Vip(vip.host.clone())) {
+                Ok(()) => publication.vips.push(vip.clone()),
+                Err(refusal) => problems.push(format!("a VIP is left out: {label}: {refusal}")),
+            }
+        }
+        for (key, object) in app
+            .routing
+            .objects
+            .iter()
+            .filter(|(_, object)| object.is_valid)
+        {
+            let mut resolver = Resolver {
+                registry: self,
+                is_unrestricted,
+                references: 0,
+            };
+            match resolver.resolve(app, key) {
+                Ok(source) if source.id == app.id => publication.routes.push(object.route(key)),
+                Ok(source) => {
+                    if key.kind == ObjectKind::Service {
+                        publication.routes.push(object.route_without_settings(key));
+                    }
+                    problems.push(format!(
+                        "{key} keeps the different settings of the app {}: {}; give both apps equal labels, or rename one",
+                        source.id, object.label
+                    ));
+                }
+                Err(refusal) => problems.push(format!("{key} is left out: {refusal}")),
+            }
+        }
+        limit_messages(&mut problems);
+        publication.problems = app.routing.errors.iter().cloned().chain(problems).collect();
+        publication
+    }
+
+    fn check_claim(&self, app: &Registration, claim: Claim) -> Result<(), Refusal> {
+        if !app.claims.contains_key(&claim) {
+            Err(Refusal::Withheld(claim))
+        } else if self.is_in_conflict(&claim, &app.owner) {
+            Err(Refusal::Conflict(claim))
+        } else {
+            Ok(())
+        }
+    }
+}
+
+/// The check of one object with all that it refers to.
+struct Resolver<'a> {
+    registry: &'a NameRegistry,
+    is_unrestricted: bool,
+    references: usize,
+}
+
+impl<'a> Resolver<'a> {
+    /// Checks a valid object of `app`, and returns the app whose settings it has.
+    fn resolve(
+        &mut self,
+        app: &'a Registration,
+        key: &ObjectKey,
+    ) -> Result<&'a Registration, LabelRefusal<'a>> {
+        let object = &app.routing.objects[key];
+        let source = self
+            .settings_source(app, key)
+            .map_err(|refusal| LabelRefusal {
+                label: &object.label,
+                refusal,
+            })?;
+        for requirements in &object.requirements {
+            self.check_requirements(app, requirements)
+                .map_err(|refusal| LabelRefusal {
+                    label: &requirements.label,
+                    refusal,
+                })?;
+        }
+        Ok(source)
+    }
+
+    fn settings_source(
+        &self,
+        app: &'a Registration,
+        key: &ObjectKey,
+    ) -> Result<&'a Registration, Refusal> {
+        let claim = Claim::Object(key.clone());
+        self.registry.check_claim(app, claim.clone())?;
+        let mut definitions = self.registry.definitions(&claim);
+        let first = definitions.next().expect("the app has a valid definition");
+        if let Some(second) = definitions
+            .next()
+            .filter(|second| second.rank == first.rank)
+        {
+            let id = |terms| Arc::clone(&self.registry.first_claimant(&claim, terms).id);
+            return Err(Refusal::Disagreement(id(first), id(second)));
+        }
+        if first.settings == app.claims[&claim].settings {
+            return Ok(app);
+        }
+        Ok(self.registry.first_claimant(&claim, first))
+    }
+
+    fn check_requirements(
+        &mut self,
+        app: &'a Registration,
+        requirements: &Requirements,
+    ) -> Result<(), Refusal> {
+        if let Some(privilege) = requirements.privilege
+            && !self.is_unrestricted
+        {
+            return Err(Refusal::Restricted(privilege));
+        }
+        for host in &requirements.hosts {
+            self.registry.check_claim(app, Claim::Host(host.clone()))?;
+        }
+        requirements
+            .references
+            .iter()
+            .try_for_each(|key| self.check_reference(app, key))
+    }
+
+    fn check_reference(&mut self, app: &'a Registration, key: &ObjectKey) -> Result<(), Refusal> {
+        self.references += 1;
+        if self.references > MAX_REFERENCES {
+            return Err(Refusal::TooManyReferences);
+        }
+        let definer = self.definer(app, key)?;
+        let as_dependency = |cause: LabelRefusal<'_>| match cause.refusal {
+            Refusal::TooManyReferences => Refusal::TooManyReferences,
+            _ => Refusal::Dependency(key.clone()),
+        };
+        let source = self.resolve(definer, key).map_err(as_dependency)?;
+        if source.id != definer.id {
+            self.resolve(source, key).map_err(as_dependency)?;
+        }
+        Ok(())
+    }
+
+    /// The app itself if it has labels for the object, or else another of its owner.
+    fn definer(&self, app: &'a Registration, key: &ObjectKey) -> Result<&'a Registration, Refusal> {
+        match app.routing.objects.get(key) {
+            Some(object) if object.is_valid => Ok(app),
+            Some(_) => Err(Refusal::Dependency(key.clone())),
+            None => {
+                let claim = Claim::Object(key.clone());
+                self.registry
+                    .definitions(&claim)
+                    .find(|terms| terms.owner == app.owner)
+                    .map(|terms| self.registry.first_claimant(&claim, terms))
+                    .ok_or_else(|| Refusal::Undefined(key.clone()))
+            }
+        }
+    }
+}

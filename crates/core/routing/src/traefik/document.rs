@@ -1,0 +1,139 @@
+//! The document for Traefik's HTTP provider.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+
+use regency_api::endpoints::{Endpoint, PublishedApp, RouteBackend, RouteObject};
+use serde_json::{Map, Value, json};
+
+use super::key::{ObjectKey, ObjectKind, Protocol};
+use super::object::SERVER_TEMPLATE;
+
+/// An object, joined from all apps that publish it.
+#[derive(Default)]
+struct MergedObject {
+    settings: Map<String, Value>,
+    /// By URL or address.
+    servers: BTreeMap<String, Value>,
+}
+
+/// Joins the routes of all apps with their serving endpoints, which `endpoints_of` returns for the id of an app.
+///
+/// The result is sorted, since Traefik compares bytes, and has no empty section, which Traefik would refuse.
+pub fn traefik_document<'a, E: Iterator<Item = &'a Endpoint>>(
+    apps: impl Iterator<Item = &'a PublishedApp>,
+    endpoints_of: impl Fn(&'a str) -> E,
+) -> Value {
+    let mut objects: BTreeMap<ObjectKey, MergedObject> = BTreeMap::new();
+    for app in apps.filter(|app| !app.routes.is_empty()) {
+        let endpoints: Vec<&Endpoint> = endpoints_of(&app.id).collect();
+        for route in &app.routes {
+            // Only a later release can publish another section. Traefik disables the routers that would need it.
+            let section = route.section.split_once('.');
+            if let Some(key) =
+                section.and_then(|(protocol, kind)| ObjectKey::parse(protocol, kind, &route.name))
+            {
+                let protocol = key.protocol;
+                objects
+                    .entry(key)
+                    .or_default()
+                    .add(protocol, route, &endpoints);
+            }
+        }
+    }
+    objects.retain(|_, object| !object.settings.is_empty());
+    let names: Vec<String> = objects
+        .keys()
+        .map(|key| document_name(key, &objects))
+        .collect();
+    let mut document = json!({});
+    for ((key, mut object), name) in objects.into_iter().zip(names) {
+        if let Some(Value::Object(balancer)) = object.settings.get_mut("loadBalancer") {
+            balancer.insert("servers".to_owned(), object.servers.into_values().collect());
+        }
+        document[key.protocol.name()][key.kind.plural()][name] = object.settings.into();
+    }
+    document
+}
+
+impl MergedObject {
+    fn add(&mut self, protocol: Protocol, route: &RouteObject, endpoints: &[&Endpoint]) {
+        let mut settings = route.settings.as_object().cloned().unwrap_or_default();
+        let template = settings
+            .remove(SERVER_TEMPLATE)
+            .filter(Value::is_object)
+            .unwrap_or(json!({}));
+        // The apps that publish settings all have the same.
+        self.settings.append(&mut settings);
+        if let Some(url) = template["url"].as_str() {
+            self.servers.insert(url.to_owned(), template.clone());
+        }
+        let Some(backend) = &route.backend else {
+            return;
+        };
+        for address in serving_addresses(protocol, backend, endpoints) {
+            let (field, target) = match &backend.scheme {
+                Some(scheme) => ("url", format!("{scheme}://{address}")),
+                None => ("address", address.to_string()),
+            };
+            let mut server = template.clone();
+            server[field] = target.as_str().into();
+            self.servers.insert(target, server);
+        }
+    }
+}
+
+fn serving_addresses(
+    protocol: Protocol,
+    backend: &RouteBackend,
+    endpoints: &[&Endpoint],
+) -> Vec<SocketAddr> {
+    let tasks_with_name: BTreeSet<&str> = endpoints
+        .iter()
+        .filter(|endpoint| endpoint.is_port(&backend.port_name))
+        .map(|endpoint| endpoint.task.as_str())
+        .collect();
+    let is_backend = |endpoint: &Endpoint| {
+        if tasks_with_name.contains(endpoint.task.as_str()) {
+            endpoint.is_port(&backend.port_name)
+        } else {
+            endpoint.port_index == backend.port_index
+        }
+    };
+    endpoints
+        .iter()
+        .filter(|endpoint| endpoint.serving && is_backend(endpoint))
+        .filter(|endpoint| {
+            endpoint
+                .protocol
+                .as_deref()
+                .is_none_or(|name| name == protocol.transport())
+        })
+        .filter_map(|endpoint| Some(SocketAddr::new(endpoint.address?, endpoint.port?)))
+        .collect()
+}
+
+/// Traefik copies an HTTP router of several entry points to `ENTRYPOINT-NAME`, over any router of that name
+/// (`applyModel` in `pkg/server/aggregator.go`). A name that such a copy could take gets a suffix that no other has.
+fn document_name(key: &ObjectKey, objects: &BTreeMap<ObjectKey, MergedObject>) -> String {
+    if (key.protocol, key.kind) != (Protocol::Http, ObjectKind::Router) {
+        return key.name.clone();
+    }
+    let hyphens = key.name.match_indices('-').map(|(position, _)| position);
+    let may_collide = hyphens.clone().any(|position| {
+        let original = ObjectKey {
+            name: key.name[position + 1..].to_owned(),
+            ..*key
+        };
+        objects.get(&original).is_some_and(|router| {
+            let entry_points = router.settings.get("entryPoints").and_then(Value::as_array);
+            entry_points.is_none_or(|entry_points| entry_points.len() != 1)
+        })
+    });
+    if may_collide {
+        // The original may have a suffix too, but it has fewer hyphens.
+        format!("{}~~{}", key.name, hyphens.count())
+    } else {
+        key.name.clone()
+    }
+}

@@ -1,0 +1,266 @@
+//! A router, service or middleware while its labels are read.
+
+use std::collections::BTreeMap;
+
+use regency_api::endpoints::RouteBackend;
+use serde_json::{Value, json};
+
+use super::field::{Field, Segment, nest, path};
+use super::key::{MAX_NAME_BYTES, ObjectKey, ObjectKind, Protocol};
+use super::object::{Object, Privilege, Requirements};
+use super::rule::{Rule, RuleError};
+use super::schema;
+use super::value::ValueParser;
+use crate::error::LabelError;
+use crate::label::{Diagnostics, Label};
+use crate::port::{LabelledPort, select_port};
+
+pub(crate) type Drafts<'a> = BTreeMap<ObjectKey, Draft<'a>>;
+
+/// One invalid label makes the whole object invalid: it may have been the one that restricts access.
+pub(crate) struct Draft<'a> {
+    key: ObjectKey,
+    pub(super) first_label: Label<'a>,
+    settings: BTreeMap<Vec<Segment>, Setting<'a>>,
+    errors: Vec<String>,
+    is_valid: bool,
+}
+
+struct Setting<'a> {
+    label: Label<'a>,
+    value: Value,
+    requirements: Requirements,
+}
+
+impl<'a> Draft<'a> {
+    pub(crate) fn get_or_insert<'d>(
+        drafts: &'d mut Drafts<'a>,
+        key: ObjectKey,
+        first_label: Label<'a>,
+    ) -> &'d mut Self {
+        drafts.entry(key.clone()).or_insert(Self {
+            key,
+            first_label,
+            settings: BTreeMap::new(),
+            errors: Vec::new(),
+            is_valid: true,
+        })
+    }
+
+    /// Sets a field on behalf of a label.
+    pub(crate) fn set(&mut self, label: Label<'a>, field: &str, text: &str) {
+        if let Err(error) = self.try_set(label, field, text) {
+            self.reject(label, &error);
+        }
+    }
+
+    pub(super) fn reject(&mut self, label: Label<'a>, error: &LabelError) {
+        self.errors.push(label.rejection(&self.key, error));
+        self.invalidate();
+    }
+
+    /// For a reason that the caller reports.
+    pub(crate) fn invalidate(&mut self) {
+        self.is_valid = false;
+    }
+
+    /// The label and value of a field that is a text.
+    pub(super) fn text(&self, field: &str) -> Option<(Label<'a>, &str)> {
+        let setting = self.settings.get(&path(field))?;
+        Some((setting.label, setting.value.as_str()?))
+    }
+
+    pub(crate) fn finish(
+        mut self,
+        ports: &[LabelledPort<'_>],
+        diagnostics: &mut Diagnostics,
+    ) -> Object {
+        self.remove_switched_off(diagnostics);
+        if self.key.name.len() > MAX_NAME_BYTES {
+            self.reject(self.first_label, &LabelError::InvalidName(MAX_NAME_BYTES));
+        }
+        let mut backend = None;
+        if self.is_valid {
+            match self.key.kind {
+                ObjectKind::Router => self.complete_router(),
+                ObjectKind::Middleware => self.check_middleware(),
+                ObjectKind::Service => backend = self.complete_service(ports),
+            }
+        }
+        let values: Vec<_> = self
+            .settings
+            .iter()
+            .map(|(path, setting)| (&path[..], &setting.value))
+            .collect();
+        let mut settings = nest(&values, 0);
+        let server_template = match self.key.kind {
+            ObjectKind::Service => take_server_template(&mut settings),
+            _ => None,
+        };
+        diagnostics.errors.append(&mut self.errors);
+        let requirements = self
+            .settings
+            .into_values()
+            .map(|setting| setting.requirements);
+        Object {
+            label: self.first_label.to_string(),
+            is_valid: self.is_valid,
+            settings,
+            requirements: requirements
+                .filter(|requirements| !requirements.is_empty())
+                .collect(),
+            server_template,
+            backend,
+        }
+    }
+
+    fn try_set(&mut self, label: Label<'a>, field: &str, text: &str) -> Result<(), LabelError> {
+        let protocol = self.key.protocol;
+        let field = Field::find(schema::fields(protocol, self.key.kind), field)?;
+        let mut requirements = Requirements {
+            label: label.to_string(),
+            ..Requirements::default()
+        };
+        let mut parser = ValueParser {
+            protocol,
+            requirements: &mut requirements,
+        };
+        let value = parser.parse(field.field_type, text)?;
+        // To turn an option off needs no privilege; but any field of a middleware turns its group on.
+        if value != Value::Bool(false) || self.key.kind == ObjectKind::Middleware {
+            requirements.privilege = requirements.privilege.or(field.privilege);
+        }
+        if self
+            .settings
+            .get(&field.path)
+            .is_some_and(|earlier| earlier.value != value)
+        {
+            return Err(LabelError::Duplicate);
+        }
+        self.settings.insert(
+            field.path,
+            Setting {
+                label,
+                value,
+                requirements,
+            },
+        );
+        Ok(())
+    }
+
+    fn set_default(&mut self, field: &str, text: &str) {
+        if !self.has(field) {
+            self.set(self.first_label, field, text);
+        }
+    }
+
+    /// Whether this field, or one below it, is set.
+    fn has(&self, field: &str) -> bool {
+        let prefix = path(field);
+        self.settings.keys().any(|path| path.starts_with(&prefix))
+    }
+
+    fn remove_switched_off(&mut self, diagnostics: &mut Diagnostics) {
+        let mut switch: Option<(Vec<Segment>, Label<'a>)> = None;
+        // The fields of a switch follow it directly.
+        self.settings.retain(|path, setting| {
+            if let Some((prefix, label)) = &switch
+                && path.starts_with(prefix)
+            {
+                diagnostics.ignore(setting.label, format!("{label} turns it off"));
+                return false;
+            }
+            if setting.value.is_null() {
+                switch = Some((path.clone(), setting.label));
+            }
+            !setting.value.is_null()
+        });
+    }
+
+    fn complete_router(&mut self) {
+        if self.key.protocol == Protocol::Udp {
+            // It has no rule, and takes all traffic of its entry points.
+            for setting in self.settings.values_mut() {
+                setting.requirements.privilege = Some(Privilege::AnyHost);
+            }
+            return;
+        }
+        let Some((label, text)) = self.text("rule") else {
+            return self.reject(self.first_label, &LabelError::MissingRule);
+        };
+        let rule =
+            Rule::parse(self.key.protocol, text).expect("the rule was parsed when it was set");
+        if rule.needs_v2 {
+            self.set_default("ruleSyntax", "v2");
+        }
+        // In syntax v2 such a group makes Traefik panic while it applies the document. The default syntax is unknown.
+        if rule.has_capturing_template {
+            self.set_default("ruleSyntax", "v3");
+            if matches!(self.text("ruleSyntax"), Some((_, "v2"))) {
+                self.reject(label, &RuleError::CapturingGroup.into());
+            }
+        }
+        let names_host = rule.hosts.iter().any(|host| host != "*");
+        if self.key.protocol == Protocol::Tcp && names_host && !self.has("tls") {
+            self.reject(
+                label,
+                &LabelError::Expected(
+                    "a label `tls` or `tls.passthrough`: only TLS carries a host name",
+                ),
+            );
+        }
+    }
+
+    fn check_middleware(&mut self) {
+        let mut types: Vec<_> = self.settings.keys().map(|path| path.first()).collect();
+        types.dedup();
+        if types.len() != 1 {
+            self.reject(self.first_label, &LabelError::MiddlewareType);
+        }
+    }
+
+    /// Returns the port of the app behind it, unless it has a fixed URL.
+    fn complete_service(&mut self, ports: &[LabelledPort<'_>]) -> Option<RouteBackend> {
+        let is_http = self.key.protocol == Protocol::Http;
+        if is_http && self.has("loadBalancer.healthCheck") {
+            // By Traefik's default, an instance could redirect the check to any address.
+            self.set_default("loadBalancer.healthCheck.followRedirects", "false");
+        }
+        let port = self.settings.remove(&path("loadBalancer.server.port"));
+        let scheme = self.settings.remove(&path("loadBalancer.server.scheme"));
+        if self.has("loadBalancer.server.url") {
+            if let Some(setting) = port.or(scheme) {
+                self.reject(
+                    setting.label,
+                    &LabelError::Expected("either `url`, or `port` and `scheme`"),
+                );
+            }
+            return None;
+        }
+        let selector = port
+            .as_ref()
+            .and_then(|port| port.value.as_str())
+            .map(str::trim);
+        let scheme = scheme.as_ref().and_then(|scheme| scheme.value.as_str());
+        match select_port(ports, self.key.protocol.transport(), selector) {
+            Ok(port_index) => Some(RouteBackend {
+                port_name: ports[usize::from(port_index)].name_or_index(port_index),
+                port_index,
+                scheme: is_http.then(|| scheme.unwrap_or("http").to_owned()),
+            }),
+            Err(error) => {
+                self.reject(port.map_or(self.first_label, |port| port.label), &error);
+                None
+            }
+        }
+    }
+}
+
+/// Leaves a load balancer with the settings that all apps of the service share.
+fn take_server_template(settings: &mut Value) -> Option<Value> {
+    let balancer = settings
+        .as_object_mut()?
+        .entry("loadBalancer")
+        .or_insert(json!({}));
+    balancer.as_object_mut()?.remove("server")
+}

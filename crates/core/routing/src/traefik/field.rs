@@ -1,0 +1,132 @@
+//! The lookup of a label's field in the schema, and its place in the settings.
+
+use serde_json::{Value, json};
+
+use super::key::MAX_NAME_BYTES;
+use super::object::Privilege;
+use super::schema::{Fields, Scalar, Shape};
+use crate::dns::is_word;
+use crate::error::LabelError;
+
+/// A step of a path in the settings.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Segment {
+    Key(String),
+    /// It only orders the items: gaps are closed.
+    Index(u16),
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum FieldType {
+    One(Scalar),
+    List(Scalar),
+    Switch,
+}
+
+pub(super) struct Field {
+    /// In Traefik's spelling.
+    pub(super) path: Vec<Segment>,
+    pub(super) field_type: FieldType,
+    pub(super) privilege: Option<Privilege>,
+}
+
+impl Field {
+    /// Looks up a text such as `tls.domains[0].main`, in any case.
+    pub(super) fn find(mut fields: Fields, text: &str) -> Result<Self, LabelError> {
+        let mut parts = text.split('.').peekable();
+        let mut path = Vec::new();
+        let mut privilege = None;
+        loop {
+            let (written_name, index) = split_index(parts.next().unwrap_or_default())?;
+            let (name, mut shape) = find_name(fields, written_name)?;
+            if let Shape::Restricted(needed, inner) = shape {
+                privilege = Some(needed);
+                shape = *inner;
+            }
+            path.push(Segment::Key(name.to_owned()));
+            path.extend(index.map(Segment::Index));
+            let field_type = match (shape, index) {
+                (Shape::Switch(_), None) if parts.peek().is_none() => FieldType::Switch,
+                (Shape::Group(inner) | Shape::Switch(inner), None)
+                | (Shape::Groups(inner), Some(_)) => {
+                    fields = inner;
+                    continue;
+                }
+                (Shape::One(scalar), None) | (Shape::List(scalar), Some(_)) => {
+                    FieldType::One(scalar)
+                }
+                (Shape::List(scalar), None) => FieldType::List(scalar),
+                (Shape::Map(scalar), None) => {
+                    let key = parts
+                        .next()
+                        .filter(|key| is_word(key) && key.len() <= MAX_NAME_BYTES);
+                    let key = key.ok_or(LabelError::InvalidName(MAX_NAME_BYTES))?;
+                    path.push(Segment::Key(key.to_owned()));
+                    FieldType::One(scalar)
+                }
+                (Shape::Groups(_), None) => {
+                    return Err(LabelError::Expected("an index such as [0] in the key"));
+                }
+                (Shape::Plugin, _) => return Err(LabelError::Plugin),
+                _ => return Err(LabelError::UnknownPart(name)),
+            };
+            if parts.next().is_some() {
+                return Err(LabelError::UnknownPart(name));
+            }
+            return Ok(Self {
+                path,
+                field_type,
+                privilege,
+            });
+        }
+    }
+}
+
+fn split_index(part: &str) -> Result<(&str, Option<u16>), LabelError> {
+    let Some((name, rest)) = part.split_once('[') else {
+        return Ok((part, None));
+    };
+    let index = rest
+        .strip_suffix(']')
+        .and_then(|digits| digits.parse().ok());
+    let index = index.ok_or(LabelError::Expected(
+        "an index from [0] to [65535] in the key",
+    ))?;
+    Ok((name, Some(index)))
+}
+
+fn find_name(fields: Fields, written_name: &str) -> Result<(&'static str, Shape), LabelError> {
+    let all = fields
+        .iter()
+        .flat_map(|(names, shape)| names.split(' ').map(|name| (name, *shape)));
+    all.clone()
+        .find(|(name, _)| name.eq_ignore_ascii_case(written_name))
+        .ok_or_else(|| {
+            let names: Vec<&str> = all.map(|(name, _)| name).collect();
+            LabelError::UnknownField(names.join(", "))
+        })
+}
+
+/// The path of a field in Traefik's spelling, without indexes.
+pub(super) fn path(text: &str) -> Vec<Segment> {
+    text.split('.')
+        .map(|key| Segment::Key(key.to_owned()))
+        .collect()
+}
+
+/// Nests values that are sorted by their paths, which are equal before `depth`.
+pub(super) fn nest(values: &[(&[Segment], &Value)], depth: usize) -> Value {
+    let mut nested = json!({});
+    for group in values.chunk_by(|left, right| left.0.get(depth) == right.0.get(depth)) {
+        let (path, value) = group[0];
+        match path.get(depth) {
+            None => nested = value.clone(),
+            Some(Segment::Key(key)) => nested[key] = nest(group, depth + 1),
+            Some(Segment::Index(_)) => match &mut nested {
+                Value::Array(items) => items.push(nest(group, depth + 1)),
+                _ => nested = Value::Array(vec![nest(group, depth + 1)]),
+            },
+        }
+    }
+    nested
+}

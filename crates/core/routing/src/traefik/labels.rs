@@ -1,0 +1,156 @@
+//! The labels `traefik.*` of an app, sorted by object.
+
+use super::draft::{Draft, Drafts};
+use super::key::{MAX_NAME_BYTES, ObjectKey, ObjectKind, Protocol};
+use super::value::parse_boolean;
+use crate::dns::is_word;
+use crate::error::LabelError;
+use crate::label::{Diagnostics, Label};
+
+const PREFIX: &str = "traefik.";
+const ENABLE: &str = "traefik.enable";
+
+pub(crate) fn is_traefik_key(key: &str) -> bool {
+    key.get(..PREFIX.len())
+        .is_some_and(|start| start.eq_ignore_ascii_case(PREFIX))
+}
+
+fn is_enable(label: &Label<'_>) -> bool {
+    label.key.eq_ignore_ascii_case(ENABLE)
+}
+
+/// Whether `traefik.enable` is absent or true.
+pub(crate) fn is_enabled(labels: &[Label<'_>], diagnostics: &mut Diagnostics) -> bool {
+    for label in labels.iter().copied().filter(is_enable) {
+        match parse_boolean(label.value) {
+            Ok(true) if labels.len() == 1 => {
+                diagnostics.ignore(label, "add traefik.http.routers.NAME.rule")
+            }
+            Ok(true) => {}
+            Ok(false) => return false,
+            Err(error) => {
+                diagnostics.reject("every route", label, &error);
+                return false;
+            }
+        }
+    }
+    true
+}
+
+pub(crate) fn read<'a>(
+    app_name: &str,
+    labels: &[Label<'a>],
+    diagnostics: &mut Diagnostics,
+) -> Drafts<'a> {
+    let mut drafts = Drafts::new();
+    let mut unknown = Vec::new();
+    for &label in labels.iter().filter(|label| !is_enable(label)) {
+        match split_key(label.key) {
+            Some((key, field)) if is_word(&key.name) => {
+                Draft::get_or_insert(&mut drafts, key, label).set(label, field, label.value);
+            }
+            Some((key, _)) => {
+                diagnostics.reject(key, label, &LabelError::InvalidName(MAX_NAME_BYTES))
+            }
+            None => match advice(label.key) {
+                Some(advice) => diagnostics.ignore(label, advice),
+                None => unknown.push(label),
+            },
+        }
+    }
+    for label in unknown {
+        reject_unknown(label, &mut drafts, diagnostics);
+    }
+    for protocol in Protocol::ALL {
+        link_routers(app_name, protocol, &mut drafts);
+    }
+    drafts
+}
+
+/// The object and the field.
+fn split_key(key: &str) -> Option<(ObjectKey, &str)> {
+    let mut parts = key.splitn(5, '.').skip(1);
+    let object = ObjectKey::parse(parts.next()?, parts.next()?, parts.next()?)?;
+    Some((object, parts.next().unwrap_or_default()))
+}
+
+/// What to do about a label that Traefik knows elsewhere.
+fn advice(key: &str) -> Option<&'static str> {
+    let key = key.to_ascii_lowercase();
+    let parts: Vec<&str> = key.split('.').skip(1).collect();
+    match parts[..] {
+        [
+            "docker" | "swarm" | "marathon" | "nomad" | "consulcatalog" | "tags",
+            ..,
+        ] => Some("it is an option of another provider of Traefik"),
+        ["tls", ..] | [_, "serverstransports", ..] => {
+            Some("define it in a file of Traefik, and refer to NAME@file")
+        }
+        ["frontend", ..] | [_, "frontend", ..] | ["domain"] => Some(
+            "it is for Traefik 1; use traefik.http.routers.NAME.*, with a rule such as Host(`shop.example`)",
+        ),
+        ["backend", ..]
+        | [_, "backend", ..]
+        | ["port" | "portindex" | "portname" | "protocol" | "weight"]
+        | [_, "port" | "portindex" | "portname" | "protocol" | "weight"] => Some(
+            "it is for Traefik 1; use traefik.http.services.NAME.loadbalancer.*, such as server.port = index:0",
+        ),
+        _ => None,
+    }
+}
+
+/// A typo such as `traefik.http.router.web.middlewares` must not publish `web` without its middlewares.
+fn reject_unknown<'a>(label: Label<'a>, drafts: &mut Drafts<'a>, diagnostics: &mut Diagnostics) {
+    let names = label.key.split('.').skip(2).take(2);
+    let mut is_reported = false;
+    for (key, draft) in drafts {
+        if names
+            .clone()
+            .any(|name| name.eq_ignore_ascii_case(&key.name))
+        {
+            draft.reject(label, &LabelError::UnknownSection);
+            is_reported = true;
+        }
+    }
+    if !is_reported {
+        diagnostics.reject("a setting", label, &LabelError::UnknownSection);
+    }
+}
+
+/// Gives each router without a service the app's only one, which is created if there is none.
+fn link_routers(app_name: &str, protocol: Protocol, drafts: &mut Drafts<'_>) {
+    let is_in = |key: &ObjectKey, kind| key.protocol == protocol && key.kind == kind;
+    let services: Vec<String> = drafts
+        .keys()
+        .filter(|key| is_in(key, ObjectKind::Service))
+        .map(|key| key.name.clone())
+        .collect();
+    let mut default_service_label = None;
+    for (_, router) in drafts
+        .iter_mut()
+        .filter(|(key, _)| is_in(key, ObjectKind::Router))
+    {
+        let label = router.first_label;
+        if router.text("service").is_none() {
+            match &services[..] {
+                [] => router.set(label, "service", app_name),
+                [service] => router.set(label, "service", service),
+                _ => router.reject(label, &LabelError::AmbiguousService),
+            }
+        }
+        if router
+            .text("service")
+            .is_some_and(|(_, service)| service == app_name)
+        {
+            default_service_label = Some(label);
+        }
+    }
+    if let Some(label) = default_service_label {
+        let key = ObjectKey {
+            protocol,
+            kind: ObjectKind::Service,
+            name: app_name.to_owned(),
+        };
+        Draft::get_or_insert(drafts, key, label);
+    }
+}

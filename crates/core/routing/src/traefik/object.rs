@@ -1,0 +1,84 @@
+//! A checked router, service or middleware of one app.
+
+use std::fmt;
+
+use regency_api::endpoints::{RouteBackend, RouteObject};
+use serde_json::{Value, json};
+
+use super::key::ObjectKey;
+
+/// The key in published settings for what each server of the app gets, such as a weight. Traefik never sees it.
+pub(super) const SERVER_TEMPLATE: &str = "server";
+
+#[derive(Debug)]
+pub(crate) struct Object {
+    /// Its first label, as messages display it.
+    pub(crate) label: String,
+    pub(crate) is_valid: bool,
+    /// What apps that share it must agree on.
+    pub(crate) settings: Value,
+    pub(crate) requirements: Vec<Requirements>,
+    pub(super) server_template: Option<Value>,
+    pub(super) backend: Option<RouteBackend>,
+}
+
+impl Object {
+    pub(crate) fn route(&self, key: &ObjectKey) -> RouteObject {
+        self.route_with(key, self.settings.clone())
+    }
+
+    /// Only the servers, for a service whose settings another app publishes.
+    pub(crate) fn route_without_settings(&self, key: &ObjectKey) -> RouteObject {
+        self.route_with(key, json!({}))
+    }
+
+    fn route_with(&self, key: &ObjectKey, mut settings: Value) -> RouteObject {
+        if let Some(template) = &self.server_template {
+            settings[SERVER_TEMPLATE] = template.clone();
+        }
+        RouteObject {
+            section: key.section(),
+            name: key.name.clone(),
+            settings,
+            backend: self.backend.clone(),
+        }
+    }
+}
+
+/// The conditions that one label sets for the publication of its object.
+#[derive(Debug, Default)]
+pub(crate) struct Requirements {
+    /// As messages display it.
+    pub(crate) label: String,
+    /// The app's owner must own these.
+    pub(crate) hosts: Vec<String>,
+    /// The app's owner must publish these.
+    pub(crate) references: Vec<ObjectKey>,
+    pub(crate) privilege: Option<Privilege>,
+}
+
+impl Requirements {
+    pub(super) fn is_empty(&self) -> bool {
+        self.hosts.is_empty() && self.references.is_empty() && self.privilege.is_none()
+    }
+}
+
+/// A way to reach beyond the hosts and instances of one owner.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Privilege {
+    AnyHost,
+    OtherProvider,
+    OtherAddress,
+    File,
+}
+
+impl fmt::Display for Privilege {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(match self {
+            Self::AnyHost => "a wildcard, or a route without a literal host in each alternative,",
+            Self::OtherProvider => "a reference to another provider",
+            Self::OtherAddress => "a field that makes Traefik call another address",
+            Self::File => "a field that makes Traefik read a file",
+        })
+    }
+}

@@ -1,0 +1,221 @@
+//! The parser of routers' rules.
+//!
+//! Traefik parses a rule as an expression of Go (`pkg/rules/parser.go`). This grammar is a subset without comments and
+//! numeric escapes, so that both see the same hosts.
+
+use thiserror::Error;
+
+use super::key::Protocol;
+
+const MAX_DEPTH: usize = 16;
+
+/// The matchers of `pkg/muxer`, each with the most arguments that syntax v3 allows; 0 if only v2 has it.
+const HTTP_MATCHERS: &[(&str, usize)] = &[
+    ("Host", 1),
+    ("HostRegexp", 1),
+    ("Path", 1),
+    ("PathPrefix", 1),
+    ("PathRegexp", 1),
+    ("Method", 1),
+    ("ClientIP", 1),
+    ("Header", 2),
+    ("HeaderRegexp", 2),
+    ("Query", 2),
+    ("QueryRegexp", 2),
+    ("HostHeader", 0),
+    ("Headers", 0),
+    ("HeadersRegexp", 0),
+];
+const TCP_MATCHERS: &[(&str, usize)] = &[
+    ("HostSNI", 1),
+    ("HostSNIRegexp", 1),
+    ("ClientIP", 1),
+    ("ALPN", 1),
+];
+
+#[derive(Debug, Error)]
+pub(crate) enum RuleError {
+    #[error("expected {expected} at byte {offset}")]
+    Syntax {
+        expected: &'static str,
+        offset: usize,
+    },
+    #[error("brackets and negations nest deeper than {MAX_DEPTH}")]
+    TooDeep,
+    #[error("a pattern in braces may have only groups of the form (?:...)")]
+    CapturingGroup,
+}
+
+#[derive(Default)]
+pub(super) struct Rule {
+    /// On one line, with matchers in Traefik's spelling. Its length, the default priority, is unchanged.
+    pub(super) text: String,
+    /// Negated ones too: Traefik applies a router's TLS options to them (`Tree.ParseMatchers`).
+    pub(super) hosts: Vec<String>,
+    /// Whether it matches only requests for `hosts`.
+    pub(super) is_confined: bool,
+    /// Whether it has a form that only syntax v2 knows.
+    pub(super) needs_v2: bool,
+    /// Whether syntax v2 would see a capturing group in a `{name:pattern}`.
+    pub(super) has_capturing_template: bool,
+}
+
+impl Rule {
+    pub(super) fn parse(protocol: Protocol, text: &str) -> Result<Self, RuleError> {
+        let line = text.replace(['\n', '\r', '\t'], " ");
+        let mut parser = Parser {
+            protocol,
+            rest: &line,
+            rule: Self {
+                text: line.clone(),
+                ..Self::default()
+            },
+        };
+        parser.rule.is_confined = parser.alternatives(0)?;
+        if !parser.rest.is_empty() {
+            return Err(parser.expected("&& or ||"));
+        }
+        Ok(parser.rule)
+    }
+}
+
+/// A recursive descent. Each step returns whether its expression matches only the hosts that it names.
+struct Parser<'a> {
+    protocol: Protocol,
+    rest: &'a str,
+    rule: Rule,
+}
+
+impl Parser<'_> {
+    fn alternatives(&mut self, depth: usize) -> Result<bool, RuleError> {
+        let mut is_confined = self.conjunction(depth)?;
+        while self.accept("||") {
+            is_confined &= self.conjunction(depth)?;
+        }
+        Ok(is_confined)
+    }
+
+    fn conjunction(&mut self, depth: usize) -> Result<bool, RuleError> {
+        let mut is_confined = self.operand(depth)?;
+        while self.accept("&&") {
+            is_confined |= self.operand(depth)?;
+        }
+        Ok(is_confined)
+    }
+
+    fn operand(&mut self, depth: usize) -> Result<bool, RuleError> {
+        if depth > MAX_DEPTH {
+            return Err(RuleError::TooDeep);
+        }
+        if self.accept("!") {
+            self.operand(depth + 1)?;
+            return Ok(false);
+        }
+        if self.accept("(") {
+            let is_confined = self.alternatives(depth + 1)?;
+            self.require(")")?;
+            return Ok(is_confined);
+        }
+        self.matcher()
+    }
+
+    fn matcher(&mut self) -> Result<bool, RuleError> {
+        let (name, max_arguments) = self.matcher_name()?;
+        self.require("(")?;
+        let mut arguments = vec![self.string()?];
+        while self.accept(",") {
+            arguments.push(self.string()?);
+        }
+        if name.starts_with("Header") && arguments.len() % 2 == 1 {
+            return Err(self.expected("the value of the header"));
+        }
+        self.require(")")?;
+        self.rule.needs_v2 |= arguments.len() > max_arguments;
+        self.rule.has_capturing_template |= arguments
+            .iter()
+            .any(|argument| argument.contains('{') && argument.replace("(?:", "").contains('('));
+        let is_host = matches!(name, "Host" | "HostHeader" | "HostSNI");
+        if is_host {
+            self.rule.hosts.append(&mut arguments);
+        }
+        Ok(is_host)
+    }
+
+    fn matcher_name(&mut self) -> Result<(&'static str, usize), RuleError> {
+        let (matchers, expected) = match self.protocol {
+            Protocol::Http => (HTTP_MATCHERS, "a matcher such as Host or PathPrefix"),
+            Protocol::Tcp | Protocol::Udp => (TCP_MATCHERS, "a matcher such as HostSNI"),
+        };
+        let length = self
+            .rest
+            .bytes()
+            .take_while(u8::is_ascii_alphabetic)
+            .count();
+        let (written_name, rest) = self.rest.split_at(length);
+        let matcher = matchers
+            .iter()
+            .find(|(name, _)| name.eq_ignore_ascii_case(written_name));
+        let &(name, max_arguments) = matcher.ok_or_else(|| self.expected(expected))?;
+        let start = self.offset();
+        self.rule.text.replace_range(start..start + length, name);
+        self.rest = rest;
+        Ok((name, max_arguments))
+    }
+
+    fn string(&mut self) -> Result<String, RuleError> {
+        let delimiter = if self.accept("`") {
+            '`'
+        } else if self.accept("\"") {
+            '"'
+        } else {
+            return Err(self.expected("a text in backticks"));
+        };
+        let mut text = String::new();
+        let mut characters = self.rest.chars();
+        loop {
+            match characters.next() {
+                Some(character) if character == delimiter => break,
+                Some('\\') if delimiter == '"' => match characters.next() {
+                    Some(escaped @ ('\\' | '"')) => text.push(escaped),
+                    _ => return Err(self.expected("backticks around the text with a backslash")),
+                },
+                Some(character) => text.push(character),
+                None => return Err(self.expected("an end of the text that begins")),
+            }
+        }
+        if text.is_empty() {
+            return Err(self.expected("a text that is not empty"));
+        }
+        self.rest = characters.as_str();
+        Ok(text)
+    }
+
+    /// Skips spaces, and then the token if it is next.
+    fn accept(&mut self, token: &str) -> bool {
+        self.rest = self.rest.trim_start_matches(' ');
+        let Some(rest) = self.rest.strip_prefix(token) else {
+            return false;
+        };
+        self.rest = rest;
+        true
+    }
+
+    fn require(&mut self, token: &'static str) -> Result<(), RuleError> {
+        if self.accept(token) {
+            Ok(())
+        } else {
+            Err(self.expected(token))
+        }
+    }
+
+    fn offset(&self) -> usize {
+        self.rule.text.len() - self.rest.len()
+    }
+
+    fn expected(&self, expected: &'static str) -> RuleError {
+        RuleError::Syntax {
+            expected,
+            offset: self.offset(),
+        }
+    }
+}
