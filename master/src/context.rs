@@ -14,6 +14,7 @@ use regency_types::FrameworkId;
 use regency_workload::store::{Capacity, Store, StoreSize};
 
 use crate::documents::UnreadableDocuments;
+use crate::endpoints::{EndpointFeed, PortRounds};
 use crate::files::AgentFileLimits;
 use crate::files::attached::AttachedFiles;
 use crate::flags::{CredentialFlags, UiFlags};
@@ -73,6 +74,7 @@ pub(crate) struct MasterComponents {
     pub(crate) services: Arc<Services>,
     pub(crate) jobs: Arc<Jobs>,
     pub(crate) scaling: Arc<Scaling>,
+    pub(crate) endpoints: EndpointFeed,
     pub(crate) writes: WriteQueues,
     pub(crate) unreadable_documents: std::sync::Mutex<UnreadableDocuments>,
     pub(crate) backup_age_max: std::time::Duration,
@@ -175,12 +177,17 @@ impl MasterContext {
             jobs: Arc::clone(&self.jobs),
             ids: Arc::clone(&self.ids),
         };
+        let ports = PortRounds {
+            services: Arc::clone(&self.services),
+            jobs: Arc::clone(&self.jobs),
+        };
         vec![
             driver::duty(RollbackRounds(services.clone()), &self.ids),
             driver::duty(services, &self.ids),
             driver::duty(jobs, &self.ids),
             driver::duty(autoscaler, &self.ids),
             driver::duty(groups, &self.ids),
+            driver::duty(ports, &self.ids),
         ]
     }
 

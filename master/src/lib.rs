@@ -12,6 +12,7 @@
 //! | `context` | the handles that request handlers share |
 //! | `write_queue`, `documents` | the entries that requests share; the list of document kinds, and receipts |
 //! | [`backups`] | pure: the record of the last backup, and the counts of what one contains |
+//! | `endpoints` | the streams of endpoints, and the leader's loop for stable ports |
 //! | `scaling` | the leader's loops that scale apps and agent groups |
 //! | `services`, `jobs` | the built-in frameworks, which run Marathon apps and batch jobs; `jobs` links both to the planner |
 //! | `workload` | what those share: the driver of their rounds, and rights |
@@ -29,6 +30,7 @@ pub mod backups;
 mod context;
 mod convert;
 mod documents;
+mod endpoints;
 mod event_log;
 pub mod failpoint;
 mod files;

@@ -176,6 +176,7 @@ pub async fn run(mut flags: MasterFlags) -> anyhow::Result<()> {
         ..leader_config
     };
     let cx = MasterContext::from(MasterComponents {
+        endpoints: crate::endpoints::EndpointFeed::new(&flags.services),
         consensus: consensus.clone(),
         leader: leader.clone(),
         gate: consensus.gate(),

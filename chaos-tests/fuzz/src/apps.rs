@@ -47,6 +47,7 @@ pub(crate) fn run(input: &[u8]) -> bool {
         force: true,
         idempotency_key: None,
         request_id: None,
+        stable_ports: "21000-21009".parse().expect("a range"),
         defaults: Defaults {
             role: "services",
             network: None,

@@ -315,7 +315,9 @@ impl Fixture {
         for _ in 0..1000 {
             self.run();
             let is_due = |it: &&Arc<Task>| {
-                it.kill.is_some() || !TaskStatus::decode(it.status.clone()).unwrap().healthy()
+                it.signal_at().is_none()
+                    && (it.kill.is_some()
+                        || !TaskStatus::decode(it.status.clone()).unwrap().healthy())
             };
             let due = self
                 .state

@@ -49,6 +49,8 @@ pub fn context(state: &State, now: ClusterTime, wall: WallTime) -> Context<'_> {
         state,
         rights: &Unrestricted,
         idempotency_key: None,
+        role_of_app: &|_| None,
+        stable_ports: regency_workload::stable_ports::PortRange::DEFAULT,
         defaults: Defaults {
             role: "*",
             network: None,

@@ -6,6 +6,7 @@ use regency_services::engine::Round;
 use regency_services::request::Context;
 use regency_state::{ClaimChange, Command, ExpireFilters, State, Transaction, WriteDocuments};
 use regency_types::{ClusterTime, WallTime};
+use regency_workload::stable_ports::PortRange;
 use regency_workload::{Call, framework};
 
 use crate::builtin;
@@ -22,11 +23,18 @@ pub fn context(now: ClusterTime, wall: WallTime) -> Context<'static> {
             role: "*",
             network: None,
         },
+        stable_ports: stable_ports(),
         entry_bytes_max: 4 << 20,
         deployments_max: 100,
         now,
         wall,
     }
+}
+
+/// So few that a restored cluster chooses a port that it has forgotten.
+#[must_use]
+pub fn stable_ports() -> PortRange {
+    "21000-21029".parse().unwrap()
 }
 
 /// The commands for one round of the engine.
@@ -35,6 +43,7 @@ pub fn commands_for(state: &State, round: Round) -> Vec<Command> {
     let Round {
         calls,
         stops,
+        withdrawals,
         writes,
         needs_entry,
         ..
@@ -56,6 +65,7 @@ pub fn commands_for(state: &State, round: Round) -> Vec<Command> {
         .into_iter()
         .map(|call| builtin::for_call(framework::SERVICES, state, call))
         .chain(stops)
+        .chain(withdrawals.into_iter().map(Command::Transaction))
         .chain(write)
         .chain(needs_entry.then_some(Command::ExpireFilters(ExpireFilters)))
         .collect()

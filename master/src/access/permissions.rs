@@ -8,6 +8,14 @@ use regency_state::{Command, ResourceOperation, State, UpdatePool};
 use regency_types::TaskKey;
 use regency_wire::v1::{CommandInfo, ExecutorInfo, FrameworkInfo, TaskInfo};
 
+/// Who may see every task learns nothing from their endpoints.
+pub(crate) fn may_view_all_endpoints(caller: &Caller) -> bool {
+    (caller.may_all(Action::ViewTasks) && caller.may_all(Action::ViewFrameworks))
+        || caller
+            .acls()
+            .is_some_and(|acls| acls.allows(caller.principal(), Action::ViewEndpoints, None))
+}
+
 /// Authorizes the command of an operator.
 pub(crate) fn authorize_command(
     caller: &Caller,

@@ -4,9 +4,11 @@
 use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::http::Method;
+use axum::http::request::Parts;
 use axum::middleware::Next;
 use axum::response::Response;
 use regency_auth::{Access, AccessDenied, Realm};
+use regency_tls::{Identity, Transport};
 
 use super::route::RouteAccess;
 
@@ -24,6 +26,8 @@ pub(crate) async fn authenticate(
         &head.method,
         head.uri.path(),
     );
+    let is_agent = route == RouteAccess::Endpoints && agent_name(&head).is_some();
+    let realm = if is_agent { Realm::Open } else { realm };
     let caller = access.admit(&head, realm).await?;
     head.extensions.insert(caller);
     // Strangers reach these, and none needs a body. Forwarding would hold it in memory for as long as they send.
@@ -34,6 +38,14 @@ pub(crate) async fn authenticate(
         Realm::ReadOnly | Realm::ReadWrite | Realm::Scheduler => body,
     };
     Ok(next.run(Request::from_parts(head, body)).await)
+}
+
+/// The name in the certificate of a request, if that is an agent's.
+pub(crate) fn agent_name(head: &Parts) -> Option<&str> {
+    match head.extensions.get()? {
+        Transport::Tls(Some(Identity::Agent(name))) => Some(name),
+        _ => None,
+    }
 }
 
 fn realm(

@@ -14,4 +14,6 @@ pub(crate) enum RouteAccess {
     Secrets,
     /// Its credential is in the body.
     AgentJoin,
+    /// A read for which an agent's certificate is enough.
+    Endpoints,
 }

@@ -16,6 +16,7 @@ mod agent_files;
 mod client_tests;
 #[cfg(test)]
 mod document_tests;
+mod endpoints;
 mod error;
 mod exec;
 mod explain;
@@ -97,6 +98,7 @@ pub(crate) fn routers(cx: &MasterContext, events: Arc<EventHub>) -> ApiRoutes {
     let here = operator::LiveContext::new(cx.clone(), events);
     regency_runtime::spawn(here.clone().watch_catch_up());
     regency_runtime::spawn(jobs::collect_stderr(cx.clone()));
+    regency_runtime::spawn(endpoints::publish(cx.clone()));
     let forwarded = routes::router()
         .with_state(cx.clone())
         .merge(operator::routes().with_state(here))

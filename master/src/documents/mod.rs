@@ -19,6 +19,7 @@ const KINDS: &[&[DocumentKind]] = &[
         crate::backups::KIND,
         receipts::KIND,
         CAPACITY_KIND,
+        regency_workload::stable_ports::KIND,
     ],
 ];
 

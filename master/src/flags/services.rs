@@ -4,6 +4,7 @@ use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use regency_resources::role;
 use regency_services::AcceptedRoles;
 use regency_services::app::Defaults;
+use regency_workload::stable_ports::PortRange;
 
 /// Flags of services.
 #[derive(Debug, Clone, clap::Args)]
@@ -35,6 +36,18 @@ pub struct ServiceFlags {
     /// Size of the /v2/events history kept for clients that reconnect or read slowly.
     #[arg(long, default_value_t = 16 * 1024 * 1024, value_name = "BYTES")]
     pub service_events_kept_bytes: usize,
+
+    /// Range of the ports at which 'regency discovery' forwards upstreams and VIPs. Ports in use keep their numbers.
+    #[arg(long, default_value_t = PortRange::DEFAULT, value_name = "FIRST-LAST")]
+    pub stable_ports: PortRange,
+
+    /// Maximum number of /regency/endpoints streams on this master; further ones are refused with 503.
+    #[arg(long, default_value_t = 5_000, value_name = "N")]
+    pub max_endpoint_streams: usize,
+
+    /// Size of the changes of endpoints that are kept for streams that read slowly; a stream further behind is ended.
+    #[arg(long, default_value_t = 16 * 1024 * 1024, value_name = "BYTES")]
+    pub endpoint_changes_kept_bytes: usize,
 }
 
 impl ServiceFlags {

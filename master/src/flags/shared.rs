@@ -34,6 +34,7 @@ const BY_VALUE: &[&str] = &[
     "default_network_name",
     "service_versions_kept",
     "max_running_deployments",
+    "stable_ports",
     "job_role",
     "job_runs_kept",
     "job_output_bytes_max",

@@ -7,6 +7,7 @@ use regency_services::{Catalog, Rights, Unrestricted};
 use regency_state::State;
 use regency_telemetry::Gauges;
 use regency_types::WallTime;
+use regency_workload::stable_ports;
 
 use crate::metrics::REASON;
 
@@ -48,6 +49,14 @@ regency_telemetry::catalogue! {
     EVENTS_KEPT = "regency_master_service_events_kept_bytes", Gauge, Process;
     /// Times that a client of `/v2/events` needed events that were no longer kept.
     EVENT_GAPS = "regency_master_service_event_gaps_total", Counter, Process;
+    /// Stable ports of upstreams and VIPs; see `--stable-ports`.
+    STABLE_PORTS = "regency_cluster_stable_ports", Gauge, Cluster;
+    /// Open streams of `/regency/endpoints`; see `--max-endpoint-streams`.
+    ENDPOINT_STREAMS = "regency_master_endpoint_streams", Gauge, Process;
+    /// Size of the changes of endpoints that are kept; see `--endpoint-changes-kept-bytes`.
+    ENDPOINT_CHANGES_KEPT = "regency_master_endpoint_changes_kept_bytes", Gauge, Process;
+    /// Streams of endpoints that were ended because they fell behind, or this master heard no leader.
+    ENDPOINT_GAPS = "regency_master_endpoint_streams_ended_total", Counter, Process;
 }
 
 /// The services at the moment of a scrape.
@@ -61,6 +70,8 @@ pub(crate) struct ServicesSample<'a> {
     pub(crate) n_set_aside: usize,
     pub(crate) n_streams: usize,
     pub(crate) events_kept_bytes: usize,
+    pub(crate) n_endpoint_streams: usize,
+    pub(crate) endpoint_changes_bytes: usize,
 }
 
 /// The gauges, in Prometheus' text format.
@@ -115,6 +126,12 @@ pub(crate) fn text(sample: &ServicesSample<'_>) -> String {
         ),
         (STREAMS, sample.n_streams as f64),
         (EVENTS_KEPT, sample.events_kept_bytes as f64),
+        (
+            STABLE_PORTS,
+            state.documents(stable_ports::KIND.prefix).count() as f64,
+        ),
+        (ENDPOINT_STREAMS, sample.n_endpoint_streams as f64),
+        (ENDPOINT_CHANGES_KEPT, sample.endpoint_changes_bytes as f64),
     ] {
         text.write(name, [([], value)]);
     }

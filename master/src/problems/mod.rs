@@ -91,6 +91,8 @@ struct Observations<'a> {
     /// Apps that the engine failed on.
     set_aside: Vec<String>,
     jobs: JobObservations,
+    /// The problems of stable ports.
+    of_ports: Vec<Problem>,
     stores: Vec<stores::StoreObservation>,
     /// The error of each, by key.
     unreadable_documents: BTreeMap<String, String>,
@@ -112,6 +114,7 @@ fn list(seen: &Observations<'_>) -> Vec<Problem> {
     all.extend(agents::problems(seen));
     all.extend(workloads::service_problems(seen));
     all.extend(jobs::problems(&seen.jobs));
+    all.extend_from_slice(&seen.of_ports);
     all.extend(pools::problems(&seen.pools, seen.state));
     all.extend(backups::problems(seen.state, seen.backup_age_max));
     all.extend(stores::problems(seen));

@@ -40,6 +40,7 @@ pub(crate) fn current(
         .collect();
     let refused_agents = leader.refused_agents().current(cx.clock.monotonic_ms());
     let reached_instead = *leader.reached_instead.borrow();
+    let catalog = &cx.services.catalog(consensus);
     list(&Observations {
         state: &applied.state,
         figures: &figures,
@@ -61,7 +62,13 @@ pub(crate) fn current(
         stalled_outboxes: leader.stalled_outboxes(),
         agent_files_used: leader.attachments.n_attached() as f64
             / FileBudget::current().agents as f64,
-        catalog: &cx.services.catalog(consensus),
+        catalog,
+        of_ports: regency_endpoints::problems(
+            catalog,
+            &cx.jobs.catalog(),
+            cx.services.flags.stable_ports,
+            rights,
+        ),
         set_aside: round.set_aside.iter().map(ToString::to_string).collect(),
         jobs: observe_jobs(&cx.jobs, rights),
         stores: observe_stores(cx, &applied.state),

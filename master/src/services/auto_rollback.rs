@@ -59,6 +59,7 @@ impl Rounds for RollbackRounds {
                 idempotency_key: Some(&failed.id),
                 request_id: None,
                 defaults: services.flags.defaults(),
+                stable_ports: services.flags.stable_ports,
                 entry_bytes_max: consensus.proposal_bytes_max(),
                 // It takes the place of the one that it ends.
                 deployments_max: usize::MAX,

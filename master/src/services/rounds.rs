@@ -91,6 +91,19 @@ impl Rounds for ServiceRounds {
                 Err(failure) => tracing::debug!(%failure, "stop of an instance refused"),
             }
         }
+        let withdrawals = round
+            .withdrawals
+            .into_iter()
+            .map(|it| cx.commit(Command::Transaction(it)));
+        for verdict in join_all(withdrawals).await {
+            match verdict {
+                Ok(()) => has_work = true,
+                Err(EngineError::Refused(refusal)) => {
+                    tracing::debug!(%refusal, "withdrawal of an instance refused")
+                }
+                Err(error) => return Err(error),
+            }
+        }
         let writes = round.writes;
         if !writes.is_empty() {
             cx.commit(Command::WriteDocuments(WriteDocuments { writes }))

@@ -1,6 +1,6 @@
 //! Authorization of apps and jobs: their author needs the permissions that a framework would need to run the same tasks.
 
-use regency_auth::{AccessDenied, Action, Caller};
+use regency_auth::{AccessDenied, Action, Caller, operation};
 use regency_state::State;
 use regency_workload::{Rights, RunAs};
 
@@ -70,6 +70,15 @@ impl Rights for WorkloadRights {
 
     fn may_view_frameworks(&self) -> bool {
         self.0.may_all(Action::ViewFrameworks)
+    }
+
+    fn has_acls(&self) -> bool {
+        self.0.is_under_acls()
+    }
+
+    fn may_route_all(&self) -> bool {
+        self.0
+            .may(Action::AdministerCluster, Some(operation::ROUTES))
     }
 
     fn is_allowed_to(&self, principal: Option<&str>, app: &RunAs) -> bool {

@@ -176,6 +176,11 @@ mod tests {
     }
 
     #[test]
+    fn instances_leave_the_list_before_their_signal_and_ports_keep_their_targets() {
+        assert_holds(Profile::Discovery, 30);
+    }
+
+    #[test]
     fn a_late_agent_with_an_ended_instance_does_not_bring_older_data_in_silence() {
         let db = AppSpec {
             name: AppName::Db,
@@ -187,6 +192,7 @@ mod tests {
             over_percent: 0,
             has_check: true,
             is_unique_per_host: false,
+            uses_discovery: false,
             depends_on_db: false,
             rolls_back: false,
             replaces_unreachable: false,

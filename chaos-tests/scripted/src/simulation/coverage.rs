@@ -123,6 +123,7 @@ const fn floors(profile: Profile) -> Floors {
             ("a bidder pays more than the floor", 330),
             ("a new leader finds a claim", 330),
         ],
+        Profile::Discovery => &[("D2: an instance that has served gets its signal", 300)],
         Profile::Workflows => &[
             ("W8: a job cannot run", 240),
             ("W8: a principal fills the store", 50),
@@ -146,7 +147,7 @@ const fn histories_min(profile: Profile) -> u64 {
     match profile {
         Profile::Mixed | Profile::DamagedApps => 400,
         Profile::Databases | Profile::Workflows => 100,
-        Profile::Contention => 20,
+        Profile::Contention | Profile::Discovery => 20,
         Profile::Preemption | Profile::Guarantees | Profile::Bids | Profile::Charges => 12,
     }
 }

@@ -13,6 +13,7 @@ pub(super) const APP_GROUP: &str = "/shop";
 /// The query of apps with `autoscale`. One instance carries a load of 1.
 pub(super) const LOAD_QUERY: &str = "load";
 pub(super) const AUTOSCALE_MAX: usize = 3;
+pub(super) const SHUTDOWN_DELAY_SECONDS: u64 = 10;
 const MIN_RUN_SECONDS: u64 = 10;
 /// For histories that pass second by second.
 pub(super) const SHORT_MIN_RUN_SECONDS: u64 = 5;
@@ -83,6 +84,8 @@ pub(super) struct AppSpec {
     pub(super) is_unique_per_host: bool,
     pub(super) depends_on_db: bool,
     pub(super) rolls_back: bool,
+    /// Whether it has a port with a VIP, an upstream, and a shutdown delay.
+    pub(super) uses_discovery: bool,
     /// Whether its owner has set times in `unreachableStrategy`.
     pub(super) replaces_unreachable: bool,
 }
@@ -95,6 +98,11 @@ impl AppSpec {
             AppName::Db | AppName::Billing => minimum.min(self.instances.saturating_sub(1)),
             AppName::Web | AppName::Api => minimum,
         }
+    }
+
+    /// The app that it calls, if it uses discovery.
+    pub(super) fn upstream(&self) -> AppName {
+        AppName::ALL[self.release as usize % AppName::ALL.len()]
     }
 
     /// The instances that may exist together, by the same section.
@@ -131,6 +139,12 @@ impl AppSpec {
         }
         if self.depends_on_db {
             app["dependencies"] = json!([AppName::Db.path()]);
+        }
+        if self.uses_discovery {
+            let vip = format!("{}:{}", self.name, 80 + self.release % 2);
+            app["portDefinitions"] = json!([{"name": "main", "labels": {"VIP_0": vip}}]);
+            app["upstreams"] = json!({"PEER": format!("{}:main", self.upstream())});
+            app["shutdownDelaySeconds"] = json!(SHUTDOWN_DELAY_SECONDS);
         }
         if self.rolls_back {
             app["labels"]["REGENCY_ROLLBACK_AFTER_SECONDS"] = json!("120");

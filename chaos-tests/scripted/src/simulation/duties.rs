@@ -215,7 +215,12 @@ impl World {
         });
         let has_news = has_news(before.as_deref(), &leader.services);
         let stops = round.stops.iter().map(|it| Call::Kill(it.task.clone()));
-        let calls: Vec<Call> = round.calls.iter().cloned().chain(stops).collect();
+        let withdrawals = round.withdrawals.iter().flat_map(|it| &it.withdrawals);
+        let withdrawals = withdrawals.map(|it| Call::Kill(it.task.task.clone()));
+        // The signal of a withdrawn instance is no new decision.
+        let is_signal = |call: &Call| matches!(call, Call::Kill(task) if apps.instance(task).is_some_and(|it| it.task.signal_at().is_some()));
+        let decisions = round.calls.iter().filter(|call| !is_signal(call));
+        let calls: Vec<Call> = decisions.cloned().chain(stops).chain(withdrawals).collect();
         self.emit(Event::Decided(&calls));
         self.propose(
             Proposer::Services,
@@ -269,6 +274,18 @@ impl World {
         let writes = leader.autoscaler.round(apps, &measured, *now, self.wall);
         if !writes.is_empty() {
             self.log_situation("the autoscaler changes a count");
+            self.write(writes);
+        }
+    }
+
+    pub(super) fn run_stable_ports(&mut self) {
+        self.masters.advance_catalogs();
+        let writes = regency_endpoints::port_writes(
+            &self.masters.apps,
+            &self.masters.jobs,
+            service_engine::stable_ports(),
+        );
+        if !writes.is_empty() {
             self.write(writes);
         }
     }

@@ -56,7 +56,11 @@ impl World {
             self.perform(step);
         }
         match self.profile {
-            Profile::Mixed | Profile::Databases | Profile::Contention | Profile::Guarantees => {}
+            Profile::Mixed
+            | Profile::Databases
+            | Profile::Contention
+            | Profile::Guarantees
+            | Profile::Discovery => {}
             Profile::Preemption => {
                 self.finish_work();
                 (0..6).for_each(|_| self.tick(20));

@@ -188,7 +188,7 @@ pub(super) struct Machine {
 
 impl Machine {
     pub(super) fn new(name: String, attributes: &str, epoch: AgentEpoch) -> Self {
-        let spec = AgentSpec {
+        let mut spec = AgentSpec {
             info: agent_info(attributes).into(),
             hostname: name.clone(),
             address: format!("{name}:5051"),
@@ -196,6 +196,7 @@ impl Machine {
             version: String::new(),
             abilities: Vec::new(),
         };
+        spec.set_discovery(Some(&[]));
         Self {
             name,
             is_rented: false,

@@ -27,6 +27,8 @@ pub enum Profile {
     DamagedApps,
     /// A workflow with conditions that is started, stopped and retried in parts, beside jobs that cannot run.
     Workflows,
+    /// The histories of `mixed`, with upstreams, VIPs and shutdown delays.
+    Discovery,
 }
 
 impl Profile {
@@ -35,14 +37,14 @@ impl Profile {
     pub(super) const fn has_faults(self) -> bool {
         matches!(
             self,
-            Self::Mixed | Self::Databases | Self::Contention | Self::Workflows
+            Self::Mixed | Self::Databases | Self::Contention | Self::Workflows | Self::Discovery
         )
     }
 
     /// The pools that its histories may set.
     pub(super) const fn pools(self) -> &'static [&'static str] {
         match self {
-            Self::Mixed | Self::Databases => &POOLS,
+            Self::Mixed | Self::Databases | Self::Discovery => &POOLS,
             Self::Contention => &SHARED_POOLS,
             _ => &ALL_POOLS,
         }

@@ -143,6 +143,9 @@ impl World {
             ));
         }
         self.run_scaler();
+        if self.profile == Profile::Discovery {
+            self.run_stable_ports();
+        }
         self.masters.advance_catalogs();
         self.emit(Event::Tick);
     }

@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 use imbl::{OrdMap, OrdSet};
 use regency_types::{ClusterTime, WallTime};
 use regency_wire::abilities;
+use regency_wire::upstreams::BoundUpstreams;
 use regency_workload::RunAs;
 use regency_workload::constraint::Constraint;
 use regency_workload::fit::{AcceptedRoles, Requirements, TaskDemand};
@@ -22,6 +23,9 @@ pub struct Definition {
     pub job: JobSpec,
     /// The digest of the request that wrote it.
     pub(crate) request: Option<String>,
+    /// Its upstreams with their stable ports.
+    #[serde(default, skip_serializing_if = "BoundUpstreams::is_empty")]
+    pub upstreams: BoundUpstreams,
     /// The principal that wrote it.
     #[serde(skip)]
     pub author: Option<String>,
@@ -80,6 +84,7 @@ impl Definition {
                 .as_ref()
                 .map_err(Clone::clone)?,
             abilities: self.needed_abilities().clone(),
+            stable_ports: self.upstreams.values().map(|it| it.port).collect(),
             count: run.n_indexes() as usize,
         };
         Ok(Requirements::new(demand, std::iter::empty(), region))

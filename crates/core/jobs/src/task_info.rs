@@ -4,6 +4,7 @@ use prost::Message as _;
 use regency_planner::PREEMPTIBLE_LABEL;
 use regency_resources::{Resources, role};
 use regency_wire::resources::{ResourceFormat, to_wire};
+use regency_wire::upstreams::BoundUpstreams;
 use regency_wire::v1::{self, ContainerInfo, TaskInfo};
 use regency_workload::json::timestamp;
 use regency_workload::template::{
@@ -27,6 +28,9 @@ pub(crate) const GANG_VARIABLES: [&str; 5] = [
 /// The number of a member among those on its agent, and their count, as `torchrun` sets them. A job may set its own.
 pub(crate) const LOCAL_GANG_VARIABLES: [&str; 2] = ["LOCAL_RANK", "LOCAL_WORLD_SIZE"];
 
+/// The bytes of an upstream in a task, beside its name and target.
+const UPSTREAM_OVERHEAD_BYTES: usize = 384;
+
 /// The addresses at which the members of a gang find each other.
 #[derive(Debug)]
 pub(crate) struct Rendezvous<'a> {
@@ -42,6 +46,7 @@ pub(crate) struct Rendezvous<'a> {
 #[derive(Debug)]
 pub(crate) struct Launch<'a> {
     pub(crate) job: &'a JobSpec,
+    pub(crate) upstreams: &'a BoundUpstreams,
     pub(crate) run: &'a Run,
     pub(crate) attempt: &'a ActiveAttempt,
     pub(crate) agent: &'a str,
@@ -59,6 +64,7 @@ pub(crate) struct Launch<'a> {
 pub(crate) fn sample(job: &JobSpec) -> TaskInfo {
     let launch = Launch {
         job,
+        upstreams: &BoundUpstreams::new(),
         run: &Run::default(),
         attempt: &ActiveAttempt::default(),
         agent: "",
@@ -74,7 +80,13 @@ pub(crate) fn sample(job: &JobSpec) -> TaskInfo {
 
 /// About the bytes of one task of a run with these variables of its submission.
 pub(crate) fn size(job: &JobSpec, env: &Labels) -> usize {
+    let upstreams = job.run.upstreams.targets();
     sample(job).encoded_len()
+        + upstreams
+            .map(|(name, it)| {
+                3 * name.len() + it.app.len() + it.port_name.len() + UPSTREAM_OVERHEAD_BYTES
+            })
+            .sum::<usize>()
         + env
             .iter()
             .map(|(name, value)| name.len() + value.len() + 8)
@@ -87,6 +99,7 @@ impl Launch<'_> {
         let has_grace =
             spec.task_kill_grace_period_seconds.is_some() || spec.timeout_seconds.is_some();
         let mut labels = self.job.labels.clone();
+        labels.extend(template::upstream_label(self.upstreams));
         labels.extend(
             spec.preemptible
                 .then(|| (PREEMPTIBLE_LABEL.to_owned(), "true".to_owned())),
@@ -196,6 +209,7 @@ impl Launch<'_> {
                 .into_iter()
                 .filter(|(name, _)| !is_secret(name)),
         );
+        all.set_all(template::upstream_variables(self.upstreams));
         all.set_all(run.origin.env.clone());
         if run.limits.output_bytes > 0 {
             // The agent then sets `REGENCY_OUTPUT`.

@@ -498,6 +498,7 @@ impl Site {
             default_roles: AcceptedRoles::Any,
             constraints: &work.constraints,
             abilities: BTreeSet::new(),
+            stable_ports: Vec::new(),
             count: work.count,
         };
         let mut instances = BTreeMap::new();

@@ -166,6 +166,12 @@ impl Inventory {
                     writes.push(Machine::remove(state, name))
                 }
                 (MachinePhase::Running(id), Some(agent)) if *id == agent.id => {
+                    if let Some(group) = group
+                        && Some(group.template.revision) == record.revision
+                        && group.template.is_exceeded_by(agent)
+                    {
+                        group.template.observe(agent);
+                    }
                     let current = running(record, agent, inputs);
                     let is_confirmed = snapshot.is_from_backup(record) && !snapshot.awaits_agents;
                     if is_confirmed

@@ -80,7 +80,7 @@ impl Template {
             attributes: attributes_to_wire(&attributes),
             ..AgentInfo::default()
         };
-        let spec = AgentSpec {
+        let mut spec = AgentSpec {
             info: info.encode_to_vec().into(),
             hostname: machine.to_string(),
             address: String::new(),
@@ -91,6 +91,9 @@ impl Template {
                 |it| it.abilities.clone(),
             ),
         };
+        if self.observed.is_none() {
+            spec.set_discovery(Some(&[]));
+        }
         let agent = Agent::new(
             AgentId::new("template").expect("a valid id"),
             AgentEpoch(0),
@@ -99,6 +102,14 @@ impl Template {
         );
         let host = Host::from_agent(&agent);
         (agent, host)
+    }
+
+    /// Whether an agent has gained an ability since it was observed: its discovery may start after it.
+    pub(crate) fn is_exceeded_by(&self, agent: &Agent) -> bool {
+        let observed = self.observed.as_ref();
+        agent.spec.has_discovery()
+            && observed
+                .is_some_and(|it| agent.spec.lasting_abilities().count() > it.abilities.len())
     }
 
     /// Records how a new agent differs from it.

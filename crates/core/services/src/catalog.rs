@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use imbl::ordmap::DiffItem;
 use imbl::{OrdMap, OrdSet};
+use regency_routing::NameRegistry;
 use regency_state::State;
 use regency_types::{AgentId, ClusterTime, TaskId, TaskKey, WallTime};
 use regency_workload::constraint::{Host, Hosts};
@@ -49,6 +50,8 @@ impl PartialEq for EditToken {
 pub struct Catalog {
     /// Empty as long as there are no documents of services, unless the cluster was restored.
     pub(crate) state: State,
+    /// Also before the first app, which may share stable ports with jobs.
+    pub(crate) newest_state: State,
     /// The feature level and term of the newest state, tracked even without documents.
     pub(crate) feature_level: u32,
     pub(crate) term: u64,
@@ -69,6 +72,10 @@ pub struct Catalog {
     pub(crate) warming: OrdSet<(WallTime, TaskId)>,
     /// Unreachable instances, by the time at which they are no longer listed.
     pub(crate) expunging: OrdSet<(ClusterTime, TaskId)>,
+    /// Withdrawn instances, by the time of their signal.
+    pub(crate) withdrawn: OrdSet<(ClusterTime, TaskId)>,
+    /// The names that the newest definitions claim.
+    pub(crate) names: NameRegistry,
     /// Those of the newest definitions.
     pub(crate) service_ports: ServicePorts,
     unreadable: OrdMap<String, String>,
@@ -94,6 +101,12 @@ impl Catalog {
     #[must_use]
     pub fn state(&self) -> &State {
         &self.state
+    }
+
+    /// The same, also before the first app.
+    #[must_use]
+    pub fn newest_state(&self) -> &State {
+        &self.newest_state
     }
 
     /// The hosts of all agents. There are none before the first app.
@@ -134,6 +147,18 @@ impl Catalog {
             .get(id)
             .and_then(|service| visible(service, rights));
         found.ok_or_else(|| self.unknown_app(id, rights))
+    }
+
+    /// All that is kept under an id, also without a definition.
+    #[must_use]
+    pub fn service(&self, id: &PathId) -> Option<&Service> {
+        self.services.get(id).map(AsRef::as_ref)
+    }
+
+    /// A value that changes with any definition.
+    #[must_use]
+    pub fn revision(&self) -> (Version, usize) {
+        (self.head, self.unreadable.len())
     }
 
     /// The error for an app that is not found. It names the orphans of that id.
@@ -206,10 +231,7 @@ impl Catalog {
     }
 
     /// The apps that may differ from those of another catalog.
-    pub(crate) fn apps_changed_since<'a>(
-        &'a self,
-        before: &'a Self,
-    ) -> impl Iterator<Item = &'a PathId> {
+    pub fn apps_changed_since<'a>(&'a self, before: &'a Self) -> impl Iterator<Item = &'a PathId> {
         before.edits.diff(&self.edits).map(|change| match change {
             DiffItem::Add(id, _)
             | DiffItem::Remove(id, _)

@@ -7,6 +7,7 @@
 //! | [`engine`] | a catalog, the attached agents and the time | scheduler calls and writes of documents |
 //! | [`autoscaler`] | a catalog and samples of load | writes of the counts of apps |
 //! | [`restore`] | a restored catalog | reviews of apps, and their holds |
+//! | [`discovery`] | a catalog | the names, routes and upstreams of apps |
 //! | [`problems`] | a catalog | the problems of apps |
 //! | [`view`] | a catalog | the JSON of `/v2` |
 //! | [`events`] | two catalogs | the events of `/v2/events` |
@@ -20,6 +21,7 @@ pub mod auto_rollback;
 pub mod autoscaler;
 mod catalog;
 mod deployment;
+pub mod discovery;
 mod document;
 pub mod engine;
 pub mod evacuation;

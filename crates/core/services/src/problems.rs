@@ -64,6 +64,7 @@ pub fn list(catalog: &Catalog, rights: &dyn Rights, now: ClusterTime) -> Vec<Pro
             degraded_message(catalog, service, now).map(|it| problem("service-degraded", id, it)),
         );
     }
+    all.extend(catalog.discovery_problems(rights));
     let deployments = catalog.deployments(rights).into_iter();
     all.extend(deployments.filter_map(|it| stalled_deployment(catalog, it, now)));
     all
@@ -136,7 +137,7 @@ fn degraded_message(catalog: &Catalog, service: &Service, now: ClusterTime) -> O
     })
 }
 
-fn problem(runbook: &str, subject: &str, message: String) -> Problem {
+pub(crate) fn problem(runbook: &str, subject: &str, message: String) -> Problem {
     Problem {
         area: ProblemArea::Services,
         message,

@@ -7,11 +7,13 @@ use std::sync::{Arc, OnceLock};
 use imbl::OrdMap;
 use regency_api::plan::VersionOutcome;
 use regency_api::scaling::ScalingDecision;
-use regency_types::{TaskId, TaskState, WallTime};
+use regency_types::{DurationMs, TaskId, TaskState, WallTime};
+use regency_wire::upstreams::BoundUpstreams;
 use regency_workload::constraint::Constraint;
 use serde::{Deserialize, Serialize};
 
 use crate::app::App;
+use crate::discovery::NameGrant;
 use crate::instance::instance_of;
 use crate::restore::RestoreReview;
 use crate::revision::Revision;
@@ -42,6 +44,12 @@ pub struct Definition {
     /// The last version that was given whole while the app was held or ran as an orphan.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) confirmed: Option<Version>,
+    /// Its upstreams with their stable ports. Versions of one configuration have the same.
+    #[serde(default, skip_serializing_if = "BoundUpstreams::is_empty")]
+    pub upstreams: BoundUpstreams,
+    /// Absent if it has no labels for routes and nothing was withheld, and before feature level 16.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) names: Option<NameGrant>,
     /// The principal that wrote it.
     #[serde(skip)]
     pub author: Option<String>,
@@ -363,6 +371,30 @@ impl Service {
             up_to_date: up_to_date.copied().unwrap_or(0),
             ..self.instances.counts
         }
+    }
+
+    /// Whether an instance gets new connections, by any name, port or list. One without checks may not listen yet, so it
+    /// waits for the end of its warm-up while those that it replaces still serve.
+    #[must_use]
+    pub fn takes_traffic(&self, instance: &Instance) -> bool {
+        let has_predecessors = || {
+            let mut configs = self.instances.serving_by_config.keys();
+            let counts = self.instances.counts;
+            configs.any(|config| *config != instance.marks.config)
+                || (counts.displaced > 0 && counts.serving > 0)
+        };
+        instance.passes_checks()
+            && (instance.is_warm || instance.marks.has_checks() || !has_predecessors())
+    }
+
+    /// The time between the withdrawal of its instances and their signal, also after its deletion.
+    pub(crate) fn shutdown_delay(&self) -> Option<DurationMs> {
+        let last = self.history.values().rev().find_map(Revision::definition)?;
+        let seconds = last
+            .app
+            .shutdown_delay_seconds
+            .filter(|seconds| *seconds > 0)?;
+        Some(DurationMs::from_secs(seconds.into()))
     }
 
     /// The failures of its newest configuration, if it had any.

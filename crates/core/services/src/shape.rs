@@ -60,6 +60,7 @@ pub(crate) fn beside<'a>(
             .abilities
             .get_or_init(|| abilities::needed_by_task(&task_info::sample(app)))
             .clone(),
+        stable_ports: definition.upstreams.values().map(|it| it.port).collect(),
         count: app.instances as usize,
     };
     let sizes = app

@@ -8,7 +8,7 @@ use regency_resources::Resources;
 use regency_wire::resources::{ResourceFormat, to_wire};
 use regency_wire::v1::container_info::docker_info;
 use regency_wire::v1::{self, TaskInfo, discovery_info};
-use regency_workload::template::{ContainerTemplate, kill_policy, labels};
+use regency_workload::template::{ContainerTemplate, kill_policy, labels, upstream_label};
 
 pub(crate) use self::instance_labels::{InstanceLabels, LABEL_PREFIX, UPGRADE_WARM_UP_SECONDS};
 use crate::Definition;
@@ -54,6 +54,7 @@ impl Launch<'_> {
         });
         let mut all_labels = app.labels.clone();
         all_labels.extend(InstanceLabels::labels(self).chain(self.check_options().label()));
+        all_labels.extend(upstream_label(&self.definition.upstreams));
         TaskInfo {
             name: app.id.host_name(),
             task_id: v1::TaskId {

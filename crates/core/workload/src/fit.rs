@@ -74,6 +74,8 @@ pub struct TaskDemand<'a> {
     pub constraints: &'a [Constraint],
     /// The abilities that their agent must have.
     pub abilities: BTreeSet<Ability>,
+    /// The stable ports that the discovery of their agent must forward.
+    pub stable_ports: Vec<u16>,
     /// The number of tasks that are wanted in all.
     pub count: usize,
 }
@@ -157,6 +159,7 @@ impl<'a> Requirements<'a> {
         {
             return Err(Mismatch::Ability(missing));
         }
+        self.check_discovery(agent)?;
         let usable = self.usable(free);
         let mut resources = Resources::new();
         for (index, wanted) in self.amounts().into_iter().enumerate() {
@@ -171,6 +174,25 @@ impl<'a> Requirements<'a> {
             }
         }
         Ok(resources)
+    }
+
+    fn check_discovery(&self, agent: &Agent) -> Result<(), Mismatch> {
+        let ports = &self.demand.stable_ports;
+        if ports.is_empty() {
+            return Ok(());
+        }
+        if !agent.spec.has_discovery() {
+            return Err(Mismatch::Ability(
+                "Task has upstreams; run 'regency discovery' beside an agent of this release"
+                    .to_owned(),
+            ));
+        }
+        match agent.spec.unbound_ports().find(|port| ports.contains(port)) {
+            Some(port) => Err(Mismatch::Ability(format!(
+                "Task needs the stable port {port}, which 'regency discovery' cannot bind there; stop the program that has it"
+            ))),
+            None => Ok(()),
+        }
     }
 
     /// Reserved resources come first: no other role can use them.

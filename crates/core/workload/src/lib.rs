@@ -7,6 +7,7 @@
 //! | [`schema`], [`json`], [`Error`] | reading of definitions |
 //! | [`template`] | the command and container of a task |
 //! | [`constraint`], [`pattern`], [`fit`], [`explain`] | whether a task fits on an agent, and why it fits on none |
+//! | [`stable_ports`] | the ports that lead to upstreams and VIPs |
 //! | [`preview`] | the effect of a change before it is made |
 //! | [`offers`], [`roles`], [`Call`] | their offers and scheduler calls |
 //! | [`restore`] | the phases after a restore, and the drains that it holds |
@@ -27,6 +28,7 @@ pub mod restore;
 mod rights;
 pub mod roles;
 pub mod schema;
+pub mod stable_ports;
 pub mod store;
 pub mod template;
 

@@ -43,6 +43,16 @@ pub trait Rights {
         true
     }
 
+    /// Whether ACLs separate the principals.
+    fn has_acls(&self) -> bool {
+        false
+    }
+
+    /// Whether the caller may publish routes that concern other hosts than its own.
+    fn may_route_all(&self) -> bool {
+        true
+    }
+
     /// Whether the ACLs let some principal manage such an app or job. A denial is not recorded.
     fn is_allowed_to(&self, _principal: Option<&str>, _app: &RunAs) -> bool {
         true

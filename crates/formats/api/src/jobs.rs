@@ -376,6 +376,9 @@ pub struct AppliedJob {
     /// Whether its schedules are paused.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub paused: bool,
+    /// Its upstreams that lead nowhere.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// The result of defining and starting jobs in one request.

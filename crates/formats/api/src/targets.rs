@@ -1,4 +1,6 @@
-//! The response of [`TARGETS`](crate::routes::TARGETS): masters and agents for Prometheus' HTTP service discovery.
+//! The response of [`TARGETS`](crate::routes::TARGETS): masters, agents and tasks for Prometheus' HTTP service discovery.
+
+use std::collections::BTreeMap;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -59,4 +61,7 @@ pub struct TargetLabels {
         skip_serializing_if = "Option::is_none"
     )]
     pub node: Option<String>,
+    /// For a task, its app, port and labels.
+    #[serde(flatten)]
+    pub of_task: BTreeMap<String, String>,
 }

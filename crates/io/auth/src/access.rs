@@ -282,6 +282,12 @@ impl Access {
         self.0.refusals.list()
     }
 
+    /// Whether there are ACLs, and their refusals take effect.
+    #[must_use]
+    pub fn enforces_acls(&self) -> bool {
+        self.enforces() && self.0.policy.borrow().acls.is_some()
+    }
+
     pub(crate) fn enforces(&self) -> bool {
         self.0.authorization == Authorization::Enforce
     }

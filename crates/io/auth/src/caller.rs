@@ -150,6 +150,12 @@ impl Caller {
         self.policy.acls.as_ref()
     }
 
+    /// See [`Access::enforces_acls`].
+    #[must_use]
+    pub fn is_under_acls(&self) -> bool {
+        self.access.enforces_acls()
+    }
+
     /// Callers of one process with equal principals and revisions get the same decisions.
     #[must_use]
     pub fn revision(&self) -> u64 {

@@ -1,11 +1,13 @@
 //! Writes of jobs: their plans, and the details of a dry run.
 
+use std::cell::LazyCell;
+
 use regency_api::jobs::Applied;
 use regency_jobs::request::{Context, Plan, Request, Subject};
 use regency_jobs::spec::Defaults;
 use regency_state::{FEATURE_LEVEL_TRANSACTIONS, State};
-use regency_workload::Error;
 use regency_workload::store::Store;
+use regency_workload::{Error, stable_ports};
 
 use crate::access::audit;
 use crate::api::spawn_on_read_pool;
@@ -19,12 +21,15 @@ impl RequestContext {
             ..Store::Jobs.into()
         };
         let key = self.request_key();
-        let outcome = self
+        let mut outcome = self
             .write(rules, move |context, base| {
                 plan(&request, &key, context, base)
             })
             .await?;
         self.cx.jobs.changed.notify_one();
+        if let Subject::Jobs(applied) = &mut outcome.result {
+            add_warnings(self, applied, &mut outcome.after);
+        }
         match outcome.result {
             Subject::Jobs(applied) if self.parameters.flag("plan", false)? => {
                 let context = self.clone();
@@ -46,6 +51,8 @@ fn plan(
 ) -> Result<WritePlan<Subject>, Error> {
     let jobs = &context.cx.jobs;
     let catalog = base.jobs();
+    let mut snapshot = base.clone();
+    let apps = LazyCell::new(move || snapshot.services());
     let (wall, is_wall_agreed) = jobs.wall();
     let inputs = Context {
         state: &base.state,
@@ -55,6 +62,8 @@ fn plan(
             role: &jobs.flags.job_role,
             network: jobs.default_network.as_deref(),
         },
+        role_of_app: &|app| apps.role_of(app),
+        stable_ports: context.cx.services.flags.stable_ports,
         limits: jobs.limits,
         now: base.now,
         wall,
@@ -97,6 +106,25 @@ fn plan(
         has_receipt,
         result: subject,
     })
+}
+
+fn add_warnings(context: &RequestContext, applied: &mut Applied, after: &mut PlanBase) {
+    if after
+        .state
+        .documents(stable_ports::KIND.prefix)
+        .next()
+        .is_none()
+    {
+        return;
+    }
+    let jobs = after.jobs();
+    for job in &mut applied.jobs {
+        if let Some(upstreams) = jobs.upstreams_of(&job.id).filter(|it| !it.is_empty()) {
+            job.warnings = after
+                .services()
+                .job_upstream_faults(upstreams, &context.rights);
+        }
+    }
 }
 
 /// Adds the changed fields and a trial placement to the result of a dry run.

@@ -71,7 +71,19 @@ fn encode(asked: &RequestContext, catalog: &Catalog, what: ReadRequest) -> Resul
         }
         ReadRequest::App(id) => {
             let (service, definition) = catalog.app(&id, rights)?;
-            json!({"app": view::app::status(service, definition, Embed { tasks: true, last_failure: true, ..embed })})
+            let mut app = view::app::status(
+                service,
+                definition,
+                Embed {
+                    tasks: true,
+                    last_failure: true,
+                    ..embed
+                },
+            );
+            if let Some(condition) = app.get_mut("condition") {
+                condition["warnings"] = catalog.warnings(definition, rights).into();
+            }
+            json!({"app": app})
         }
         ReadRequest::AppVersions(id) => {
             let versions = catalog.app(&id, rights)?.0.versions();

@@ -23,6 +23,7 @@ pub(in crate::api) async fn answer(
     request: Request,
     context: RequestContext,
 ) -> Result<Response, WorkloadError> {
+    let wants_warnings = context.parameters.flag("warnings", false)?;
     let request = Arc::new(request);
     let planned = Arc::clone(&request);
     let write = context.write(Store::Services, move |context, base| {
@@ -32,10 +33,19 @@ pub(in crate::api) async fn answer(
         result: deployment,
         mut after,
     } = write.await?;
+    let warnings = wants_warnings.then(|| {
+        after
+            .clone()
+            .services()
+            .request_warnings(&deployment, &context.rights)
+    });
     if !context.parameters.is_dry_run()? {
-        return Ok(response(&request, &mut after, &deployment));
+        return Ok(response(&request, &mut after, &deployment, warnings));
     }
     let mut body = json!({"steps": view::deployment::steps(&deployment)});
+    if let Some(warnings) = warnings {
+        body["warnings"] = warnings.into();
+    }
     if context.parameters.flag("plan", false)? {
         let leader = context.leader().await?;
         body["plan"] =
@@ -85,6 +95,7 @@ fn plan(
         idempotency_key: context.idempotency_key(),
         request_id: context.header(REQUEST_ID.as_str()),
         defaults: cx.services.flags.defaults(),
+        stable_ports: cx.services.flags.stable_ports,
         entry_bytes_max: cx.consensus.proposal_bytes_max(),
         deployments_max: cx.services.flags.max_running_deployments.into(),
         now: base.now,
@@ -126,7 +137,12 @@ fn audit_record(request: &Request, deployment: &Deployment) -> (&'static str, St
     (action, object)
 }
 
-fn response(request: &Request, after: &mut PlanBase, deployment: &Deployment) -> Response {
+fn response(
+    request: &Request,
+    after: &mut PlanBase,
+    deployment: &Deployment,
+    warnings: Option<Vec<String>>,
+) -> Response {
     let catalog = LazyCell::new(|| after.services());
     let result = || view::deployment::result(deployment);
     let killed = || view::task::killed(&catalog, deployment);
@@ -134,7 +150,7 @@ fn response(request: &Request, after: &mut PlanBase, deployment: &Deployment) ->
         .changes
         .first()
         .is_some_and(|it| it.action == Action::Start);
-    let (created_in, body) = match request {
+    let (created_in, mut body) = match request {
         Request::CreateApp(_) => (
             Some("apps"),
             view::app::created(&catalog, deployment).unwrap_or_else(result),
@@ -154,6 +170,9 @@ fn response(request: &Request, after: &mut PlanBase, deployment: &Deployment) ->
         Request::Cancel(_) => return StatusCode::ACCEPTED.into_response(),
         _ => (None, result()),
     };
+    if let Some(warnings) = warnings {
+        body["warnings"] = warnings.into();
+    }
     let value = |text: &str| HeaderValue::from_str(text).expect("ids are ASCII");
     let mut response = reply::json(StatusCode::OK, body);
     response

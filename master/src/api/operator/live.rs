@@ -131,6 +131,10 @@ impl OperatorContext for LiveContext {
         self.api.consensus.propose(command).await
     }
 
+    fn services(&self) -> regency_services::Catalog {
+        self.api.services.catalog(&self.api.consensus)
+    }
+
     fn masters(&self) -> Vec<MasterTarget> {
         let members = self.api.consensus.members().members.into_iter();
         let target = |member: MemberView| MasterTarget {

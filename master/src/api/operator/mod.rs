@@ -143,6 +143,11 @@ pub trait OperatorContext: Clone + Send + Sync + 'static {
         command: Command,
     ) -> impl Future<Output = Result<Verdict, ProposeError>> + Send;
 
+    /// The apps of the newest state.
+    fn services(&self) -> regency_services::Catalog {
+        regency_services::Catalog::from_state(&self.state())
+    }
+
     /// The masters of the cluster.
     fn masters(&self) -> Vec<MasterTarget>;
 

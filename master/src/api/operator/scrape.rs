@@ -71,6 +71,8 @@ fn service_gauges(cx: &MasterContext) -> String {
         n_set_aside: report.set_aside.len(),
         n_streams: services.streams.n_taken(),
         events_kept_bytes: services.feed.kept_bytes(),
+        n_endpoint_streams: cx.endpoints.n_followers(),
+        endpoint_changes_bytes: cx.endpoints.kept_bytes(),
     })
 }
 

@@ -1,4 +1,4 @@
-//! The handler of `/regency/targets`: masters and agents for Prometheus' HTTP service discovery
+//! The handler of `/regency/targets`: masters, agents and tasks for Prometheus' HTTP service discovery
 //! (<https://prometheus.io/docs/prometheus/latest/http_sd/>): always the whole list, 200 also for an empty one.
 //!
 //! On any error Prometheus keeps the list that it has, so a master that has not caught up refuses.
@@ -10,6 +10,7 @@ use axum::http::request::Parts;
 use axum::routing::get;
 use regency_api::routes;
 use regency_api::targets::{Target, TargetLabels};
+use regency_endpoints::scrape_targets;
 use regency_state::State as ClusterState;
 use regency_state::model::{Agent, AgentPhase, DrainProgress, OwnedId};
 use regency_wire::content::APPLICATION_JSON;
@@ -20,6 +21,8 @@ use super::consistency::{Parameters, parameters, view};
 use super::error::OperatorError;
 use super::jsonp::to_json;
 use super::reply::{body, with_age};
+use crate::access::permissions::may_view_all_endpoints;
+use crate::api::spawn_on_read_pool;
 
 /// A master as a scrape target, from the Raft membership.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -37,6 +40,7 @@ pub struct MasterTarget {
 enum TargetKind {
     Master,
     Agent,
+    Task,
 }
 
 pub(super) fn routes<C: OperatorContext>(router: Router<C>) -> Router<C> {
@@ -50,6 +54,24 @@ async fn targets<C: OperatorContext>(
     let parameters = parameters(&parts)?;
     let kind = kind(&parameters)?;
     let view = view(&cx, &parts, &parameters).await?;
+    if kind == Some(TargetKind::Task) {
+        let catalog = cx.services();
+        let visible = match may_view_all_endpoints(&cx.caller) {
+            true => catalog.newest_state().clone(),
+            false => view.state.clone(),
+        };
+        let json = spawn_on_read_pool(move || {
+            let targets = visible
+                .tasks()
+                .flat_map(|task| scrape_targets(&catalog, task));
+            to_json(&targets.collect::<Vec<_>>())
+        });
+        let json = json.await.map_err(|error| {
+            tracing::error!(%error, "cannot list tasks");
+            OperatorError::Failed("cannot list the tasks")
+        })?;
+        return Ok(with_age(body(APPLICATION_JSON, json), &view));
+    }
     let mut all = Vec::new();
     if kind != Some(TargetKind::Agent) {
         all.extend(cx.masters().into_iter().map(master_target));
@@ -65,8 +87,9 @@ fn kind(parameters: &Parameters) -> Result<Option<TargetKind>, OperatorError> {
         None => Ok(None),
         Some("master") => Ok(Some(TargetKind::Master)),
         Some("agent") => Ok(Some(TargetKind::Agent)),
+        Some("task") => Ok(Some(TargetKind::Task)),
         Some(other) => Err(OperatorError::Malformed(format!(
-            "'kind' is 'master' or 'agent', not '{other}'"
+            "'kind' is 'master', 'agent' or 'task', not '{other}'"
         ))),
     }
 }
@@ -100,7 +123,7 @@ fn agent_targets(state: &ClusterState) -> impl Iterator<Item = Target> {
                 .map(str::to_owned),
             agent_state: Some(condition(agent).to_owned()),
             agent_faults: Some(agent.spec.faults().collect::<Vec<_>>().join(",")),
-            node: None,
+            ..TargetLabels::default()
         },
     })
 }

@@ -69,7 +69,7 @@ fn masters(api: &mut RouteTable) {
         "GET /regency/targets list_targets",
         "List what Prometheus is to scrape",
     )
-    .query::<String>("kind", "master or agent.")
+    .query::<String>("kind", "master, agent or task; by default the first two.")
     .returns::<Vec<Target>>(200);
     api.add("GET /regency/snapshot save_snapshot", "Download a backup")
         .axum_handler(admin::snapshot::get)

@@ -1,5 +1,6 @@
 //! The routes of Marathon's `/v2`.
 
+use regency_api::endpoints::EndpointList;
 use regency_api::plan::{ChangePlan, VersionList};
 use regency_api::scaling::AutoscaleStatus;
 use regency_api::volumes::VolumeList;
@@ -15,11 +16,11 @@ use serde_json::json;
 
 use super::table::RouteEffect::Action;
 use super::table::{Route, RouteTable, TEXT};
-use crate::access::route::RouteAccess::Workload;
+use crate::access::route::RouteAccess::{Endpoints, Workload};
 use crate::api::marathon::read::{self, ReadRequest};
 use crate::api::marathon::{self, events, queue, write};
 use crate::api::workload::RequestContext;
-use crate::api::{scaling, versions, volumes};
+use crate::api::{endpoints, scaling, versions, volumes};
 
 /// The definition of a group, or a change of it.
 #[derive(JsonSchema)]
@@ -86,7 +87,12 @@ impl Route {
     }
 
     fn deploys(&mut self) -> &mut Self {
-        self.returns::<DeploymentResult<'_>>(200).plans()
+        self.returns::<DeploymentResult<'_>>(200)
+            .plans()
+            .query::<bool>(
+                "warnings",
+                "Also return the upstreams that lead nowhere, and the labels without effect.",
+            )
     }
 
     fn merges(&mut self) -> &mut Self {
@@ -349,6 +355,19 @@ fn deployments(api: &mut RouteTable) {
     .handler(queue::reset_delay)
     .effect(Action)
     .returns_nothing(204);
+    api.add(
+        "GET /regency/endpoints list_endpoints",
+        "List or follow the addresses of tasks",
+    )
+    .handler(endpoints::get)
+    .access(Endpoints)
+    .query::<String>("app", "Only those of this app.")
+    .query::<bool>(
+        "follow",
+        "One list on each line: a complete one, then changes.",
+    )
+    .returns::<EndpointList>(200)
+    .returns_media(200, endpoints::NDJSON);
     api.add("GET /v2/events stream_events", "Follow events")
         .handler(events::stream)
         .query::<Vec<String>>("event_type", "Only these.")

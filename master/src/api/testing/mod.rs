@@ -159,6 +159,7 @@ impl TestMaster {
             ..LeaderConfig::new(&flags, regency_allocator::Options::default())
         };
         let cx = MasterContext::from(MasterComponents {
+            endpoints: crate::endpoints::EndpointFeed::new(&flags.services),
             consensus: consensus.clone(),
             leader: leader.clone(),
             gate: consensus.gate(),

@@ -7,6 +7,7 @@ mod budget;
 mod checkpoint;
 mod conditions;
 mod data;
+mod discovery;
 mod exclusivity;
 mod faultless;
 mod guarantees;
@@ -62,6 +63,11 @@ impl Finding {
 pub(super) fn all(profile: Profile) -> Vec<Box<dyn Checker>> {
     let of_profile: Box<dyn Checker> = match profile {
         Profile::Mixed | Profile::Databases | Profile::Contention => return common(),
+        Profile::Discovery => {
+            let mut all = common();
+            all.push(Box::<discovery::DiscoveryChecker>::default());
+            return all;
+        }
         Profile::Workflows => {
             return vec![
                 Box::new(isolation::IsolationChecker),

@@ -110,6 +110,7 @@ impl RestChecker {
                     && it.writes.is_empty()
                     && it.accepts.is_empty()
                     && it.kills.is_empty()
+                    && it.withdrawals.is_empty()
                     && it.acknowledgements.is_empty()
             }
             _ => false,

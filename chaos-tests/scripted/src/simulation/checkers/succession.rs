@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use regency_state::{ClaimChange, Command, KillTask};
+use regency_state::{ClaimChange, Command};
+use regency_types::TaskKey;
 
 use super::{Checker, Event, Order, require};
 use crate::CheckResult;
@@ -37,10 +38,16 @@ impl Checker for SuccessionChecker {
                 self.exempt.extend(spared.map(|(_, it)| it.pid));
             }
             Event::Committing(Command::KillTask(kill)) => {
-                self.check(world, std::slice::from_ref(kill), &[])?;
+                self.check(world, &[&kill.task], &[])?;
             }
             Event::Committing(Command::Transaction(it)) => {
-                self.check(world, &it.kills, &it.claims)?;
+                let kills = it.kills.iter().map(|kill| &kill.task);
+                let withdrawals = it.withdrawals.iter().map(|withdrawal| &withdrawal.task);
+                self.check(
+                    world,
+                    &kills.chain(withdrawals).collect::<Vec<_>>(),
+                    &it.claims,
+                )?;
             }
             _ => {}
         }
@@ -49,10 +56,10 @@ impl Checker for SuccessionChecker {
 }
 
 impl SuccessionChecker {
-    fn check(&self, world: &World, kills: &[KillTask], claims: &[ClaimChange]) -> CheckResult {
+    fn check(&self, world: &World, kills: &[&TaskKey], claims: &[ClaimChange]) -> CheckResult {
         let victims: Vec<_> = world
             .processes()
-            .filter(|(_, process)| kills.iter().any(|it| it.task == process.launch.task))
+            .filter(|(_, process)| kills.contains(&&process.launch.task))
             .collect();
         for victim @ (machine, process) in &victims {
             if self.exempt.contains(&process.pid) || !needs_room(world, victim, &victims) {

@@ -138,6 +138,7 @@ impl Generator {
             over_percent,
             has_check: self.rng.chance(65),
             is_unique_per_host: name == AppName::Web && self.rng.chance(10),
+            uses_discovery: false,
             depends_on_db: false,
             rolls_back: false,
             replaces_unreachable: false,

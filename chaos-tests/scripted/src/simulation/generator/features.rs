@@ -209,6 +209,7 @@ impl Generator {
             },
             has_check,
             is_unique_per_host: is_stateless && self.rng.chance(15),
+            uses_discovery: false,
             depends_on_db: name != AppName::Db && self.rng.chance(20),
             rolls_back: self.rng.chance(15),
             replaces_unreachable: self.rng.chance(25),

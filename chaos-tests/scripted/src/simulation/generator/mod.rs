@@ -9,7 +9,7 @@ mod workflows;
 use regency_testkit::Rng;
 
 use super::profile::Profile;
-use super::step::{ScheduleStep, Step};
+use super::step::{AppStep, ScheduleStep, Step};
 
 const SCHEDULE_STEPS: [ScheduleStep; 4] = [
     ScheduleStep::Pause,
@@ -22,6 +22,7 @@ pub(super) fn steps(profile: Profile, seed: u64) -> Vec<Step> {
     let mut rng = Rng::new(seed);
     match profile {
         Profile::Mixed => features::mixed(rng),
+        Profile::Discovery => with_discovery(features::mixed(rng)),
         Profile::Databases => features::databases(rng),
         Profile::Contention => contention::steps(rng),
         Profile::Preemption => pools::preemption(&mut rng),
@@ -31,6 +32,15 @@ pub(super) fn steps(profile: Profile, seed: u64) -> Vec<Step> {
         Profile::DamagedApps => damaged_apps::steps(&mut rng),
         Profile::Workflows => workflows::steps(&mut rng, true),
     }
+}
+
+fn with_discovery(mut steps: Vec<Step>) -> Vec<Step> {
+    for step in &mut steps {
+        if let Step::App(_, AppStep::Apply(apps) | AppStep::ApplyGroup(apps)) = step {
+            apps.iter_mut().for_each(|app| app.uses_discovery = true);
+        }
+    }
+    steps
 }
 
 /// The history of a seed without backfills, pauses, floods and the broken job of `mixed`. Seeds that once broke a rule

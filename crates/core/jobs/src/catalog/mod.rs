@@ -2,6 +2,7 @@
 
 mod advance;
 mod orphans;
+mod upstreams;
 
 use std::sync::Arc;
 

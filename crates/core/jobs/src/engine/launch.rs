@@ -97,6 +97,7 @@ pub(super) fn launch(
         );
         let launch = Launch {
             job: &definition.job,
+            upstreams: &definition.upstreams,
             run: &run,
             attempt: &attempt,
             agent: offer.agent.id.as_str(),

@@ -111,7 +111,8 @@ impl Queue {
 
 pub(crate) fn shape(definition: &Definition) -> Shape {
     let spec = &definition.job.run;
-    let abilities = abilities::to_names(definition.needed_abilities());
+    let mut abilities = abilities::to_names(definition.needed_abilities());
+    abilities.extend(definition.upstreams.values().map(|it| it.port.to_string()));
     let all = json!([
         definition.author,
         spec.user,

@@ -4,8 +4,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use regency_api::jobs::{Applied, AppliedJob, Stopped};
+use regency_wire::upstreams::BoundUpstreams;
 use regency_workload::Error;
 use regency_workload::pattern::PatternBudget;
+use regency_workload::stable_ports::{PortTable, role_of_missing_app};
 use serde_json::Value;
 
 use super::{Planner, Subject};
@@ -55,7 +57,7 @@ impl Planner<'_> {
             self.workflow_jobs(&job.id)
                 .iter()
                 .try_for_each(|it| self.authorize_stop(it))?;
-            let jobs = vec![self.write(job, before.author.as_deref())];
+            let jobs = vec![self.write(job, before.upstreams.clone(), before.author.as_deref())];
             return Ok(Subject::Jobs(Applied {
                 jobs,
                 plan: Vec::new(),
@@ -85,8 +87,11 @@ impl Planner<'_> {
         }
         let jobs = jobs
             .iter()
-            .map(|job| self.write(job, self.cx.rights.principal()))
-            .collect();
+            .map(|job| {
+                let upstreams = self.bind_upstreams(job)?;
+                Ok(self.write(job, upstreams, self.cx.rights.principal()))
+            })
+            .collect::<Result<_, Error>>()?;
         self.admit()?;
         Ok(Subject::Jobs(Applied {
             jobs,
@@ -161,11 +166,47 @@ impl Planner<'_> {
         graph.validate(job, &workflow)
     }
 
-    fn write(&mut self, job: &JobSpec, author: Option<&str>) -> AppliedJob {
+    fn bind_upstreams(&mut self, job: &JobSpec) -> Result<BoundUpstreams, Error> {
+        if job.run.upstreams.is_empty() {
+            return Ok(BoundUpstreams::new());
+        }
+        let cx = self.cx;
+        Error::require_level(
+            "'upstreams'",
+            regency_state::FEATURE_LEVEL_DISCOVERY,
+            cx.state.feature_level(),
+        )?;
+        let before = self.catalog.definition(&job.id).map(|it| &it.upstreams);
+        let own_role = job.run.roles().first().filter(|_| cx.rights.has_acls());
+        let ports = self.ports.get_or_insert_with(|| PortTable::read(cx.state));
+        ports.bind(
+            &job.run.upstreams,
+            cx.stable_ports,
+            cx.rights.principal(),
+            |app| {
+                (cx.role_of_app)(app).unwrap_or_else(|| {
+                    role_of_missing_app(cx.state, app, before, own_role.map(String::as_str))
+                })
+            },
+        )
+    }
+
+    fn write(
+        &mut self,
+        job: &JobSpec,
+        upstreams: BoundUpstreams,
+        author: Option<&str>,
+    ) -> AppliedJob {
         let before = self.catalog.definition(&job.id);
         let change = match before {
             None => "created",
-            Some(it) if it.job == *job && it.author.as_deref() == author => "unchanged",
+            Some(it)
+                if it.job == *job
+                    && it.upstreams == upstreams
+                    && it.author.as_deref() == author =>
+            {
+                "unchanged"
+            }
             Some(_) => "changed",
         };
         if change == "unchanged" {
@@ -175,6 +216,7 @@ impl Planner<'_> {
                 author: author.map(str::to_owned),
                 version: self.draft.head(),
                 job: job.clone(),
+                upstreams,
                 request: self.digest.clone(),
                 ..Definition::default()
             });

@@ -15,6 +15,7 @@ use regency_api::jobs::{Applied, AppliedJob, Backfill, Backfilled, Stopped, Subm
 use regency_api::pools::BudgetSettings;
 use regency_state::{DocumentWrite, FEATURE_LEVEL_PIPELINES, State};
 use regency_types::{ClusterTime, WallTime};
+use regency_workload::stable_ports::{PortRange, PortTable};
 use regency_workload::{Error, Rights};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -83,6 +84,10 @@ pub struct Context<'a> {
     pub idempotency_key: Option<&'a str>,
     /// For jobs that do not say.
     pub defaults: Defaults<'a>,
+    /// The role of an app that exists.
+    pub role_of_app: &'a dyn Fn(&str) -> Option<String>,
+    /// The range of new stable ports.
+    pub stable_ports: PortRange,
     /// The limits of the store.
     pub limits: Limits,
     /// Cluster time.
@@ -130,6 +135,8 @@ struct Planner<'a> {
     digest: Option<String>,
     /// The jobs of the request, as they will be stored.
     definitions: Vec<Arc<Definition>>,
+    /// Read for the first job with upstreams.
+    ports: Option<PortTable<'a>>,
 }
 
 impl Request {
@@ -149,6 +156,7 @@ impl Request {
             cx,
             catalog,
             definitions: Vec::new(),
+            ports: None,
             draft: Draft::new(
                 catalog,
                 if catalog.is_used() {
@@ -182,10 +190,11 @@ impl Request {
             Self::SetBudget(principal, settings) => planner.set_budget(principal, settings),
             Self::RemoveBudget(principal) => planner.remove_budget(principal),
         }?;
-        Ok(Plan {
-            subject,
-            writes: planner.draft.into_writes(),
-        })
+        let mut writes = planner.draft.into_writes();
+        if let Some(ports) = planner.ports.filter(|_| !writes.is_empty()) {
+            writes.extend(ports.into_writes());
+        }
+        Ok(Plan { subject, writes })
     }
 
     /// Its name in the audit trail. Submissions have none: they would displace all else, and a run names its submitter.

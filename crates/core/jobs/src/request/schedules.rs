@@ -77,6 +77,7 @@ impl<'a> Planner<'a> {
             change: change.to_owned(),
             next,
             paused,
+            warnings: Vec::new(),
         }
     }
 

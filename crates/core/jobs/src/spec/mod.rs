@@ -12,7 +12,7 @@ mod validate;
 
 use regency_workload::template::{
     Artifact, CommandTemplate, Docker, Environment, Labels, Network, SecretReference,
-    SecretSources, VolumeMode,
+    SecretSources, Upstreams, VolumeMode,
 };
 use regency_workload::{RunAs, framework};
 use schemars::JsonSchema;
@@ -244,6 +244,10 @@ pub(crate) struct RunSpec {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(extend("x-metronome" = false))]
     pub(crate) remove_after_seconds: Option<u32>,
+    /// Ports of apps, as `APP:PORT`, which its tasks reach at `NAME_HOST` and `NAME_PORT`.
+    #[serde(skip_serializing_if = "Upstreams::is_empty")]
+    #[schemars(extend("x-metronome" = false))]
+    pub(crate) upstreams: Upstreams,
 }
 
 impl Default for RunSpec {
@@ -281,6 +285,7 @@ impl Default for RunSpec {
             gang_start_seconds: None,
             bid: None,
             remove_after_seconds: None,
+            upstreams: Upstreams::default(),
         }
     }
 }

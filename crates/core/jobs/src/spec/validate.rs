@@ -104,6 +104,13 @@ fn schedules(job: &JobSpec, before: Option<&JobSpec>, now: WallTime, wrong: &mut
 fn run(run: &RunSpec, wrong: &mut Violations) {
     run.command().validate("/artifacts", wrong);
     run.env.validate(wrong);
+    run.upstreams.validate(&run.env, wrong);
+    if run.gang.is_some() && run.upstreams.targets().any(|(name, _)| name == "MASTER") {
+        wrong.add(
+            "/upstreams/MASTER",
+            "sets MASTER_PORT, which a gang needs; choose another name",
+        );
+    }
     run.secrets.validate(run.secret_uses(), wrong);
     if let (true, Err(error)) = (run.pools.is_empty(), role::validate(&run.role)) {
         wrong.add("/role", error);

@@ -18,7 +18,9 @@ mod validate;
 use std::collections::BTreeMap;
 
 use regency_workload::framework;
-use regency_workload::template::{Artifact, CommandTemplate, Environment, SecretSources};
+use regency_workload::template::{
+    Artifact, CommandTemplate, Environment, SecretSources, Upstreams,
+};
 pub(crate) use regency_workload::template::{Containerizer, Labels, Network, NetworkMode};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -29,7 +31,7 @@ pub(crate) use self::container::Container;
 use self::port::PortDefinition;
 pub use self::port::SERVICE_PORTS;
 pub use self::read::Defaults;
-pub(crate) use self::read::read;
+pub(crate) use self::read::{read, with_kept_fields};
 pub(crate) use self::service_ports::ServicePorts;
 use crate::{PathId, RunAs};
 
@@ -39,6 +41,9 @@ const SINGLE_INSTANCE_LABEL: &str = "MARATHON_SINGLE_INSTANCE_APP";
 const MIN_UPTIME_LABEL: &str = "REGENCY_MIN_UPTIME_SECONDS";
 /// The deadline of an upgrade; see [`crate::auto_rollback`].
 pub const ROLLBACK_AFTER_LABEL: &str = "REGENCY_ROLLBACK_AFTER_SECONDS";
+
+/// Fields that Marathon lacks. Its clients do not see them, so only `null` removes them.
+pub const KEPT_FIELDS: [&str; 2] = ["upstreams", "shutdownDelaySeconds"];
 
 /// The definition of an app: what to run, how many instances, and where.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -84,6 +89,9 @@ pub struct App {
     /// The stored secrets that its variables, files and image refer to.
     #[serde(skip_serializing_if = "SecretSources::is_empty")]
     pub(crate) secrets: SecretSources,
+    /// Ports of other apps, as `APP:PORT`, which its tasks reach at `NAME_HOST` and `NAME_PORT`.
+    #[serde(skip_serializing_if = "Upstreams::is_empty")]
+    pub(crate) upstreams: Upstreams,
     /// Empty or `//cmd`; custom executors are refused.
     pub(crate) executor: String,
     /// Files to download into each sandbox.
@@ -120,6 +128,9 @@ pub struct App {
     pub(crate) backoff_factor: f64,
     /// The longest delay after failures.
     pub(crate) max_launch_delay_seconds: f64,
+    /// The time between an instance's withdrawal from names and routes, and its SIGTERM.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) shutdown_delay_seconds: Option<u32>,
     /// The time between SIGTERM and SIGKILL.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) task_kill_grace_period_seconds: Option<u32>,
@@ -150,6 +161,7 @@ impl Default for App {
             dependencies: Vec::new(),
             env: Environment::default(),
             secrets: SecretSources::default(),
+            upstreams: Upstreams::default(),
             executor: String::new(),
             fetch: Vec::new(),
             resource_limits: BTreeMap::new(),
@@ -165,6 +177,7 @@ impl Default for App {
             backoff_seconds: 1.0,
             backoff_factor: 1.15,
             max_launch_delay_seconds: 300.0,
+            shutdown_delay_seconds: None,
             task_kill_grace_period_seconds: None,
             kill_selection: KillSelection::YoungestFirst,
             upgrade_strategy: UpgradeStrategy::default(),
@@ -203,8 +216,13 @@ impl App {
             == Self {
                 instances,
                 autoscale: self.autoscale.clone(),
+                shutdown_delay_seconds: self.shutdown_delay_seconds,
                 ..other.clone()
             }
+    }
+
+    pub(crate) fn uses_discovery_fields(&self) -> bool {
+        !self.upstreams.is_empty() || self.shutdown_delay_seconds.is_some()
     }
 
     pub(crate) fn rollback_after_seconds(&self) -> Option<u16> {
@@ -215,10 +233,11 @@ impl App {
         self.labels.get(MIN_UPTIME_LABEL)?.parse().ok()
     }
 
-    /// Equal for apps that differ only in their counts.
+    /// Equal for apps that differ only in their counts and shutdown delays.
     pub(crate) fn config_digest(&self) -> u64 {
         let config = Self {
             instances: 0,
+            shutdown_delay_seconds: None,
             autoscale: None,
             ..self.clone()
         };

@@ -1,5 +1,6 @@
 //! Parsing of the JSON in a request into a complete, valid app definition.
 
+use std::borrow::Cow;
 use std::sync::LazyLock;
 
 use regency_workload::Violations;
@@ -9,8 +10,8 @@ use regency_workload::schema::field_schemas;
 use serde_json::{Value, json};
 
 use super::{
-    App, Network, NetworkMode, UnreachableStrategy, UnreachableTimeouts, UpgradeStrategy,
-    container, legacy, schema, validate,
+    App, KEPT_FIELDS, Network, NetworkMode, UnreachableStrategy, UnreachableTimeouts,
+    UpgradeStrategy, container, legacy, schema, validate,
 };
 use crate::{Error, PathId};
 
@@ -20,6 +21,8 @@ static OPTIONAL: LazyLock<Vec<String>> = LazyLock::new(|| {
     field_schemas::<App>()
         .map(|(name, _)| name)
         .filter(|name| defaults.get(name).is_none())
+        // Stored files may have a field of their own that is like one of these.
+        .filter(|name| !KEPT_FIELDS.contains(&name.as_str()))
         // These names are tried at every depth, where keys such as `secret` are no slips.
         .filter(|name| !["check", "secrets", "tty"].contains(&name.as_str()))
         .chain(["portMappings".to_owned()])
@@ -75,9 +78,12 @@ pub(crate) fn read(
     for (key, value) in &given {
         merged[key] = value.clone();
     }
+    for field in KEPT_FIELDS.into_iter().chain(["autoscale"]) {
+        if let (Some(Value::Null), Some(fields)) = (body.get(field), merged.as_object_mut()) {
+            fields.remove(field);
+        }
+    }
     let mut app: App = deserialize_with_path(&merged)?;
-    app.autoscale
-        .take_if(|_| body.get("autoscale").is_some_and(Value::is_null));
     if app.network_mode() != NetworkMode::Host && !given.contains_key("portDefinitions") {
         app.port_definitions = None;
     }
@@ -98,6 +104,21 @@ pub(crate) fn read(
     wrong.into_result()?;
     validate::task(&app)?;
     Ok(app)
+}
+
+/// A body with those of the [`KEPT_FIELDS`] of the stored app that it does not mention.
+pub(crate) fn with_kept_fields<'a>(body: &'a Value, stored: Option<&App>) -> Cow<'a, Value> {
+    let mut body = Cow::Borrowed(body);
+    let Some(stored) = stored.filter(|it| it.uses_discovery_fields()) else {
+        return body;
+    };
+    let mut stored = json!(stored);
+    if let Some(fields) = body.to_mut().as_object_mut() {
+        for field in KEPT_FIELDS {
+            fields.entry(field).or_insert(stored[field].take());
+        }
+    }
+    body
 }
 
 /// Fills in the defaults that depend on other fields.

@@ -29,6 +29,7 @@ fn command(app: &App, wrong: &mut Violations) {
         wrong.add("/executor", "custom executors are not supported");
     }
     app.env.validate(wrong);
+    app.upstreams.validate(&app.env, wrong);
     app.secrets.validate(app.secret_uses(), wrong);
     for name in app
         .labels
@@ -46,6 +47,12 @@ fn numbers(app: &App, wrong: &mut Violations) {
         ("/cpus", app.cpus, 0.0, most),
         ("/mem", app.mem, 0.0, most),
         ("/disk", app.disk, 0.0, most),
+        (
+            "/shutdownDelaySeconds",
+            app.shutdown_delay_seconds.unwrap_or(0).into(),
+            0.0,
+            3600.0,
+        ),
         ("/backoffSeconds", app.backoff_seconds, 0.0, YEAR),
         ("/backoffFactor", app.backoff_factor, 1.0, YEAR),
         (

@@ -20,6 +20,7 @@ use crate::{Deployment, Instance, PathId, Service};
 impl Catalog {
     /// Makes this the catalog of a later state. It costs nothing in a cluster without services.
     pub fn advance(&mut self, state: &State) {
+        self.newest_state = state.clone();
         self.feature_level = state.feature_level();
         self.term = state.term().map_or(0, |it| it.term.0);
         let may_have_orphans = state.ancestors().next().is_some();
@@ -186,6 +187,11 @@ impl Catalog {
                     service.apply_scaled_count();
                 });
                 self.service_ports.reserve(&self.service_ports_of(&id));
+                match self.definition(&id).cloned() {
+                    Some(newest) if newest.version > version => {}
+                    Some(newest) => newest.claim_names(&mut self.names),
+                    None => self.names.remove(id.as_str()),
+                }
                 let service = self
                     .services
                     .get(&id)
@@ -327,6 +333,12 @@ impl Catalog {
             false => self.unacknowledged.remove(key),
         };
         let id = &key.task;
+        if let Some(due) = before.and_then(|task| task.signal_at()) {
+            self.withdrawn.remove(&(due, id.clone()));
+        }
+        if let Some(due) = after.and_then(|task| task.signal_at()) {
+            self.withdrawn.insert((due, id.clone()));
+        }
         if let Some(end) = self.instances.get(id).and_then(|it| it.warm_up_end()) {
             self.warming.remove(&(end, id.clone()));
         }

@@ -14,12 +14,13 @@ mod roles;
 mod rollout;
 mod vacancy;
 mod waiting;
+mod withdrawal;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use regency_planner::{Assignments, Stop};
-use regency_state::DocumentWrite;
+use regency_state::{DocumentWrite, Transaction};
 use regency_types::{AgentId, ClusterTime, WallTime};
 use regency_workload::Call;
 use regency_workload::framework;
@@ -68,6 +69,8 @@ pub struct Round {
     pub calls: Vec<Call>,
     /// Kills that are each committed in one `Transaction` with the claim for a successor.
     pub stops: Vec<Stop>,
+    /// Entries that withdraw instances, some with the claim for a successor.
+    pub withdrawals: Vec<Transaction>,
     /// One write of documents, unless it is empty.
     pub writes: Vec<DocumentWrite>,
     /// Whether any entry is needed, because the time in it ends the warm-up of an instance, or expunges one.
@@ -82,6 +85,7 @@ impl Round {
     pub fn is_empty(&self) -> bool {
         self.calls.is_empty()
             && self.stops.is_empty()
+            && self.withdrawals.is_empty()
             && self.writes.is_empty()
             && !self.needs_entry
     }
@@ -199,6 +203,7 @@ impl Engine {
                     .is_some_and(|(due, _)| *due <= inputs.now),
             ..Round::default()
         };
+        withdrawal::delay_kills(inputs, &mut round);
         cleanup::add_writes(inputs, index, &mut round);
         self.apps = apps;
         round

@@ -118,6 +118,10 @@ impl Draft<'_> {
             role: enforced.as_deref().unwrap_or(self.cx.defaults.role),
             ..self.cx.defaults
         };
+        if base.is_none() || given.contains_key("labels") {
+            self.relabelled.insert(id.clone());
+        }
+        let body = &app::with_kept_fields(body, self.catalog.definition(id).map(|it| &it.app));
         let app = app::read(id, group, body, base, defaults, &mut self.patterns)?;
         // A request that changes nothing but the count would be ignored.
         if base.is_some_and(|it| it.instances != app.instances && it.has_config_of(&app))

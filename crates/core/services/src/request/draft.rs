@@ -6,7 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use regency_api::plan::VersionOutcome;
 use regency_api::short_id;
-use regency_state::{FEATURE_LEVEL_AUTOSCALING, FEATURE_LEVEL_ORPHANS, FEATURE_LEVEL_SECRETS};
+use regency_routing::NameRegistry;
+use regency_state::{
+    FEATURE_LEVEL_AUTOSCALING, FEATURE_LEVEL_DISCOVERY, FEATURE_LEVEL_ORPHANS,
+    FEATURE_LEVEL_SECRETS,
+};
 use regency_workload::pattern::PatternBudget;
 
 use super::Context;
@@ -35,6 +39,10 @@ pub(super) struct Draft<'a> {
     pub(super) destroys_volumes: bool,
     /// Apps that it defines whole, and that are under review or run as orphans.
     pub(super) confirmed: BTreeSet<PathId>,
+    /// Apps whose labels the request gives.
+    pub(super) relabelled: BTreeSet<PathId>,
+    /// The claimed names, with those of this request.
+    pub(super) names: NameRegistry,
     /// Groups of other principals to which the caller was found to be allowed to add apps.
     pub(super) shared_groups: BTreeSet<PathId>,
     /// Set if the request is an automatic rollback.
@@ -74,6 +82,8 @@ impl<'a> Draft<'a> {
             is_rollback: false,
             destroys_volumes: false,
             confirmed: BTreeSet::new(),
+            relabelled: BTreeSet::new(),
+            names: catalog.names.clone(),
             shared_groups: BTreeSet::new(),
             rollback_reason: None,
             is_authorized: Cell::new(false),
@@ -154,6 +164,13 @@ impl<'a> Draft<'a> {
         if !app.secrets.is_empty() || app.secret_uses().next().is_some() {
             Error::require_level("a secret", FEATURE_LEVEL_SECRETS, catalog.feature_level)?;
         }
+        if app.uses_discovery_fields() {
+            Error::require_level(
+                "'upstreams' or 'shutdownDelaySeconds'",
+                FEATURE_LEVEL_DISCOVERY,
+                catalog.feature_level,
+            )?;
+        }
         self.keep_count(&mut app)?;
         app.assign_service_ports(&self.former_service_ports(&app.id), &mut self.service_ports)?;
         let unchanged = before
@@ -175,6 +192,7 @@ impl<'a> Draft<'a> {
             .or(unchanged)
             .or_else(still_serving)
             .unwrap_or(version);
+        let names = self.grant_names(&app);
         if let Some(before) = before {
             // After the backup it may have been created again, with other volumes.
             let mut sets = service.iter().flat_map(|it| it.volumes.values());
@@ -184,6 +202,7 @@ impl<'a> Draft<'a> {
             // Another author takes the app over, which matters once the first has lost its rights.
             if before.app == app
                 && before.config == config
+                && before.names.clone().unwrap_or_default() == names.clone().unwrap_or_default()
                 && before.author == self.record.author
                 && !is_confirmed
             {
@@ -208,6 +227,7 @@ impl<'a> Draft<'a> {
                 version,
                 config,
                 created,
+                names,
                 number: Some(previous_number.unwrap_or(0) + 1),
                 previous_outcome,
                 confirmed: is_confirmed
@@ -308,6 +328,7 @@ impl<'a> Draft<'a> {
     pub(super) fn delete(&mut self, id: &PathId) -> Result<(), Error> {
         if self.catalog.definition(id).is_some() {
             self.claim(id)?;
+            self.names.remove(id.as_str());
             self.apps.insert(id.clone(), None);
         }
         self.check_count()

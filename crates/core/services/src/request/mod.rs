@@ -2,6 +2,7 @@
 
 mod apps;
 mod dependencies;
+mod discovery;
 mod draft;
 mod group_rights;
 mod groups;
@@ -11,6 +12,7 @@ mod seal;
 
 use regency_state::DocumentWrite;
 use regency_types::{ClusterTime, WallTime};
+use regency_workload::stable_ports::PortRange;
 use serde::Serialize;
 use serde_json::Value;
 
@@ -94,6 +96,8 @@ pub struct Context<'a> {
     pub request_id: Option<&'a str>,
     /// For apps that do not say.
     pub defaults: Defaults<'a>,
+    /// The range of new stable ports.
+    pub stable_ports: PortRange,
     /// Size of the largest log entry.
     pub entry_bytes_max: usize,
     /// Maximum number of concurrent deployments.

@@ -30,7 +30,9 @@ impl Draft<'_> {
             });
         }
         self.check_deployment_slot()?;
-        let writes = self.writes();
+        let ports = self.bind_upstreams()?;
+        let mut writes = self.writes();
+        writes.extend(ports);
         self.check_size(&writes)?;
         Ok(Plan {
             deployment: self.record,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use regency_wire::v1::CommandInfo;
-use regency_workload::template::Environment;
+use regency_workload::template::{Environment, upstream_variables};
 
 use super::{Launch, comma_separated};
 use crate::app::NetworkMode;
@@ -76,6 +76,7 @@ impl Launch<'_> {
             set("PORT", first);
             set("PORTS", &comma_separated(numbers.iter()));
         }
+        all.extend(upstream_variables(&self.definition.upstreams));
         let mut all = Environment::from(all);
         all.0.extend(app.env.0.clone());
         all

@@ -1,5 +1,6 @@
 //! The task labels that mark a task as an instance of an app. Running tasks keep them, so they are a stored format.
 
+use regency_wire::upstreams::{self, BoundUpstreams};
 use regency_wire::v1::TaskInfo;
 
 use super::{Launch, comma_separated};
@@ -28,6 +29,7 @@ pub(crate) struct InstanceLabels {
     /// The HTTP status codes that mean ready; none without a readiness check.
     pub(crate) ready_codes: Vec<u16>,
     pub(crate) has_health_check: bool,
+    pub(crate) upstreams: BoundUpstreams,
     warm_up_seconds: Option<u16>,
 }
 
@@ -62,7 +64,7 @@ impl InstanceLabels {
         set.map(|(name, value)| (format!("{LABEL_PREFIX}{name}"), value))
     }
 
-    fn has_checks(&self) -> bool {
+    pub(crate) fn has_checks(&self) -> bool {
         self.has_health_check || !self.ready_codes.is_empty()
     }
 
@@ -99,6 +101,7 @@ impl InstanceLabels {
             service_ports: numbers("service_ports")?,
             ready_codes: numbers("ready")?,
             has_health_check: task.health_check.is_some(),
+            upstreams: upstreams::from_task(task).ok()?,
             warm_up_seconds: numbers("uptime")?.first().copied(),
         })
     }

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use super::bodies::{AppDefinition, AppStatus, DeploymentId, ReadinessResult, VersionInfo};
 use super::condition::condition;
 use super::{LabelSelector, task};
+use crate::app::KEPT_FIELDS;
 use crate::{Catalog, Counts, Definition, Instance, PathId, Rights, Service};
 
 /// The optional parts of an app's JSON, beside its counts and deployments.
@@ -21,7 +22,7 @@ pub struct Embed {
     pub last_failure: bool,
     /// `taskStats`, with the ages at this time.
     pub stats: Option<WallTime>,
-    /// `condition` at this time and `autoscale`, which Marathon lacks.
+    /// `condition` at this time and the fields that Marathon lacks.
     pub condition: Option<WallTime>,
 }
 
@@ -88,7 +89,7 @@ pub fn list(catalog: &Catalog, rights: &dyn Rights, filter: &Filter, embed: Embe
 /// One version of an app.
 #[must_use]
 pub fn definition(definition: &Definition) -> Value {
-    without_autoscale(json!(definition_body(definition)))
+    without_added_fields(json!(definition_body(definition)))
 }
 
 fn definition_body(definition: &Definition) -> AppDefinition<'_> {
@@ -102,10 +103,12 @@ fn definition_body(definition: &Definition) -> AppDefinition<'_> {
     }
 }
 
-/// Marathon's Python client could not list any app with that field.
-fn without_autoscale(mut app: Value) -> Value {
+/// Marathon's Python client could not list any app with a field that Marathon lacks.
+fn without_added_fields(mut app: Value) -> Value {
     if let Some(fields) = app.as_object_mut() {
-        fields.remove("autoscale");
+        for field in KEPT_FIELDS.into_iter().chain(["autoscale"]) {
+            fields.remove(field);
+        }
     }
     app
 }
@@ -137,7 +140,7 @@ pub fn status(service: &Service, newest: &Definition, embed: Embed) -> Value {
     };
     match embed.condition {
         Some(_) => json!(body),
-        None => without_autoscale(json!(body)),
+        None => without_added_fields(json!(body)),
     }
 }
 

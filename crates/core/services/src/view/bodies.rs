@@ -98,6 +98,9 @@ pub struct AppCondition<'a> {
     pub rollback_reason: Option<String>,
     /// Why the app is stored but cannot run.
     pub unsupported: Option<Cow<'a, str>>,
+    /// In the response for one app: upstreams that lead nowhere, and labels without effect.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
@@ -192,6 +195,9 @@ pub(crate) struct LocalVolume<'a> {
 pub struct DeploymentResult<'a> {
     pub deployment_id: Cow<'a, str>,
     pub version: Version,
+    /// With `warnings=true`: upstreams that lead nowhere, and labels without effect.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warnings: Option<Vec<String>>,
 }
 
 /// A deployment with its progress.

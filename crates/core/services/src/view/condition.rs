@@ -30,5 +30,6 @@ pub(super) fn condition<'a>(
         rollback_version: service.rollback_version(),
         rollback_reason: newest.rollback_reason.clone(),
         unsupported: newest.app.unsupported().map(Into::into),
+        warnings: Vec::new(),
     }
 }

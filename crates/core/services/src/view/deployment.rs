@@ -23,6 +23,7 @@ impl fmt::Display for Action {
 #[must_use]
 pub fn result(deployment: &Deployment) -> Value {
     json!(DeploymentResult {
+        warnings: None,
         deployment_id: deployment.id.as_str().into(),
         version: deployment.version
     })

@@ -127,7 +127,7 @@ pub fn changes(
             starts: wanted - kept.len(),
             stops: stopped.len(),
             obstacle: None,
-            warnings: Vec::new(),
+            warnings: new.map(|it| after.warnings(it, rights)).unwrap_or_default(),
             volumes: super::volume::changes(service, &wiped, rights),
         };
         // Scaling a group or rolling it back brings patterns that the request has not counted.

@@ -17,13 +17,14 @@ pub fn app_tasks(service: &Service) -> impl Iterator<Item = Value> {
     let definition = service.definition().map(|it| &**it);
     // Traefik reads readiness only during a deployment (`pkg/provider/marathon/readiness.go`), and neither scaling nor an
     // evacuation starts one.
-    let hides_unready =
-        definition.is_some_and(|it| it.app.autoscale.is_some()) || service.counts().displaced > 0;
+    let hides_unready = definition
+        .is_some_and(|it| it.app.autoscale.is_some() || it.app.shutdown_delay_seconds.is_some())
+        || service.counts().displaced > 0;
     let tasks = service.instances().map(move |it| {
         let mut json = task(it, definition);
         if hides_unready
             && it.state() == TaskState::Running
-            && !it.passes_checks()
+            && !service.takes_traffic(it)
             && it.healthy != Some(false)
         {
             json["state"] = TaskState::Starting.name().into();
@@ -160,7 +161,7 @@ pub(super) fn failure(instance: &Instance) -> TaskFailure<'_> {
 }
 
 /// For scripts that configure a proxy: a line for each service port, with the app, the port, and `host:port`
-/// of each instance that passes its checks, separated by tabs.
+/// of each instance that takes traffic, separated by tabs.
 #[must_use]
 pub fn endpoints(service: &Service, definition: &Definition) -> String {
     let ports = definition.app.ports();
@@ -169,7 +170,7 @@ pub fn endpoints(service: &Service, definition: &Definition) -> String {
         .filter(|it| it.host.is_some())
         .enumerate()
         .map(|(n, port)| {
-            let serving = service.instances().filter(|it| it.passes_checks());
+            let serving = service.instances().filter(|it| service.takes_traffic(it));
             let backends = serving
                 .filter_map(|it| Some(format!("\t{}:{}", it.hostname(), it.ports().get(n)?)));
             format!(

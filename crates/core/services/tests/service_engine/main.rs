@@ -5,6 +5,7 @@
 mod autoscale;
 mod bad_versions;
 mod deployments;
+mod discovery;
 mod evacuation;
 mod partitions;
 mod placement;

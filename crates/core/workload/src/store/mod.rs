@@ -43,6 +43,8 @@ pub enum Store {
     Scaling,
     /// Capacities, and the receipts of requests.
     Settings,
+    /// The table of stable ports, which their range bounds.
+    StablePorts,
 }
 
 /// The limits of one store in one state.
@@ -67,6 +69,7 @@ impl Store {
             Self::Tokens => "tokens",
             Self::Scaling => "scaling",
             Self::Settings => "settings",
+            Self::StablePorts => "stable-ports",
         }
     }
 
@@ -77,7 +80,7 @@ impl Store {
             Self::Services => FIRST_TOTAL,
             Self::Jobs => StoreSize::new(150_000, 256 << 20),
             Self::Secrets => StoreSize::new(2_000, 2 << 20),
-            Self::Tokens | Self::Scaling | Self::Settings => self.size_max(),
+            Self::Tokens | Self::Scaling | Self::Settings | Self::StablePorts => self.size_max(),
         }
     }
 
@@ -88,6 +91,7 @@ impl Store {
             Self::Services => StoreSize::new(400_000, 256 << 20),
             Self::Jobs => StoreSize::new(500_000, 1 << 30),
             Self::Secrets => StoreSize::new(20_000, 16 << 20),
+            Self::StablePorts => StoreSize::new(1 << 16, 128 << 20),
             Self::Tokens | Self::Scaling | Self::Settings => StoreSize::new(10_000, 20 << 20),
         }
     }

@@ -4,6 +4,7 @@ mod command;
 mod container;
 mod secret;
 mod secret_paths;
+mod upstreams;
 
 use std::collections::BTreeMap;
 
@@ -17,6 +18,7 @@ pub use self::container::{
 };
 pub use self::secret::{EnvValue, Environment, SecretReference, SecretSources};
 pub use self::secret_paths::{VolumePath, validate_secret_paths};
+pub use self::upstreams::{Upstreams, upstream_label, upstream_variables};
 use crate::Error;
 
 /// Most bytes of one task, so that a log entry has room for it and for others.

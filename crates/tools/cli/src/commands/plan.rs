@@ -45,9 +45,16 @@ fn describe(plan: &ChangePlan) -> String {
             .map(|why| format!("DOES NOT FIT: {}", printable(why)))
             .or((plan.action != "remove").then(|| "fits".to_owned())),
     );
-    let volumes: String = volume_effects(plan).map(|it| format!("\n  {it}")).collect();
+    let warnings = plan
+        .warnings
+        .iter()
+        .map(|it| format!("warning: {}", printable(it)));
+    let remarks: String = volume_effects(plan)
+        .chain(warnings)
+        .map(|it| format!("\n  {it}"))
+        .collect();
     format!(
-        "{} {}{}\n  {}{volumes}",
+        "{} {}{}\n  {}{remarks}",
         plan.action,
         plan.id,
         fields(&plan.fields),

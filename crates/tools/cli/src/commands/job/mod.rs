@@ -8,6 +8,7 @@ mod logs;
 mod report;
 mod schedules;
 
+use std::io::Write as _;
 use std::process::ExitCode;
 
 use regency_api::jobs::{LATEST, Submission, Workflow};
@@ -261,6 +262,7 @@ async fn answer(command: JobCommand) -> anyhow::Result<()> {
                 .await
                 .map_err(|error| source.locate(error))?;
             schedules::explain(&jobs, &applied)?;
+            print_warnings(&applied)?;
             show(&common, &applied, || report::applied(&applied, dry_run))
         }
         JobCommand::Plan { file, common } => {
@@ -271,6 +273,7 @@ async fn answer(command: JobCommand) -> anyhow::Result<()> {
                 .await
                 .map_err(|error| source.locate(error))?;
             schedules::explain(&jobs, &applied)?;
+            print_warnings(&applied)?;
             anyhow::ensure!(
                 !applied.plan.is_empty() || applied.jobs.iter().all(|it| it.change == "unchanged"),
                 "the leader makes no plans; upgrade the masters"
@@ -401,4 +404,18 @@ fn show(
     } else {
         text()
     })
+}
+
+fn print_warnings(applied: &regency_api::jobs::Applied) -> std::io::Result<()> {
+    for job in &applied.jobs {
+        for warning in &job.warnings {
+            writeln!(
+                std::io::stderr(),
+                "warning: {}: {}",
+                job.id,
+                regency_telemetry::printable(warning)
+            )?;
+        }
+    }
+    Ok(())
 }

@@ -12,6 +12,7 @@ use regency_api::plan::{AppVersion, ChangePlan};
 use regency_api::{routes, short_id};
 use regency_operator::{CallError, OperatorClient};
 use regency_services::Version;
+use regency_services::app::KEPT_FIELDS;
 use regency_services::view::bodies::{
     AppCondition, AppTask, DeploymentAction, DeploymentId, DeploymentResult, DeploymentStatus,
     DeploymentStep, TaskFailure,
@@ -38,6 +39,8 @@ pub(super) struct DeploymentRequest {
     pub(super) if_version: Option<u32>,
     /// Whether its purpose is to end a deployment in progress, so that it needs no `--force`.
     pub(super) replaces_deployment: bool,
+    /// Whether an app sets one of the [`KEPT_FIELDS`].
+    has_kept_fields: bool,
 }
 
 impl DeploymentRequest {
@@ -49,6 +52,31 @@ impl DeploymentRequest {
             source: None,
             if_version: None,
             replaces_deployment: false,
+            has_kept_fields: false,
+        }
+    }
+
+    /// Makes its apps lose the [`KEPT_FIELDS`] that they leave out.
+    pub(super) fn replace_kept_fields(&mut self) {
+        let mut pending = vec![(&mut self.body, self.path.starts_with("/v2/groups"))];
+        while let Some(node) = pending.pop() {
+            match node {
+                (Value::Array(items), is_group) => {
+                    pending.extend(items.iter_mut().map(|item| (item, is_group)))
+                }
+                (Value::Object(group), true) => {
+                    let members = group
+                        .iter_mut()
+                        .filter(|(key, _)| ["apps", "groups"].contains(&key.as_str()));
+                    pending.extend(members.map(|(key, list)| (list, key == "groups")));
+                }
+                (Value::Object(app), false) => {
+                    for field in KEPT_FIELDS {
+                        self.has_kept_fields |= !app.entry(field).or_insert(Value::Null).is_null();
+                    }
+                }
+                _ => {}
+            }
         }
     }
 
@@ -225,7 +253,24 @@ impl MarathonClient {
         {
             bail!("the leader does not know --if-version; upgrade the masters");
         }
-        let answer = self.send(change, &change.force_parameter(force)).await?;
+        if change.has_kept_fields
+            && self
+                .send(change, "force=true&dryRun=true&warnings=true")
+                .await?
+                .get("warnings")
+                .is_none()
+        {
+            bail!(
+                "the leader would ignore {}; upgrade the masters",
+                KEPT_FIELDS.join(" and ")
+            );
+        }
+        let parameters = format!(
+            "{}&warnings={}",
+            change.force_parameter(force),
+            change.source.is_some()
+        );
+        let answer = self.send(change, &parameters).await?;
         DeploymentResult::deserialize(answer).context("the response names no deployment")
     }
 

@@ -7,6 +7,7 @@ use anyhow::{Context as _, ensure};
 use http::Method;
 use regency_api::plan::{AppVersion, VersionOutcome};
 use regency_services::view::bodies::DeploymentResult;
+use regency_telemetry::printable;
 use serde_json::{Value, json};
 
 use super::api::{DeploymentRequest, MarathonClient, app_path};
@@ -142,7 +143,12 @@ async fn start_all<'a>(
 ) -> anyhow::Result<Vec<(&'a DeploymentRequest, DeploymentResult<'static>)>> {
     let mut started = Vec::new();
     for change in changes {
-        started.push((change, api.change(change, flags.force).await?));
+        let mut result = api.change(change, flags.force).await?;
+        result.warnings.take_if(|warnings| warnings.is_empty());
+        for warning in result.warnings.iter().flatten() {
+            writeln!(std::io::stderr(), "warning: {}", printable(warning))?;
+        }
+        started.push((change, result));
     }
     Ok(started)
 }

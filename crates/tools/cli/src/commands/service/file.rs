@@ -47,6 +47,7 @@ pub(super) fn read(flags: &ServiceFileFlags) -> anyhow::Result<Vec<DeploymentReq
         "{name}: \"id\" is missing; expected an app, a list of apps, or a group"
     );
     let located = contents.changes.into_iter().map(|(mut change, root)| {
+        change.replace_kept_fields();
         change.source = Some(RequestSource {
             file: file.clone(),
             root,

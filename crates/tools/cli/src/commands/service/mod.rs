@@ -4,6 +4,7 @@ mod api;
 mod autoscale;
 mod deletions;
 mod deploy;
+mod endpoints;
 mod explain;
 mod file;
 mod list;
@@ -59,6 +60,13 @@ pub(crate) enum ServiceCommand {
     /// Show the instances of an app with their ports, its recent failures and its versions.
     Status {
         /// Id of the app, or of a recent deployment.
+        app: String,
+        #[command(flatten)]
+        common: QueryFlags,
+    },
+    /// List the addresses of an app's instances, and the names, stable ports and routes that lead to them.
+    Endpoints {
+        /// Id of the app.
         app: String,
         #[command(flatten)]
         common: QueryFlags,
@@ -147,6 +155,9 @@ pub(crate) fn run(command: ServiceCommand) -> anyhow::Result<ExitCode> {
         let (change, flags) = match command {
             ServiceCommand::List(common) => return list::show(&common).await,
             ServiceCommand::Status { app, common } => return status::show(&common, &app).await,
+            ServiceCommand::Endpoints { app, common } => {
+                return endpoints::show(&common, &app).await;
+            }
             ServiceCommand::Wipe {
                 app,
                 instance,

@@ -87,6 +87,12 @@ pub(super) async fn show(common: &QueryFlags, id: &str) -> anyhow::Result<()> {
         Some(summary(&app, waiting)),
         (!app.tasks.is_empty()).then(|| instances(&app, &numbered)),
         autoscale.as_ref().map(super::autoscale::report),
+        (!app.condition.warnings.is_empty()).then(|| {
+            table(
+                ["WARNINGS"],
+                app.condition.warnings.iter().map(|it| [it.clone()]),
+            )
+        }),
         failures(&app),
         Some(history(&versions, &numbered)),
     ];

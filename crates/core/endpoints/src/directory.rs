@@ -1,0 +1,62 @@
+//! The part of a snapshot that follows from definitions: the names and routes of apps, and the stable ports.
+
+use std::collections::BTreeMap;
+
+use regency_api::endpoints::{PublishedApp, StablePort};
+use regency_services::{Catalog, Unrestricted};
+use regency_workload::stable_ports::{self, PortTable, PortTarget};
+
+use crate::vips::{self, VipKey};
+
+#[derive(Debug)]
+pub(crate) struct Directory {
+    pub(crate) apps: BTreeMap<String, PublishedApp>,
+    pub(crate) stable_ports: BTreeMap<u16, StablePort>,
+}
+
+impl Directory {
+    pub(crate) fn read(catalog: &Catalog, has_acls: bool) -> Self {
+        let apps = catalog.apps(&Unrestricted).map(|(service, definition)| {
+            let publication = catalog.publication(definition, has_acls);
+            let app = PublishedApp {
+                id: service.id.to_string(),
+                dns_names: publication.dns_names,
+                routes: publication.routes,
+            };
+            (app.id.clone(), app)
+        });
+        Self {
+            apps: apps.collect(),
+            stable_ports: read_ports(catalog),
+        }
+    }
+
+    pub(crate) fn may_differ(before: &Catalog, after: &Catalog) -> bool {
+        let changes = after.newest_state().documents_since(before.newest_state());
+        let mut documents = changes.filter_map(|change| change.after.or(change.before));
+        before.revision() != after.revision()
+            || documents.any(|it| it.key.starts_with(stable_ports::KIND.prefix))
+    }
+}
+
+fn read_ports(catalog: &Catalog) -> BTreeMap<u16, StablePort> {
+    let mut vips = vips::declared(catalog);
+    let mut ports = BTreeMap::new();
+    for (port, record) in PortTable::read(catalog.newest_state()).records() {
+        let declared = VipKey::from_record(record).and_then(|key| vips.remove(&key));
+        let (backends, vip) = match (&record.target, declared) {
+            _ if record.is_contested => (Vec::new(), None),
+            (PortTarget::App(target), _) => (vec![target.clone()], None),
+            (PortTarget::Vip(vip), Some(declared)) => (declared.backends, Some(vip.clone())),
+            (PortTarget::Vip(_), None) => continue,
+        };
+        let published = StablePort {
+            port: *port,
+            role: record.role.clone(),
+            backends,
+            vip,
+        };
+        ports.insert(*port, published);
+    }
+    ports
+}

@@ -1,0 +1,59 @@
+//! Masters, agents and schedulers as published hosts.
+
+use prost::Message as _;
+use regency_api::endpoints::{ClusterHost, HostKind};
+use regency_state::State;
+use regency_state::model::{Agent, Framework};
+use regency_wire::v1::FrameworkInfo;
+use regency_workload::framework;
+
+/// `address` is `host:port`.
+pub(crate) fn at(kind: HostKind, id: String, name: &str, address: &str) -> ClusterHost {
+    let (host, port) = address.rsplit_once(':').unwrap_or((address, ""));
+    ClusterHost {
+        kind,
+        id,
+        name: name.to_owned(),
+        address: host.trim_matches(['[', ']']).to_owned(),
+        port: port.parse().ok(),
+    }
+}
+
+pub(crate) fn leader(state: &State) -> Option<ClusterHost> {
+    let master = &state.term()?.master;
+    Some(at(
+        HostKind::Leader,
+        String::new(),
+        &master.hostname,
+        &master.http,
+    ))
+}
+
+pub(crate) fn agent(agent: &Agent) -> Option<ClusterHost> {
+    let spec = &agent.spec;
+    agent.is_registered().then(|| {
+        at(
+            HostKind::Agent,
+            agent.id.to_string(),
+            &spec.hostname,
+            &spec.address,
+        )
+    })
+}
+
+pub(crate) fn scheduler(state: &State, record: &Framework) -> ClusterHost {
+    let id = record.id.to_string();
+    if framework::is_reserved(&id) {
+        let address = state.term().map_or("", |it| &it.master.http);
+        return at(HostKind::BuiltinFramework, id, &record.spec.name, address);
+    }
+    // It was decoded when the framework subscribed.
+    let info = FrameworkInfo::decode(record.spec.info.clone()).unwrap_or_default();
+    ClusterHost {
+        kind: HostKind::Framework,
+        id,
+        name: record.spec.name.clone(),
+        address: info.hostname.unwrap_or_default(),
+        port: None,
+    }
+}

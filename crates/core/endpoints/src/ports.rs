@@ -1,0 +1,173 @@
+//! The leader's upkeep of stable ports. Requests allocate those of upstreams; all else happens here.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use regency_api::endpoints::Vip;
+use regency_api::problems::{Problem, ProblemArea, Severity};
+use regency_routing::VipHost;
+use regency_services::discovery::{ROUTE_RUNBOOK, UPSTREAM_RUNBOOK};
+use regency_services::{Catalog, PathId, Rights};
+use regency_state::bounds::DocumentLimits;
+use regency_state::{DocumentWrite, FEATURE_LEVEL_DISCOVERY};
+use regency_wire::upstreams::BoundUpstream;
+use regency_workload::restore;
+use regency_workload::stable_ports::{
+    PortRange, PortRecord, PortTable, PortTarget, UNDECIDED_ROLE,
+};
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::vips::{self, DeclaredVip, VipKey};
+
+/// The largest offset of a named VIP: the hosts of a /16.
+const OFFSET_MAX: u16 = u16::MAX - 1;
+
+/// The writes of one entry. `jobs` must not be of an earlier state than `apps`.
+#[must_use]
+pub fn port_writes(
+    apps: &Catalog,
+    jobs: &regency_jobs::Catalog,
+    range: PortRange,
+) -> Vec<DocumentWrite> {
+    let state = apps.newest_state();
+    if state.feature_level() < FEATURE_LEVEL_DISCOVERY {
+        return Vec::new();
+    }
+    let mut table = PortTable::read(state);
+    let of_jobs: Vec<BoundUpstream> = jobs.upstreams_in_use().collect();
+    let mut users: BTreeMap<u16, Vec<&BoundUpstream>> = BTreeMap::new();
+    for upstream in apps.upstreams_in_use().chain(&of_jobs) {
+        users.entry(upstream.port).or_default().push(upstream);
+    }
+    for (port, upstreams) in &users {
+        update_record(&mut table, apps, *port, upstreams);
+    }
+    let mut new_vips = vips::declared(apps);
+    let are_users_known = !restore::awaits_agents(state)
+        && apps.unreadable().chain(jobs.unreadable()).next().is_none();
+    for (port, record) in table.records().clone() {
+        let is_declared =
+            VipKey::from_record(&record).is_some_and(|key| new_vips.remove(&key).is_some());
+        if are_users_known && !is_declared && !users.contains_key(&port) {
+            table.remove(port);
+        }
+    }
+    allocate_vips(&mut table, new_vips, range);
+    let mut writes = table.into_writes();
+    writes.truncate(DocumentLimits::FIRST.writes);
+    writes
+}
+
+/// Brings back a record that a restore has lost, decides its role, and notes whether its users disagree.
+fn update_record(table: &mut PortTable<'_>, apps: &Catalog, port: u16, users: &[&BoundUpstream]) {
+    let stored = table.records().get(&port);
+    if stored.is_none() && !table.is_free(port) {
+        return;
+    }
+    let kept = stored.filter(|record| users.iter().any(|user| record.matches(user)));
+    let mut record = kept
+        .cloned()
+        .unwrap_or_else(|| PortRecord::from_upstream(users[0]));
+    if record.role == UNDECIDED_ROLE
+        && let PortTarget::App(target) = &record.target
+    {
+        let decided = users
+            .iter()
+            .find(|user| user.app == target.app && user.role != UNDECIDED_ROLE);
+        let role = decided
+            .map(|user| user.role.clone())
+            .or_else(|| apps.role_of(&target.app));
+        record.role = role.unwrap_or(record.role);
+    }
+    record.is_contested = !users.iter().all(|user| record.matches(user));
+    if stored != Some(&record) {
+        table.put(port, record, None);
+    }
+}
+
+/// The ports of one name share its address.
+fn allocate_vips(table: &mut PortTable<'_>, vips: BTreeMap<VipKey, DeclaredVip>, range: PortRange) {
+    let mut offsets = BTreeMap::new();
+    for record in table.records().values() {
+        if let PortTarget::Vip(Vip::Named { name, offset, .. }) = &record.target {
+            offsets.insert((record.role.clone(), name.clone()), *offset);
+        }
+    }
+    let mut taken: BTreeSet<u16> = offsets.values().copied().collect();
+    for (VipKey { role, host, port }, declared) in vips {
+        let vip = match host {
+            VipHost::Address(address) => Vip::Numeric { address, port },
+            VipHost::Name(name) => {
+                let start = 1
+                    + (xxh3_64(format!("{role} {name}").as_bytes()) % u64::from(OFFSET_MAX)) as u16;
+                let key = (role.clone(), name.clone());
+                let free = || {
+                    (start..=OFFSET_MAX)
+                        .chain(1..start)
+                        .find(|offset| taken.insert(*offset))
+                };
+                let Some(offset) = offsets.get(&key).copied().or_else(free) else {
+                    return;
+                };
+                offsets.insert(key, offset);
+                Vip::Named { name, offset, port }
+            }
+        };
+        // One that gets no port is among the problems.
+        table.allocate(
+            PortRecord::new(role, PortTarget::Vip(vip)),
+            range,
+            declared.author.as_deref(),
+        );
+    }
+}
+
+/// The upstreams of jobs that lead nowhere, and the VIPs for which no port is left.
+#[must_use]
+pub fn problems(
+    apps: &Catalog,
+    jobs: &regency_jobs::Catalog,
+    range: PortRange,
+    rights: &dyn Rights,
+) -> Vec<Problem> {
+    let problem = |area, runbook: &str, subject: &str, message| Problem {
+        area,
+        message,
+        runbook: runbook.to_owned(),
+        severity: Severity::Warning,
+        subject: subject.to_owned(),
+    };
+    let mut problems = Vec::new();
+    for (job, upstreams) in jobs.upstreams(rights) {
+        if let Some(fault) = apps.job_upstream_faults(upstreams, rights).first() {
+            problems.push(problem(
+                ProblemArea::Jobs,
+                UPSTREAM_RUNBOOK,
+                job.as_str(),
+                format!("job {job}: {fault}"),
+            ));
+        }
+    }
+    let table = PortTable::read(apps.newest_state());
+    if table.records().len() < range.shared_size() {
+        return problems;
+    }
+    let allocated: BTreeSet<VipKey> = table
+        .records()
+        .values()
+        .filter_map(VipKey::from_record)
+        .collect();
+    for (key, vip) in vips::declared(apps)
+        .iter()
+        .filter(|(key, _)| !allocated.contains(key))
+    {
+        let app = &vip.backends[0].app;
+        if PathId::new(app).is_ok_and(|id| apps.app(&id, rights).is_ok()) {
+            let message = format!(
+                "app {app}: no stable port is left for the VIP {}:{}; widen --stable-ports on the masters",
+                key.host, key.port
+            );
+            problems.push(problem(ProblemArea::Services, ROUTE_RUNBOOK, app, message));
+        }
+    }
+    problems
+}

@@ -1,0 +1,75 @@
+//! Tasks as targets of Prometheus' HTTP service discovery.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+use regency_api::targets::{Target, TargetLabels};
+use regency_services::Catalog;
+use regency_state::model::Task;
+use regency_types::TaskState;
+
+use crate::task::{endpoints, label_map, task_info};
+
+/// Longer labels, such as templates for a load balancer, are of no use for relabelling.
+const LABEL_BYTES_MAX: usize = 512;
+
+/// One target for each TCP port of a running task; also of an unhealthy one, so that its `up` becomes 0.
+#[must_use]
+pub fn scrape_targets(catalog: &Catalog, task: &Task) -> Vec<Target> {
+    if task.state != TaskState::Running {
+        return Vec::new();
+    }
+    let state = catalog.newest_state();
+    let task_labels = label_map(task_info(task).labels.as_ref());
+    let framework = state
+        .framework(&task.key.framework)
+        .map(|it| it.spec.name.clone());
+    let tcp = endpoints(catalog, task)
+        .into_iter()
+        .filter(|it| it.protocol.as_deref() != Some("udp"));
+    let targets = tcp.filter_map(|endpoint| {
+        let address = SocketAddr::new(endpoint.address?, endpoint.port?);
+        let fields = [
+            ("app", endpoint.app),
+            ("framework", framework.clone()),
+            ("task", Some(endpoint.task)),
+            ("task_name", Some(endpoint.name)),
+            ("port_name", endpoint.port_name),
+            ("port_index", Some(endpoint.port_index.to_string())),
+            ("serving", Some(endpoint.serving.to_string())),
+        ];
+        let fields = fields
+            .into_iter()
+            .filter_map(|(name, value)| Some((format!("__meta_regency_{name}"), value?)));
+        let labels =
+            meta_labels("label", &task_labels).chain(meta_labels("port_label", &endpoint.labels));
+        Some(Target {
+            targets: vec![address.to_string()],
+            labels: TargetLabels {
+                kind: Some("task".to_owned()),
+                agent_id: Some(endpoint.agent),
+                hostname: state.agent(&task.agent).map(|it| it.spec.hostname.clone()),
+                of_task: fields.chain(labels).collect(),
+                ..TargetLabels::default()
+            },
+        })
+    });
+    targets.collect()
+}
+
+/// Prometheus 2 refuses the whole list for one name with other characters (`LabelSet.UnmarshalJSON` in
+/// `prometheus/common/model`). Labels for Traefik may hold password hashes.
+fn meta_labels(
+    kind: &str,
+    labels: &BTreeMap<String, String>,
+) -> impl Iterator<Item = (String, String)> {
+    let listed = labels.iter().filter(|(name, value)| {
+        name.len().max(value.len()) <= LABEL_BYTES_MAX
+            && !name.starts_with("regency.")
+            && !name.starts_with("traefik.")
+    });
+    listed.map(move |(name, value)| {
+        let name = name.replace(|character: char| !character.is_ascii_alphanumeric(), "_");
+        (format!("__meta_regency_{kind}_{name}"), value.clone())
+    })
+}

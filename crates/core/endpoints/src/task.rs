@@ -1,0 +1,159 @@
+//! The endpoints of one task, of any framework.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use prost::Message as _;
+use regency_api::endpoints::Endpoint;
+use regency_resources::Value;
+use regency_services::Catalog;
+use regency_state::model::Task;
+use regency_types::TaskState;
+use regency_wire::v1::{self, TaskInfo, TaskStatus};
+use regency_workload::framework::SERVICES;
+use regency_workload::offers::ip_address;
+
+/// Most ports that are listed of a task without discovery info. Some frameworks take all ports of an offer.
+const RESOURCE_PORTS_MAX: usize = 100;
+
+/// None for a task that has ended or is unreachable.
+pub(crate) fn endpoints(catalog: &Catalog, task: &Task) -> Vec<Endpoint> {
+    let Some(agent) = catalog
+        .newest_state()
+        .agent(&task.agent)
+        .filter(|_| task.is_charged())
+    else {
+        return Vec::new();
+    };
+    let info = task_info(task);
+    let without_port = task_endpoint(catalog, task, &info);
+    let agent_address: Option<IpAddr> = ip_address(agent).parse().ok();
+    let container_address = without_port.container_addresses.first().copied();
+    let mut endpoints = Vec::new();
+    for (port_index, port) in indexed_ports(task, &info) {
+        let labels = label_map(port.labels.as_ref());
+        // The label of Marathon's `PortDiscovery.scala`.
+        let is_in_container = labels
+            .get("network-scope")
+            .is_some_and(|scope| scope == "container");
+        let (address, number) = match host_port(task, &info, port.number) {
+            _ if is_in_container => (container_address, port.number),
+            Some(number) => (agent_address, number),
+            None => (container_address.or(agent_address), port.number),
+        };
+        endpoints.push(Endpoint {
+            port_name: port.name,
+            port_index,
+            address,
+            port: number.try_into().ok(),
+            protocol: port.protocol.map(|it| it.to_ascii_lowercase()),
+            labels,
+            ..without_port.clone()
+        });
+    }
+    if endpoints.is_empty() {
+        endpoints.push(Endpoint {
+            address: container_address.or(agent_address),
+            ..without_port
+        });
+    }
+    endpoints
+}
+
+/// The masters have decoded it when the task was launched.
+pub(crate) fn task_info(task: &Task) -> TaskInfo {
+    TaskInfo::decode(task.info.clone()).unwrap_or_default()
+}
+
+pub(crate) fn label_map(labels: Option<&v1::Labels>) -> BTreeMap<String, String> {
+    let labels = labels.into_iter().flat_map(|it| &it.labels);
+    labels
+        .map(|label| (label.key.clone(), label.value().to_owned()))
+        .collect()
+}
+
+/// The fields that all endpoints of a task share.
+fn task_endpoint(catalog: &Catalog, task: &Task, info: &TaskInfo) -> Endpoint {
+    let status = TaskStatus::decode(task.status.clone()).unwrap_or_default();
+    let is_instance = SERVICES.has_id(task.key.framework.as_str());
+    let instance = is_instance
+        .then(|| catalog.instance(&task.key.task))
+        .flatten();
+    let serving = match &instance {
+        Some(instance) => catalog
+            .service(instance.app())
+            .is_some_and(|it| it.takes_traffic(instance)),
+        None => {
+            task.state == TaskState::Running
+                && task.kill.is_none()
+                && status.healthy.unwrap_or(info.health_check.is_none())
+        }
+    };
+    let networks = status
+        .container_status
+        .iter()
+        .flat_map(|it| &it.network_infos);
+    let addresses = networks.flat_map(|it| &it.ip_addresses);
+    let discovery_name = info
+        .discovery
+        .as_ref()
+        .and_then(|it| it.name.clone())
+        .filter(|name| !name.is_empty());
+    Endpoint {
+        app: instance.map(|it| it.app().to_string()),
+        serving,
+        task: task.key.task.to_string(),
+        has_discovery_info: discovery_name.is_some(),
+        name: discovery_name.unwrap_or_else(|| task.name.clone()),
+        role: task.role.clone(),
+        framework: task.key.framework.to_string(),
+        agent: task.agent.to_string(),
+        container_addresses: addresses
+            .filter_map(|it| it.ip_address().parse().ok())
+            .collect(),
+        ..Endpoint::default()
+    }
+}
+
+/// A port with two protocols comes twice, with one index.
+fn indexed_ports(task: &Task, info: &TaskInfo) -> Vec<(u16, v1::Port)> {
+    let Some(declared) = info.discovery.as_ref().and_then(|it| it.ports.as_ref()) else {
+        let numbers = resource_ports(task).take(RESOURCE_PORTS_MAX);
+        return (0..)
+            .zip(numbers.map(|number| v1::Port {
+                number,
+                ..v1::Port::default()
+            }))
+            .collect();
+    };
+    let groups = declared
+        .ports
+        .chunk_by(|a, b| a.number == b.number && a.name == b.name);
+    (0..=u16::MAX)
+        .zip(groups)
+        .flat_map(|(index, ports)| ports.iter().map(move |port| (index, port.clone())))
+        .collect()
+}
+
+fn resource_ports(task: &Task) -> impl Iterator<Item = u32> {
+    let resources = task
+        .resources
+        .iter()
+        .filter_map(|(key, value)| match value {
+            Value::Ranges(ranges) if key.name == "ports" => Some(ranges),
+            _ => None,
+        });
+    let ranges = resources.flat_map(|it| it.iter());
+    ranges
+        .flat_map(|range| range.begin..=range.end.min(u16::MAX.into()))
+        .map(|port| port as u32)
+}
+
+/// The port of the agent that is a declared port, or is mapped to it.
+fn host_port(task: &Task, info: &TaskInfo, declared: u32) -> Option<u32> {
+    let docker = info.container.as_ref().and_then(|it| it.docker.as_ref());
+    let mut mappings = docker.into_iter().flat_map(|it| &it.port_mappings);
+    resource_ports(task)
+        .find(|port| *port == declared)
+        .or_else(|| Some(mappings.find(|it| it.container_port == declared)?.host_port))
+}

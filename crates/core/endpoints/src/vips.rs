@@ -1,0 +1,59 @@
+//! The VIPs that the labels of apps declare.
+
+use std::collections::BTreeMap;
+
+use regency_api::endpoints::{AppPort, Vip};
+use regency_routing::VipHost;
+use regency_services::{Catalog, Unrestricted};
+use regency_workload::stable_ports::{PortRecord, PortTarget};
+
+/// The identity of a VIP's stable port.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct VipKey {
+    pub(crate) role: String,
+    pub(crate) host: VipHost,
+    pub(crate) port: u16,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct DeclaredVip {
+    pub(crate) backends: Vec<AppPort>,
+    /// The author of one of these apps.
+    pub(crate) author: Option<String>,
+}
+
+impl VipKey {
+    pub(crate) fn from_record(record: &PortRecord) -> Option<Self> {
+        let (host, port) = match &record.target {
+            PortTarget::App(_) => return None,
+            PortTarget::Vip(Vip::Named { name, port, .. }) => (VipHost::Name(name.clone()), *port),
+            PortTarget::Vip(Vip::Numeric { address, port }) => (VipHost::Address(*address), *port),
+        };
+        Some(Self {
+            role: record.role.clone(),
+            host,
+            port,
+        })
+    }
+}
+
+pub(crate) fn declared(catalog: &Catalog) -> BTreeMap<VipKey, DeclaredVip> {
+    let mut vips: BTreeMap<VipKey, DeclaredVip> = BTreeMap::new();
+    for (service, definition) in catalog.apps(&Unrestricted) {
+        // ACLs restrict only routes.
+        for label in catalog.publication(definition, false).vips {
+            let key = VipKey {
+                role: definition.app.role.clone(),
+                host: label.host,
+                port: label.port,
+            };
+            let vip = vips.entry(key).or_default();
+            vip.author.clone_from(&definition.author);
+            vip.backends.push(AppPort {
+                app: service.id.to_string(),
+                port_name: label.port_name,
+            });
+        }
+    }
+    vips
+}

@@ -1,0 +1,96 @@
+//! The part of apps in discovery: their names and routes, their upstreams, and what is wrong with these.
+
+mod names;
+mod upstreams;
+
+use regency_api::problems::Problem;
+
+pub(crate) use self::names::NameGrant;
+use crate::problems::problem;
+use crate::{Catalog, Definition, Deployment, Rights};
+
+/// The runbook of an upstream that leads nowhere.
+pub const UPSTREAM_RUNBOOK: &str = "upstream-unknown";
+/// The runbook of a name, VIP or route that is not published.
+pub const ROUTE_RUNBOOK: &str = "route-unpublished";
+/// Most warnings of one request; the others are counted.
+const WARNINGS_MAX: usize = 100;
+
+impl Catalog {
+    /// What the author of an app should know of its upstreams and labels.
+    #[must_use]
+    pub fn warnings(&self, definition: &Definition, rights: &dyn Rights) -> Vec<String> {
+        let publication = self.publication(definition, rights.has_acls());
+        let mut warnings = self.upstream_faults(&definition.upstreams, "restart this app", rights);
+        warnings.extend(publication.problems);
+        warnings.extend_from_slice(definition.app.routing().warnings());
+        if !publication.routes.is_empty() && definition.app.shutdown_delay_seconds.is_none() {
+            warnings.push("it has routes but no shutdownDelaySeconds, so requests may fail when an instance stops; set more than the proxy takes to notice, such as 10".to_owned());
+        }
+        if !publication.vips.is_empty() && !self.has_discovery() {
+            warnings.push("its VIP labels work only where 'regency discovery' runs with --vip-range, and no agent reports a discovery".to_owned());
+        }
+        warnings
+    }
+
+    /// The warnings of all apps that a request has named, each with the id of its app.
+    #[must_use]
+    pub fn request_warnings(&self, request: &Deployment, rights: &dyn Rights) -> Vec<String> {
+        let definitions = request
+            .scope
+            .iter()
+            .filter_map(|id| Some((id, self.app(id, rights).ok()?.1)));
+        let mut all = definitions.flat_map(|(id, definition)| {
+            self.warnings(definition, rights)
+                .into_iter()
+                .map(move |text| format!("{id}: {text}"))
+        });
+        let mut warnings: Vec<String> = all.by_ref().take(WARNINGS_MAX).collect();
+        if let n_more @ 1.. = all.count() {
+            warnings.push(format!(
+                "and {n_more} more; see 'regency service status APP'"
+            ));
+        }
+        warnings
+    }
+
+    /// The upstreams that lead nowhere and the labels that are left out; of each kind one problem for an app.
+    pub(crate) fn discovery_problems(&self, rights: &dyn Rights) -> Vec<Problem> {
+        let has_discovery = self.has_discovery();
+        let mut problems = Vec::new();
+        for (service, definition) in self.apps(rights) {
+            let id = service.id.as_str();
+            let mut add = |runbook, faults: Vec<String>| {
+                let rest = match faults.len() {
+                    0 => return,
+                    1 => String::new(),
+                    n_faults => format!(
+                        "; 'regency service status {id}' lists {} more",
+                        n_faults - 1
+                    ),
+                };
+                problems.push(problem(
+                    runbook,
+                    id,
+                    format!("app {id}: {}{rest}", faults[0]),
+                ));
+            };
+            add(
+                UPSTREAM_RUNBOOK,
+                self.upstream_faults(&definition.upstreams, "restart this app", rights),
+            );
+            // The labels that an earlier release has stored may be for another reader.
+            if definition.names.is_some() || has_discovery {
+                add(
+                    ROUTE_RUNBOOK,
+                    self.publication(definition, rights.has_acls()).problems,
+                );
+            }
+        }
+        problems
+    }
+
+    fn has_discovery(&self) -> bool {
+        self.state.agents().any(|agent| agent.spec.has_discovery())
+    }
+}

@@ -1,0 +1,70 @@
+//! The names that an app claims by its id and labels, and those that are published.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use regency_routing::{
+    AppRouting, LabelledApp, LabelledPort, NameOwner, NameRegistry, Publication,
+};
+use serde::{Deserialize, Serialize};
+
+use crate::app::App;
+use crate::{Catalog, Definition};
+
+/// What was decided about the names of an app when it was applied.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct NameGrant {
+    /// The names that had another owner.
+    pub(crate) withheld: BTreeSet<String>,
+    /// Whether ACLs let its author publish any route. Without ACLs that needs no grant.
+    pub(crate) may_route_all: bool,
+}
+
+impl App {
+    pub(crate) fn routing(&self) -> AppRouting {
+        let ports = self.ports().into_iter().map(|port| LabelledPort {
+            name: port.name.map(String::as_str),
+            container_port: port.container,
+            host_port: port.host.unwrap_or(0),
+            service_port: port.service,
+            protocols: port.protocols,
+            labels: port.labels,
+        });
+        AppRouting::read(&LabelledApp {
+            id: self.id.as_str(),
+            labels: &self.labels,
+            ports: &ports.collect::<Vec<_>>(),
+        })
+    }
+
+    pub(crate) fn name_owner(&self) -> NameOwner {
+        NameOwner {
+            role: self.role.clone(),
+            user: self.run_as().user,
+        }
+    }
+}
+
+impl Definition {
+    pub(crate) fn claim_names(&self, registry: &mut NameRegistry) {
+        let app = &self.app;
+        let withheld = self.names.clone().unwrap_or_default().withheld;
+        registry.insert(
+            app.id.as_str(),
+            app.name_owner(),
+            Arc::new(app.routing()),
+            withheld,
+        );
+    }
+}
+
+impl Catalog {
+    /// The names, VIPs and routes of the newest version of an app.
+    #[must_use]
+    pub fn publication(&self, definition: &Definition, has_acls: bool) -> Publication {
+        let may_route_all = definition.names.as_ref().is_some_and(|it| it.may_route_all);
+        self.names
+            .publish(definition.app.id.as_str(), may_route_all || !has_acls)
+    }
+}

@@ -1,0 +1,106 @@
+//! Apps as the users and the targets of upstreams.
+
+use regency_wire::upstreams::{BoundUpstream, BoundUpstreams};
+use regency_workload::stable_ports::{PortRecord, UNDECIDED_ROLE};
+
+use crate::app::App;
+use crate::revision::Revision;
+use crate::{Catalog, PathId, Rights};
+
+impl Catalog {
+    /// The role of an app that exists.
+    #[must_use]
+    pub fn role_of(&self, app: &str) -> Option<String> {
+        Some(self.target(app)?.role.clone())
+    }
+
+    fn target(&self, app: &str) -> Option<&App> {
+        Some(&self.definition(&PathId::new(app).ok()?)?.app)
+    }
+
+    /// The upstreams of all kept versions and all instances.
+    pub fn upstreams_in_use(&self) -> impl Iterator<Item = &BoundUpstream> {
+        let versions = self
+            .services
+            .values()
+            .flat_map(|service| service.history.values());
+        let of_versions = versions
+            .filter_map(Revision::definition)
+            .map(|it| &it.upstreams);
+        let of_instances = self.instances.values().map(|it| &it.marks.upstreams);
+        of_versions
+            .chain(of_instances)
+            .flat_map(BoundUpstreams::values)
+    }
+
+    /// A sentence for each upstream of a job that leads nowhere.
+    #[must_use]
+    pub fn job_upstream_faults(
+        &self,
+        upstreams: &BoundUpstreams,
+        rights: &dyn Rights,
+    ) -> Vec<String> {
+        self.upstream_faults(upstreams, "apply this job again", rights)
+    }
+
+    /// `rebinding` tells how their user gets new ports.
+    pub(super) fn upstream_faults(
+        &self,
+        upstreams: &BoundUpstreams,
+        rebinding: &str,
+        rights: &dyn Rights,
+    ) -> Vec<String> {
+        let faults = upstreams.iter().filter_map(|(name, upstream)| {
+            let fault = self.upstream_fault(upstream, rebinding, rights)?;
+            Some(format!(
+                "the upstream {name} is {}:{}, but {fault}",
+                upstream.app, upstream.port_name
+            ))
+        });
+        faults.collect()
+    }
+
+    fn upstream_fault(
+        &self,
+        upstream: &BoundUpstream,
+        rebinding: &str,
+        rights: &dyn Rights,
+    ) -> Option<String> {
+        let Some(target) = self.target(&upstream.app) else {
+            return Some("that app does not exist".to_owned());
+        };
+        let names = target.tcp_port_names();
+        if !names.contains(&upstream.port_name) {
+            return Some(
+                match !names.is_empty() && rights.may_view(Some(&target.run_as())) {
+                    true => format!(
+                        "that app has no such TCP port; it has {:.200}",
+                        names.join(", ")
+                    ),
+                    false => "that app has no such TCP port".to_owned(),
+                },
+            );
+        }
+        let record = PortRecord::read(&self.newest_state, upstream.port)?;
+        if record.is_contested {
+            return Some(format!(
+                "since a restore its port {} has two targets, and is closed; {rebinding}",
+                upstream.port
+            ));
+        }
+        (record.role != target.role && record.role != UNDECIDED_ROLE).then(|| {
+            format!("that app has another role than when the upstream got its port; if it is the right one, {rebinding}")
+        })
+    }
+}
+
+impl App {
+    /// A port without a name goes by its position.
+    fn tcp_port_names(&self) -> Vec<String> {
+        let ports = self.ports().into_iter().enumerate();
+        ports
+            .filter(|(_, port)| port.protocols.contains(&"tcp"))
+            .map(|(index, port)| port.name.cloned().unwrap_or_else(|| index.to_string()))
+            .collect()
+    }
+}

@@ -1,0 +1,104 @@
+//! The names and the stable ports that the apps of a request get.
+
+use std::sync::Arc;
+
+use regency_state::DocumentWrite;
+use regency_wire::upstreams::BoundUpstreams;
+use regency_workload::stable_ports::{PortTable, role_of_missing_app};
+
+use super::Draft;
+use crate::app::App;
+use crate::discovery::NameGrant;
+use crate::{Definition, Error, PathId};
+
+impl Draft<'_> {
+    /// Claims the names of an app that are free. Who only scales it or rolls it back lends its labels no rights.
+    pub(super) fn grant_names(&mut self, app: &App) -> Option<NameGrant> {
+        let rights = self.cx.rights;
+        let service = self
+            .catalog
+            .service(&app.id)
+            .filter(|_| !self.relabelled.contains(&app.id));
+        if let Some(before) = service
+            .and_then(|it| it.definition())
+            .filter(|it| it.app.has_config_of(app))
+        {
+            return before.names.clone();
+        }
+        let mut versions = service.iter().flat_map(|it| it.history.values().rev());
+        let earlier =
+            versions.find_map(|it| it.definition().filter(|it| it.app.labels == app.labels));
+        let id = app.id.as_str();
+        let routing = Arc::new(app.routing());
+        let withheld = self.names.contested(id, &app.name_owner(), &routing);
+        self.names
+            .insert(id, app.name_owner(), Arc::clone(&routing), withheld.clone());
+        let is_needed = routing.is_routed()
+            || !withheld.is_empty()
+            || !self.names.publish(id, false).problems.is_empty();
+        is_needed.then(|| NameGrant {
+            withheld,
+            may_route_all: match earlier {
+                Some(version) => version.names.as_ref().is_some_and(|it| it.may_route_all),
+                None => rights.has_acls() && rights.may_route_all(),
+            },
+        })
+    }
+
+    /// Gives the upstreams of all new definitions their ports. It comes last, since a target may be in the same request.
+    pub(super) fn bind_upstreams(&mut self) -> Result<Vec<DocumentWrite>, Error> {
+        let state = &self.catalog.newest_state;
+        let rights = self.cx.rights;
+        let mut table = None;
+        let mut bound = Vec::new();
+        for definition in self.apps.values().flatten() {
+            let app = &definition.app;
+            if let Some(upstreams) = self.upstreams_of_config(definition) {
+                bound.push(upstreams);
+                continue;
+            }
+            let before = self.catalog.definition(&app.id).map(|it| &it.upstreams);
+            let own_role = rights.has_acls().then_some(app.role.as_str());
+            let role_of = |target: &str| {
+                self.role_of(target)
+                    .unwrap_or_else(|| role_of_missing_app(state, target, before, own_role))
+            };
+            let table = table.get_or_insert_with(|| PortTable::read(state));
+            bound.push(table.bind(
+                &app.upstreams,
+                self.cx.stable_ports,
+                rights.principal(),
+                role_of,
+            )?);
+        }
+        for (definition, upstreams) in self.apps.values_mut().flatten().zip(bound) {
+            definition.upstreams = upstreams;
+        }
+        Ok(table.map(PortTable::into_writes).unwrap_or_default())
+    }
+
+    /// Those that the instances of this configuration have; `None` if they are yet to be bound.
+    fn upstreams_of_config(&self, definition: &Definition) -> Option<BoundUpstreams> {
+        if definition.app.upstreams.is_empty() {
+            return Some(BoundUpstreams::new());
+        }
+        let service = self.catalog.service(&definition.app.id)?;
+        let version = service.versions().find(|it| it.config == definition.config);
+        let instance = || {
+            service
+                .instances()
+                .find(|it| it.marks.config == definition.config)
+        };
+        version
+            .map(|it| &it.upstreams)
+            .or_else(|| Some(&instance()?.marks.upstreams))
+            .cloned()
+    }
+
+    fn role_of(&self, app: &str) -> Option<String> {
+        match self.apps.get(&PathId::new(app).ok()?) {
+            Some(Some(definition)) => Some(definition.app.role.clone()),
+            _ => self.catalog.role_of(app),
+        }
+    }
+}

@@ -1,0 +1,228 @@
+//! Tests of upstreams, stable ports, names and the shutdown delay.
+
+use regency_api::endpoints::{EndpointList, Vip};
+use regency_endpoints::{Snapshot, port_writes};
+use regency_scripted::service_engine::stable_ports;
+use regency_services::view;
+
+use super::volumes::problem_kinds;
+use super::*;
+
+fn with_discovery() -> Fixture {
+    let mut cluster = Fixture::new(&["10.0.0.1"]);
+    report_discovery(&mut cluster, &[]);
+    cluster
+}
+
+fn report_discovery(cluster: &mut Fixture, unbound_ports: &[u16]) {
+    let agent = cluster.state.agents().next().unwrap().clone();
+    let mut spec = model::AgentSpec::clone(&agent.spec);
+    spec.set_discovery(Some(unbound_ports));
+    cluster.commit(Command::ReregisterAgent(ReregisterAgent {
+        agent: agent.id.clone(),
+        epoch: agent.epoch,
+        boot: agent.boot,
+        spec,
+    }));
+}
+
+fn published(cluster: &mut Fixture) -> EndpointList {
+    cluster.settle();
+    let writes = port_writes(
+        &cluster.catalog,
+        &regency_jobs::Catalog::default(),
+        stable_ports(),
+    );
+    if !writes.is_empty() {
+        cluster.commit(Command::WriteDocuments(WriteDocuments { writes }));
+    }
+    Snapshot::new(1, cluster.catalog.clone(), Vec::new(), false, None).list()
+}
+
+fn database(role: &str) -> Value {
+    app(json!({"role": role, "portDefinitions": [{"name": "pg"}]}))
+}
+
+fn client() -> Value {
+    app(json!({"upstreams": {"DB": "/db:pg"}}))
+}
+
+fn warnings(cluster: &Fixture, app: &str) -> String {
+    let (_, definition) = cluster.catalog.app(&id(app), &Unrestricted).unwrap();
+    cluster
+        .catalog
+        .warnings(definition, &Unrestricted)
+        .join("\n")
+}
+
+#[test]
+fn a_port_stays_with_the_role_of_its_first_app_while_a_version_names_it() {
+    let mut cluster = with_discovery();
+    cluster.put("web", client());
+    let port = published(&mut cluster).stable_ports[0].port;
+    assert!(warnings(&cluster, "web").contains("does not exist"));
+    assert_eq!(problem_kinds(&cluster), ["upstream-unknown"]);
+
+    cluster.put("db", database("shop"));
+    let ports = published(&mut cluster).stable_ports;
+    assert_eq!((ports[0].port, ports[0].role.as_str()), (port, "shop"));
+    assert_eq!(warnings(&cluster, "web"), "");
+
+    cluster.submit(&Request::DeleteApp(id("db")), true).unwrap();
+    cluster.put("web", json!({"cmd": "second"}));
+    cluster.settle();
+    cluster.put("db", database("stranger"));
+    cluster.put("web", json!({"instances": 2}));
+    assert_eq!(published(&mut cluster).stable_ports, ports);
+    assert!(warnings(&cluster, "web").contains("another role"));
+
+    for n_later_versions in 1..=5 {
+        cluster.put(
+            "web",
+            json!({"upstreams": null, "cmd": n_later_versions.to_string()}),
+        );
+        assert_eq!(
+            published(&mut cluster).stable_ports.is_empty(),
+            n_later_versions == 5
+        );
+    }
+}
+
+#[test]
+fn an_app_waits_for_an_agent_that_forwards_its_port() {
+    let mut cluster = Fixture::new(&["10.0.0.1"]);
+    cluster.put("web", client());
+    let port = published(&mut cluster).stable_ports[0].port;
+    assert!(
+        cluster
+            .reason()
+            .to_string()
+            .contains("run 'regency discovery'")
+    );
+    report_discovery(&mut cluster, &[port]);
+    cluster.settle();
+    assert!(cluster.reason().to_string().contains(&port.to_string()));
+    report_discovery(&mut cluster, &[port + 1]);
+    assert!(published(&mut cluster).endpoints[0].serving);
+}
+
+#[test]
+fn the_signal_follows_the_withdrawal_by_the_newest_delay_under_any_leader() {
+    let mut cluster = with_discovery();
+    cluster.put("web", app(json!({})));
+    cluster.settle();
+    let tasks = cluster.tasks("web");
+    cluster.put("web", json!({"shutdownDelaySeconds": 10}));
+    cluster.settle();
+    assert_eq!(cluster.tasks("web"), tasks);
+
+    cluster
+        .submit(&Request::DeleteApp(id("web")), true)
+        .unwrap();
+    assert!(!published(&mut cluster).endpoints[0].serving);
+    cluster.catalog = Catalog::from_state(&cluster.state);
+    cluster.engine = Engine::new(2);
+    let has_signal = |cluster: &Fixture| {
+        let mut commands = cluster.state.agents().flat_map(|it| it.outbox.values());
+        commands.any(|it| matches!(it, model::AgentCommand::Kill { .. }))
+    };
+    cluster.pass(9_999);
+    assert!(!has_signal(&cluster) && cluster.is_deploying());
+    cluster.pass(1);
+    assert!(has_signal(&cluster));
+}
+
+#[test]
+fn a_successor_without_checks_takes_traffic_after_its_warm_up() {
+    let mut cluster = with_discovery();
+    let n_serving = |cluster: &mut Fixture| {
+        published(cluster)
+            .endpoints
+            .iter()
+            .filter(|it| it.serving)
+            .count()
+    };
+    cluster.put("web", app(json!({"healthChecks": []})));
+    assert_eq!(n_serving(&mut cluster), 1);
+    cluster.pass(20_000);
+    cluster.put("web", json!({"cmd": "second"}));
+    assert_eq!(
+        (n_serving(&mut cluster), cluster.tasks("web").len()),
+        (1, 2)
+    );
+    cluster.pass(10_000);
+    assert_eq!(
+        (n_serving(&mut cluster), cluster.tasks("web").len()),
+        (1, 1)
+    );
+}
+
+#[test]
+fn a_client_of_marathon_neither_sees_nor_loses_the_added_fields() {
+    let mut cluster = with_discovery();
+    cluster.put("web", client());
+    cluster.put("web", json!({"shutdownDelaySeconds": 5}));
+    let (_, definition) = cluster.catalog.app(&id("web"), &Unrestricted).unwrap();
+    let seen = view::app::definition(definition);
+    assert_eq!(
+        [seen.get("upstreams"), seen.get("shutdownDelaySeconds")],
+        [None; 2]
+    );
+    let replacement = Request::UpdateApp(id("web"), seen, UpdateMode::Replace);
+    assert!(
+        cluster
+            .submit(&replacement, true)
+            .unwrap()
+            .changes
+            .is_empty()
+    );
+}
+
+#[test]
+fn a_malformed_upstream_is_refused_with_its_name() {
+    for fields in [
+        json!({"upstreams": {"DB": "/db"}}),
+        json!({"upstreams": {"DB": "../db:pg"}}),
+        json!({"upstreams": {"DB-1": "/db:pg"}}),
+        json!({"upstreams": {"DB": "/db:pg"}, "env": {"DB_PORT": "5432"}}),
+    ] {
+        let request = Request::UpdateApp(id("web"), app(fields), UpdateMode::Replace);
+        let error = with_discovery().submit(&request, true).unwrap_err().body();
+        assert!(error.to_string().contains("/upstreams/DB"), "{error}");
+    }
+}
+
+#[test]
+fn a_vip_belongs_to_its_first_owner_and_has_one_address() {
+    let mut cluster = with_discovery();
+    let labelled = |role: &str| {
+        app(
+            json!({"role": role, "portDefinitions": [{"labels": {"VIP_0": "/db:1", "VIP_1": "/db:2"}}]}),
+        )
+    };
+    cluster.put("first", labelled("shop"));
+    let ports = published(&mut cluster).stable_ports;
+    let vips: Vec<_> = ports.iter().filter_map(|it| it.vip.as_ref()).collect();
+    assert!(
+        matches!(vips[..], [Vip::Named { offset: one, .. }, Vip::Named { offset: other, .. }] if one == other),
+        "{vips:?}"
+    );
+    cluster.put("second", labelled("bank"));
+    assert_eq!(published(&mut cluster).stable_ports, ports);
+    assert_eq!(problem_kinds(&cluster), ["route-unpublished"]);
+
+    cluster
+        .submit(&Request::DeleteApp(id("first")), true)
+        .unwrap();
+    assert_eq!(published(&mut cluster).stable_ports, []);
+    cluster
+        .submit(
+            &Request::UpdateApp(id("second"), labelled("bank"), UpdateMode::Replace),
+            true,
+        )
+        .unwrap();
+    assert_eq!(
+        published(&mut cluster).stable_ports[0].backends[0].app,
+        "/second"
+    );
+}

@@ -1,0 +1,309 @@
+//! The table of stable ports: one document, `discovery/port/NUMBER`, for each. Keys and values are a stored format.
+//!
+//! Tasks send passwords to such a port, so it keeps its target as long as a task or a kept version names it.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::str::FromStr;
+
+use regency_api::endpoints::{AppPort, Vip};
+use regency_state::{DocumentWrite, FEATURE_LEVEL_DISCOVERY, State};
+use regency_wire::upstreams::{BoundUpstream, BoundUpstreams};
+use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::Error;
+use crate::document::{self, DocumentKind};
+use crate::store::{Owner, Store, has_free_slot};
+use crate::template::Upstreams;
+
+/// The kind of their documents.
+pub const KIND: DocumentKind = DocumentKind::new::<PortRecord>(
+    "discovery/port/",
+    Store::StablePorts,
+    FEATURE_LEVEL_DISCOVERY,
+);
+
+/// The role of a port whose app has not existed yet. The first app of that id gives it its own.
+pub const UNDECIDED_ROLE: &str = "";
+
+/// The numbers that new stable ports get.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct PortRange {
+    first: u16,
+    last: u16,
+}
+
+/// A text that is no [`PortRange`].
+#[derive(Debug, thiserror::Error)]
+#[error("expected FIRST-LAST, such as {}", PortRange::DEFAULT)]
+pub struct PortRangeError;
+
+impl PortRange {
+    /// Above Marathon's service ports, and below the ports of tasks and Linux's ephemeral ones.
+    pub const DEFAULT: Self = Self {
+        first: 21_000,
+        last: 29_999,
+    };
+
+    /// The number of its ports.
+    #[must_use]
+    pub fn size(self) -> usize {
+        usize::from(self.last - self.first) + 1
+    }
+
+    /// The number that any principal may take. The rest is for those that have fewer than another.
+    #[must_use]
+    pub fn shared_size(self) -> usize {
+        self.size() - self.size() / 5
+    }
+
+    /// All of its ports, from one that `seed` chooses.
+    fn rotated(self, seed: u64) -> impl Iterator<Item = u16> {
+        let start = self.first + (seed % self.size() as u64) as u16;
+        (start..=self.last).chain(self.first..start)
+    }
+}
+
+impl FromStr for PortRange {
+    type Err = PortRangeError;
+
+    fn from_str(text: &str) -> Result<Self, PortRangeError> {
+        let (first, last) = text.split_once('-').ok_or(PortRangeError)?;
+        match (first.parse(), last.parse()) {
+            (Ok(first @ 1..), Ok(last)) if first <= last => Ok(Self { first, last }),
+            _ => Err(PortRangeError),
+        }
+    }
+}
+
+impl fmt::Display for PortRange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{}", self.first, self.last)
+    }
+}
+
+/// The document of one port.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct PortRecord {
+    /// The role that its backends must have.
+    pub role: String,
+    /// What it leads to.
+    pub target: PortTarget,
+    /// Whether a task expects another target there, which takes a restore. Such a port leads nowhere.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_contested: bool,
+}
+
+/// What a stable port leads to.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum PortTarget {
+    /// One port of an app.
+    App(AppPort),
+    /// The ports that have this VIP as a label.
+    Vip(Vip),
+}
+
+impl PortRecord {
+    /// A record that is not contested.
+    #[must_use]
+    pub fn new(role: String, target: PortTarget) -> Self {
+        Self {
+            role,
+            target,
+            is_contested: false,
+        }
+    }
+
+    /// The record that an upstream expects.
+    #[must_use]
+    pub fn from_upstream(upstream: &BoundUpstream) -> Self {
+        let target = AppPort {
+            app: upstream.app.clone(),
+            port_name: upstream.port_name.clone(),
+        };
+        Self::new(upstream.role.clone(), PortTarget::App(target))
+    }
+
+    /// The record of a port, if it has one that can be read.
+    #[must_use]
+    pub fn read(state: &State, port: u16) -> Option<Self> {
+        document::decode(state.document(&key(port))?).ok()
+    }
+
+    /// Whether it leads where an upstream expects.
+    #[must_use]
+    pub fn matches(&self, upstream: &BoundUpstream) -> bool {
+        let PortTarget::App(target) = &self.target else {
+            return false;
+        };
+        (&target.app, &target.port_name) == (&upstream.app, &upstream.port_name)
+            && (upstream.role == self.role || upstream.role == UNDECIDED_ROLE)
+    }
+}
+
+fn key(port: u16) -> String {
+    format!("{}{port}", KIND.prefix)
+}
+
+/// All stable ports, with the changes for one log entry.
+#[derive(Debug)]
+pub struct PortTable<'a> {
+    state: &'a State,
+    records: BTreeMap<u16, PortRecord>,
+    ports: BTreeMap<PortRecord, u16>,
+    counts: BTreeMap<Owner, usize>,
+    writes: BTreeMap<u16, DocumentWrite>,
+}
+
+impl<'a> PortTable<'a> {
+    /// Reads all documents. An unreadable one keeps its number, and is among the masters' problems.
+    #[must_use]
+    pub fn read(state: &'a State) -> Self {
+        let mut records: BTreeMap<u16, PortRecord> = BTreeMap::new();
+        let mut counts = BTreeMap::new();
+        for stored in state.documents(KIND.prefix) {
+            let port = stored.key[KIND.prefix.len()..].parse::<u16>().ok();
+            records.extend(port.zip(document::decode(stored).ok()));
+            *counts
+                .entry(Owner::new(stored.principal.as_deref()))
+                .or_default() += 1;
+        }
+        Self {
+            state,
+            ports: records
+                .iter()
+                .map(|(port, record)| (record.clone(), *port))
+                .collect(),
+            records,
+            counts,
+            writes: BTreeMap::new(),
+        }
+    }
+
+    /// The record of each port.
+    #[must_use]
+    pub fn records(&self) -> &BTreeMap<u16, PortRecord> {
+        &self.records
+    }
+
+    /// Gives each upstream the port of its target, which has the role that `role_of` names.
+    ///
+    /// # Errors
+    /// If no port is left for this principal.
+    pub fn bind(
+        &mut self,
+        upstreams: &Upstreams,
+        range: PortRange,
+        principal: Option<&str>,
+        role_of: impl Fn(&str) -> String,
+    ) -> Result<BoundUpstreams, Error> {
+        let mut bound = BoundUpstreams::new();
+        for (name, target) in upstreams.targets() {
+            let role = role_of(&target.app);
+            let record = PortRecord::new(role.clone(), PortTarget::App(target.clone()));
+            let port = self.allocate(record, range, principal).ok_or_else(|| {
+                Error::Forbidden(format!(
+                    "no stable port is left for the upstream {name}: {} of {range} are taken, and the last fifth is for the principals that have fewer; remove upstreams, or widen --stable-ports on the masters",
+                    self.records.len()
+                ))
+            })?;
+            let AppPort { app, port_name } = target;
+            bound.insert(
+                name.clone(),
+                BoundUpstream {
+                    port,
+                    role,
+                    app,
+                    port_name,
+                },
+            );
+        }
+        Ok(bound)
+    }
+
+    /// The port that has this record, or a new one; `None` if none is left for this principal.
+    pub fn allocate(
+        &mut self,
+        record: PortRecord,
+        range: PortRange,
+        principal: Option<&str>,
+    ) -> Option<u16> {
+        let port = match self.ports.get(&record) {
+            Some(port) => *port,
+            None => self.take_free_port(&record, range, Owner::new(principal))?,
+        };
+        // Also a port that exists is written, so that this entry and its removal cannot both commit.
+        self.put(port, record, principal);
+        Some(port)
+    }
+
+    /// By a hash, so that a number that a restore has forgotten is hardly chosen again, and clusters that share a machine
+    /// choose different ones.
+    fn take_free_port(
+        &mut self,
+        record: &PortRecord,
+        range: PortRange,
+        owner: Owner,
+    ) -> Option<u16> {
+        if !has_free_slot(&self.counts, &owner, range.shared_size()) {
+            return None;
+        }
+        let seed = xxh3_64(format!("{:?} {record:?}", self.state.cluster()).as_bytes());
+        let port = range.rotated(seed).find(|port| self.is_free(*port))?;
+        *self.counts.entry(owner).or_default() += 1;
+        Some(port)
+    }
+
+    /// Whether a port has no document.
+    #[must_use]
+    pub fn is_free(&self, port: u16) -> bool {
+        !self.records.contains_key(&port) && self.state.document(&key(port)).is_none()
+    }
+
+    /// Writes a record. It counts for the principal that wrote it first.
+    pub fn put(&mut self, port: u16, record: PortRecord, principal: Option<&str>) {
+        let stored = self.state.document(&key(port));
+        let principal = stored.map_or(principal, |it| it.principal.as_deref());
+        self.remove(port);
+        self.writes.insert(
+            port,
+            document::put(self.state, key(port), &record, principal),
+        );
+        self.ports.insert(record.clone(), port);
+        self.records.insert(port, record);
+    }
+
+    /// Frees a port for later entries.
+    pub fn remove(&mut self, port: u16) {
+        if let Some(record) = self.records.remove(&port) {
+            self.ports.remove(&record);
+            self.writes
+                .insert(port, document::remove(self.state, key(port)));
+        }
+    }
+
+    /// The writes of all changes.
+    #[must_use]
+    pub fn into_writes(self) -> Vec<DocumentWrite> {
+        self.writes.into_values().collect()
+    }
+}
+
+/// The role to which an upstream is tied while its app does not exist: the one that it had `before`, so that no other
+/// team can step in; else under ACLs the caller's own.
+#[must_use]
+pub fn role_of_missing_app(
+    state: &State,
+    app: &str,
+    before: Option<&BoundUpstreams>,
+    own_role: Option<&str>,
+) -> String {
+    let earlier = before.and_then(|upstreams| upstreams.values().find(|it| it.app == app));
+    match earlier {
+        Some(upstream) => PortRecord::read(state, upstream.port)
+            .map_or_else(|| upstream.role.clone(), |it| it.role),
+        None => own_role.unwrap_or(UNDECIDED_ROLE).to_owned(),
+    }
+}

@@ -1,0 +1,79 @@
+//! `regency service endpoints`: the addresses of an app's instances, and the names and ports that lead to them.
+
+use std::net::SocketAddr;
+
+use http::Method;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use regency_api::endpoints::{Endpoint, EndpointList, StablePort, Vip};
+use regency_api::routes::ENDPOINTS;
+
+use crate::commands::table::{lines, table};
+use crate::commands::terminal::task_name;
+use crate::commands::{QueryFlags, request};
+
+pub(super) async fn show(common: &QueryFlags, app: &str) -> anyhow::Result<()> {
+    let path = format!(
+        "{ENDPOINTS}?app={}",
+        utf8_percent_encode(app, NON_ALPHANUMERIC)
+    );
+    request::show(common, Method::GET, &path, None, report).await
+}
+
+fn report(list: &EndpointList) -> String {
+    let instances = match list.endpoints.is_empty() {
+        true => "it has no instance".to_owned(),
+        false => lines(
+            ["PORT", "ADDRESS", "SERVING", "INSTANCE"],
+            list.endpoints.iter().map(endpoint_row),
+        ),
+    };
+    let names = list.apps.iter().flat_map(|app| &app.dns_names);
+    let names = names.map(|name| ["name".to_owned(), format!("{name}.marathon.mesos")]);
+    let routes = list.apps.iter().flat_map(|app| &app.routes);
+    let rules = routes.filter_map(|route| {
+        Some([
+            "route".to_owned(),
+            route.settings["rule"].as_str()?.to_owned(),
+        ])
+    });
+    let ways = names
+        .chain(list.stable_ports.iter().map(port_row))
+        .chain(rules);
+    format!("{instances}\n\n{}", table(["REACHED BY", ""], ways))
+}
+
+fn endpoint_row(endpoint: &Endpoint) -> [String; 4] {
+    let mut port = match (&endpoint.port_name, endpoint.port) {
+        (Some(name), _) => name.clone(),
+        (None, Some(_)) => endpoint.port_index.to_string(),
+        (None, None) => "-".to_owned(),
+    };
+    if endpoint.protocol.as_deref() == Some("udp") {
+        port += "/udp";
+    }
+    let address = match (endpoint.address, endpoint.port) {
+        (Some(address), Some(port)) => SocketAddr::new(address, port).to_string(),
+        (Some(address), None) => address.to_string(),
+        (None, _) => "-".to_owned(),
+    };
+    let serving = if endpoint.serving { "yes" } else { "no" };
+    [
+        port,
+        address,
+        serving.to_owned(),
+        task_name(&endpoint.task).to_string(),
+    ]
+}
+
+fn port_row(stable: &StablePort) -> [String; 2] {
+    let (kind, address) = match &stable.vip {
+        None => ("stable port", format!("127.0.0.1:{}", stable.port)),
+        Some(Vip::Named { name, port, .. }) => (
+            "VIP",
+            format!("{name}.marathon.l4lb.thisdcos.directory:{port}"),
+        ),
+        Some(Vip::Numeric { address, port }) => ("VIP", format!("{address}:{port}")),
+    };
+    let port_name = stable.backends.first().map_or("", |it| &it.port_name);
+    [kind.to_owned(), format!("{address}, to {port_name}")]
+}

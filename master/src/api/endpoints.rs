@@ -1,0 +1,172 @@
+//! The route `/regency/endpoints`, and the task that publishes for its streams. Every master answers itself.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use axum::Json;
+use axum::body::Body;
+use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
+use axum::response::{IntoResponse as _, Response};
+use futures::{StreamExt as _, stream};
+use regency_api::endpoints::HEARTBEAT_INTERVAL;
+use regency_auth::Action;
+use regency_endpoints::{Member, Snapshot};
+use regency_runtime::spawn_blocking;
+use regency_services::{Error, PathId, Rights, Unrestricted};
+use regency_workload::restore;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+use super::spawn_on_read_pool;
+use super::workload::{RequestContext, WorkloadError};
+use crate::access::permissions::may_view_all_endpoints;
+use crate::access::realm::agent_name;
+use crate::context::{CurrentLeader, MasterContext};
+use crate::endpoints::Follower;
+
+pub(super) const NDJSON: &str = "application/x-ndjson";
+
+/// The least time between two looks at the state.
+const PAUSE_MIN: Duration = Duration::from_millis(10);
+/// A line costs a write for each follower. With this pause after it, a busy cluster sends fewer and longer lines, and
+/// spends a bounded share of its time on them.
+const PAUSE_PER_FOLLOWER: Duration = Duration::from_micros(800);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
+
+pub(super) async fn get(request: RequestContext) -> Result<Response, WorkloadError> {
+    let follows = request.parameters.flag("follow", false)?;
+    let app = request.parameters.text("app").map(|id| PathId::new(&id));
+    let app = app
+        .transpose()
+        .map_err(|why| Error::Parameter(format!("app: {why}")))?;
+    if follows && app.is_some() {
+        return Err(Error::Parameter(
+            "a stream has all endpoints; leave out 'app' or 'follow'".to_owned(),
+        )
+        .into());
+    }
+    let sees_all = authorize(&request, app.is_some())?;
+    let index = request.read_barrier().await?;
+    if follows {
+        return follow(request, index).await;
+    }
+    let response = spawn_on_read_pool(move || {
+        let RequestContext { cx, rights, .. } = &request;
+        let Some(app) = app else {
+            return Ok(Json(snapshot(cx).list()).into_response());
+        };
+        let rights: &dyn Rights = if sees_all { &Unrestricted } else { rights };
+        cx.services.catalog(&cx.consensus).app(&app, rights)?;
+        Ok(Json(snapshot(cx).list_of_app(&app)).into_response())
+    });
+    response.await?
+}
+
+/// Returns whether the caller may see all endpoints. A list is never filtered: its reader would take it for complete.
+fn authorize(request: &RequestContext, names_app: bool) -> Result<bool, WorkloadError> {
+    match agent_name(&request.head) {
+        Some(name) => request
+            .cx
+            .access
+            .caller(Some(name))
+            .authorize(Action::RegisterAgents, None)?,
+        None if may_view_all_endpoints(&request.rights.0) => {}
+        None if names_app => return Ok(false),
+        None => request.rights.0.authorize(Action::ViewEndpoints, None)?,
+    }
+    Ok(true)
+}
+
+async fn follow(request: RequestContext, index: u64) -> Result<Response, WorkloadError> {
+    let RequestContext { cx, rights, .. } = request;
+    // What a discovery has is newer than the tasks of a backup.
+    if restore::awaits_agents(&cx.consensus.state().get().state) {
+        return Err(WorkloadError::unavailable(
+            "the restored cluster waits for the reports of its agents",
+        ));
+    }
+    let (start, follower) = timeout(JOIN_TIMEOUT, cx.endpoints.join(rights.principal(), index))
+        .await
+        .map_err(|_| WorkloadError::unavailable("this master hears no leader"))?
+        .ok_or_else(|| {
+            WorkloadError::unavailable("this master has reached --max-endpoint-streams")
+        })?;
+    let complete = spawn_on_read_pool(move || start.complete_line()).await?;
+    let changes = stream::unfold(follower, |mut follower: Follower| async {
+        Some((follower.next_line().await?, follower))
+    });
+    let lines = stream::iter(complete).chain(changes.take_until(rights.0.policy_changed()));
+    let headers = [(CONTENT_TYPE, NDJSON), (CACHE_CONTROL, "no-cache")];
+    Ok((headers, Body::from_stream(lines.map(Ok::<_, Infallible>))).into_response())
+}
+
+fn snapshot(cx: &MasterContext) -> Snapshot {
+    let earlier = cx.endpoints.snapshot();
+    let (_, mut catalog) = cx.services.feed.newest();
+    let applied = cx.consensus.state().get();
+    catalog.advance(&applied.state);
+    let members = cx
+        .consensus
+        .members()
+        .members
+        .into_iter()
+        .map(|member| Member {
+            node: member.node,
+            hostname: member.hostname,
+            http: member.http,
+        });
+    let has_acls = cx.access.enforces_acls();
+    Snapshot::new(
+        applied.index,
+        catalog,
+        members.collect(),
+        has_acls,
+        earlier.as_ref(),
+    )
+}
+
+/// Publishes while there are followers. A master without any does nothing.
+pub(super) async fn publish(cx: MasterContext) {
+    loop {
+        cx.endpoints.joined.notified().await;
+        publish_while_followed(&cx).await;
+        cx.endpoints.close();
+    }
+}
+
+/// Also ends once no leader was heard for longer than an election takes, so that followers go to another master.
+async fn publish_while_followed(cx: &MasterContext) {
+    let mut states = cx.consensus.state();
+    let mut last_line = Instant::now();
+    let mut leaderless_since = None;
+    while cx.endpoints.n_followers() > 0 {
+        leaderless_since = match cx.leader() {
+            CurrentLeader::Nowhere => leaderless_since.or(Some(Instant::now())),
+            CurrentLeader::Here(_) | CurrentLeader::There(_) => None,
+        };
+        if leaderless_since.is_some_and(|time| time.elapsed() >= HEARTBEAT_INTERVAL / 2) {
+            return;
+        }
+        let context = cx.clone();
+        let has_changes =
+            match spawn_blocking(move || context.endpoints.publish(snapshot(&context))).await {
+                Ok(has_changes) => has_changes,
+                Err(error) => return tracing::error!(%error, "cannot publish endpoints"),
+            };
+        if has_changes {
+            last_line = Instant::now();
+        } else if last_line.elapsed() >= HEARTBEAT_INTERVAL {
+            cx.endpoints.send_heartbeat();
+            last_line = Instant::now();
+        }
+        let n_writes = if has_changes {
+            cx.endpoints.n_followers()
+        } else {
+            0
+        };
+        sleep((PAUSE_PER_FOLLOWER * n_writes as u32).clamp(PAUSE_MIN, HEARTBEAT_INTERVAL)).await;
+        tokio::select! {
+            changed = states.changed() => if changed.is_err() { return },
+            () = sleep_until(last_line + HEARTBEAT_INTERVAL) => {}
+        }
+    }
+}

@@ -1,0 +1,198 @@
+//! The lines of `/regency/endpoints?follow=true`. Each is encoded once, and a follower is only a position in them.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, OnceLock};
+
+use axum::body::Bytes;
+use regency_api::endpoints::EndpointList;
+use regency_endpoints::Snapshot;
+use tokio::sync::{Notify, watch};
+
+use crate::flags::ServiceFlags;
+use crate::metrics::services::ENDPOINT_GAPS;
+use crate::slots::{Slot, SlotLimit};
+
+/// Most lines that are kept, however small they are.
+const LINES_MAX: usize = 10_000;
+/// The field that follows `cluster` and `index` in the JSON of a list.
+const FIELD_AFTER_POSITION: &[u8] = b"\"complete\"";
+
+#[derive(Debug)]
+pub(crate) struct EndpointFeed {
+    slots: SlotLimit,
+    kept_bytes_max: usize,
+    /// Notified by each new follower.
+    pub(crate) joined: Notify,
+    /// Where a new follower begins; `None` while nothing is published.
+    start: watch::Sender<Option<Start>>,
+    log: watch::Sender<LineLog>,
+}
+
+/// A snapshot, and the number of the first line after it.
+#[derive(Debug, Clone)]
+pub(crate) struct Start {
+    snapshot: Snapshot,
+    /// Its complete list without the position, which snapshots share until something changes.
+    content: Arc<OnceLock<Bytes>>,
+    next_line: usize,
+}
+
+#[derive(Debug, Default)]
+struct LineLog {
+    first_line: usize,
+    lines: VecDeque<Bytes>,
+    bytes: usize,
+}
+
+#[derive(Debug)]
+pub(crate) struct Follower {
+    log: watch::Receiver<LineLog>,
+    next_line: usize,
+    _slot: Slot,
+}
+
+impl EndpointFeed {
+    pub(crate) fn new(flags: &ServiceFlags) -> Self {
+        Self {
+            slots: SlotLimit::new(flags.max_endpoint_streams),
+            kept_bytes_max: flags.endpoint_changes_kept_bytes,
+            joined: Notify::new(),
+            start: watch::Sender::new(None),
+            log: watch::Sender::default(),
+        }
+    }
+
+    pub(crate) fn n_followers(&self) -> usize {
+        self.slots.n_taken()
+    }
+
+    pub(crate) fn kept_bytes(&self) -> usize {
+        self.log.borrow().bytes
+    }
+
+    /// The snapshot that was published last.
+    pub(crate) fn snapshot(&self) -> Option<Snapshot> {
+        self.start.borrow().as_ref().map(|it| it.snapshot.clone())
+    }
+
+    /// Publishes the changes that lead to a snapshot, and returns whether there are any.
+    pub(crate) fn publish(&self, snapshot: Snapshot) -> bool {
+        let earlier = self.start.borrow().clone();
+        let changes = earlier
+            .as_ref()
+            .map(|it| snapshot.changes_since(&it.snapshot));
+        let changes = changes.filter(|list| *list != snapshot.heartbeat());
+        changes.iter().for_each(|list| self.append(list));
+        let next_line = self.log.borrow().end();
+        self.start.send_replace(Some(Start {
+            content: earlier
+                .filter(|_| changes.is_none())
+                .map(|it| it.content)
+                .unwrap_or_default(),
+            snapshot,
+            next_line,
+        }));
+        changes.is_some()
+    }
+
+    pub(crate) fn send_heartbeat(&self) {
+        if let Some(snapshot) = self.snapshot() {
+            self.append(&snapshot.heartbeat());
+        }
+    }
+
+    fn append(&self, list: &EndpointList) {
+        let line = encode(list);
+        self.log.send_modify(|log| {
+            // Before, so that followers that keep up get the new line whatever the limit is.
+            while (log.bytes > self.kept_bytes_max || log.lines.len() >= LINES_MAX)
+                && let Some(oldest) = log.lines.pop_front()
+            {
+                log.bytes -= oldest.len();
+                log.first_line += 1;
+            }
+            log.bytes += line.len();
+            log.lines.push_back(line);
+        });
+    }
+
+    /// Ends all streams, by a gap in the numbers of lines.
+    pub(crate) fn close(&self) {
+        self.start.send_replace(None);
+        self.log.send_modify(|log| {
+            *log = LineLog {
+                first_line: log.end() + 1,
+                ..LineLog::default()
+            }
+        });
+    }
+
+    /// Waits for a snapshot with at least this log index. `None` if there are too many followers.
+    pub(crate) async fn join(
+        &self,
+        principal: Option<&str>,
+        index: u64,
+    ) -> Option<(Start, Follower)> {
+        let slot = self.slots.try_acquire(principal)?;
+        self.joined.notify_one();
+        let mut starts = self.start.subscribe();
+        let start = starts
+            .wait_for(|it| {
+                it.as_ref()
+                    .is_some_and(|start| start.snapshot.index() >= index)
+            })
+            .await;
+        let start = start.expect("the sender is part of the feed").clone()?;
+        let follower = Follower {
+            log: self.log.subscribe(),
+            next_line: start.next_line,
+            _slot: slot,
+        };
+        Some((start, follower))
+    }
+}
+
+impl Start {
+    /// The first line of a stream, in two pieces. It may take long.
+    pub(crate) fn complete_line(&self) -> [Bytes; 2] {
+        let (position, _) = split_after_position(encode(&self.snapshot.heartbeat()));
+        let content = self
+            .content
+            .get_or_init(|| split_after_position(encode(&self.snapshot.list())).1);
+        [position, content.clone()]
+    }
+}
+
+impl LineLog {
+    fn end(&self) -> usize {
+        self.first_line + self.lines.len()
+    }
+}
+
+impl Follower {
+    /// `None` if the feed was closed, or no longer keeps that line.
+    pub(crate) async fn next_line(&mut self) -> Option<Bytes> {
+        let number = self.next_line;
+        let log = self.log.wait_for(|log| log.end() > number).await.ok()?;
+        self.next_line += 1;
+        let Some(offset) = number.checked_sub(log.first_line) else {
+            ::metrics::counter!(ENDPOINT_GAPS).increment(1);
+            return None;
+        };
+        Some(log.lines[offset].clone())
+    }
+}
+
+fn encode(list: &EndpointList) -> Bytes {
+    let mut line = serde_json::to_vec(list).expect("all maps have text as keys");
+    line.push(b'\n');
+    line.into()
+}
+
+fn split_after_position(mut line: Bytes) -> (Bytes, Bytes) {
+    let mut windows = line.windows(FIELD_AFTER_POSITION.len());
+    let offset = windows
+        .position(|it| it == FIELD_AFTER_POSITION)
+        .expect("each list has that field");
+    (line.split_to(offset), line)
+}

@@ -1,0 +1,68 @@
+//! The leader's rounds that allocate the ports of VIPs, and free the stable ports that nothing names.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use regency_services::Version;
+use regency_state::{Command, WriteDocuments};
+use regency_workload::restore;
+use tokio::time::Instant;
+
+use crate::jobs::Jobs;
+use crate::services::{ServiceRounds, Services};
+use crate::workload::EngineError;
+use crate::workload::driver::{Pace, RoundContext, Rounds};
+
+const PAUSE: Duration = Duration::from_millis(250);
+/// A review visits all instances. Ports that merely become unused can wait so long for it.
+const REVIEW_PERIOD: Duration = Duration::from_secs(10);
+
+pub(crate) struct PortRounds {
+    pub(crate) services: Arc<Services>,
+    pub(crate) jobs: Arc<Jobs>,
+}
+
+/// The last review, if it found nothing to do.
+pub(crate) struct Review {
+    time: Instant,
+    revision: (Version, usize),
+}
+
+impl Rounds for PortRounds {
+    const NAME: &str = "stable ports";
+    const RESTARTS: &str = ServiceRounds::RESTARTS;
+    type Memory = Option<Review>;
+
+    fn pace(&self) -> Pace<'_> {
+        Pace {
+            pause_max: PAUSE,
+            ..Pace::default()
+        }
+    }
+
+    async fn round(&self, cx: &RoundContext, last: &mut Self::Memory) -> Result<bool, EngineError> {
+        let apps = self.services.catalog(&cx.leader.consensus);
+        let revision = apps.revision();
+        if last
+            .as_ref()
+            .is_some_and(|it| it.revision == revision && it.time.elapsed() < REVIEW_PERIOD)
+        {
+            return Ok(false);
+        }
+        let awaits_agents = restore::awaits_agents(apps.newest_state());
+        let jobs = Arc::clone(&self.jobs);
+        let range = self.services.flags.stable_ports;
+        let writes = cx
+            .decide(move |_, _| regency_endpoints::port_writes(&apps, &jobs.catalog(), range))
+            .await?;
+        *last = (writes.is_empty() && !awaits_agents).then(|| Review {
+            time: Instant::now(),
+            revision,
+        });
+        if !writes.is_empty() {
+            cx.commit(Command::WriteDocuments(WriteDocuments { writes }))
+                .await?;
+        }
+        Ok(false)
+    }
+}
