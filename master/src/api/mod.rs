@@ -16,6 +16,8 @@ mod agent_files;
 mod client_tests;
 #[cfg(test)]
 mod document_tests;
+#[cfg(test)]
+mod endpoint_tests;
 mod endpoints;
 mod error;
 mod exec;

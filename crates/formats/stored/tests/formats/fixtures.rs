@@ -52,6 +52,18 @@ fn commands_of_version_1_are_read() {
 }
 
 #[test]
+fn withdrawals_of_level_16_are_read() {
+    assert_eq!(
+        decode_proposal(&read("command-transaction-withdrawal.bin")),
+        Ok(samples::proposal(samples::transaction::withdrawal()))
+    );
+    assert_eq!(
+        decode_state(&read("state-withdrawn.bin")),
+        Ok(samples::transaction::state_with_withdrawal())
+    );
+}
+
+#[test]
 fn states_of_version_1_are_read() {
     let full = decode_state(&read("state-full.bin")).unwrap();
     assert_eq!(full.to_parts(), samples::state().to_parts());

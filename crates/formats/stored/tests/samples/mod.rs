@@ -4,7 +4,7 @@
 pub(crate) mod access;
 mod adoption;
 pub(crate) mod pools;
-mod transaction;
+pub(crate) mod transaction;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -1285,6 +1285,14 @@ pub(crate) fn all() -> Vec<(String, Vec<u8>)> {
     all.push((
         "state-claimed.bin".to_owned(),
         regency_stored::encode_state(&pools::state_with_claim()),
+    ));
+    all.push((
+        "command-transaction-withdrawal.bin".to_owned(),
+        regency_stored::encode_proposal(&proposal(transaction::withdrawal())),
+    ));
+    all.push((
+        "state-withdrawn.bin".to_owned(),
+        regency_stored::encode_state(&transaction::state_with_withdrawal()),
     ));
     all
 }

@@ -1,0 +1,95 @@
+//! Tests of `/regency/endpoints` under ACLs, and of the upstreams of jobs.
+
+use axum::body::BodyDataStream;
+use futures::StreamExt as _;
+use regency_api::endpoints::EndpointList;
+use serde_json::{Value, json};
+
+use super::testing::workloads::{TEAMS, VIEWER, WorkloadMaster, request};
+
+async fn next_list(stream: &mut BodyDataStream) -> EndpointList {
+    let mut line = Vec::new();
+    while !line.ends_with(b"\n") {
+        line.extend(stream.next().await.expect("an open stream").expect("bytes"));
+    }
+    serde_json::from_slice(&line).expect("a list")
+}
+
+#[tokio::test]
+async fn a_stream_begins_complete_and_brings_the_port_that_a_job_and_an_app_share() {
+    let fixture = WorkloadMaster::start().await;
+    let follow = request(VIEWER, "GET /regency/endpoints?follow=true", &Value::Null);
+    let mut stream = fixture
+        .master
+        .respond(&follow)
+        .await
+        .into_body()
+        .into_data_stream();
+    let first = next_list(&mut stream).await;
+    assert!(first.complete && first.stable_ports.is_empty() && !first.hosts.is_empty());
+
+    let client = json!({"cmd": "true", "upstreams": {"DB": "/db:pg"}});
+    let applied = fixture
+        .ok("PUT /regency/jobs", json!({"id": "dump", "run": client}))
+        .await;
+    assert!(
+        applied["jobs"][0]["warnings"]
+            .to_string()
+            .contains("does not exist"),
+        "{applied}"
+    );
+    let problems = fixture.ok("GET /regency/problems", Value::Null).await;
+    assert!(
+        problems.to_string().contains("job dump: the upstream DB"),
+        "{problems}"
+    );
+    fixture.ok("PUT /v2/apps/web", client).await;
+    let mut ports = Vec::new();
+    loop {
+        let change = next_list(&mut stream).await;
+        assert!(!change.complete && change.index >= first.index);
+        ports.extend(change.stable_ports);
+        if !change.apps.is_empty() {
+            break;
+        }
+    }
+    assert_eq!(ports.len(), 1, "{ports:?}");
+}
+
+#[tokio::test]
+async fn a_team_sees_only_its_endpoints_and_gains_no_route_when_an_administrator_scales() {
+    let fixture = WorkloadMaster::start().await;
+    let [bank, shop] = TEAMS;
+    let app = json!({"cmd": "true", "user": shop, "role": shop, "labels": {"traefik.http.routers.all.rule": "PathPrefix(`/`)"}});
+    let (status, text) = fixture
+        .master
+        .send(&request(shop, "PUT /v2/apps/web?warnings=true", &app))
+        .await;
+    assert!(status == 201 && text.contains("routers.all"), "{text}");
+    for (team, query, expected) in [
+        (shop, "app=web", 200),
+        (bank, "app=web", 404),
+        (shop, "", 403),
+        (shop, "follow=true", 403),
+    ] {
+        let read = request(
+            team,
+            &format!("GET /regency/endpoints?{query}"),
+            &Value::Null,
+        );
+        assert_eq!(
+            fixture.master.send(&read).await.0,
+            expected,
+            "{team} {query}"
+        );
+    }
+    for (body, is_published) in [(json!({"instances": 2}), false), (app, true)] {
+        fixture.ok("PUT /v2/apps/web?force=true", body).await;
+        let list = fixture.ok("GET /regency/endpoints", Value::Null).await;
+        assert_eq!(
+            list.to_string().contains("PathPrefix"),
+            is_published,
+            "{list}"
+        );
+    }
+}
