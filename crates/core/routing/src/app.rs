@@ -33,28 +33,24 @@ pub struct AppRouting {
     pub(crate) vips: BTreeMap<VipLabel, String>,
     /// Invalid ones too: a typo does not release a name.
     pub(crate) objects: BTreeMap<ObjectKey, Object>,
-    pub(crate) errors: Vec<String>,
-    warnings: Vec<String>,
+    pub(crate) diagnostics: Diagnostics,
 }
 
 impl AppRouting {
-    /// Reads the labels. Whatever is invalid is left out, with a warning.
+    /// Reads the labels. Whatever is invalid is left out, and reported by the publication.
     #[must_use]
     pub fn read(app: &LabelledApp<'_>) -> Self {
         let mut diagnostics = Diagnostics::default();
         let vips = vip::read(app.ports, &mut diagnostics);
         let objects = read_objects(app, &mut diagnostics);
         warn_of_misplaced_labels(app, &mut diagnostics);
-        let mut warnings = diagnostics.errors.clone();
-        warnings.append(&mut diagnostics.warnings);
-        limit_messages(&mut warnings);
+        limit_messages(&mut diagnostics.warnings);
         limit_messages(&mut diagnostics.errors);
         Self {
             dns_names: dns::app_names(app.id),
             vips,
             objects,
-            errors: diagnostics.errors,
-            warnings,
+            diagnostics,
         }
     }
 
@@ -64,10 +60,10 @@ impl AppRouting {
         !self.vips.is_empty() || self.objects.values().any(|object| object.is_valid)
     }
 
-    /// The labels without effect. The invalid ones are also problems of the publication, in the same words.
+    /// The labels without effect. Invalid ones are not among them: they are problems of the publication.
     #[must_use]
     pub fn warnings(&self) -> &[String] {
-        &self.warnings
+        &self.diagnostics.warnings
     }
 
     pub(crate) fn claims(&self) -> BTreeSet<Claim> {

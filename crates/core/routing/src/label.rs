@@ -53,9 +53,9 @@ impl Display for Label<'_> {
 /// The messages about the labels of one app.
 #[derive(Debug, Default)]
 pub(crate) struct Diagnostics {
-    /// For `apply` alone.
+    /// Of labels without effect.
     pub(crate) warnings: Vec<String>,
-    /// For `apply`, and problems while they last.
+    /// Of labels for which something is left out.
     pub(crate) errors: Vec<String>,
 }
 

@@ -12,6 +12,8 @@ mod marathon_lb;
 mod port;
 mod publication;
 mod registry;
+#[cfg(test)]
+mod tests;
 mod traefik;
 mod vip;
 

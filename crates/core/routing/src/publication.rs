@@ -111,7 +111,7 @@ impl NameRegistry {
             }
         }
         limit_messages(&mut problems);
-        publication.problems = app.routing.errors.iter().cloned().chain(problems).collect();
+        publication.problems = [&app.routing.diagnostics.errors[..], &problems].concat();
         publication
     }
 
@@ -205,7 +205,7 @@ impl<'a> Resolver<'a> {
         }
         let definer = self.definer(app, key)?;
         let as_dependency = |cause: LabelRefusal<'_>| match cause.refusal {
-            Refusal::TooManyReferences => Refusal::TooManyReferences,
+            Refusal::TooManyReferences | Refusal::Restricted(_) => cause.refusal,
             _ => Refusal::Dependency(key.clone()),
         };
         let source = self.resolve(definer, key).map_err(as_dependency)?;

@@ -43,35 +43,40 @@ pub(crate) fn read<'a>(
     diagnostics: &mut Diagnostics,
 ) -> Drafts<'a> {
     let mut drafts = Drafts::new();
-    let mut unknown = Vec::new();
+    let mut has_malformed_key = false;
     for &label in labels.iter().filter(|label| !is_enable(label)) {
-        match split_key(label.key) {
-            Some((key, field)) if is_word(&key.name) => {
+        match (split_key(label.key), advice(label.key)) {
+            (Ok((key, field)), _) => {
                 Draft::get_or_insert(&mut drafts, key, label).set(label, field, label.value);
             }
-            Some((key, _)) => {
-                diagnostics.reject(key, label, &LabelError::InvalidName(MAX_NAME_BYTES))
+            (Err(_), Some(advice)) => diagnostics.ignore(label, advice),
+            (Err(error), None) => {
+                diagnostics.reject("each route of traefik.* labels", label, &error);
+                has_malformed_key = true;
             }
-            None => match advice(label.key) {
-                Some(advice) => diagnostics.ignore(label, advice),
-                None => unknown.push(label),
-            },
         }
-    }
-    for label in unknown {
-        reject_unknown(label, &mut drafts, diagnostics);
     }
     for protocol in Protocol::ALL {
         link_routers(app_name, protocol, &mut drafts);
+    }
+    // A typo such as `traefik.http.router.web.middlewares` must not publish `web` without its middlewares.
+    if has_malformed_key {
+        drafts.values_mut().for_each(Draft::invalidate);
     }
     drafts
 }
 
 /// The object and the field.
-fn split_key(key: &str) -> Option<(ObjectKey, &str)> {
-    let mut parts = key.splitn(5, '.').skip(1);
-    let object = ObjectKey::parse(parts.next()?, parts.next()?, parts.next()?)?;
-    Some((object, parts.next().unwrap_or_default()))
+fn split_key(key: &str) -> Result<(ObjectKey, &str), LabelError> {
+    let parts: Vec<&str> = key.splitn(5, '.').collect();
+    let [_, protocol, kind, name, field] = parts[..] else {
+        return Err(LabelError::UnknownSection);
+    };
+    let object = ObjectKey::parse(protocol, kind, name).ok_or(LabelError::UnknownSection)?;
+    if !is_word(name) || name.len() > MAX_NAME_BYTES {
+        return Err(LabelError::InvalidName(MAX_NAME_BYTES));
+    }
+    Ok((object, field))
 }
 
 /// What to do about a label that Traefik knows elsewhere.
@@ -96,24 +101,6 @@ fn advice(key: &str) -> Option<&'static str> {
             "it is for Traefik 1; use traefik.http.services.NAME.loadbalancer.*, such as server.port = index:0",
         ),
         _ => None,
-    }
-}
-
-/// A typo such as `traefik.http.router.web.middlewares` must not publish `web` without its middlewares.
-fn reject_unknown<'a>(label: Label<'a>, drafts: &mut Drafts<'a>, diagnostics: &mut Diagnostics) {
-    let names = label.key.split('.').skip(2).take(2);
-    let mut is_reported = false;
-    for (key, draft) in drafts {
-        if names
-            .clone()
-            .any(|name| name.eq_ignore_ascii_case(&key.name))
-        {
-            draft.reject(label, &LabelError::UnknownSection);
-            is_reported = true;
-        }
-    }
-    if !is_reported {
-        diagnostics.reject("a setting", label, &LabelError::UnknownSection);
     }
 }
 

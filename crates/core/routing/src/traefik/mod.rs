@@ -10,5 +10,5 @@ pub(crate) mod key;
 pub(crate) mod labels;
 pub(crate) mod object;
 pub(crate) mod rule;
-pub(crate) mod schema;
+mod schema;
 mod value;

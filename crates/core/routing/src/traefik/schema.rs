@@ -10,10 +10,10 @@ use Scalar::{
 use Shape::{Group, Groups, List, Map, One, Plugin, Restricted, Switch};
 
 /// Fields by shape. Names of one shape are separated by spaces.
-pub(crate) type Fields = &'static [(&'static str, Shape)];
+pub(super) type Fields = &'static [(&'static str, Shape)];
 
 #[derive(Clone, Copy)]
-pub(crate) enum Shape {
+pub(super) enum Shape {
     One(Scalar),
     /// With commas, or with `[n]`.
     List(Scalar),
@@ -30,7 +30,7 @@ pub(crate) enum Shape {
 }
 
 #[derive(Clone, Copy)]
-pub(crate) enum Scalar {
+pub(super) enum Scalar {
     Text,
     Boolean,
     Integer(i64, i64),
@@ -47,7 +47,7 @@ pub(crate) enum Scalar {
     External,
 }
 
-pub(crate) fn fields(protocol: Protocol, kind: ObjectKind) -> Fields {
+pub(super) fn fields(protocol: Protocol, kind: ObjectKind) -> Fields {
     match (protocol, kind) {
         (Protocol::Http, ObjectKind::Router) => HTTP_ROUTER,
         (Protocol::Http, ObjectKind::Service) => HTTP_SERVICE,
