@@ -37,6 +37,8 @@ pub(crate) enum LabelError {
     MiddlewareType,
     #[error("the router needs a label `rule`")]
     MissingRule,
+    #[error("the middleware needs at least one user in `basicauth.users`")]
+    MissingUsers,
     #[error("the app has several services; name one in the router's label `service`")]
     AmbiguousService,
     #[error(

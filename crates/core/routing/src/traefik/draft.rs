@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::field::{Field, Segment, nest, path};
 use super::key::{MAX_NAME_BYTES, ObjectKey, ObjectKind, Protocol};
 use super::object::{Object, Privilege, Requirements};
-use super::rule::{Rule, RuleError};
+use super::rule::Rule;
 use super::schema;
 use super::value::ValueParser;
 use crate::error::LabelError;
@@ -193,13 +193,6 @@ impl<'a> Draft<'a> {
         if rule.needs_v2 {
             self.set_default("ruleSyntax", "v2");
         }
-        // In syntax v2 such a group makes Traefik panic while it applies the document. The default syntax is unknown.
-        if rule.has_capturing_template {
-            self.set_default("ruleSyntax", "v3");
-            if matches!(self.text("ruleSyntax"), Some((_, "v2"))) {
-                self.reject(label, &RuleError::CapturingGroup.into());
-            }
-        }
         let names_host = rule.hosts.iter().any(|host| host != "*");
         if self.key.protocol == Protocol::Tcp && names_host && !self.has("tls") {
             self.reject(
@@ -216,7 +209,18 @@ impl<'a> Draft<'a> {
         types.dedup();
         if types.len() != 1 {
             self.reject(self.first_label, &LabelError::MiddlewareType);
+        } else if self.has("basicAuth") && !self.has_basic_auth_users() {
+            // Traefik 3.7.1 would panic and apply none of the document (`NewBasic` in `pkg/middlewares/auth`).
+            self.reject(self.first_label, &LabelError::MissingUsers);
         }
+    }
+
+    fn has_basic_auth_users(&self) -> bool {
+        let sources = [path("basicAuth.users"), path("basicAuth.usersFile")];
+        self.settings
+            .iter()
+            .filter(|(path, _)| sources.iter().any(|source| path.starts_with(source)))
+            .any(|(_, setting)| setting.value != json!("") && setting.value != json!([]))
     }
 
     /// Returns the port of the app behind it, unless it has a fixed URL.

@@ -42,8 +42,6 @@ pub(crate) enum RuleError {
     },
     #[error("brackets and negations nest deeper than {MAX_DEPTH}")]
     TooDeep,
-    #[error("a pattern in braces may have only groups of the form (?:...)")]
-    CapturingGroup,
 }
 
 #[derive(Default)]
@@ -56,8 +54,6 @@ pub(super) struct Rule {
     pub(super) is_confined: bool,
     /// Whether it has a form that only syntax v2 knows.
     pub(super) needs_v2: bool,
-    /// Whether syntax v2 would see a capturing group in a `{name:pattern}`.
-    pub(super) has_capturing_template: bool,
 }
 
 impl Rule {
@@ -131,9 +127,6 @@ impl Parser<'_> {
         }
         self.require(")")?;
         self.rule.needs_v2 |= arguments.len() > max_arguments;
-        self.rule.has_capturing_template |= arguments
-            .iter()
-            .any(|argument| argument.contains('{') && argument.replace("(?:", "").contains('('));
         let is_host = matches!(name, "Host" | "HostHeader" | "HostSNI");
         if is_host {
             self.rule.hosts.append(&mut arguments);
