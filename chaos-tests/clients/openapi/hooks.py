@@ -22,6 +22,9 @@ def before_call(_context: schemathesis.HookContext, case: schemathesis.Case, kwa
     if case.path == "/regency/status" and str((case.query or {}).get("after_term")).isdigit():
         # A term that is not over would hold the request.
         case.query["after_term"] = 0
+    if case.path == "/regency/endpoints" and case.query:
+        # A stream would not end.
+        case.query.pop("follow", None)
     if zlib.crc32(repr((case.path_parameters, case.query, case.body)).encode()) % 2:
         for name in set(case.path_parameters) & set(EXISTING):
             case.path_parameters[name] = EXISTING[name]

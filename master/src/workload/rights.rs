@@ -77,8 +77,13 @@ impl Rights for WorkloadRights {
     }
 
     fn may_route_all(&self) -> bool {
-        self.0
-            .may(Action::AdministerCluster, Some(operation::ROUTES))
+        self.0.acls().is_some_and(|acls| {
+            acls.allows(
+                self.principal(),
+                Action::AdministerCluster,
+                Some(operation::ROUTES),
+            )
+        })
     }
 
     fn is_allowed_to(&self, principal: Option<&str>, app: &RunAs) -> bool {

@@ -8,6 +8,7 @@ use regency_state::{
 };
 use regency_types::ClusterTime;
 use regency_workload::document::{self, ENTRY_OVERHEAD_BYTES, WRITE_OVERHEAD_BYTES};
+use regency_workload::stable_ports;
 
 /// The limits of a shared entry. A larger change has one of its own.
 const WRITES_MAX: usize = 2_000;
@@ -130,7 +131,13 @@ impl EntryDraft {
     /// A second change of a document waits for the next entry, because events are derived from the states between entries.
     pub(super) fn has_room(&self, change: &Change) -> bool {
         let overwrites = |write: &DocumentWrite| {
-            self.writes.contains_key(&write.key) && !HEADS.contains(&&*write.key)
+            let is_same_port = |it: &DocumentWrite| {
+                it.key.starts_with(stable_ports::KIND.prefix) && it.value == write.value
+            };
+            self.writes
+                .get(&write.key)
+                .is_some_and(|it| !is_same_port(it))
+                && !HEADS.contains(&&*write.key)
         };
         self.is_empty()
             || (self.bytes + change.bytes() <= self.bytes_max

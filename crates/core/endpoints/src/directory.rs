@@ -33,7 +33,9 @@ impl Directory {
 
     pub(crate) fn may_differ(before: &Catalog, after: &Catalog) -> bool {
         let changes = after.newest_state().documents_since(before.newest_state());
-        let mut documents = changes.filter_map(|change| change.after.or(change.before));
+        let mut documents = changes
+            .filter(|change| change.before.map(|it| &it.value) != change.after.map(|it| &it.value))
+            .filter_map(|change| change.after.or(change.before));
         before.revision() != after.revision()
             || documents.any(|it| it.key.starts_with(stable_ports::KIND.prefix))
     }

@@ -15,12 +15,12 @@ const LABEL_BYTES_MAX: usize = 512;
 
 /// One target for each TCP port of a running task; also of an unhealthy one, so that its `up` becomes 0.
 #[must_use]
-pub fn scrape_targets(catalog: &Catalog, task: &Task) -> Vec<Target> {
+pub fn scrape_targets(catalog: &Catalog, task: &Task, shows_labels: bool) -> Vec<Target> {
     if task.state != TaskState::Running {
         return Vec::new();
     }
     let state = catalog.newest_state();
-    let task_labels = label_map(task_info(task).labels.as_ref());
+    let task_labels = label_map(task_info(task).labels.as_ref().filter(|_| shows_labels));
     let framework = state
         .framework(&task.key.framework)
         .map(|it| it.spec.name.clone());

@@ -49,10 +49,13 @@ pub(crate) fn declared(catalog: &Catalog) -> BTreeMap<VipKey, DeclaredVip> {
             };
             let vip = vips.entry(key).or_default();
             vip.author.clone_from(&definition.author);
-            vip.backends.push(AppPort {
+            // Instances keep the name of their port during an upgrade.
+            let former_names = service.former_port_names(&label.port_name);
+            let names = [label.port_name].into_iter().chain(former_names);
+            vip.backends.extend(names.map(|port_name| AppPort {
                 app: service.id.to_string(),
-                port_name: label.port_name,
-            });
+                port_name,
+            }));
         }
     }
     vips

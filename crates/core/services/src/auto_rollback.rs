@@ -52,6 +52,7 @@ fn rollback<'a>(
     now: ClusterTime,
     wall: WallTime,
 ) -> Option<AutoRollback<'a>> {
+    let start = deployment.began + deployment.shutdown_delays(catalog);
     let (service, before, cause) = deployment.own_changes().find_map(|change| {
         let service = catalog.services.get(&change.app)?;
         // A rollback has an earlier configuration, and so is never rolled back itself.
@@ -62,7 +63,7 @@ fn rollback<'a>(
         })?;
         let seconds = newest.app.rollback_after_seconds()?;
         let deadline = DurationMs::from_secs(seconds.into());
-        let is_late = now.since(deployment.began) >= deadline && !change.is_done(catalog);
+        let is_late = now.since(start) >= deadline && !change.is_done(catalog);
         let is_failing =
             service.status(wall) == Status::Failing && service.counts().up_to_date == 0;
         let last_failure = || {

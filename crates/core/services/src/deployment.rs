@@ -99,6 +99,19 @@ pub struct Deployment {
 }
 
 impl Deployment {
+    /// The time that its steps may spend in shutdown delays, which no deadline counts.
+    pub(crate) fn shutdown_delays(&self, catalog: &Catalog) -> DurationMs {
+        let mut by_step = BTreeMap::new();
+        for change in self.own_changes() {
+            let delay = catalog
+                .definition(&change.app)
+                .map_or(0, |it| it.app.upgrade_delay().0);
+            let longest = by_step.entry(change.step).or_default();
+            *longest = delay.max(*longest);
+        }
+        DurationMs(by_step.values().sum())
+    }
+
     /// Returns the number of steps.
     #[must_use]
     pub fn n_steps(&self) -> usize {

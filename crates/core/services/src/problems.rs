@@ -153,7 +153,9 @@ fn stalled_deployment(
     now: ClusterTime,
 ) -> Option<Problem> {
     let age = now.since(deployment.began);
-    if age <= DEPLOYMENT_TIME_MAX || deployment.is_handed_over() {
+    if now.since(deployment.began + deployment.shutdown_delays(catalog)) <= DEPLOYMENT_TIME_MAX
+        || deployment.is_handed_over()
+    {
         return None;
     }
     let age = humantime::format_duration(Duration::from_secs(age.0 / 60_000 * 60));

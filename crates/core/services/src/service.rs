@@ -47,7 +47,7 @@ pub struct Definition {
     /// Its upstreams with their stable ports. Versions of one configuration have the same.
     #[serde(default, skip_serializing_if = "BoundUpstreams::is_empty")]
     pub upstreams: BoundUpstreams,
-    /// Absent if it has no labels for routes and nothing was withheld, and before feature level 16.
+    /// Absent if it has no labels for routes and nothing was withheld, and from earlier releases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) names: Option<NameGrant>,
     /// The principal that wrote it.
@@ -374,7 +374,8 @@ impl Service {
     }
 
     /// Whether an instance gets new connections, by any name, port or list. One without checks may not listen yet, so it
-    /// waits for the end of its warm-up while those that it replaces still serve.
+    /// waits for the end of its warm-up while those that it replaces still serve. That needs a shutdown delay: without
+    /// one these would end before a proxy knows their successor.
     #[must_use]
     pub fn takes_traffic(&self, instance: &Instance) -> bool {
         let has_predecessors = || {
@@ -384,7 +385,10 @@ impl Service {
                 || (counts.displaced > 0 && counts.serving > 0)
         };
         instance.passes_checks()
-            && (instance.is_warm || instance.marks.has_checks() || !has_predecessors())
+            && (instance.is_warm
+                || instance.marks.has_checks()
+                || self.shutdown_delay().is_none()
+                || !has_predecessors())
     }
 
     /// The time between the withdrawal of its instances and their signal, also after its deletion.

@@ -48,9 +48,9 @@ pub trait Rights {
         false
     }
 
-    /// Whether the caller may publish routes that concern other hosts than its own.
+    /// Whether there are ACLs, enforced or not, that let the caller publish routes for other hosts than its own.
     fn may_route_all(&self) -> bool {
-        true
+        false
     }
 
     /// Whether the ACLs let some principal manage such an app or job. A denial is not recorded.

@@ -205,7 +205,7 @@ impl<'a> PortTable<'a> {
             let record = PortRecord::new(role.clone(), PortTarget::App(target.clone()));
             let port = self.allocate(record, range, principal).ok_or_else(|| {
                 Error::Forbidden(format!(
-                    "no stable port is left for the upstream {name}: {} of {range} are taken, and the last fifth is for the principals that have fewer; remove upstreams, or widen --stable-ports on the masters",
+                    "no stable port is left for the upstream {name}: {} of {range} are taken, and the last fifth is for the principals that have fewer; widen --stable-ports on the masters, since kept versions hold their ports too",
                     self.records.len()
                 ))
             })?;

@@ -60,10 +60,11 @@ async fn targets<C: OperatorContext>(
             true => catalog.newest_state().clone(),
             false => view.state.clone(),
         };
+        let filtered = view.state.clone();
         let json = spawn_on_read_pool(move || {
-            let targets = visible
-                .tasks()
-                .flat_map(|task| scrape_targets(&catalog, task));
+            let targets = visible.tasks().flat_map(|task| {
+                scrape_targets(&catalog, task, filtered.task(&task.key).is_some())
+            });
             to_json(&targets.collect::<Vec<_>>())
         });
         let json = json.await.map_err(|error| {

@@ -157,7 +157,11 @@ fn check_over_capacity(world: &World, calls: &[Call]) -> CheckResult {
         let n_existing = world
             .instances(wanted.name)
             .filter(|(machine, it)| {
-                world.task(it).is_some()
+                let may_be_surplus =
+                    matches!(wanted.name, AppName::Web | AppName::Api) && is_current(it);
+                world
+                    .task(it)
+                    .is_some_and(|task| !(may_be_surplus && task.signal_at().is_some()))
                     && world.agent(machine).is_some_and(|it| it.is_registered())
             })
             .count();

@@ -109,11 +109,11 @@ impl DiscoveryChecker {
                 .find(|it| it.task == process.spec.task.as_str())
             {
                 Some(endpoint) if endpoint.serving => {
-                    drop(self.last_listed.insert(process.pid, world.wall))
+                    self.last_listed.insert(process.pid, world.wall);
                 }
-                Some(_) => {}
-                // It is unreachable, and no request reaches it.
-                None => drop(self.last_listed.remove(&process.pid)),
+                Some(_) if process.is_serving() && world.has_committed_kill(process) => {}
+                // It is unreachable or unhealthy.
+                _ => drop(self.last_listed.remove(&process.pid)),
             }
             check_port(world, &list, process)?;
         }
@@ -121,7 +121,8 @@ impl DiscoveryChecker {
     }
 
     fn check_signal(&self, world: &World, process: &Process) -> CheckResult {
-        let is_judged = process.app().is_some_and(|it| it.uses_discovery)
+        let is_judged = process.is_serving()
+            && process.app().is_some_and(|it| it.uses_discovery)
             && !self.exempt.contains(&process.pid);
         let Some(listed) = self.last_listed.get(&process.pid).filter(|_| is_judged) else {
             return Ok(());

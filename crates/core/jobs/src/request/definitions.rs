@@ -170,13 +170,20 @@ impl Planner<'_> {
         if job.run.upstreams.is_empty() {
             return Ok(BoundUpstreams::new());
         }
+        let stored = self.catalog.definition(&job.id);
+        // A change of schedules is no consent to another app behind an upstream.
+        if let Some(stored) =
+            stored.filter(|it| it.job.run == job.run && it.job.schedules != job.schedules)
+        {
+            return Ok(stored.upstreams.clone());
+        }
         let cx = self.cx;
         Error::require_level(
             "'upstreams'",
             regency_state::FEATURE_LEVEL_DISCOVERY,
             cx.state.feature_level(),
         )?;
-        let before = self.catalog.definition(&job.id).map(|it| &it.upstreams);
+        let before = stored.map(|it| &it.upstreams);
         let own_role = job.run.roles().first().filter(|_| cx.rights.has_acls());
         let ports = self.ports.get_or_insert_with(|| PortTable::read(cx.state));
         ports.bind(

@@ -17,6 +17,7 @@ mod validate;
 
 use std::collections::BTreeMap;
 
+use regency_types::DurationMs;
 use regency_workload::framework;
 use regency_workload::template::{
     Artifact, CommandTemplate, Environment, SecretSources, Upstreams,
@@ -288,6 +289,14 @@ impl App {
     /// Whether a new instance may start before the one that it replaces has ended.
     pub(crate) fn may_overlap(&self) -> bool {
         self.capacity().active_max > self.instances as usize
+    }
+
+    /// The time that an upgrade spends in shutdown delays: one for each batch of instances that its bounds allow.
+    pub(crate) fn upgrade_delay(&self) -> DurationMs {
+        let bounds = self.capacity();
+        let batch = bounds.active_max.saturating_sub(bounds.healthy_min).max(1);
+        let n_batches = (self.instances as usize).div_ceil(batch).max(1) as u64;
+        DurationMs::from_secs(n_batches * u64::from(self.shutdown_delay_seconds.unwrap_or(0)))
     }
 
     /// The bounds of an upgrade. They always leave room to replace one instance.

@@ -1,11 +1,13 @@
 //! Apps as the users and the targets of upstreams.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use regency_wire::upstreams::{BoundUpstream, BoundUpstreams};
 use regency_workload::stable_ports::{PortRecord, UNDECIDED_ROLE};
 
-use crate::app::App;
+use crate::app::{App, Labels};
 use crate::revision::Revision;
-use crate::{Catalog, PathId, Rights};
+use crate::{Catalog, PathId, Rights, Service};
 
 impl Catalog {
     /// The role of an app that exists.
@@ -69,7 +71,7 @@ impl Catalog {
         let Some(target) = self.target(&upstream.app) else {
             return Some("that app does not exist".to_owned());
         };
-        let names = target.tcp_port_names();
+        let names: Vec<String> = target.tcp_ports().into_keys().collect();
         if !names.contains(&upstream.port_name) {
             return Some(
                 match !names.is_empty() && rights.may_view(Some(&target.run_as())) {
@@ -94,13 +96,31 @@ impl Catalog {
     }
 }
 
+impl Service {
+    /// The names that kept versions had for a port with the same labels, and that the newest no longer has.
+    #[must_use]
+    pub fn former_port_names(&self, name: &str) -> BTreeSet<String> {
+        let mut versions = self.versions().map(|it| it.app.tcp_ports());
+        let newest = versions.next().unwrap_or_default();
+        let renamed = versions.flatten().filter(|(former, labels)| {
+            !newest.contains_key(former) && newest.get(name) == Some(labels)
+        });
+        renamed.map(|(former, _)| former).collect()
+    }
+}
+
 impl App {
-    /// A port without a name goes by its position.
-    fn tcp_port_names(&self) -> Vec<String> {
+    /// The labels of each, by its name or else its position.
+    fn tcp_ports(&self) -> BTreeMap<String, &Labels> {
         let ports = self.ports().into_iter().enumerate();
         ports
             .filter(|(_, port)| port.protocols.contains(&"tcp"))
-            .map(|(index, port)| port.name.cloned().unwrap_or_else(|| index.to_string()))
+            .map(|(index, port)| {
+                (
+                    port.name.cloned().unwrap_or_else(|| index.to_string()),
+                    port.labels,
+                )
+            })
             .collect()
     }
 }

@@ -26,7 +26,21 @@ pub(super) fn free_slots(app: &App, service: &Service, active: &[&Instance]) -> 
             .count(),
         false => service.counts().present + active.iter().filter(|it| !it.is_present()).count(),
     };
-    app.capacity().active_max.saturating_sub(n_existing)
+    (app.capacity().active_max + n_withdrawn_surplus(app, service)).saturating_sub(n_existing)
+}
+
+/// The instances that scaling has withdrawn take no slot, or no crashed one could be replaced during their delay.
+fn n_withdrawn_surplus(app: &App, service: &Service) -> usize {
+    if app.shutdown_delay_seconds.is_none() || app.is_single_instance() || app.is_resident() {
+        return 0;
+    }
+    let config = service.definition().map(|it| it.config);
+    let withdrawn = service
+        .instances()
+        .filter(|it| it.task.signal_at().is_some());
+    withdrawn
+        .filter(|it| Some(it.marks.config) == config && !it.is_displaced)
+        .count()
 }
 
 /// `active` are the instances that have not ended, are not being killed, and were not given up. `is_whole` is whether the

@@ -49,6 +49,14 @@ fn withdrawal(catalog: &Catalog, task: &TaskId) -> Option<Withdrawal> {
         .instances
         .get(task)
         .filter(|it| it.task.state == TaskState::Running)?;
+    // Such an instance is in no list either, and its successor waits for its end.
+    if !instance.passes_checks()
+        && catalog
+            .definition(instance.app())
+            .is_some_and(|it| !it.app.may_overlap())
+    {
+        return None;
+    }
     Some(Withdrawal {
         delay: catalog.service(instance.app())?.shutdown_delay()?,
         task: instance.task.key.clone(),

@@ -9,11 +9,11 @@ use regency_workload::stable_ports::{PortTable, role_of_missing_app};
 use super::Draft;
 use crate::app::App;
 use crate::discovery::NameGrant;
-use crate::{Definition, Error, PathId};
+use crate::{Definition, Error, PathId, Version};
 
 impl Draft<'_> {
     /// Claims the names of an app that are free. Who only scales it or rolls it back lends its labels no rights.
-    pub(super) fn grant_names(&mut self, app: &App) -> Option<NameGrant> {
+    pub(super) fn grant_names(&mut self, app: &App, config: Version) -> Option<NameGrant> {
         let rights = self.cx.rights;
         let service = self
             .catalog
@@ -25,9 +25,13 @@ impl Draft<'_> {
         {
             return before.names.clone();
         }
-        let mut versions = service.iter().flat_map(|it| it.history.values().rev());
-        let earlier =
-            versions.find_map(|it| it.definition().filter(|it| it.app.labels == app.labels));
+        let versions = service
+            .iter()
+            .flat_map(|it| it.history.values())
+            .filter_map(|it| it.definition());
+        let earlier = versions
+            .filter(|it| it.app.labels == app.labels)
+            .max_by_key(|it| (it.config == config, it.version));
         let id = app.id.as_str();
         let routing = Arc::new(app.routing());
         let withheld = self.names.contested(id, &app.name_owner(), &routing);
@@ -40,7 +44,7 @@ impl Draft<'_> {
             withheld,
             may_route_all: match earlier {
                 Some(version) => version.names.as_ref().is_some_and(|it| it.may_route_all),
-                None => rights.has_acls() && rights.may_route_all(),
+                None => rights.may_route_all(),
             },
         })
     }

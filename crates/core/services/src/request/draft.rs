@@ -192,7 +192,7 @@ impl<'a> Draft<'a> {
             .or(unchanged)
             .or_else(still_serving)
             .unwrap_or(version);
-        let names = self.grant_names(&app);
+        let names = self.grant_names(&app, config);
         if let Some(before) = before {
             // After the backup it may have been created again, with other volumes.
             let mut sets = service.iter().flat_map(|it| it.volumes.values());

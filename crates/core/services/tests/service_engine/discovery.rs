@@ -142,7 +142,10 @@ fn a_successor_without_checks_takes_traffic_after_its_warm_up() {
             .filter(|it| it.serving)
             .count()
     };
-    cluster.put("web", app(json!({"healthChecks": []})));
+    cluster.put(
+        "web",
+        app(json!({"healthChecks": [], "shutdownDelaySeconds": 1})),
+    );
     assert_eq!(n_serving(&mut cluster), 1);
     cluster.pass(20_000);
     cluster.put("web", json!({"cmd": "second"}));
@@ -225,4 +228,34 @@ fn a_vip_belongs_to_its_first_owner_and_has_one_address() {
         published(&mut cluster).stable_ports[0].backends[0].app,
         "/second"
     );
+}
+
+#[test]
+fn a_long_delay_causes_no_rollback_and_holds_up_no_replacement() {
+    let mut cluster = with_discovery();
+    let labels = json!({"REGENCY_ROLLBACK_AFTER_SECONDS": "60"});
+    cluster.put(
+        "web",
+        app(json!({"instances": 6, "shutdownDelaySeconds": 600, "labels": labels})),
+    );
+    cluster.settle();
+    cluster.put("web", json!({"cmd": "second"}));
+    cluster.settle();
+    cluster.pass(600_000);
+    assert_eq!(
+        regency_services::auto_rollback::due(
+            &cluster.catalog,
+            cluster.now,
+            WallTime(cluster.now.0)
+        )
+        .count(),
+        0
+    );
+    cluster.settle();
+
+    for count in [1, 2] {
+        cluster.put("web", json!({"instances": count}));
+        cluster.settle();
+        assert_eq!(cluster.tasks("web").len(), count);
+    }
 }

@@ -49,7 +49,8 @@ fn a_repeated_kill_is_one_kill_and_another_grace_is_another() {
         pending,
         Some(PendingKill {
             grace: Some(DurationMs(5)),
-            command_seq: 3
+            command_seq: 3,
+            signal_at: None,
         })
     );
 }

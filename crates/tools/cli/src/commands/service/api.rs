@@ -70,7 +70,8 @@ impl DeploymentRequest {
                         .filter(|(key, _)| ["apps", "groups"].contains(&key.as_str()));
                     pending.extend(members.map(|(key, list)| (list, key == "groups")));
                 }
-                (Value::Object(app), false) => {
+                // The output of `/v2/apps` hides them.
+                (Value::Object(app), false) if !app.contains_key("versionInfo") => {
                     for field in KEPT_FIELDS {
                         self.has_kept_fields |= !app.entry(field).or_insert(Value::Null).is_null();
                     }
