@@ -1,0 +1,116 @@
+//! Discovery's side of the link. The process that holds the socket serves the stable ports; others are standbys.
+
+use std::time::{Duration, Instant};
+
+use tokio::net::UnixStream;
+use tokio::task::JoinSet;
+
+use super::socket::{self, Claim};
+use super::{LinkError, Request, Response};
+use crate::metrics;
+
+/// Requests that are read concurrently. Others wait in the backlog.
+const READERS_MAX: usize = 32;
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+
+#[derive(Default)]
+pub(crate) struct LinkServer {
+    cluster: String,
+    claim: Option<Claim>,
+    readers: JoinSet<Result<(Request, Responder), LinkError>>,
+    last_warning: Option<Instant>,
+}
+
+impl LinkServer {
+    /// Tries to take the socket of `cluster`, and gives up that of any other.
+    pub(crate) async fn listen(&mut self, cluster: &str) {
+        if self.is_listening() && self.cluster == cluster {
+            return;
+        }
+        let was_standby = self.is_standby();
+        self.readers = JoinSet::new();
+        self.cluster = cluster.to_owned();
+        self.claim = Some(socket::claim(cluster).await);
+        ::metrics::gauge!(metrics::STANDBY).set(u8::from(self.is_standby()));
+        if self.is_listening() {
+            tracing::info!(cluster_id = cluster, "serving stable ports");
+        } else if self.is_standby() && !was_standby {
+            tracing::info!(
+                cluster_id = cluster,
+                "standby: another discovery serves the stable ports"
+            );
+        }
+    }
+
+    pub(crate) fn is_listening(&self) -> bool {
+        matches!(self.claim, Some(Claim::Held(_)))
+    }
+
+    pub(crate) fn is_standby(&self) -> bool {
+        matches!(self.claim, Some(Claim::Taken))
+    }
+
+    pub(crate) fn problem(&self) -> Option<String> {
+        let Some(Claim::Failed(error)) = &self.claim else {
+            return None;
+        };
+        Some(format!(
+            "cannot listen for agents; look for a process on @regency/discovery/{} with `ss -xap`: {error}",
+            self.cluster
+        ))
+    }
+
+    /// Waits for a request of a trusted process. Cancelling it loses none.
+    pub(crate) async fn next_request(&mut self) -> (Request, Responder) {
+        loop {
+            let Some(Claim::Held(listener)) = &self.claim else {
+                return std::future::pending().await;
+            };
+            tokio::select! {
+                accepted = listener.accept(), if self.readers.len() < READERS_MAX => match accepted {
+                    Ok((stream, _)) => drop(self.readers.spawn(socket::with_timeout(read(stream)))),
+                    Err(error) => {
+                        self.warn(&error);
+                        tokio::time::sleep(ACCEPT_PAUSE).await;
+                    }
+                },
+                Some(read) = self.readers.join_next() => match read {
+                    Ok(Ok(request)) => return request,
+                    // The probe of a standby.
+                    Ok(Err(LinkError::Closed)) => {}
+                    Ok(Err(error)) => self.warn(&error),
+                    Err(error) => self.warn(&error),
+                },
+            }
+        }
+    }
+
+    fn warn(&mut self, error: &impl std::error::Error) {
+        if self
+            .last_warning
+            .is_none_or(|time| time.elapsed() >= WARNING_INTERVAL)
+        {
+            self.last_warning = Some(Instant::now());
+            tracing::warn!(%error, "request of an agent refused");
+        }
+    }
+}
+
+async fn read(mut stream: UnixStream) -> Result<(Request, Responder), LinkError> {
+    socket::check_peer(&stream).await?;
+    Ok((socket::receive(&mut stream).await?, Responder(stream)))
+}
+
+/// The connection of an agent that waits for its response.
+pub(crate) struct Responder(UnixStream);
+
+impl Responder {
+    pub(crate) fn send(mut self, response: Response) {
+        tokio::spawn(async move {
+            if let Err(error) = socket::with_timeout(socket::send(&mut self.0, &response)).await {
+                tracing::debug!(%error, "cannot respond to an agent");
+            }
+        });
+    }
+}

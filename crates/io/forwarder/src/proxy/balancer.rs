@@ -1,0 +1,143 @@
+//! The choice of a backend: round robin, with those that failed recently as the last resort.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use regency_runtime::Backoff;
+use socket2::SockRef;
+use tokio::net::TcpStream;
+use tokio::sync::Notify;
+
+use super::relay::configure;
+use crate::metrics;
+
+/// How long a backend is avoided after a failure.
+const AVOIDANCE: Duration = Duration::from_secs(5);
+/// Pauses after all backends have failed.
+const PAUSE_MIN: Duration = Duration::from_millis(50);
+const PAUSE_MAX: Duration = Duration::from_secs(1);
+
+#[derive(Default)]
+struct Rotation {
+    backends: Vec<SocketAddr>,
+    next: usize,
+    avoided_until: BTreeMap<SocketAddr, Instant>,
+}
+
+impl Rotation {
+    fn pick(&mut self, tried: &[SocketAddr], now: Instant) -> Option<SocketAddr> {
+        let count = self.backends.len();
+        let mut candidates = (self.next..self.next + count)
+            .map(|index| (index % count, self.backends[index % count]))
+            .filter(|(_, backend)| !tried.contains(backend));
+        let preferred = candidates.clone().find(|(_, backend)| {
+            self.avoided_until
+                .get(backend)
+                .is_none_or(|&until| until <= now)
+        });
+        let (index, backend) = preferred.or_else(|| candidates.next())?;
+        self.next = index + 1;
+        // Only this connection waits to find out whether it has recovered.
+        if let Some(until) = self.avoided_until.get_mut(&backend) {
+            *until = now + AVOIDANCE;
+        }
+        Some(backend)
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Balancer {
+    rotation: Mutex<Rotation>,
+    changed: Notify,
+}
+
+impl Balancer {
+    fn rotation(&self) -> MutexGuard<'_, Rotation> {
+        self.rotation.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn set_backends(&self, backends: &[SocketAddr]) {
+        let mut rotation = self.rotation();
+        if rotation.backends != backends {
+            rotation.backends = backends.to_vec();
+            rotation
+                .avoided_until
+                .retain(|backend, _| backends.contains(backend));
+            self.changed.notify_waiters();
+        }
+    }
+
+    /// Tries backends, each for `timeout`, until one accepts.
+    pub(super) async fn connect(&self, timeout: Duration) -> TcpStream {
+        let mut backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
+        let mut tried = Vec::new();
+        loop {
+            let changed = self.changed.notified();
+            let Some(backend) = self.rotation().pick(&tried, Instant::now()) else {
+                tokio::select! {
+                    () = changed => {}
+                    () = backoff.wait() => {}
+                }
+                tried.clear();
+                continue;
+            };
+            match connect_to(backend, timeout).await {
+                Ok(stream) => {
+                    self.rotation().avoided_until.remove(&backend);
+                    return stream;
+                }
+                Err(error) => {
+                    self.record_failure(backend, &error);
+                    tried.push(backend);
+                }
+            }
+        }
+    }
+
+    fn record_failure(&self, backend: SocketAddr, error: &io::Error) {
+        ::metrics::counter!(metrics::CONNECT_FAILURES).increment(1);
+        let previous = self
+            .rotation()
+            .avoided_until
+            .insert(backend, Instant::now() + AVOIDANCE);
+        if previous.is_none() {
+            tracing::info!(%backend, %error, "cannot connect to instance; preferring others");
+        }
+    }
+}
+
+async fn connect_to(backend: SocketAddr, timeout: Duration) -> io::Result<TcpStream> {
+    let stream = tokio::time::timeout(timeout, TcpStream::connect(backend)).await??;
+    configure(&SockRef::from(&stream))?;
+    Ok(stream)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failed_backend_is_the_last_resort_until_one_connection_probes_it() {
+        let [a, b, c] = [1, 2, 3].map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
+        let now = Instant::now();
+        let later = now + AVOIDANCE;
+        let mut rotation = Rotation {
+            backends: vec![a, b, c],
+            next: 0,
+            avoided_until: [(b, later)].into(),
+        };
+        assert_eq!(
+            [now; 4].map(|at| rotation.pick(&[], at).unwrap()),
+            [a, c, a, c]
+        );
+        assert_eq!(
+            [later; 5].map(|at| rotation.pick(&[], at).unwrap()),
+            [a, b, c, a, c]
+        );
+        assert_eq!(rotation.pick(&[a, c], later), Some(b));
+        assert_eq!(rotation.pick(&[a, b, c], later), None);
+    }
+}

@@ -1,0 +1,153 @@
+//! The budgets that all stable ports share: file descriptors, connections and buffered bytes.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use ::metrics::{Counter, Gauge, counter, gauge};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use tokio::time::Instant;
+
+use super::Reset;
+use crate::flags::ForwarderFlags;
+use crate::metrics;
+
+/// Descriptors that are left to DNS, HTTP and agents: a quarter, but at most this.
+const FILE_RESERVE_MAX: usize = 4096;
+const DRAIN_INTERVAL: Duration = Duration::from_millis(10);
+
+/// The used part of a budget.
+#[derive(Debug)]
+pub(super) struct Usage {
+    amount: AtomicUsize,
+    gauge: Gauge,
+}
+
+/// A part of a [`Usage`], which is returned when this is dropped.
+#[derive(Debug)]
+pub(super) struct Lease {
+    usage: Arc<Usage>,
+    amount: usize,
+}
+
+impl Usage {
+    pub(super) fn new(gauge: Gauge) -> Arc<Self> {
+        Arc::new(Self {
+            amount: AtomicUsize::new(0),
+            gauge,
+        })
+    }
+
+    pub(super) fn get(&self) -> usize {
+        self.amount.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn lease(self: &Arc<Self>, amount: usize) -> Lease {
+        self.amount.fetch_add(amount, Ordering::Relaxed);
+        self.gauge.increment(amount as f64);
+        Lease {
+            usage: Arc::clone(self),
+            amount,
+        }
+    }
+
+    fn lease_one(self: &Arc<Self>, limit: usize) -> Option<Lease> {
+        let lease = self.lease(1);
+        (self.get() <= limit).then_some(lease)
+    }
+}
+
+impl Drop for Lease {
+    fn drop(&mut self) {
+        self.usage.amount.fetch_sub(self.amount, Ordering::Relaxed);
+        self.usage.gauge.decrement(self.amount as f64);
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Limits {
+    pub(crate) flags: ForwarderFlags,
+    /// For listeners and connections.
+    files: usize,
+    connections_max: AtomicUsize,
+    connections: Arc<Usage>,
+    admitted: Counter,
+    pub(super) buffered_bytes: Arc<Usage>,
+    pub(super) forwarded_bytes: Counter,
+}
+
+impl Limits {
+    /// Also raises the process's soft limit of open files to the hard one.
+    pub(crate) fn new(flags: ForwarderFlags) -> Self {
+        let files = raise_file_limit();
+        let limits = Self {
+            flags,
+            files: files - (files / 4).min(FILE_RESERVE_MAX),
+            connections_max: AtomicUsize::new(0),
+            connections: Usage::new(gauge!(metrics::CONNECTIONS)),
+            admitted: counter!(metrics::ADMITTED),
+            buffered_bytes: Usage::new(gauge!(metrics::BUFFERED_BYTES)),
+            forwarded_bytes: counter!(metrics::FORWARDED_BYTES),
+        };
+        limits.set_listeners(0);
+        limits
+    }
+
+    pub(crate) fn listeners_max(&self) -> usize {
+        self.files / 2
+    }
+
+    /// Leaves the other descriptors to connections, which need two each.
+    pub(crate) fn set_listeners(&self, count: usize) {
+        let possible = self.files.saturating_sub(count) / 2;
+        let allowed = possible.min(self.flags.forward_max_connections.get());
+        self.connections_max.store(allowed, Ordering::Relaxed);
+        gauge!(metrics::CONNECTIONS_MAX).set(allowed as f64);
+    }
+
+    /// Counts a connection against its port and the total.
+    pub(super) fn admit(&self, port: &Arc<Usage>) -> Result<[Lease; 2], Reset> {
+        let total_max = self.connections_max.load(Ordering::Relaxed);
+        let port_max = self
+            .flags
+            .forward_max_connections_per_port
+            .get()
+            .min(total_max.div_ceil(2));
+        let leases = [
+            port.lease_one(port_max).ok_or(Reset::PortLimit)?,
+            self.connections
+                .lease_one(total_max)
+                .ok_or(Reset::TotalLimit)?,
+        ];
+        self.admitted.increment(1);
+        Ok(leases)
+    }
+
+    /// Waits up to `--forward-shutdown-timeout` for all connections to end.
+    pub(crate) async fn drain(&self) {
+        let start = Instant::now();
+        while let connections @ 1.. = self.connections.get() {
+            if start.elapsed() >= self.flags.forward_shutdown_timeout {
+                return tracing::info!(connections, "resetting connections through stable ports");
+            }
+            tokio::time::sleep(DRAIN_INTERVAL).await;
+        }
+    }
+}
+
+fn raise_file_limit() -> usize {
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    if let Err(error) = setrlimit(
+        Resource::Nofile,
+        Rlimit {
+            current: maximum,
+            maximum,
+        },
+    ) {
+        tracing::warn!(%error, "cannot raise the limit of open files");
+    }
+    let limit = getrlimit(Resource::Nofile).current;
+    limit
+        .and_then(|it| it.try_into().ok())
+        .unwrap_or(usize::MAX)
+}

@@ -1,0 +1,163 @@
+//! Copying between a client and a backend.
+//!
+//! Data passes through one buffer for each thread. A connection holds memory only for what its receiver has not taken.
+
+use std::cell::RefCell;
+use std::future::poll_fn;
+use std::io;
+use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use socket2::{SockRef, Socket, TcpKeepalive};
+use tokio::io::{AsyncRead, AsyncWriteExt, Interest, ReadBuf};
+use tokio::net::TcpStream;
+use tokio::net::tcp::{ReadHalf, WriteHalf};
+
+use super::{Limits, Reset};
+
+const CHUNK_BYTES: usize = 128 << 10;
+/// Beyond `--forward-max-buffered-bytes`. Stalled receivers thus slow other connections, but never stop them.
+const SMALL_CHUNK_BYTES: usize = 4 << 10;
+/// Time to pass on what a peer sent before it broke the connection, which is often the reason.
+const FLUSH_TIMEOUT: Duration = Duration::from_millis(100);
+/// Checks for activity within one idle timeout.
+const IDLE_CHECKS: u32 = 8;
+/// With Linux' nine probes (tcp(7)), a vanished peer is noticed after 75 s. There is no `TCP_USER_TIMEOUT`, which
+/// would also end a connection whose receiver only pauses.
+const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
+    .with_time(Duration::from_secs(30))
+    .with_interval(Duration::from_secs(5));
+
+thread_local! {
+    static BUFFER: RefCell<Vec<u8>> = RefCell::new(vec![0; CHUNK_BYTES]);
+}
+
+/// Sets the options of either side. Closing the socket is a reset unless [`relay`] completes, even if this process
+/// is killed, so that no peer takes a truncated stream for a whole one.
+pub(crate) fn configure(socket: &Socket) -> io::Result<()> {
+    socket.set_tcp_nodelay(true)?;
+    socket.set_tcp_keepalive(&KEEPALIVE)?;
+    socket.set_linger(Some(Duration::ZERO))
+}
+
+/// Copies until both sides have closed.
+pub(super) async fn relay(
+    mut client: TcpStream,
+    mut backend: TcpStream,
+    limits: &Limits,
+) -> Result<(), Reset> {
+    let connection = Connection {
+        limits,
+        has_activity: AtomicBool::new(false),
+        has_end: AtomicBool::new(false),
+        has_write_error: AtomicBool::new(false),
+    };
+    let (from_client, to_client) = client.split();
+    let (from_backend, to_backend) = backend.split();
+    tokio::select! {
+        copied = connection.copy(from_client, to_backend) => copied?,
+        copied = connection.copy(from_backend, to_client) => copied?,
+        () = connection.until_idle() => return Err(Reset::Idle),
+    }
+    SockRef::from(&client).set_linger(None)?;
+    SockRef::from(&backend).set_linger(None)?;
+    Ok(())
+}
+
+/// The events that either direction has seen.
+struct Connection<'a> {
+    limits: &'a Limits,
+    has_activity: AtomicBool,
+    has_end: AtomicBool,
+    has_write_error: AtomicBool,
+}
+
+/// The result of one read.
+enum Chunk {
+    Written,
+    /// The part that the receiver has not taken.
+    Remainder(Vec<u8>),
+    WriteFailed(io::Error),
+    End,
+}
+
+impl Connection<'_> {
+    /// Copies one direction, and returns when the whole connection is over.
+    async fn copy(&self, mut from: ReadHalf<'_>, mut to: WriteHalf<'_>) -> io::Result<()> {
+        loop {
+            let written = match poll_fn(|cx| self.poll_chunk(cx, &mut from, &to)).await? {
+                Chunk::Written => Ok(()),
+                Chunk::Remainder(data) => {
+                    let _lease = self.limits.buffered_bytes.lease(data.len());
+                    to.write_all(&data).await
+                }
+                Chunk::WriteFailed(error) => Err(error),
+                Chunk::End => return self.half_close(from, to).await,
+            };
+            if written.is_err() {
+                self.has_write_error.store(true, Ordering::Relaxed);
+                tokio::time::sleep(FLUSH_TIMEOUT).await;
+                return written;
+            }
+        }
+    }
+
+    fn poll_chunk(
+        &self,
+        cx: &mut Context<'_>,
+        from: &mut ReadHalf<'_>,
+        to: &WriteHalf<'_>,
+    ) -> Poll<io::Result<Chunk>> {
+        let has_memory =
+            self.limits.buffered_bytes.get() < self.limits.flags.forward_max_buffered_bytes;
+        let size = if has_memory {
+            CHUNK_BYTES
+        } else {
+            SMALL_CHUNK_BYTES
+        };
+        BUFFER.with_borrow_mut(|buffer| {
+            let mut buffer = ReadBuf::new(&mut buffer[..size]);
+            ready!(Pin::new(from).poll_read(cx, &mut buffer))?;
+            let data = buffer.filled();
+            if data.is_empty() {
+                return Poll::Ready(Ok(Chunk::End));
+            }
+            self.has_activity.store(true, Ordering::Relaxed);
+            self.limits.forwarded_bytes.increment(data.len() as u64);
+            Poll::Ready(Ok(match to.try_write(data) {
+                Ok(count) if count == data.len() => Chunk::Written,
+                Ok(count) => Chunk::Remainder(data[count..].to_vec()),
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                    Chunk::Remainder(data.to_vec())
+                }
+                Err(error) => Chunk::WriteFailed(error),
+            }))
+        })
+    }
+
+    async fn half_close(&self, from: ReadHalf<'_>, mut to: WriteHalf<'_>) -> io::Result<()> {
+        // A socket reports its reset once. If a write got it, reads see an ordinary end.
+        if !self.has_write_error.load(Ordering::Relaxed) {
+            if self.has_end.swap(true, Ordering::Relaxed) {
+                return Ok(());
+            }
+            to.shutdown().await?;
+            // If the sender has closed both directions, keep-alives fail eventually.
+            from.ready(Interest::ERROR).await?;
+        }
+        Err(io::ErrorKind::ConnectionReset.into())
+    }
+
+    async fn until_idle(&self) {
+        let mut idle_checks = 0;
+        while idle_checks < IDLE_CHECKS {
+            tokio::time::sleep(self.limits.flags.forward_idle_timeout / IDLE_CHECKS).await;
+            idle_checks += 1;
+            if self.has_activity.swap(false, Ordering::Relaxed) {
+                idle_checks = 0;
+            }
+        }
+    }
+}

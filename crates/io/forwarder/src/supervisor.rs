@@ -1,0 +1,181 @@
+//! The task that owns listeners, gateways and VIPs. It also answers the agents, so they notice when it stalls.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use regency_api::endpoints::Vip;
+use tokio::sync::watch;
+use tokio::time::MissedTickBehavior;
+use uuid::Uuid;
+
+use crate::gateways::Gateways;
+use crate::link::{LinkServer, Request, Response, UNBOUND_PORTS_MAX};
+use crate::listeners::Listeners;
+use crate::vips::Vips;
+
+/// Between attempts to bind a port, or to take over from another discovery.
+const RETRY_INTERVAL: Duration = Duration::from_millis(250);
+/// Further problems are only counted.
+const PROBLEMS_MAX: usize = 50;
+
+/// The destination of a stable port.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct PortTarget {
+    /// The serving instances.
+    pub backends: Vec<SocketAddr>,
+    /// The virtual address that leads to the port.
+    pub vip: Option<Vip>,
+}
+
+/// The input of the supervisor.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct DesiredState {
+    /// `None` before the first list.
+    pub(crate) cluster: Option<String>,
+    pub(crate) ports: Arc<BTreeMap<u16, PortTarget>>,
+    pub(crate) staleness: Option<String>,
+    pub(crate) is_stopped: bool,
+}
+
+pub(crate) struct Supervisor {
+    instance: Uuid,
+    desired: DesiredState,
+    listeners: Listeners,
+    gateways: Gateways,
+    vips: Vips,
+    link: LinkServer,
+    problems: watch::Sender<Vec<String>>,
+}
+
+impl Supervisor {
+    pub(crate) fn new(listeners: Listeners, gateways: Gateways, vips: Vips) -> Self {
+        Self {
+            instance: Uuid::new_v4(),
+            desired: DesiredState::default(),
+            listeners,
+            gateways,
+            vips,
+            link: LinkServer::default(),
+            problems: watch::Sender::default(),
+        }
+    }
+
+    pub(crate) fn problems(&self) -> watch::Receiver<Vec<String>> {
+        self.problems.subscribe()
+    }
+
+    /// Runs until it is stopped. `updates` is closed after all sockets.
+    pub(crate) async fn run(mut self, mut updates: watch::Receiver<DesiredState>) {
+        let mut retries = tokio::time::interval(RETRY_INTERVAL);
+        retries.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            tokio::select! {
+                changed = updates.changed() => {
+                    self.desired = updates.borrow_and_update().clone();
+                    if changed.is_err() || self.desired.is_stopped {
+                        break;
+                    }
+                    self.reconcile().await;
+                }
+                (request, responder) = self.link.next_request() => {
+                    responder.send(self.respond(&request).await);
+                }
+                _ = retries.tick() => self.retry().await,
+            }
+        }
+        // A standby takes over as soon as the link is free, and must find the ports free too.
+        self.listeners.stop().await;
+        self.vips.stop().await;
+        drop(self);
+    }
+
+    async fn retry(&mut self) {
+        let has_expired = self.gateways.expire();
+        self.gateways.save().await;
+        if has_expired || !self.link.is_listening() || self.listeners.has_failures() {
+            self.reconcile().await;
+        } else {
+            self.publish_problems();
+        }
+    }
+
+    async fn reconcile(&mut self) {
+        let Some(cluster) = &self.desired.cluster else {
+            return;
+        };
+        self.link.listen(cluster).await;
+        if self.link.is_standby() {
+            self.listeners.update(&BTreeMap::new(), &[]).await;
+            self.vips.stop().await;
+        } else {
+            let gateways = self.gateways.list();
+            self.listeners.update(&self.desired.ports, &gateways).await;
+            let unbound = self.listeners.unbound_ports();
+            self.vips.update(&self.desired.ports, &unbound, gateways);
+        }
+        self.publish_problems();
+    }
+
+    fn publish_problems(&self) {
+        let mut problems = Vec::from_iter(self.link.problem());
+        problems.extend(self.gateways.problem());
+        problems.extend(self.listeners.problems());
+        problems.extend(self.vips.problems());
+        if problems.len() > PROBLEMS_MAX {
+            let omitted = problems.split_off(PROBLEMS_MAX).len();
+            problems.push(format!("{omitted} more problems of stable ports and VIPs"));
+        }
+        let previous = BTreeSet::from_iter(self.problems.send_replace(problems.clone()));
+        for problem in problems.iter().filter(|it| !previous.contains(*it)) {
+            tracing::warn!(problem, "forwarding impaired");
+        }
+        if problems.is_empty() && !previous.is_empty() {
+            tracing::info!("forwarding recovered");
+        }
+    }
+
+    async fn respond(&mut self, request: &Request) -> Response {
+        let refusal = self.refusal(request).await;
+        let unbound = self.listeners.unbound_ports().into_iter();
+        Response {
+            instance: self.instance,
+            refusal,
+            staleness: self.desired.staleness.clone(),
+            unbound_ports: unbound.take(UNBOUND_PORTS_MAX + 1).collect(),
+            problems: self.problems.borrow().clone(),
+            has_vips: self.vips.is_enabled(),
+        }
+    }
+
+    /// Adds the gateway of a request, and returns why its task cannot start yet.
+    async fn refusal(&mut self, request: &Request) -> Option<String> {
+        if let Some(gateway) = request.gateway {
+            match self.gateways.insert(gateway) {
+                Ok(true) => {
+                    self.gateways.save().await;
+                    self.reconcile().await;
+                }
+                Ok(false) => {}
+                Err(error) => return Some(error.to_string()),
+            }
+            if self.vips.is_pending(gateway) {
+                return Some(format!(
+                    "the rules of VIPs for {gateway} are not installed yet"
+                ));
+            }
+        }
+        // In an old list, the same number may lead to another app.
+        if let Some(reason) = &self.desired.staleness
+            && !request.ports.is_empty()
+        {
+            return Some(format!("its list is stale: {reason}"));
+        }
+        let host = request
+            .gateway
+            .map_or(Ipv4Addr::LOCALHOST, |it| it.address());
+        let mut ports = request.ports.iter();
+        ports.find_map(|&port| self.listeners.obstacle((host, port).into()))
+    }
+}
