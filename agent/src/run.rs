@@ -27,6 +27,7 @@ use crate::api::operator;
 use crate::api::server;
 use crate::containerizer::abilities;
 use crate::containerizer::checks::Checks;
+use crate::containerizer::discovery::{self, DiscoveryClient};
 use crate::containerizer::disk_pressure::DiskWatch;
 use crate::containerizer::disk_usage;
 use crate::containerizer::docker::{self, Docker};
@@ -138,6 +139,8 @@ pub async fn run_until(
     }
     spawn_disk_watchers(&mut jobs, &flags, &context, &senders);
     spawn_docker_watchers(&mut jobs, &context, &senders);
+    let polling = discovery::watch(Arc::clone(&context), senders.view_requests.clone());
+    jobs.spawn_endless("discovery", polling);
     let (access, views) = (security.clone(), senders.view_requests);
     let api =
         operator::OperatorContext::new(description, context, containers, &flags, access, views)?;
@@ -209,6 +212,7 @@ impl Startup {
             work_dir_id: mountinfo::location(directory.root())
                 .context("cannot find the mount of --work-dir")?,
             faults: Arc::default(),
+            discovery: DiscoveryClient::new(flags.upstreams_timeout),
             shim,
             epoch,
             boot,
@@ -415,6 +419,7 @@ fn constants(
         security: Some(security.clone()),
         docker_stop_timeout: flags.docker.docker_stop_timeout.map(duration_ms),
         faults: Arc::clone(&context.faults),
+        discovery: Arc::clone(&context.discovery.status),
         support: ContainerSupport {
             abilities: abilities::supported(&context.isolation, context.docker.is_some()),
             assigns_gpus: context.gpus.is_some(),

@@ -351,6 +351,7 @@ pub async fn run(flags: AgentFlags, machine: SimulatedMachine) -> anyhow::Result
         security: None,
         docker_stop_timeout: None,
         faults: Arc::default(),
+        discovery: Arc::default(),
         support: ContainerSupport {
             abilities: abilities::supported(&Isolation::measuring(), false),
             assigns_gpus: false,

@@ -8,12 +8,13 @@
 //! * [`launcher`]: starting, signalling and recovering shims, for both kinds.
 //! * [`docker`]: creating and managing Docker containers. The client that it shares with shims is in `shim::docker`.
 //! * [`isolation`]: isolators and cgroups. [`abilities`]: the resulting features, as advertised to the masters.
-//! * [`gpus`]: the devices that each container gets.
+//! * [`gpus`]: the devices that each container gets. [`discovery`]: the stable ports of its upstreams.
 //! * [`fetch`]: downloads into sandboxes. [`volumes`]: host, sandbox and persistent volumes.
 //! * [`gc`]: removal of old sandboxes. [`disk_usage`]: disk quotas. [`disk_pressure`]: a full or read-only disk.
 
 pub(crate) mod abilities;
 pub(crate) mod checks;
+pub(crate) mod discovery;
 pub(crate) mod disk_pressure;
 pub(crate) mod disk_usage;
 pub(crate) mod docker;

@@ -118,6 +118,10 @@ pub struct AgentFlags {
     #[arg(long, default_value = "1s", value_name = "TIME", value_parser = interval)]
     pub fork_server_timeout: Duration,
 
+    /// Time that a task with upstreams waits for `regency discovery` to listen on their stable ports before it fails.
+    #[arg(long, default_value = "30s", value_name = "TIME", value_parser = interval)]
+    pub upstreams_timeout: Duration,
+
     /// Time that an executor gets from its start to subscribe before it is killed.
     #[arg(
         long,

@@ -29,6 +29,9 @@ pub(crate) const FAULT_NAMES: [&str; 4] = [
     "disk-write-failed",
     "docker-unreachable",
 ];
+/// The kinds of notices about `regency discovery`; each is the name of a runbook.
+pub(crate) const DISCOVERY_NOTICE_KINDS: [&str; 3] =
+    ["discovery-missing", "discovery-stale", "discovery-ports"];
 const DONE_OR_NOT: [&str; 2] = ["succeeded", "failed"];
 const STATES: [&str; TaskState::ALL.len()] = {
     let mut names = [""; TaskState::ALL.len()];
@@ -91,6 +94,8 @@ regency_telemetry::catalogue! {
     DISK_FULL = "regency_agent_disk_full", FromZero, Process;
     /// 1 while the agent takes no new tasks because of this fault.
     FAULTS = "regency_agent_faults", FromZero, Process, [FAULT => FAULT_NAMES];
+    /// 1 while the agent reports this problem of the `regency discovery` on its machine.
+    DISCOVERY_NOTICES = "regency_agent_discovery_notices", FromZero, Process, [KIND => DISCOVERY_NOTICE_KINDS];
     /// Size of the checkpoint log.
     CHECKPOINT_BYTES = "regency_agent_checkpoint_bytes", Gauge, Process;
     /// Leftover processes of an earlier agent whose checkpoints are gone, killed when this agent started.

@@ -8,6 +8,7 @@ use regency_types::{AgentEpoch, BootId, DurationMs};
 use regency_wire::abilities::Ability;
 use regency_wire::v1;
 
+use super::discovery::DiscoveryStatus;
 use super::faults::Faults;
 use crate::security::Security;
 
@@ -22,6 +23,7 @@ pub(crate) struct AgentConstants {
     pub(crate) support: ContainerSupport,
     /// The current faults.
     pub(crate) faults: Arc<Faults>,
+    pub(crate) discovery: Arc<DiscoveryStatus>,
     /// The source of security notices; `None` in simulations.
     pub(crate) security: Option<Security>,
     /// Grace of Docker containers that are killed, unless the task or the kill names one.

@@ -8,6 +8,7 @@
 //! <work_dir>/meta/agent/hostname         its address, and the host name found for that
 //! <work_dir>/meta/agent/isolation        the default isolators
 //! <work_dir>/meta/agent/members.json     addresses of the masters, as the leader last sent them
+//! <work_dir>/meta/agent/discovery.json   the status of `regency discovery`, as last reported
 //! <work_dir>/meta/agent/token-key        signs the tokens of executors
 //! <work_dir>/meta/agent/tls.{pem,key}    the certificate that it got by a join token
 //! <work_dir>/meta/agent/dropped-output   how much output of commands was dropped
@@ -167,6 +168,11 @@ impl Paths {
     /// The file that the agent holds locked.
     pub(crate) fn lock(&self) -> PathBuf {
         self.root.join("meta/agent/lock")
+    }
+
+    /// The file with the last reported status of `regency discovery`.
+    pub(crate) fn discovery(&self) -> PathBuf {
+        self.root.join("meta/agent/discovery.json")
     }
 
     /// The file with the agent's reservations and persistent volumes.

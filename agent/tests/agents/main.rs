@@ -21,4 +21,5 @@ mod restarts;
 mod security;
 mod task_groups;
 mod tasks;
+mod upstreams;
 mod volumes;

@@ -37,6 +37,7 @@ pub(crate) struct ClusterState {
     pub(crate) noted: u64,
     /// The faults that the agent reported last.
     pub(crate) faults: Vec<String>,
+    pub(crate) discovery: Option<rpc::Discovery>,
     pub(crate) applied_report_seq: u64,
     /// Updates of each task (with its generation) in the order they first came.
     pub(crate) updates: BTreeMap<(String, u64), Vec<v1::TaskStatus>>,
@@ -446,6 +447,7 @@ impl Service {
                 memory.noted = pong.command_seq;
                 if let Some(faults) = pong.faults {
                     memory.faults = faults.names;
+                    memory.discovery = faults.discovery;
                 }
                 None
             }

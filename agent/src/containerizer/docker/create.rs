@@ -5,11 +5,12 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::Context;
+use regency_wire::upstreams::BoundUpstreams;
 
 use super::Docker;
 use super::arguments::{Arguments, MesosImage};
 use super::image::{self, PullPolicy, get_image};
-use super::log_limit;
+use super::{gateway, log_limit};
 use crate::containerizer::launcher::{LaunchContext, SetupError, ShimFolder};
 use crate::containerizer::volumes::VolumePlan;
 use crate::os::files;
@@ -52,10 +53,11 @@ pub(crate) async fn create(
     context: &LaunchContext,
     folder: &ShimFolder,
     order: DockerLaunch,
+    upstreams: &BoundUpstreams,
 ) -> anyhow::Result<DockerSpec> {
     let docker = context.docker.as_deref();
     let docker = docker.context("start the agent with --containerizers=docker,mesos")?;
-    let creating = create_when_reachable(context, docker, folder.path(), &order);
+    let creating = create_when_reachable(context, docker, folder.path(), &order, upstreams);
     let created = tokio::time::timeout(docker.pull_timeout, creating).await;
     let container = created.with_context(|| {
         let limit = humantime::format_duration(docker.pull_timeout);
@@ -81,12 +83,13 @@ async fn create_when_reachable(
     docker: &Docker,
     folder: &Path,
     order: &DockerLaunch,
+    upstreams: &BoundUpstreams,
 ) -> anyhow::Result<String> {
     let client = &docker.client;
     let mut is_first_attempt = true;
     loop {
         let created = match get_image(context, docker, folder, order).await {
-            Ok(()) => create_once(context, docker, folder, order).await,
+            Ok(()) => create_once(context, docker, folder, order, upstreams).await,
             Err(error) => Err(error),
         };
         let Err(error) = created else {
@@ -118,6 +121,7 @@ async fn create_once(
     docker: &Docker,
     folder: &Path,
     order: &DockerLaunch,
+    upstreams: &BoundUpstreams,
 ) -> anyhow::Result<String> {
     let (client, arguments) = (&docker.client, &order.arguments);
     let daemon = DaemonInfo::query(client).await?;
@@ -131,6 +135,7 @@ async fn create_once(
         Some(rules) => rules.options(&image::config(client, &order.image).await?),
         None => Vec::new(),
     };
+    let list = gateway::connect_upstreams(&context.discovery, client, arguments, upstreams).await?;
     let (secrets, file) = (arguments.secrets.clone(), folder.join(SECRETS_FILE));
     let env_file = tokio::task::spawn_blocking(move || secrets.write(&file)).await?;
     let mut command = client.command();
@@ -143,7 +148,7 @@ async fn create_once(
         .args(parent.map(|parent| format!("--cgroup-parent={parent}")))
         .args(of_image)
         .args(env_file.context("cannot write the secrets of the container")?)
-        .args(&arguments.list)
+        .args(list)
         .envs(arguments.secrets.environment.iter().cloned());
     let said = client.finish(command, CREATE_TIMEOUT).await?;
     id(&said).context("'docker create' gave no container id")

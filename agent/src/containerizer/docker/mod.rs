@@ -9,7 +9,7 @@
 //! * [`arguments`]: the options of `docker create`. [`labels`]: the labels that mark this agent's containers.
 //! * [`policy`]: the operator's restrictions on tasks.
 //! * [`create`]: `docker create`, with the [`image`], the [`config`] for its pull, and the [`log_limit`].
-//! * [`describe`]: the container's details in status updates.
+//! * [`describe`]: the container's details in status updates. [`gateway`]: its way to stable ports and VIPs.
 //! * [`checks`]: check commands in it. [`shares`]: its CPU and memory. [`grace`]: its default kill grace period.
 //! * [`daemon`]: polling of the daemon. [`orphans`]: removal of leftover containers.
 
@@ -19,6 +19,7 @@ mod config;
 mod create;
 pub(crate) mod daemon;
 mod describe;
+pub(crate) mod gateway;
 mod grace;
 mod image;
 mod labels;

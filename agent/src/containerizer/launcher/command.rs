@@ -12,6 +12,8 @@ const SHELL: &str = "/bin/sh";
 /// The reason that a command cannot be run as described.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SpecError {
+    #[error("invalid label '{label}'", label = regency_wire::upstreams::LABEL)]
+    Upstreams(#[source] serde_json::Error),
     /// Its description cannot be read any more.
     #[error("the task's description cannot be read")]
     Unreadable(#[source] prost::DecodeError),

@@ -10,6 +10,7 @@ use tokio::sync::Notify;
 
 use super::fork_server::ForkServer;
 use super::program::ShimProgram;
+use crate::containerizer::discovery::DiscoveryClient;
 use crate::containerizer::docker::Docker;
 use crate::containerizer::gpus::{GpuAllocator, VisibleGpus};
 use crate::containerizer::isolation::{DiskUsages, Isolation};
@@ -27,6 +28,7 @@ pub(crate) struct LaunchContext {
     /// Distinguishes the work directory from those of agents that have the same path in other mount namespaces.
     pub(crate) work_dir_id: String,
     pub(crate) faults: Arc<Faults>,
+    pub(crate) discovery: DiscoveryClient,
     /// Program that provides the hidden subcommand.
     pub(crate) shim: ShimProgram,
     pub(crate) fork_server: ForkServer,

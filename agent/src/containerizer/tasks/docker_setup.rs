@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use prost::Message;
 use regency_agent_core::{ContainerId, Executor, InstanceId, Launch};
 use regency_types::AgentId;
-use regency_wire::{resources, v1};
+use regency_wire::{resources, upstreams, v1};
 
 use super::sandbox::{self, SandboxPlan};
 use super::spec::{Runnable, TaskSetup, confinement, owner_for};
@@ -149,6 +149,7 @@ fn setup(
         policy: docker.policy.clone(),
     };
     let arguments = arguments::for_task(&task, &given).map_err(SpecError::Docker)?;
+    let upstreams = upstreams::from_task(&task).map_err(SpecError::Upstreams)?;
     let info = task.container.and_then(|it| it.docker).unwrap_or_default();
     let order = DockerLaunch {
         pull: arguments.pull.unwrap_or(match info.force_pull_image() {
@@ -174,6 +175,7 @@ fn setup(
         work: Runnable::Docker(Box::new(order), grant),
         plan,
         creates_output_file,
+        upstreams,
         uris: task.command.map(|command| command.uris).unwrap_or_default(),
     })
 }

@@ -70,6 +70,7 @@ impl Preparer {
             plan,
             uris,
             creates_output_file,
+            upstreams,
         } = setup.await??;
         if let Runnable::Command(spec, _) = &mut work
             && spec.owner.is_some()
@@ -104,6 +105,11 @@ impl Preparer {
         let folder = ShimFolder::for_task(&self.context, container);
         match work {
             Runnable::Command(mut spec, grant) => {
+                tokio::select! {
+                    biased;
+                    confirmed = self.context.discovery.confirm_ports(&upstreams, None) => confirmed?,
+                    _ = wanted => anyhow::bail!("the task was killed while it waited for its upstreams"),
+                }
                 let context = Arc::clone(&self.context);
                 let limited = tokio::task::spawn_blocking(move || {
                     let outer = context.paths.shims().join(&grant.place.outer);
@@ -115,7 +121,7 @@ impl Preparer {
             }
             Runnable::Docker(order, grant) => {
                 let spec = tokio::select! {
-                    created = docker::create(&self.context, &folder, *order) => created?,
+                    created = docker::create(&self.context, &folder, *order, &upstreams) => created?,
                     _ = wanted => anyhow::bail!("the task was killed while its image was pulled"),
                 };
                 self.context.isolation.add_docker(&grant);

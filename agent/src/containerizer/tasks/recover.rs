@@ -150,6 +150,7 @@ pub(crate) mod tests {
             token_key: None,
             work_dir_id: String::new(),
             faults: Arc::default(),
+            discovery: Default::default(),
             requires_tokens: false,
             paths: directory.paths(),
             fork_server: ForkServer::new(std::time::Duration::from_secs(1)),

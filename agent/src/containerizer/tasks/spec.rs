@@ -6,6 +6,7 @@ use prost::Message;
 use regency_agent_core::{DurableState, Executor, InstanceId, Launch, LaunchId};
 use regency_types::AgentId;
 use regency_wire::abilities::has_image;
+use regency_wire::upstreams::{self, BoundUpstreams};
 use regency_wire::{resources, v1};
 
 use super::sandbox::{self, SandboxPlan};
@@ -31,6 +32,7 @@ pub(super) struct TaskSetup {
     pub(super) uris: Vec<v1::command_info::Uri>,
     /// Whether the agent creates the output file, which a command otherwise does itself.
     pub(super) creates_output_file: bool,
+    pub(super) upstreams: BoundUpstreams,
 }
 
 /// The thing that a shim runs: a command or a Docker container.
@@ -67,12 +69,14 @@ pub(super) fn task_setup(
         link,
         volumes,
     };
+    let upstreams = upstreams::from_task(&task).map_err(SpecError::Upstreams)?;
     let uris = task.command.ok_or(SpecError::NoCommand)?.uris;
     let work = Runnable::Command(spec, grant);
     Ok(TaskSetup {
         work,
         plan,
         uris,
+        upstreams,
         creates_output_file: false,
     })
 }
@@ -229,6 +233,7 @@ pub(super) fn executor_setup(
         work,
         plan,
         uris,
+        upstreams: BoundUpstreams::new(),
         creates_output_file: false,
     })
 }

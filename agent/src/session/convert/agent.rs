@@ -21,7 +21,7 @@ pub(crate) fn to_master(
     use rpc::agent_message::Message as Wire;
     let faults = || {
         Some(rpc::Faults {
-            discovery: None,
+            discovery: constants.discovery.report().to_wire(),
             names: constants.faults.names(),
         })
     };
@@ -87,6 +87,7 @@ pub(crate) fn to_master(
                 .security
                 .iter()
                 .flat_map(|it| it.notices())
+                .chain(constants.discovery.report().into_notices())
                 .collect(),
         }),
         AgentMessage::Resync {
@@ -206,6 +207,7 @@ mod tests {
             security: None,
             docker_stop_timeout: None,
             faults: std::sync::Arc::default(),
+            discovery: std::sync::Arc::default(),
             support: ContainerSupport::default(),
             waiting_status_bytes_max: 0,
         }

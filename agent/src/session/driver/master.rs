@@ -14,6 +14,7 @@ use crate::session::attach::{Event, Leave, must_shed};
 use crate::session::convert;
 use crate::session::host::Host;
 use crate::session::resync;
+use crate::state::discovery::Attachment;
 
 impl<H: Host> Driver<H> {
     /// Follows what happens on a stream.
@@ -99,6 +100,23 @@ impl<H: Host> Driver<H> {
                     return self.leave(stream, why.to_owned(), None);
                 }
             }
+        }
+    }
+
+    /// Sends a change of the discovery without waiting for a ping, since tasks may wait for it.
+    pub(super) fn report_discovery(&mut self) {
+        let is_attached = self.core.attached_to().is_some();
+        let status = &self.constants.discovery;
+        status.set_attachment(Attachment {
+            cluster: self.core.durable().cluster,
+            is_attached,
+        });
+        if is_attached
+            && let Some((stream, _)) = self.stream
+            && status.take_change()
+        {
+            // It confirms no command.
+            self.send(stream, AgentMessage::Pong { command_seq: 0 });
         }
     }
 

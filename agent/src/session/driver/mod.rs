@@ -309,6 +309,7 @@ impl<H: Host> Driver<H> {
         {
             self.act(action)?;
         }
+        self.report_discovery();
         let attached = self.core.attached_to().is_some();
         if attached != self.was_attached {
             self.was_attached = attached;

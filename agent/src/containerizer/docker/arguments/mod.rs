@@ -69,6 +69,8 @@ pub(crate) struct Arguments {
     /// The arguments after `docker create`.
     pub(crate) list: Vec<String>,
     pub(crate) secrets: Secrets,
+    /// The network that the list names.
+    pub(crate) network: String,
     /// The pull policy that the parameters set.
     pub(crate) pull: Option<PullPolicy>,
     pub(crate) platform: Option<String>,
@@ -110,6 +112,21 @@ pub(crate) fn defect(task: &v1::TaskInfo, is_in_group: bool, assigns_gpus: bool)
         },
     )
     .err()
+}
+
+/// The Docker network of a task; `None` for one that Docker does not run.
+pub(crate) fn network_name(mut task: v1::TaskInfo) -> Option<String> {
+    if !is_docker(task.container.as_ref()) {
+        MesosImage::translate(&mut task, None, &Confinement::default()).ok()?;
+    }
+    let container = task.container?;
+    let docker = container.docker.as_ref()?;
+    let parameters = parameters::parse(docker).ok()?;
+    Some(
+        network::name(&container, docker, &parameters)
+            .ok()?
+            .to_owned(),
+    )
 }
 
 /// The arguments for a task.
@@ -159,6 +176,7 @@ pub(crate) fn for_task(
     Ok(Arguments {
         list,
         secrets,
+        network: network::name(container, docker, &parameters)?.to_owned(),
         pull: parameters.pull,
         platform: parameters.value("platform").map(str::to_owned),
         is_interactive: parameters.is_on("interactive") && !parameters.is_on("tty"),

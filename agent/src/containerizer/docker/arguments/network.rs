@@ -18,14 +18,9 @@ pub(super) fn options(
     parameters: &Parameters,
     dns: Option<&ContainerDns>,
 ) -> Result<Vec<String>, String> {
-    let named = match docker.network() {
-        Network::Host => HOST,
-        Network::Bridge => "bridge",
-        Network::None => NONE,
-        Network::User => user(container)?,
-    };
+    let named = declared(container, docker)?;
     let mut options = Vec::new();
-    let name = parameters.network.as_deref().unwrap_or(named);
+    let name = name(container, docker, parameters)?;
     options.push(format!("--network={name}"));
     options.extend(dns::options(dns, docker.network(), name, parameters));
     if let Some(name) = &container.hostname {
@@ -52,6 +47,27 @@ pub(super) fn options(
         options.push(format!("--publish={host}:{inner}{protocol}"));
     }
     Ok(options)
+}
+
+/// The network that a container joins. A parameter wins over the field.
+pub(super) fn name<'a>(
+    container: &'a v1::ContainerInfo,
+    docker: &DockerInfo,
+    parameters: &'a Parameters,
+) -> Result<&'a str, String> {
+    Ok(parameters
+        .network
+        .as_deref()
+        .unwrap_or(declared(container, docker)?))
+}
+
+fn declared<'a>(container: &'a v1::ContainerInfo, docker: &DockerInfo) -> Result<&'a str, String> {
+    Ok(match docker.network() {
+        Network::Host => HOST,
+        Network::Bridge => "bridge",
+        Network::None => NONE,
+        Network::User => user(container)?,
+    })
 }
 
 /// The name of a network that users made.

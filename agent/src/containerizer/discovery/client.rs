@@ -1,0 +1,104 @@
+//! Queries of the discovery, and the wait of a launch for its stable ports.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use regency_forwarder::link::{self, Gateway, LinkError, Request, Response};
+use regency_runtime::Backoff;
+use regency_wire::upstreams::BoundUpstreams;
+use tokio::time::Instant;
+
+use crate::state::discovery::DiscoveryStatus;
+
+/// Pauses between the queries of a launch.
+const PAUSE_MIN: Duration = Duration::from_millis(20);
+const PAUSE_MAX: Duration = Duration::from_millis(500);
+/// The wait of a container without upstreams, which may not call a VIP at all.
+const VIP_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The reason that the discovery did not confirm a request.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum UpstreamError {
+    #[error("upstreams need `regency discovery` beside the agent: {0}. Start or restart it there")]
+    Unreachable(LinkError),
+    #[error(
+        "`regency discovery` beside the agent cannot serve the upstreams: {0}. See `regency status`"
+    )]
+    Refused(String),
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct DiscoveryClient {
+    pub(crate) status: Arc<DiscoveryStatus>,
+    /// `--upstreams-timeout`.
+    timeout: Duration,
+    has_vips: AtomicBool,
+    /// Cleared by each launch with upstreams. While it is set, the watcher need not look at the tasks.
+    pub(super) is_unused: AtomicBool,
+}
+
+impl DiscoveryClient {
+    pub(crate) fn new(timeout: Duration) -> Self {
+        Self {
+            timeout,
+            ..Self::default()
+        }
+    }
+
+    /// Whether the discovery had a range of VIPs when it last responded.
+    pub(crate) fn has_vips(&self) -> bool {
+        self.has_vips.load(Ordering::SeqCst)
+    }
+
+    pub(super) async fn query(&self, request: &Request) -> Result<Response, LinkError> {
+        let cluster = self.status.attachment().cluster.ok_or(LinkError::Absent)?;
+        let response = link::query(&cluster.to_string(), request).await?;
+        self.has_vips.store(response.has_vips, Ordering::SeqCst);
+        Ok(response)
+    }
+
+    /// Waits until the discovery listens on the ports of `upstreams`, at `gateway` or else on loopback. Before that,
+    /// any process could listen there and receive the task's passwords.
+    pub(crate) async fn confirm_ports(
+        &self,
+        upstreams: &BoundUpstreams,
+        gateway: Option<Gateway>,
+    ) -> Result<(), UpstreamError> {
+        if upstreams.is_empty() {
+            return Ok(());
+        }
+        self.is_unused.store(false, Ordering::SeqCst);
+        let ports = upstreams.values().map(|upstream| upstream.port).collect();
+        self.confirm(&Request { ports, gateway }, self.timeout)
+            .await
+    }
+
+    /// Has the discovery serve a gateway. One that is not running gets it from the watcher when it starts.
+    pub(crate) async fn add_gateway(&self, gateway: Gateway) -> Result<(), UpstreamError> {
+        let request = Request {
+            gateway: Some(gateway),
+            ..Request::default()
+        };
+        self.query(&request)
+            .await
+            .map_err(UpstreamError::Unreachable)?;
+        self.confirm(&request, VIP_TIMEOUT).await
+    }
+
+    async fn confirm(&self, request: &Request, timeout: Duration) -> Result<(), UpstreamError> {
+        let start = Instant::now();
+        let mut backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
+        loop {
+            let error = match self.query(request).await.map(|response| response.refusal) {
+                Ok(None) => return Ok(()),
+                Ok(Some(reason)) => UpstreamError::Refused(reason),
+                Err(error) => UpstreamError::Unreachable(error),
+            };
+            if start.elapsed() >= timeout {
+                return Err(error);
+            }
+            backoff.wait().await;
+        }
+    }
+}

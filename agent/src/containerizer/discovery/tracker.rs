@@ -1,0 +1,112 @@
+//! The report that follows from the responses of the discovery. Short outages do not change it, since each change
+//! is an entry in the masters' log.
+
+use std::time::{Duration, Instant};
+
+use regency_forwarder::link::{LinkError, Response, UNBOUND_PORTS_MAX};
+
+use crate::state::discovery::{DiscoveryReport, NoticeKind};
+
+/// How long a discovery may be silent, or stale although the agent has a leader.
+const GRACE: Duration = Duration::from_secs(10);
+
+pub(super) struct Tracker {
+    report: DiscoveryReport,
+    responded_at: Instant,
+    stale_since: Option<Instant>,
+}
+
+impl Tracker {
+    pub(super) fn new(report: DiscoveryReport, now: Instant) -> Self {
+        Self {
+            report,
+            responded_at: now,
+            stale_since: None,
+        }
+    }
+
+    /// Takes the result of a poll. The report has [`NoticeKind::Missing`] whether or not tasks have upstreams.
+    pub(super) fn observe(
+        &mut self,
+        poll: Result<Response, LinkError>,
+        is_attached: bool,
+        now: Instant,
+    ) -> DiscoveryReport {
+        match poll {
+            Ok(response) => self.observe_response(response, is_attached, now),
+            Err(_) if now - self.responded_at < GRACE => {}
+            Err(error) => {
+                let text = format!("tasks with upstreams need regency discovery: {error}");
+                self.stale_since = None;
+                self.report = DiscoveryReport {
+                    unbound_ports: None,
+                    notices: [(NoticeKind::Missing, text)].into(),
+                };
+            }
+        }
+        self.report.clone()
+    }
+
+    fn observe_response(&mut self, response: Response, is_attached: bool, now: Instant) {
+        self.responded_at = now;
+        let report = &mut self.report;
+        report.notices.clear();
+        if let Some((first, others)) = response.problems.split_first() {
+            let text = match others.len() {
+                0 => format!("discovery: {first}"),
+                count => format!("discovery: {first} (and {count} more in its log)"),
+            };
+            report.notices.insert(NoticeKind::Ports, text);
+        }
+        match response.staleness {
+            None => {
+                self.stale_since = None;
+                let is_usable = response.unbound_ports.len() <= UNBOUND_PORTS_MAX;
+                report.unbound_ports = is_usable.then_some(response.unbound_ports);
+            }
+            // Without masters every discovery is stale.
+            Some(_) if !is_attached => self.stale_since = None,
+            Some(reason) => {
+                if now - *self.stale_since.get_or_insert(now) >= GRACE {
+                    report.unbound_ports = None;
+                    report
+                        .notices
+                        .insert(NoticeKind::Stale, format!("discovery is stale: {reason}"));
+                }
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_lasting_silence_or_staleness_withdraws_a_discovery() {
+        let fresh = || Ok(Response::default());
+        let frozen = || Err(LinkError::Unresponsive);
+        let stale = || {
+            Ok(Response {
+                staleness: Some("no master".to_owned()),
+                ..Response::default()
+            })
+        };
+        let start = Instant::now();
+        let mut tracker = Tracker::new(DiscoveryReport::default(), start);
+        for (second, poll, is_attached, notice) in [
+            (0, fresh(), true, None),
+            (9, frozen(), true, None),
+            (10, frozen(), true, Some(NoticeKind::Missing)),
+            (11, fresh(), true, None),
+            (12, stale(), false, None),
+            (300, stale(), true, None),
+            (310, stale(), true, Some(NoticeKind::Stale)),
+            (311, fresh(), true, None),
+        ] {
+            let report = tracker.observe(poll, is_attached, start + Duration::from_secs(second));
+            assert_eq!(report.unbound_ports.is_some(), notice.is_none(), "{second}");
+            assert!(report.notices.into_keys().eq(notice), "{second}");
+        }
+    }
+}

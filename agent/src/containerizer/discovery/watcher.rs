@@ -1,0 +1,161 @@
+//! Polling of the discovery. Without one, a poll is one refused connection.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use prost::Message;
+use regency_forwarder::link::Request;
+use regency_wire::{upstreams, v1};
+use tokio::sync::{Notify, mpsc, oneshot};
+
+use super::record;
+use super::tracker::Tracker;
+use crate::containerizer::docker::{arguments, gateway};
+use crate::containerizer::launcher::LaunchContext;
+use crate::metrics;
+use crate::state::discovery::{DiscoveryReport, NoticeKind};
+use crate::state::view::{View, ViewRequest};
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Between attempts to request the gateways of running containers.
+const RETRY_INTERVAL: Duration = Duration::from_secs(10);
+
+struct Watcher {
+    context: Arc<LaunchContext>,
+    view_requests: mpsc::Sender<ViewRequest>,
+    /// Notified when another process responds than before.
+    replaced: Notify,
+}
+
+/// Restores the last report immediately, and returns a task that runs until the agent ends.
+pub(crate) fn watch(
+    context: Arc<LaunchContext>,
+    view_requests: mpsc::Sender<ViewRequest>,
+) -> impl Future<Output = ()> {
+    match record::read(&context.paths.discovery()) {
+        Ok(unbound_ports) => context.discovery.status.set_report(DiscoveryReport {
+            unbound_ports,
+            ..DiscoveryReport::default()
+        }),
+        Err(error) => tracing::warn!(%error, "cannot read the last status of discovery"),
+    }
+    let watcher = Watcher {
+        context,
+        view_requests,
+        replaced: Notify::new(),
+    };
+    async move {
+        tokio::join!(watcher.poll(), watcher.restore_gateways());
+    }
+}
+
+impl Watcher {
+    async fn poll(&self) {
+        let client = &self.context.discovery;
+        let mut tracker = Tracker::new(client.status.report(), Instant::now());
+        let mut instance = None;
+        loop {
+            let poll = client.query(&Request::default()).await;
+            if let Ok(response) = &poll
+                && instance.replace(response.instance) != Some(response.instance)
+            {
+                self.replaced.notify_one();
+            }
+            let is_attached = client.status.attachment().is_attached;
+            let mut report = tracker.observe(poll, is_attached, Instant::now());
+            if report.notices.contains_key(&NoticeKind::Missing) && !self.is_needed().await {
+                report.notices.clear();
+            }
+            self.publish(report).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    async fn publish(&self, report: DiscoveryReport) {
+        let status = &self.context.discovery.status;
+        let previous = status.report();
+        if report == previous {
+            return;
+        }
+        for kind in NoticeKind::ALL {
+            let text = report.notices.get(&kind);
+            ::metrics::gauge!(metrics::DISCOVERY_NOTICES, metrics::KIND => kind.name())
+                .set(u8::from(text.is_some()));
+            if text.is_some() && !previous.notices.contains_key(&kind) {
+                tracing::warn!(runbook = kind.name(), cause = text, "discovery impaired");
+            }
+        }
+        status.set_report(report.clone());
+        if report.unbound_ports != previous.unbound_ports {
+            let ports = report.unbound_ports.as_deref();
+            tracing::info!(is_usable = ports.is_some(), "status of discovery changed");
+            if let Err(error) = record::write(self.context.paths.discovery(), ports).await {
+                tracing::warn!(%error, "cannot store the status of discovery");
+            }
+            // This wakes the driver, which sends the change.
+            self.view().await;
+        }
+    }
+
+    /// Whether any task has upstreams.
+    async fn is_needed(&self) -> bool {
+        // Set first, so that a launch during the search is not overlooked.
+        let is_unused = &self.context.discovery.is_unused;
+        if is_unused.swap(true, Ordering::SeqCst) {
+            return false;
+        }
+        let is_needed = self.tasks().await.any(|task| has_upstreams(&task));
+        is_unused.fetch_and(!is_needed, Ordering::SeqCst);
+        is_needed
+    }
+
+    /// A standby that takes over, or a discovery with a new work directory, knows no gateways.
+    async fn restore_gateways(&self) {
+        let Some(docker) = &self.context.docker else {
+            return;
+        };
+        let client = &self.context.discovery;
+        loop {
+            self.replaced.notified().await;
+            let tasks = self
+                .tasks()
+                .await
+                .filter(|task| client.has_vips() || has_upstreams(task));
+            let networks = BTreeSet::from_iter(tasks.filter_map(arguments::network_name));
+            let mut is_complete = true;
+            for network in networks {
+                is_complete &= gateway::request(client, &docker.client, &network).await;
+            }
+            if !is_complete {
+                tokio::time::sleep(RETRY_INTERVAL).await;
+                self.replaced.notify_one();
+            }
+        }
+    }
+
+    /// The tasks that have not ended. One that cannot be decoded never starts.
+    async fn tasks(&self) -> impl Iterator<Item = v1::TaskInfo> {
+        let tasks = self
+            .view()
+            .await
+            .map(|view| view.durable.tasks)
+            .unwrap_or_default();
+        let active = tasks
+            .into_values()
+            .filter(|task| !task.latest_state.is_terminal());
+        active.filter_map(|task| v1::TaskInfo::decode(&task.launch.task_info[..]).ok())
+    }
+
+    /// `None` when the agent ends.
+    async fn view(&self) -> Option<View> {
+        let (request, view) = oneshot::channel();
+        self.view_requests.send(request).await.ok()?;
+        view.await.ok()
+    }
+}
+
+fn has_upstreams(task: &v1::TaskInfo) -> bool {
+    upstreams::from_task(task).is_ok_and(|upstreams| !upstreams.is_empty())
+}
