@@ -3,9 +3,12 @@
 use std::collections::BTreeMap;
 
 /// The kinds of notices; each is the name of a runbook.
-pub(crate) const NOTICE_KINDS: [&str; 5] = [
+pub(crate) const NOTICE_KINDS: [&str; 8] = [
     "certificate-expired",
     "certificate-expires",
+    "discovery-missing",
+    "discovery-ports",
+    "discovery-stale",
     "file-invalid",
     "insecure-listener",
     "secret-unreadable",

@@ -83,6 +83,30 @@ pub(super) fn faults(message: &wire::Faults) -> Result<&[String], MessageError> 
     }
 }
 
+/// Reads the stable ports that an agent's discovery cannot bind; `None` if it has no discovery.
+///
+/// # Errors
+/// When there are too many, or one is no port.
+pub(super) fn unbound_ports(message: &wire::Faults) -> Result<Option<Vec<u16>>, MessageError> {
+    const FIELD: &str = "faults.discovery.unbound_ports";
+    /// With more, agents report no discovery.
+    const PORTS_MAX: usize = 256;
+    let Some(discovery) = &message.discovery else {
+        return Ok(None);
+    };
+    let count = discovery.unbound_ports.len();
+    if count > PORTS_MAX {
+        return Err(invalid_field(
+            FIELD,
+            format!("{count} are more than {PORTS_MAX}"),
+        ));
+    }
+    let ports = discovery.unbound_ports.iter().map(|&port| {
+        u16::try_from(port).map_err(|_| invalid_field(FIELD, format!("{port} is not a port")))
+    });
+    ports.collect::<Result<Vec<_>, _>>().map(Some)
+}
+
 /// Reads an Attach.
 ///
 /// # Errors
@@ -113,7 +137,9 @@ pub(crate) fn attach(message: wire::Attach) -> Result<AttachRequest, MessageErro
         abilities: message.abilities,
         info: message.agent_info,
     };
-    spec.set_faults(faults(&message.faults.unwrap_or_default())?);
+    let reported = message.faults.unwrap_or_default();
+    spec.set_faults(faults(&reported)?);
+    spec.set_discovery(unbound_ports(&reported)?.as_deref());
     Ok(AttachRequest {
         cluster: optional(&message.cluster_id)
             .map(|bytes| {

@@ -204,7 +204,7 @@ impl<'a> SessionDriver<'a> {
         Ok(())
     }
 
-    /// Takes over the faults and notices that a message reports.
+    /// Takes over the faults, discovery and notices that a message reports.
     async fn note_faults(&mut self, message: &wire::AgentMessage) -> Result<(), SessionEnded> {
         if let Some(FromAgent::Pong(pong)) = &message.message
             && let Some(faults) = &pong.faults
@@ -213,9 +213,14 @@ impl<'a> SessionDriver<'a> {
                 let notices = convert::notices(&pong.notices);
                 self.leader.attachments.set_notices(agent, notices);
             }
-            match convert::faults(faults) {
-                Ok(faults) => self.session.set_faults(faults),
-                Err(error) => return self.input(Input::Invalid(error.to_string())).await,
+            match (convert::faults(faults), convert::unbound_ports(faults)) {
+                (Ok(names), Ok(ports)) => {
+                    self.session.set_faults(names);
+                    self.session.set_discovery(ports.as_deref());
+                }
+                (Err(error), _) | (_, Err(error)) => {
+                    return self.input(Input::Invalid(error.to_string())).await;
+                }
             }
         }
         Ok(())

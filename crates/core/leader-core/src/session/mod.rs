@@ -239,6 +239,12 @@ impl Session {
         self.attach.spec.set_faults(faults);
     }
 
+    /// Sets the ports that the agent's discovery cannot bind, or that it has none. The next [`Input::Contact`] commits
+    /// a change.
+    pub fn set_discovery(&mut self, unbound_ports: Option<&[u16]>) {
+        self.attach.spec.set_discovery(unbound_ports);
+    }
+
     /// Returns the agent's id while it is attached.
     #[must_use]
     pub fn agent(&self) -> Option<&AgentId> {

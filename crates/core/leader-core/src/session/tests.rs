@@ -221,6 +221,32 @@ fn a_fault_withholds_an_agent_until_it_is_gone() {
 }
 
 #[test]
+fn a_discovery_is_stored_once_and_withholds_nothing() {
+    let mut state = cluster();
+    let level = FEATURE_LEVEL_ABILITIES;
+    ok(
+        &mut state,
+        Command::RaiseFeatureLevel(RaiseFeatureLevel { level }),
+    );
+    let (mut session, _) = attach(&mut state, newcomer());
+    let agent = session.agent().expect("it is attached").clone();
+    for ports in [Some(&[21_000][..]), Some(&[][..]), None] {
+        session.set_discovery(ports);
+        let actions = session.handle(Input::Contact, &state);
+        answer(&mut session, &mut state, actions);
+        let record = state.agent(&agent).expect("it is registered");
+        assert_eq!(crate::allocation::withhold_reason(record, true), None);
+        assert_eq!(record.spec.has_discovery(), ports.is_some());
+        assert_eq!(
+            Vec::from_iter(record.spec.unbound_ports()),
+            ports.unwrap_or_default()
+        );
+        session.set_discovery(ports);
+        assert_eq!(session.handle(Input::Contact, &state), [], "nothing is new");
+    }
+}
+
+#[test]
 fn abilities_are_kept_as_soon_as_all_masters_know_them() {
     let mut state = cluster();
     let mut able = newcomer();
