@@ -393,6 +393,33 @@ groups:
             the Docker daemon on that machine.
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/docker-unreachable.md'
 
+      - alert: RegencyDiscoveryMissing
+        expr: regency_agent_discovery_notices{kind="discovery-missing"} == 1 unless on() regency:page:firing
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: No discovery responds on agent {{ $labels.instance }}
+          description: Its tasks cannot reach their upstreams. Start or restart regency discovery on that machine.
+          runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/discovery-missing.md'
+
+      - alert: RegencyDiscoveryStale
+        expr: regency_agent_discovery_notices{kind="discovery-stale"} == 1 unless on() regency:page:firing
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: Discovery is stale on agent {{ $labels.instance }}
+          description: Names and stable ports there follow an old list. Its log says why it reaches no master.
+          runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/discovery-stale.md'
+
+      - alert: RegencyDiscoveryPorts
+        expr: regency_agent_discovery_notices{kind="discovery-ports"} == 1 unless on() regency:page:firing
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: Stable ports or VIPs do not work on agent {{ $labels.instance }}
+          description: Tasks there cannot reach some apps. Find the port and the cause with regency status.
+          runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/discovery-ports.md'
+
       # One task that ends like this is its framework's affair; one that is started again each time wastes the cluster.
       - alert: RegencyLimitsExceeded
         expr: >-

@@ -88,7 +88,14 @@ def build():
             ),
             row(
                 8,
-                (12, lines(
+                (6, lines(
+                    "Agents with problems of discovery",
+                    "Their `regency discovery` is missing or stale, or has ports or VIPs that do not work. Healthy: 0.",
+                    [query(f"sum by (kind) (regency_agent_discovery_notices{{{AGENT}}})", "{{kind}}")],
+                    ["discovery-missing", "discovery-stale", "discovery-ports"],
+                    decimals=0, empty="No agent is scraped",
+                )),
+                (6, lines(
                     "Limits exceeded, per hour",
                     "Healthy: none. Steps that repeat are a task that its framework starts again and again.",
                     [query(f"sum by (limit) (increase(regency_agent_limits_exceeded_total{{{AGENT}}}[1h]))", "{{limit}}")],
