@@ -1,0 +1,172 @@
+//! The start and stop of a discovery.
+
+use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, anyhow};
+use futures::FutureExt as _;
+use metrics::gauge;
+use regency_forwarder::{Forwarder, InheritedSockets};
+use regency_runtime::TaskSet;
+use regency_runtime::net::TcpListener;
+use tokio::sync::oneshot;
+
+use crate::dns::{self, DnsSockets};
+use crate::flags::DiscoveryFlags;
+use crate::follower::{Follower, Masters};
+use crate::metrics::{CATALOGUE, SILENCE, STALE};
+use crate::state::State;
+use crate::store::{ListFile, Store};
+use crate::{host_names, http};
+
+const STALENESS_INTERVAL: Duration = Duration::from_millis(250);
+
+/// A discovery whose ports answer, from the saved list if there is one.
+pub struct Discovery {
+    state: Arc<State>,
+    follower: Follower,
+    store: Store,
+    tasks: TaskSet,
+}
+
+impl Discovery {
+    /// Locks the work directory, binds the ports and loads the saved list. Needs no master.
+    ///
+    /// # Errors
+    /// When flags contradict each other, or the directory or a port cannot be used. Unusable credentials are an error
+    /// only without a saved list: an expired certificate must not take a machine's names away.
+    pub async fn start(
+        flags: DiscoveryFlags,
+        masters: Masters,
+        inherited: InheritedSockets,
+    ) -> anyhow::Result<Self> {
+        flags.validate()?;
+        let metrics = regency_telemetry::install_metrics()?;
+        CATALOGUE
+            .iter()
+            .copied()
+            .for_each(regency_telemetry::catalogue::register);
+        let file = ListFile::open(&flags.work_dir)
+            .with_context(|| format!("cannot use --work-dir {}", flags.work_dir.display()))?;
+        // Bound early, so that queries wait for the saved list instead of being refused.
+        let dns_sockets = bind_dns(&flags)?;
+        let http_address = SocketAddr::new(flags.main_ip(), flags.http_port);
+        let listener = TcpListener::bind(http_address)
+            .await
+            .map_err(|error| bind_error(&error, http_address, "--http-port"))?;
+        let forwarder = Forwarder::start(
+            &flags.forwarder,
+            flags.main_ip(),
+            &flags.work_dir,
+            inherited,
+        )?;
+        let state = Arc::new(State::new(flags, forwarder));
+        let store = Store::load(file, Arc::clone(&state));
+        if state.table().is_none() {
+            (masters.client)()?;
+        }
+
+        let mut tasks = TaskSet::new();
+        dns::spawn(dns_sockets, Arc::clone(&state), &mut tasks);
+        tasks.spawn_endless(
+            "http",
+            http::serve(
+                listener,
+                Arc::clone(&state),
+                masters.addresses.clone(),
+                metrics,
+            ),
+        );
+        tasks.spawn_endless("host-names", host_names::resolve(Arc::clone(&state)));
+        tasks.spawn_endless("staleness", report_staleness(Arc::clone(&state)));
+        tracing::info!(ip = ?state.flags.ip, dns_port = state.flags.dns_port, http = %http_address, "discovery started");
+        let follower = Follower::new(Arc::clone(&state), masters);
+        Ok(Self {
+            state,
+            follower,
+            store,
+            tasks,
+        })
+    }
+
+    /// Follows the masters until `stop` completes, and saves the list a last time.
+    ///
+    /// Lists are parsed within this future. Run it with `block_on`, so that a large one delays no query.
+    ///
+    /// # Errors
+    /// That of `stop`, a server's panic, or the failure of the last save.
+    pub async fn run(mut self, stop: impl Future<Output = io::Result<()>>) -> anyhow::Result<()> {
+        let (following, stopped) = oneshot::channel::<()>();
+        let saving = regency_runtime::spawn(self.store.run(stopped.map(drop)));
+        let shutdown = async {
+            let signal = stop.await;
+            self.state.forwarder.shutdown().await;
+            signal.context("cannot wait for signals")
+        };
+        let result = tokio::select! {
+            biased;
+            result = shutdown => result,
+            Some(exit) = self.tasks.next_ended() => Err(anyhow!("{exit}")),
+            never = self.follower.run() => match never {},
+        };
+        drop(following);
+        let saved = saving.await?;
+        self.tasks.stop().await;
+        result.and(saved)
+    }
+}
+
+fn bind_dns(flags: &DiscoveryFlags) -> anyhow::Result<Vec<DnsSockets>> {
+    let bind = |address: SocketAddr| match DnsSockets::bind(address) {
+        Err(error)
+            if error.kind() == ErrorKind::AddrNotAvailable && address.ip() != flags.main_ip() =>
+        {
+            tracing::warn!(%address, "address of --ip does not exist yet; serving DNS there once it does");
+            DnsSockets::bind_absent(address)
+        }
+        result => result,
+    };
+    let addresses = flags
+        .ip
+        .iter()
+        .map(|ip| SocketAddr::new(*ip, flags.dns_port));
+    addresses
+        .map(|address| bind(address).map_err(|error| bind_error(&error, address, "--dns-port")))
+        .collect()
+}
+
+fn bind_error(error: &io::Error, address: SocketAddr, flag: &str) -> anyhow::Error {
+    let advice = match error.kind() {
+        ErrorKind::PermissionDenied => {
+            format!("grant CAP_NET_BIND_SERVICE, or choose a {flag} above 1023")
+        }
+        ErrorKind::AddrNotAvailable => {
+            "the first address of --ip must be one of this machine".to_owned()
+        }
+        _ => format!("choose another --ip or {flag}"),
+    };
+    anyhow!("cannot listen on {address}: {error}; {advice}")
+}
+
+/// Reports to metrics, the log and, through the forwarder, the agents. Never returns.
+async fn report_staleness(state: Arc<State>) {
+    let mut reported = None;
+    loop {
+        tokio::time::sleep(STALENESS_INTERVAL).await;
+        let now = Instant::now();
+        let staleness = state.health().staleness(now);
+        gauge!(SILENCE).set(state.health().silence(now));
+        gauge!(STALE).set(f64::from(staleness.is_some()));
+        match (&reported, &staleness) {
+            (None, Some(reason)) => tracing::warn!(reason, "list is stale"),
+            (Some(_), None) => tracing::info!("list is current again"),
+            _ => {}
+        }
+        if staleness != reported {
+            state.forwarder.set_staleness(staleness.clone());
+            reported = staleness;
+        }
+    }
+}

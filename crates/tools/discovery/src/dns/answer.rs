@@ -1,0 +1,114 @@
+//! The authoritative answer to a question about the zone.
+
+use std::collections::BTreeSet;
+
+use hickory_proto::ProtoError;
+use hickory_proto::op::ResponseCode;
+use hickory_proto::rr::rdata::{NS, SOA, SRV};
+use hickory_proto::rr::{Name, RData, RecordType};
+use rand::Rng;
+use rand::seq::SliceRandom as _;
+
+use super::response::Response;
+use crate::zone::{
+    EXPIRE_SECONDS, MAILBOX, NAME_SERVER, REFRESH_SECONDS, RETRY_SECONDS, Service, Zone,
+};
+
+/// The defaults of Mesos-DNS.
+const SRV_PRIORITY: u16 = 0;
+const SRV_WEIGHT: u16 = 1;
+
+/// A question about a name at or below `apex`.
+pub(super) struct Question<'a> {
+    pub(super) name: &'a str,
+    pub(super) apex: &'a str,
+    pub(super) record_type: RecordType,
+}
+
+impl Question<'_> {
+    pub(super) fn answer(
+        &self,
+        zone: &Zone<'_>,
+        rng: &mut impl Rng,
+        response: &mut Response<'_>,
+    ) -> Result<ResponseCode, ProtoError> {
+        let mut records = zone.lookup(self.name);
+        if records.is_unresolved() {
+            return Ok(ResponseCode::ServFail);
+        }
+        response.header.metadata.authoritative = true;
+        if self.name == self.apex && self.selects(RecordType::SOA) {
+            response.add_answer(soa(zone, response.ttl)?)?;
+        }
+        if self.name == self.apex && self.selects(RecordType::NS) {
+            response.add_answer(RData::NS(NS(wire_name(NAME_SERVER)?)))?;
+        }
+        records.addresses.shuffle(rng);
+        for address in records.addresses.into_iter().map(RData::from) {
+            if self.selects(address.record_type()) && !response.add_answer(address)? {
+                break;
+            }
+        }
+        if self.selects(RecordType::SRV) {
+            records.services.shuffle(rng);
+            add_services(&records.services, zone, response)?;
+        }
+        if response.header.counts.answers == 0 && !response.header.truncation {
+            // It sets the time for which the absence is cached (RFC 2308, 3).
+            response.add_authority(&wire_name(self.apex)?, soa(zone, response.ttl)?)?;
+        }
+        Ok(if records.exists {
+            ResponseCode::NoError
+        } else {
+            ResponseCode::NXDomain
+        })
+    }
+
+    fn selects(&self, record_type: RecordType) -> bool {
+        self.record_type == record_type || self.record_type == RecordType::ANY
+    }
+}
+
+fn add_services(
+    services: &[Service<'_>],
+    zone: &Zone<'_>,
+    response: &mut Response<'_>,
+) -> Result<(), ProtoError> {
+    let mut targets = BTreeSet::new();
+    for service in services {
+        let target = service.target();
+        let record = SRV::new(SRV_PRIORITY, SRV_WEIGHT, service.port, wire_name(&target)?);
+        if !response.add_answer(RData::SRV(record))? {
+            return Ok(());
+        }
+        targets.insert(target);
+    }
+    for target in &targets {
+        let addresses = Vec::from_iter(zone.lookup(target).addresses.into_iter().map(RData::from));
+        if !response.add_additionals(&wire_name(target)?, &addresses)? {
+            break;
+        }
+    }
+    Ok(())
+}
+
+fn soa(zone: &Zone<'_>, ttl: u32) -> Result<RData, ProtoError> {
+    let server = wire_name(NAME_SERVER)?;
+    let mailbox = wire_name(MAILBOX)?;
+    Ok(RData::SOA(SOA::new(
+        server,
+        mailbox,
+        zone.serial(),
+        REFRESH_SECONDS,
+        RETRY_SECONDS,
+        EXPIRE_SECONDS,
+        ttl,
+    )))
+}
+
+fn wire_name(name: &str) -> Result<Name, ProtoError> {
+    let mut labels = name.split_terminator('.');
+    labels.try_fold(Name::root(), |name, label| {
+        name.append_label(label.as_bytes())
+    })
+}

@@ -1,0 +1,143 @@
+//! The handling of one DNS message, for both transports: answer, reject or forward.
+
+use std::sync::Arc;
+
+use hickory_proto::ProtoError;
+use hickory_proto::op::ResponseCode;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use super::answer::Question;
+use super::counters::{QueryCounters, over_limit};
+use super::request::{Request, Transport, zone_name};
+use super::resolvers::Resolvers;
+use super::response::Response;
+use crate::flags::DnsFlags;
+use crate::state::State;
+use crate::zone;
+
+pub(super) enum Action {
+    /// Send the content of the buffer.
+    Respond,
+    /// Send the result of [`Handler::forward`].
+    Forward(Box<ForwardedQuery>),
+    Ignore,
+}
+
+pub(super) struct ForwardedQuery {
+    request: Request,
+    packet: Vec<u8>,
+    _permit: OwnedSemaphorePermit,
+}
+
+pub(super) struct Handler {
+    state: Arc<State>,
+    counters: QueryCounters,
+    resolvers: Resolvers,
+    forwards: Arc<Semaphore>,
+}
+
+impl Handler {
+    pub(super) fn new(state: Arc<State>) -> Self {
+        Self {
+            counters: QueryCounters::new(),
+            resolvers: Resolvers::new(state.flags.dns.clone()),
+            forwards: Arc::new(Semaphore::new(state.flags.dns.dns_forwards_max.into())),
+            state,
+        }
+    }
+
+    pub(super) fn flags(&self) -> &DnsFlags {
+        &self.state.flags.dns
+    }
+
+    pub(super) fn handle(
+        &self,
+        packet: &[u8],
+        transport: Transport,
+        buffer: &mut Vec<u8>,
+    ) -> Action {
+        let Some(request) = Request::parse(packet, transport) else {
+            self.counters.malformed.increment(1);
+            return Action::Ignore;
+        };
+        let question = match request.validate() {
+            Ok(question) => question,
+            Err(code) => return self.reject(&request, code, buffer),
+        };
+        let name = zone_name(&question.name);
+        let Some(apex) = zone::apex(&name) else {
+            return self.handle_foreign(request, packet, buffer);
+        };
+        let Some(table) = self.state.table() else {
+            return self.reject(&request, ResponseCode::ServFail, buffer);
+        };
+        let question = Question {
+            name: &name,
+            apex,
+            record_type: question.query_type,
+        };
+        self.respond(&request, buffer, |response| {
+            self.state.with_zone(&table, |zone| {
+                question.answer(zone, &mut rand::rng(), response)
+            })
+        })
+    }
+
+    fn handle_foreign(&self, request: Request, packet: &[u8], buffer: &mut Vec<u8>) -> Action {
+        if self.flags().resolvers.is_empty() {
+            return self.reject(&request, ResponseCode::Refused, buffer);
+        }
+        let Ok(permit) = Arc::clone(&self.forwards).try_acquire_owned() else {
+            over_limit("forwards").increment(1);
+            return self.reject(&request, ResponseCode::ServFail, buffer);
+        };
+        Action::Forward(Box::new(ForwardedQuery {
+            request,
+            packet: packet.to_vec(),
+            _permit: permit,
+        }))
+    }
+
+    /// The response of a resolver, or else SERVFAIL.
+    pub(super) async fn forward(&self, query: &ForwardedQuery) -> Vec<u8> {
+        let request = &query.request;
+        let bytes_max = request.response_bytes_max(self.flags().dns_udp_bytes_max);
+        let mut buffer = Vec::new();
+        match self.resolvers.exchange(request, &query.packet).await {
+            Some(response) if response.len() <= bytes_max.into() => {
+                self.counters.forwarded.increment(1);
+                return response;
+            }
+            Some(_) => self.respond(request, &mut buffer, |response| {
+                response.header.metadata.truncation = true;
+                Ok(ResponseCode::NoError)
+            }),
+            None => self.reject(request, ResponseCode::ServFail, &mut buffer),
+        };
+        buffer
+    }
+
+    fn reject(&self, request: &Request, code: ResponseCode, buffer: &mut Vec<u8>) -> Action {
+        self.respond(request, buffer, |_| Ok(code))
+    }
+
+    fn respond(
+        &self,
+        request: &Request,
+        buffer: &mut Vec<u8>,
+        fill: impl FnOnce(&mut Response<'_>) -> Result<ResponseCode, ProtoError>,
+    ) -> Action {
+        let encoded = Response::encode(request, self.flags(), buffer, fill).or_else(|error| {
+            tracing::debug!(question = ?request.question, %error, "cannot encode DNS response");
+            Response::encode(request, self.flags(), buffer, |_| {
+                Ok(ResponseCode::ServFail)
+            })
+        });
+        let Ok(header) = encoded else {
+            self.counters.failed.increment(1);
+            return Action::Ignore;
+        };
+        self.counters.count(&header);
+        Action::Respond
+    }
+}

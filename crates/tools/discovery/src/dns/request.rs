@@ -1,0 +1,101 @@
+//! The parsing and validation of a DNS query.
+
+use hickory_proto::op::{
+    Edns, Header, Message, MessageType, Metadata, OpCode, Query, ResponseCode,
+};
+use hickory_proto::rr::{DNSClass, Name, RecordType};
+use hickory_proto::serialize::binary::BinDecodable as _;
+
+use crate::labels::normalize;
+
+/// A query has at most the SOA of a zone transfer, EDNS and a signature. More is not worth parsing.
+const RECORDS_MAX: u32 = 3;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Transport {
+    Udp,
+    Tcp,
+}
+
+#[derive(Debug)]
+pub(super) struct Request {
+    pub(super) transport: Transport,
+    pub(super) metadata: Metadata,
+    /// `None` if the message is malformed after its header.
+    pub(super) question: Option<Query>,
+    pub(super) edns: Option<Edns>,
+}
+
+impl Request {
+    /// `None` for what must not be answered: two servers would answer each other's responses for ever.
+    pub(super) fn parse(packet: &[u8], transport: Transport) -> Option<Self> {
+        let Header { metadata, counts } = Header::from_bytes(packet).ok()?;
+        if metadata.message_type != MessageType::Query {
+            return None;
+        }
+        let mut request = Self {
+            transport,
+            metadata,
+            question: None,
+            edns: None,
+        };
+        let n_records: u32 = [counts.answers, counts.authorities, counts.additionals]
+            .into_iter()
+            .map(u32::from)
+            .sum();
+        if counts.queries == 1
+            && n_records <= RECORDS_MAX
+            && let Ok(mut message) = Message::from_vec(packet)
+        {
+            request.question = message.queries.pop();
+            request.edns = message.edns;
+        }
+        Some(request)
+    }
+
+    /// The question, or the code with which the request is rejected.
+    pub(super) fn validate(&self) -> Result<&Query, ResponseCode> {
+        if self.metadata.op_code != OpCode::Query {
+            return Err(ResponseCode::NotImp);
+        }
+        let question = self.question.as_ref().ok_or(ResponseCode::FormErr)?;
+        if self.edns.as_ref().is_some_and(|edns| edns.version() > 0) {
+            return Err(ResponseCode::BADVERS);
+        }
+        let is_transfer = matches!(question.query_type, RecordType::AXFR | RecordType::IXFR);
+        if is_transfer || !matches!(question.query_class, DNSClass::IN | DNSClass::ANY) {
+            return Err(ResponseCode::Refused);
+        }
+        Ok(question)
+    }
+
+    /// The size of the largest response (RFC 1035, 4.2; RFC 6891, 6.2.3).
+    pub(super) fn response_bytes_max(&self, udp_bytes_max: u16) -> u16 {
+        match self.transport {
+            Transport::Udp => self
+                .edns
+                .as_ref()
+                .map_or(0, Edns::max_payload)
+                .clamp(512, udp_bytes_max),
+            Transport::Tcp => u16::MAX,
+        }
+    }
+}
+
+/// A name as the zone has it. A byte that no label of ours has, such as a dot, becomes `?`.
+pub(super) fn zone_name(name: &Name) -> String {
+    let mut text = String::with_capacity(name.len());
+    for label in name {
+        let is_wildcard = label == b"*";
+        text.extend(label.iter().map(|byte| {
+            let is_plain = byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
+            if is_plain || is_wildcard {
+                char::from(*byte)
+            } else {
+                '?'
+            }
+        }));
+        text.push('.');
+    }
+    normalize(text)
+}

@@ -1,0 +1,109 @@
+//! The client of `--resolvers`, for names outside the cluster. It caches nothing.
+
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+use hickory_proto::op::{Header, MessageType, Query, ResponseCode};
+use hickory_proto::serialize::binary::{BinDecodable as _, BinDecoder};
+use tokio::net::{TcpStream, UdpSocket};
+use tokio::time::timeout;
+
+use super::counters::count_io_failure;
+use super::framing;
+use super::request::{Request, Transport};
+use crate::flags::DnsFlags;
+
+pub(super) struct Resolvers {
+    flags: DnsFlags,
+    /// The position of the one that answered last, which is tried first.
+    preferred: AtomicUsize,
+}
+
+impl Resolvers {
+    pub(super) fn new(flags: DnsFlags) -> Self {
+        Self {
+            flags,
+            preferred: AtomicUsize::new(0),
+        }
+    }
+
+    /// Tries each resolver once. A response that is too large for the client may be cut, but stays too large.
+    pub(super) async fn exchange(&self, request: &Request, packet: &[u8]) -> Option<Vec<u8>> {
+        let resolvers = &self.flags.resolvers;
+        let in_turn = resolvers
+            .iter()
+            .enumerate()
+            .cycle()
+            .skip(self.preferred.load(Relaxed));
+        for (position, resolver) in in_turn.take(resolvers.len()) {
+            let attempt = timeout(
+                self.flags.dns_forward_timeout,
+                self.attempt(*resolver, request, packet),
+            );
+            match attempt.await.unwrap_or_else(|elapsed| Err(elapsed.into())) {
+                Ok(response) => {
+                    self.preferred.store(position, Relaxed);
+                    return Some(with_id(&response, request.metadata.id));
+                }
+                Err(error) => count_io_failure("resolver", &error),
+            }
+        }
+        None
+    }
+
+    /// With a new port and a random id, against forged responses (RFC 5452, 9).
+    async fn attempt(
+        &self,
+        resolver: SocketAddr,
+        request: &Request,
+        packet: &[u8],
+    ) -> io::Result<Vec<u8>> {
+        let id = rand::random();
+        let packet = with_id(packet, id);
+        let response = match request.transport {
+            Transport::Udp => {
+                let any: IpAddr = if resolver.is_ipv4() {
+                    Ipv4Addr::UNSPECIFIED.into()
+                } else {
+                    Ipv6Addr::UNSPECIFIED.into()
+                };
+                let socket = UdpSocket::bind((any, 0)).await?;
+                socket.connect(resolver).await?;
+                socket.send(&packet).await?;
+                let mut response = vec![0; usize::from(self.flags.dns_udp_bytes_max) + 1];
+                let length = socket.recv(&mut response).await?;
+                response.truncate(length);
+                response
+            }
+            Transport::Tcp => {
+                let mut stream = TcpStream::connect(resolver).await?;
+                framing::write(&mut stream, &packet).await?;
+                framing::read(&mut stream, u16::MAX).await?
+            }
+        };
+        match response_code(&response, id, request) {
+            None => Err(io::Error::other("the response does not match the query")),
+            Some(code @ (ResponseCode::ServFail | ResponseCode::Refused)) => {
+                Err(io::Error::other(code.to_str()))
+            }
+            Some(_) => Ok(response),
+        }
+    }
+}
+
+/// `None` unless it is the response to this request.
+fn response_code(response: &[u8], id: u16, request: &Request) -> Option<ResponseCode> {
+    let mut decoder = BinDecoder::new(response);
+    let header = Header::read(&mut decoder).ok()?;
+    // A server without EDNS need not repeat the question, and the client must see its error to try without.
+    let has_question = header.response_code == ResponseCode::FormErr
+        || Query::read(&mut decoder).ok() == request.question;
+    (header.id == id && header.message_type == MessageType::Response && has_question)
+        .then_some(header.response_code)
+}
+
+/// For a message whose header was parsed.
+fn with_id(message: &[u8], id: u16) -> Vec<u8> {
+    [&id.to_be_bytes(), &message[size_of::<u16>()..]].concat()
+}

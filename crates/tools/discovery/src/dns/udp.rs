@@ -1,0 +1,84 @@
+//! DNS over UDP. Queries are answered as they are read, so the only queue is the socket's receive buffer.
+
+use std::io::{self, ErrorKind};
+use std::sync::Arc;
+use std::thread;
+use std::time::Instant;
+
+use tokio::runtime::Handle;
+use tokio::sync::oneshot;
+
+use super::counters::{count_io_failure, over_limit};
+use super::datagram::{DatagramSocket, ReturnPath};
+use super::handler::{Action, Handler};
+use super::rate::RateLimiter;
+use super::request::Transport;
+
+/// Serves until the future is dropped, on a thread of its own: a flood must not delay stable ports.
+pub(super) async fn serve(socket: Arc<DatagramSocket>, handler: Arc<Handler>) -> io::Result<()> {
+    let runtime = Handle::current();
+    let (running, ended) = oneshot::channel::<()>();
+    thread::Builder::new()
+        .name("dns-udp".to_owned())
+        .spawn(move || {
+            let _context = runtime.enter();
+            answer_queries(&socket, &handler, || running.is_closed());
+        })?;
+    ended
+        .await
+        .map_err(|_| io::Error::other("its thread panicked"))
+}
+
+fn answer_queries(
+    socket: &Arc<DatagramSocket>,
+    handler: &Arc<Handler>,
+    is_stopped: impl Fn() -> bool,
+) {
+    let bytes_max = usize::from(handler.flags().dns_query_bytes_max);
+    let mut limiter = handler
+        .flags()
+        .dns_client_rate_max
+        .map(|rate| RateLimiter::new(rate, Instant::now()));
+    let mut packet = vec![0; bytes_max + 1];
+    let mut response = Vec::new();
+    while !is_stopped() {
+        let (length, path) = match socket.receive(&mut packet) {
+            Ok(received) => received,
+            Err(error)
+                if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) =>
+            {
+                continue;
+            }
+            Err(error) => {
+                count_io_failure("client", &error);
+                continue;
+            }
+        };
+        if length > bytes_max {
+            over_limit("query_bytes").increment(1);
+            continue;
+        }
+        if limiter
+            .as_mut()
+            .is_some_and(|it| !it.admit(path.client.ip(), Instant::now()))
+        {
+            over_limit("client_rate").increment(1);
+            continue;
+        }
+        match handler.handle(&packet[..length], Transport::Udp, &mut response) {
+            Action::Respond => send(socket, &response, &path),
+            Action::Forward(query) => {
+                let socket = Arc::clone(socket);
+                let handler = Arc::clone(handler);
+                tokio::spawn(async move { send(&socket, &handler.forward(&query).await, &path) });
+            }
+            Action::Ignore => {}
+        }
+    }
+}
+
+fn send(socket: &DatagramSocket, response: &[u8], path: &ReturnPath) {
+    if let Err(error) = socket.send(response, path) {
+        count_io_failure("client", &error);
+    }
+}

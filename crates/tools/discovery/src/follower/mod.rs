@@ -1,0 +1,144 @@
+//! The follower, which keeps the table current from the stream of any master.
+
+mod stream;
+
+use std::collections::VecDeque;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use metrics::{counter, gauge};
+use rand::seq::SliceRandom as _;
+use regency_api::endpoints::HEARTBEAT_INTERVAL;
+use regency_http::Http;
+use regency_runtime::Backoff;
+use tokio::time::sleep;
+
+use self::stream::{LineStream, StreamError};
+use crate::metrics::{LIST_BYTES, STREAM_FAILURES};
+use crate::state::State;
+use crate::table::Update;
+
+/// The pause between two attempts grows from the first to the second.
+const PAUSE_MIN: Duration = Duration::from_millis(20);
+const PAUSE_MAX: Duration = Duration::from_millis(300);
+/// The longest pause after a stream that was of no use, each of which costs a master a complete list.
+const USELESS_STREAM_PAUSE_MAX: Duration = Duration::from_secs(2);
+/// Time after which the next master is tried beside one that has not responded.
+const HEDGE_DELAY: Duration = Duration::from_millis(250);
+
+/// The masters to follow.
+pub struct Masters {
+    /// `HOST:HTTP_PORT` of each.
+    pub addresses: Vec<String>,
+    /// Makes a client with the current credentials. Called for each connection.
+    pub client: Box<dyn Fn() -> anyhow::Result<Http> + Send + Sync>,
+}
+
+pub(crate) struct Follower {
+    state: Arc<State>,
+    masters: Masters,
+}
+
+impl Follower {
+    pub(crate) fn new(state: Arc<State>, mut masters: Masters) -> Self {
+        // Spreads the machines of a cluster over its masters.
+        masters.addresses.shuffle(&mut rand::rng());
+        Self { state, masters }
+    }
+
+    pub(crate) async fn run(mut self) -> Infallible {
+        let mut backoff = Backoff::new(PAUSE_MIN, USELESS_STREAM_PAUSE_MAX);
+        loop {
+            let (position, stream) = self.connect().await;
+            let master = &self.masters.addresses[position];
+            let connected_at = Instant::now();
+            let Err(error) = self.follow(master, stream).await;
+            self.report(master, &error);
+            let was_refused = matches!(error, StreamError::Update(_) | StreamError::TooLarge(_));
+            if !was_refused && connected_at.elapsed() > HEARTBEAT_INTERVAL {
+                backoff.reset();
+            }
+            // This master is tried last from now on.
+            self.masters.addresses.rotate_left(position + 1);
+            backoff.wait().await;
+        }
+    }
+
+    /// Tries the masters in turn until one accepts, and returns its position. One that hangs delays no other.
+    async fn connect(&self) -> (usize, LineStream) {
+        let addresses = &self.masters.addresses;
+        let mut waiting =
+            VecDeque::from_iter((0..addresses.len()).map(|position| (position, Duration::ZERO)));
+        let mut attempts = FuturesUnordered::new();
+        let mut backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
+        let mut pause = Duration::ZERO;
+        loop {
+            tokio::select! {
+                Some((position, result)) = attempts.next() => match result {
+                    Ok(stream) => return (position, stream),
+                    Err(error) => {
+                        self.report(&addresses[position], &error);
+                        waiting.push_back((position, error.retry_delay()));
+                        pause = backoff.next_delay();
+                    }
+                },
+                () = sleep(pause) => {
+                    if let Some((position, delay)) = waiting.pop_front() {
+                        attempts.push(async move {
+                            sleep(delay).await;
+                            (position, self.open(&addresses[position]).await)
+                        });
+                    }
+                    pause = HEDGE_DELAY;
+                }
+            }
+        }
+    }
+
+    async fn open(&self, master: &str) -> Result<LineStream, StreamError> {
+        let http = (self.masters.client)().map_err(StreamError::Credentials)?;
+        LineStream::open(&http, master).await
+    }
+
+    async fn follow(
+        &self,
+        master: &str,
+        mut stream: LineStream,
+    ) -> Result<Infallible, StreamError> {
+        let bytes_max = self.state.flags.list_bytes_max as usize;
+        let list = stream.next_line(bytes_max).await?;
+        gauge!(LIST_BYTES).set(list.len() as f64);
+        self.apply(master, Update::parse_complete(&list)?)?;
+        drop(list);
+        tracing::info!(master, "following master");
+        loop {
+            let line = stream.next_line(bytes_max).await?;
+            self.apply(master, Update::parse(&line)?)?;
+        }
+    }
+
+    fn apply(&self, master: &str, update: Update<'_>) -> Result<(), StreamError> {
+        let current = self.state.table().unwrap_or_default();
+        let next = current.updated(update)?;
+        if !current.cluster.is_empty() && current.cluster != next.cluster {
+            tracing::warn!(old = ?current.cluster, new = ?next.cluster, "cluster id changed; replacing the list");
+        }
+        self.state.publish(next);
+        self.state.health().confirm(master, Instant::now());
+        Ok(())
+    }
+
+    fn report(&self, master: &str, error: &StreamError) {
+        counter!(STREAM_FAILURES, "reason" => error.reason()).increment(1);
+        let is_new = self
+            .state
+            .health()
+            .record_failure(master, &error.to_string());
+        if is_new {
+            tracing::warn!(master, %error, "cannot follow master");
+        }
+    }
+}

@@ -1,0 +1,133 @@
+//! The stream of lines from one master.
+
+use std::io::BufRead as _;
+use std::time::Duration;
+
+use bytes::{Buf as _, Bytes};
+use http_body_util::BodyExt as _;
+use hyper::StatusCode;
+use hyper::body::Incoming;
+use regency_api::endpoints::HEARTBEAT_INTERVAL;
+use regency_api::routes::ENDPOINTS;
+use regency_http::client::read_whole;
+use regency_http::{Denial, Http, RequestError};
+use tokio::time::timeout;
+
+use crate::table::UpdateError;
+
+/// Two and a half heartbeats.
+const SILENCE_MAX: Duration = Duration::from_millis(HEARTBEAT_INTERVAL.as_millis() as u64 * 5 / 2);
+/// A refusal lasts until an operator acts, and each may be a line in the master's audit log.
+const REFUSAL_DELAY: Duration = Duration::from_secs(5);
+/// A line beyond the first size gets room for the second. Untouched pages cost no memory, but the copies that doubling
+/// leaves behind do.
+const SHORT_LINE_BYTES: usize = 64 << 10;
+const LONG_LINE_BYTES: usize = 16 << 20;
+
+/// The reason why a master is not followed.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum StreamError {
+    #[error("{0:#}")]
+    Credentials(anyhow::Error),
+    #[error(transparent)]
+    Request(#[from] RequestError),
+    #[error("{0}; check --tls-ca, the certificate or credentials, and the ACL view_endpoints")]
+    Denied(Denial),
+    #[error(
+        "it has no {ENDPOINTS} (404); upgrade it, or check that --masters has the HTTP ports of masters"
+    )]
+    Unsupported,
+    #[error("it has no leader, or is overloaded (503)")]
+    Unavailable,
+    #[error("status {0}")]
+    Status(StatusCode),
+    #[error("no heartbeat for {SILENCE_MAX:?}")]
+    Silent,
+    #[error("it ended the stream")]
+    Ended,
+    #[error("connection lost: {0}")]
+    Lost(#[from] hyper::Error),
+    #[error("its list is larger than --list-bytes-max {0}")]
+    TooLarge(usize),
+    #[error(transparent)]
+    Update(#[from] UpdateError),
+}
+
+impl StreamError {
+    /// The time for which the master is left alone.
+    pub(super) fn retry_delay(&self) -> Duration {
+        match self {
+            Self::Credentials(_) | Self::Denied(_) | Self::Unsupported | Self::Status(_) => {
+                REFUSAL_DELAY
+            }
+            _ => Duration::ZERO,
+        }
+    }
+
+    /// The label in the metric of failures.
+    pub(super) fn reason(&self) -> &'static str {
+        match self {
+            Self::Request(_) | Self::Unavailable | Self::Status(_) => "unavailable",
+            Self::Credentials(_) | Self::Denied(_) => "denied",
+            Self::Unsupported => "unsupported",
+            Self::Silent => "silent",
+            Self::Ended | Self::Lost(_) => "ended",
+            Self::TooLarge(_) => "too_large",
+            Self::Update(UpdateError::Older(_)) => "older",
+            Self::Update(_) => "invalid",
+        }
+    }
+}
+
+pub(super) struct LineStream {
+    body: Incoming,
+    unread: Bytes,
+}
+
+impl LineStream {
+    pub(super) async fn open(http: &Http, master: &str) -> Result<Self, StreamError> {
+        let path = format!("{ENDPOINTS}?follow=true");
+        let response = http.get_for_stream(master, &path, SILENCE_MAX).await?;
+        match response.status() {
+            StatusCode::OK => Ok(Self {
+                body: response.into_body(),
+                unread: Bytes::new(),
+            }),
+            StatusCode::NOT_FOUND => Err(StreamError::Unsupported),
+            StatusCode::SERVICE_UNAVAILABLE => Err(StreamError::Unavailable),
+            status => {
+                let answer = timeout(SILENCE_MAX, read_whole(master, response)).await;
+                let answer = answer.map_err(|_| StreamError::Status(status))??;
+                let denial = answer.denial().filter(|it| *it != Denial::RateLimited);
+                Err(denial.map_or(StreamError::Status(status), StreamError::Denied))
+            }
+        }
+    }
+
+    /// The next line. A long one may take any time, as long as its bytes keep coming.
+    pub(super) async fn next_line(&mut self, bytes_max: usize) -> Result<Vec<u8>, StreamError> {
+        let mut line = Vec::new();
+        loop {
+            if line.len() > SHORT_LINE_BYTES {
+                line.reserve(LONG_LINE_BYTES.saturating_sub(line.len()));
+            }
+            (&mut self.unread)
+                .reader()
+                .read_until(b'\n', &mut line)
+                .expect("reads from memory succeed");
+            if line.len() > bytes_max {
+                return Err(StreamError::TooLarge(bytes_max));
+            }
+            if line.ends_with(b"\n") {
+                return Ok(line);
+            }
+            let frame = timeout(SILENCE_MAX, self.body.frame())
+                .await
+                .map_err(|_| StreamError::Silent)?;
+            self.unread = frame
+                .ok_or(StreamError::Ended)??
+                .into_data()
+                .unwrap_or_default();
+        }
+    }
+}

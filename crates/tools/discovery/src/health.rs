@@ -1,0 +1,66 @@
+//! The age of the list, and the failures that explain it.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+#[derive(Debug)]
+pub(crate) struct Health {
+    stale_after: Duration,
+    /// The time of the last line from a master, or else of the start.
+    confirmed_at: Instant,
+    /// The sender of the last line.
+    pub(crate) master: Option<String>,
+    /// The last failure of each master since then.
+    failures: BTreeMap<String, String>,
+    /// The reason why the list on disk is unusable or outdated.
+    pub(crate) store_problem: Option<String>,
+}
+
+impl Health {
+    pub(crate) fn new(stale_after: Duration, now: Instant) -> Self {
+        Self {
+            stale_after,
+            confirmed_at: now,
+            master: None,
+            failures: BTreeMap::new(),
+            store_problem: None,
+        }
+    }
+
+    pub(crate) fn confirm(&mut self, master: &str, now: Instant) {
+        self.confirmed_at = now;
+        self.master = Some(master.to_owned());
+        self.failures.clear();
+    }
+
+    /// Returns whether it differs from the last failure of this master.
+    pub(crate) fn record_failure(&mut self, master: &str, failure: &str) -> bool {
+        self.failures
+            .insert(master.to_owned(), failure.to_owned())
+            .as_deref()
+            != Some(failure)
+    }
+
+    pub(crate) fn failures(&self) -> Vec<String> {
+        self.failures
+            .iter()
+            .map(|(master, failure)| format!("master {master}: {failure}"))
+            .collect()
+    }
+
+    pub(crate) fn silence(&self, now: Instant) -> Duration {
+        now.saturating_duration_since(self.confirmed_at)
+    }
+
+    /// The reason why the list is stale, if it is. Time alone does not change the text.
+    pub(crate) fn staleness(&self, now: Instant) -> Option<String> {
+        (self.silence(now) > self.stale_after).then(|| {
+            let mut parts = vec![format!(
+                "no list from a master for over {}",
+                humantime::format_duration(self.stale_after)
+            )];
+            parts.extend(self.failures());
+            parts.join("; ")
+        })
+    }
+}

@@ -1,0 +1,78 @@
+//! The resolution of the host names of masters, agents and schedulers, ahead of the queries that need them.
+
+use std::collections::{HashMap, HashSet};
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::{StreamExt as _, stream};
+use metrics::gauge;
+use tokio::net::lookup_host;
+use tokio::time::{Instant, timeout};
+
+use crate::metrics::UNRESOLVED_HOSTS;
+use crate::state::State;
+use crate::table::Table;
+
+const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+/// Each takes a thread.
+const CONCURRENT_LOOKUPS: usize = 4;
+
+/// Keeps [`State::resolved`] current. A name keeps its addresses while lookups fail. Never returns.
+pub(crate) async fn resolve(state: Arc<State>) {
+    let mut due_at = HashMap::<String, Instant>::new();
+    loop {
+        let table = state.wait_for_table(|_| true).await;
+        let hosts = Arc::clone(&table.hosts);
+        let mut names = host_names(&table);
+        drop(table);
+
+        let in_use: HashSet<_> = names.iter().collect();
+        for (name, _) in due_at.extract_if(|name, _| !in_use.contains(name)) {
+            state
+                .resolved
+                .send_modify(|resolved| drop(resolved.remove(&name)));
+        }
+        names.retain(|name| due_at.get(name).is_none_or(|at| *at <= Instant::now()));
+        let mut lookups = stream::iter(names)
+            .map(lookup)
+            .buffer_unordered(CONCURRENT_LOOKUPS);
+        while let Some((name, result)) = lookups.next().await {
+            let interval = if result.is_ok() {
+                REFRESH_INTERVAL
+            } else {
+                RETRY_INTERVAL
+            };
+            let is_new = due_at
+                .insert(name.clone(), Instant::now() + interval)
+                .is_none();
+            match result {
+                Ok(addresses) => state
+                    .resolved
+                    .send_modify(|resolved| drop(resolved.insert(name, addresses))),
+                Err(error) if is_new => tracing::warn!(?name, %error, "cannot resolve host name"),
+                Err(error) => tracing::debug!(?name, %error, "cannot resolve host name"),
+            }
+        }
+        gauge!(UNRESOLVED_HOSTS).set((due_at.len() - state.resolved.borrow().len()) as f64);
+
+        let changed = state.wait_for_table(|table| !Arc::ptr_eq(&table.hosts, &hosts));
+        // Either outcome starts the next round.
+        let _ = timeout(RETRY_INTERVAL, changed).await;
+    }
+}
+
+/// Each once, those of masters first.
+fn host_names(table: &Table) -> Vec<String> {
+    let mut unique = HashSet::new();
+    let addresses = table.hosts.iter().map(|host| &host.address);
+    let names = addresses.filter(|it| !it.is_empty() && it.parse::<IpAddr>().is_err());
+    names.filter(|name| unique.insert(*name)).cloned().collect()
+}
+
+async fn lookup(name: String) -> (String, std::io::Result<Vec<IpAddr>>) {
+    // With a port, an IPv6 address in brackets is accepted too.
+    let addresses = lookup_host(format!("{name}:0")).await;
+    (name, addresses.map(|all| all.map(|it| it.ip()).collect()))
+}

@@ -1,0 +1,59 @@
+//! The state and the errors that HTTP handlers share.
+
+use std::sync::Arc;
+
+use axum::http::header::CONTENT_TYPE;
+use axum::http::{HeaderName, StatusCode};
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use tokio::sync::{Mutex, Semaphore};
+
+use crate::state::State;
+use crate::table::Table;
+
+/// Listings of the whole zone that are written at a time; further requests wait. Each takes a thread.
+const CONCURRENT_LISTINGS: usize = 2;
+
+pub(super) const JSON: [(HeaderName, &str); 1] = [(CONTENT_TYPE, "application/json")];
+
+pub(super) type SharedContext = axum::extract::State<Arc<Context>>;
+
+pub(super) struct Context {
+    pub(super) state: Arc<State>,
+    pub(super) masters: Vec<String>,
+    /// Traefik's document with the revision of its table.
+    pub(super) traefik: Arc<Mutex<Option<(u64, Bytes)>>>,
+    pub(super) listings: Arc<Semaphore>,
+}
+
+impl Context {
+    pub(super) fn new(state: Arc<State>, masters: Vec<String>) -> Self {
+        Self {
+            state,
+            masters,
+            traefik: Arc::default(),
+            listings: Arc::new(Semaphore::new(CONCURRENT_LISTINGS)),
+        }
+    }
+
+    pub(super) fn table(&self) -> Result<Arc<Table>, Unavailable> {
+        self.state.table().ok_or(Unavailable::NoList)
+    }
+}
+
+/// The reason for status 503. An empty answer instead would make clients forget what they know.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Unavailable {
+    #[error("No list from a master yet; see /health")]
+    NoList,
+    #[error("The host name behind this name cannot be resolved")]
+    Unresolved,
+    #[error("Cannot render the response: {0}")]
+    Failed(#[from] tokio::task::JoinError),
+}
+
+impl IntoResponse for Unavailable {
+    fn into_response(self) -> Response {
+        (StatusCode::SERVICE_UNAVAILABLE, format!("{self}\n")).into_response()
+    }
+}

@@ -1,0 +1,78 @@
+//! The masters, agents and frameworks of a table, and the domains that frameworks may use.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use imbl::OrdMap;
+use regency_api::endpoints::{ClusterHost, HostKind};
+
+use super::index::NameIndex;
+use crate::labels::{framework_domain, strip_domain};
+
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Hosts {
+    by_kind: BTreeMap<HostKind, OrdMap<String, Arc<ClusterHost>>>,
+    /// The frameworks that have a [domain](Self::domain).
+    pub(crate) by_domain: NameIndex<Arc<ClusterHost>>,
+}
+
+impl Hosts {
+    /// Masters first.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Arc<ClusterHost>> {
+        self.by_kind.values().flat_map(OrdMap::values)
+    }
+
+    pub(crate) fn with_kind(&self, kind: HostKind) -> impl Iterator<Item = &Arc<ClusterHost>> {
+        self.by_kind.get(&kind).into_iter().flat_map(OrdMap::values)
+    }
+
+    pub(crate) fn frameworks(&self) -> impl Iterator<Item = &Arc<ClusterHost>> {
+        self.with_kind(HostKind::BuiltinFramework)
+            .chain(self.with_kind(HostKind::Framework))
+    }
+
+    pub(crate) fn get(&self, kind: HostKind, id: &str) -> Option<&Arc<ClusterHost>> {
+        self.by_kind.get(&kind)?.get(id)
+    }
+
+    /// The name of a framework in DNS, unless that is at or below a name of the cluster or of a built-in framework.
+    pub(crate) fn domain(&self, framework: &ClusterHost) -> Option<String> {
+        let domain = framework_domain(&framework.name)?;
+        if framework.kind == HostKind::BuiltinFramework {
+            return Some(domain);
+        }
+        let top = domain.rsplit('.').next()?;
+        let is_reserved = matches!(top, "leader" | "slave" | "ns1")
+            || top.trim_end_matches(|it: char| it.is_ascii_digit()) == "master";
+        // The tasks of a framework above a built-in one could reach into it with dots in their names.
+        let overlaps = self
+            .with_kind(HostKind::BuiltinFramework)
+            .filter_map(|builtin| framework_domain(&builtin.name))
+            .any(|builtin| {
+                strip_domain(&domain, &builtin)
+                    .or(strip_domain(&builtin, &domain))
+                    .is_some()
+            });
+        (!is_reserved && !overlaps).then_some(domain)
+    }
+
+    pub(super) fn insert(&mut self, host: ClusterHost) {
+        let hosts = self.by_kind.entry(host.kind).or_default();
+        hosts.insert(host.id.clone(), Arc::new(host));
+    }
+
+    pub(super) fn remove(&mut self, kind: HostKind, id: &str) {
+        self.by_kind.entry(kind).or_default().remove(id);
+    }
+
+    /// To be called after the last change of a line.
+    pub(super) fn index_domains(&mut self) {
+        let mut by_domain = NameIndex::default();
+        for framework in self.frameworks() {
+            if let Some(domain) = self.domain(framework) {
+                by_domain.insert(&domain, Arc::clone(framework));
+            }
+        }
+        self.by_domain = by_domain;
+    }
+}

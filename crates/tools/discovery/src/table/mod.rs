@@ -1,0 +1,92 @@
+//! The list that the masters publish, with indexes. A change costs time by its own size, not by that of the table.
+
+mod apps;
+mod hosts;
+mod index;
+mod tasks;
+mod update;
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use imbl::OrdMap;
+use regency_api::endpoints::{PublishedApp, StablePort};
+use regency_forwarder::PortTarget;
+use serde::ser::{Serialize, SerializeMap as _, Serializer};
+
+use self::apps::Apps;
+use self::hosts::Hosts;
+use self::index::NameIndex;
+pub(crate) use self::tasks::Task;
+use self::tasks::Tasks;
+pub(crate) use self::update::{Update, UpdateError};
+
+/// All that is published at one log index. Cloned in constant time.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Table {
+    pub(crate) cluster: String,
+    pub(crate) index: u64,
+    /// Rises with each update that is more than a heartbeat.
+    pub(crate) revision: u64,
+    pub(crate) tasks: Tasks,
+    pub(crate) apps: Apps,
+    /// Another allocation after each change of hosts.
+    pub(crate) hosts: Arc<Hosts>,
+    stable_ports: OrdMap<u16, Arc<StablePort>>,
+    pub(crate) ports_by_vip_name: NameIndex<Arc<StablePort>>,
+}
+
+impl Table {
+    /// The app of a task, if it has a definition.
+    pub(crate) fn listed_app(&self, task: &Task) -> Option<&Arc<PublishedApp>> {
+        self.apps.get(task.info().app.as_ref()?)
+    }
+
+    /// The destinations of all stable ports.
+    pub(crate) fn port_targets(&self) -> BTreeMap<u16, PortTarget> {
+        self.stable_ports
+            .values()
+            .map(|port| (port.port, self.port_target(port)))
+            .collect()
+    }
+
+    fn port_target(&self, port: &StablePort) -> PortTarget {
+        let endpoints = port.backends.iter().flat_map(|backend| {
+            self.tasks
+                .app_endpoints(&backend.app)
+                .filter(|it| it.is_port(&backend.port_name))
+        });
+        let mut backends: Vec<_> = endpoints
+            .filter(|it| it.serving && it.role == port.role)
+            .filter(|it| {
+                it.protocol
+                    .as_deref()
+                    .is_none_or(|protocol| protocol == "tcp")
+            })
+            .filter_map(|it| Some(SocketAddr::new(it.address?, it.port?)))
+            .collect();
+        backends.sort_unstable();
+        backends.dedup();
+        PortTarget {
+            backends,
+            vip: port.vip.clone(),
+        }
+    }
+}
+
+/// As a complete `EndpointList`, without a copy of its items.
+impl Serialize for Table {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let endpoints = self.tasks.iter().flat_map(|task| &task.endpoints);
+        let mut list = serializer.serialize_map(None)?;
+        list.serialize_entry("cluster", &self.cluster)?;
+        list.serialize_entry("index", &self.index)?;
+        list.serialize_entry("complete", &true)?;
+        list.serialize_entry("endpoints", &Vec::from_iter(endpoints))?;
+        list.serialize_entry("apps", &Vec::from_iter(self.apps.iter()))?;
+        list.serialize_entry("stable_ports", &Vec::from_iter(self.stable_ports.values()))?;
+        list.serialize_entry("hosts", &Vec::from_iter(self.hosts.iter()))?;
+        list.end()
+    }
+}

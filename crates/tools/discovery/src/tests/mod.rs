@@ -1,0 +1,10 @@
+//! Tests of table and zone, and of a whole discovery with mock masters and real sockets.
+
+mod dns;
+mod fixtures;
+mod follower;
+mod harness;
+mod http;
+mod store;
+mod table;
+mod zone;

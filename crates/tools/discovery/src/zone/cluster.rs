@@ -1,0 +1,85 @@
+//! The records of masters, agents and schedulers.
+
+use std::sync::Arc;
+
+use regency_api::endpoints::{ClusterHost, HostKind};
+
+use super::records::{Records, Service, Target};
+use super::{TaskDomain, Zone};
+
+impl<'a> Zone<'a> {
+    /// For the labels before `.mesos`.
+    pub(super) fn add_cluster_records(&self, name: &str, records: &mut Records<'a>) {
+        let hosts = |kind| self.table.hosts.with_kind(kind);
+        match name {
+            "_tcp" | "_udp" => {}
+            "ns1" => records.addresses.extend(self.servers),
+            "leader" => self.add_hosts(hosts(HostKind::Leader), records),
+            "master" => self.add_hosts(hosts(HostKind::Master), records),
+            "slave" => self.add_hosts(hosts(HostKind::Agent), records),
+            "_leader._tcp" | "_leader._udp" => {
+                add_ports(hosts(HostKind::Leader), "leader", records)
+            }
+            "_slave._tcp" => add_ports(hosts(HostKind::Agent), "slave", records),
+            _ => match self.numbered_master(name) {
+                Some(master) => self.add_hosts([master], records),
+                None => return,
+            },
+        }
+        records.exists = true;
+    }
+
+    /// `master0` has the lowest node id.
+    fn numbered_master(&self, name: &str) -> Option<&'a Arc<ClusterHost>> {
+        let position: usize = name.strip_prefix("master")?.parse().ok()?;
+        let mut masters = Vec::from_iter(self.table.hosts.with_kind(HostKind::Master));
+        masters.sort_by_key(|master| master.id.parse::<u64>().ok());
+        masters.get(position).copied()
+    }
+
+    /// For the labels before `domain`.
+    pub(super) fn add_framework_records(
+        &self,
+        name: &'a str,
+        domain: TaskDomain,
+        records: &mut Records<'a>,
+    ) {
+        let index = &self.table.hosts.by_domain;
+        let frameworks = index.get(name);
+        records.exists |= name.is_empty() || !frameworks.is_empty() || index.has_names_below(name);
+        if domain == TaskDomain::Mesos {
+            self.add_hosts(frameworks, records);
+            if let Some(framework) = name.strip_prefix("_framework._tcp.") {
+                add_ports(index.get(framework), framework, records);
+            }
+        }
+    }
+
+    pub(super) fn add_hosts(
+        &self,
+        hosts: impl IntoIterator<Item = &'a Arc<ClusterHost>>,
+        records: &mut Records<'a>,
+    ) {
+        for host in hosts.into_iter().filter(|host| !host.address.is_empty()) {
+            if let Ok(address) = host.address.parse() {
+                records.addresses.push(address);
+            } else if let Some(addresses) = self.resolved.get(&host.address) {
+                records.addresses.extend(addresses);
+            } else {
+                records.has_unresolved_host = true;
+            }
+        }
+    }
+}
+
+fn add_ports<'a>(
+    hosts: impl IntoIterator<Item = &'a Arc<ClusterHost>>,
+    name: &'a str,
+    records: &mut Records<'a>,
+) {
+    let target = Target::Host(name);
+    let ports = hosts.into_iter().filter_map(|host| host.port);
+    records
+        .services
+        .extend(ports.map(|port| Service { port, target }));
+}

@@ -1,0 +1,78 @@
+//! The result of a lookup.
+
+use std::net::IpAddr;
+
+use super::{MESOS, TaskDomain};
+use crate::labels::instance_name;
+
+/// The records of one name.
+#[derive(Debug, Default)]
+pub(crate) struct Records<'a> {
+    /// Also true without records, if there are names below it (RFC 8020) or no instance is serving.
+    pub(crate) exists: bool,
+    pub(crate) addresses: Vec<IpAddr>,
+    pub(crate) services: Vec<Service<'a>>,
+    pub(super) has_unresolved_host: bool,
+}
+
+impl Records<'_> {
+    /// Whether it has addresses, but none is known.
+    pub(crate) fn is_unresolved(&self) -> bool {
+        self.has_unresolved_host && self.addresses.is_empty()
+    }
+
+    pub(super) fn deduplicated(mut self) -> Self {
+        self.addresses.sort_unstable();
+        self.addresses.dedup();
+        self.services.sort_unstable();
+        self.services.dedup();
+        self
+    }
+}
+
+/// An SRV record.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Service<'a> {
+    pub(crate) port: u16,
+    pub(super) target: Target<'a>,
+}
+
+/// The parts of a target's name. They are joined only for the records that fit into a response.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Target<'a> {
+    /// The labels before `.mesos`.
+    Host(&'a str),
+    Instance {
+        tag: &'a str,
+        name: TaskName<'a>,
+    },
+}
+
+/// `NAME.FRAMEWORK.DOMAIN`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct TaskName<'a> {
+    pub(super) name: &'a str,
+    pub(super) framework: &'a str,
+    pub(super) domain: TaskDomain,
+}
+
+impl TaskName<'_> {
+    /// The whole name of the instance with this tag.
+    pub(super) fn instance(&self, tag: &str) -> String {
+        [
+            &instance_name(self.name, tag),
+            self.framework,
+            self.domain.name(),
+        ]
+        .join(".")
+    }
+}
+
+impl Service<'_> {
+    pub(crate) fn target(&self) -> String {
+        match self.target {
+            Target::Host(name) => [name, MESOS].join("."),
+            Target::Instance { tag, name } => name.instance(tag),
+        }
+    }
+}

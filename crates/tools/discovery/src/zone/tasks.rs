@@ -1,0 +1,271 @@
+//! The records of tasks, after `taskContextRecord` in `records/generator.go` of Mesos-DNS.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use regency_api::endpoints::{ClusterHost, Endpoint, HostKind, PublishedApp};
+use regency_routing::mangle;
+
+use super::records::{Records, Service, Target, TaskName};
+use super::{TaskDomain, Zone};
+use crate::labels::{instance_name, strip_domain, tag_in, task_names};
+use crate::table::Task;
+
+/// The domain of the built-in framework that runs apps.
+const APPS_FRAMEWORK: &str = "marathon";
+
+/// The frameworks that share one domain.
+type Frameworks = [Arc<ClusterHost>];
+
+/// The ports that the name of an SRV record selects.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct PortFilter<'a> {
+    pub(super) port_name: Option<&'a str>,
+    pub(super) protocol: &'a str,
+}
+
+impl<'a> Zone<'a> {
+    /// For the labels before `domain`. Both tasks and frameworks may have dots in their names, so each dot is tried.
+    pub(super) fn add_task_records(
+        &self,
+        labels: &'a str,
+        domain: TaskDomain,
+        records: &mut Records<'a>,
+    ) {
+        for (dot, _) in labels.match_indices('.') {
+            let name = TaskName {
+                name: &labels[..dot],
+                framework: &labels[dot + 1..],
+                domain,
+            };
+            let frameworks = self.table.hosts.by_domain.get(name.framework);
+            if frameworks.is_empty() {
+                continue;
+            }
+            let (service, last) = name.name.rsplit_once('.').unwrap_or(("", name.name));
+            if let Some(protocol) = last.strip_prefix('_') {
+                // As in Mesos-DNS, a missing service is never NXDOMAIN.
+                records.exists = true;
+                self.add_service(
+                    TaskName {
+                        name: service,
+                        ..name
+                    },
+                    protocol,
+                    frameworks,
+                    records,
+                );
+            } else if !self.add_instance(name, frameworks, records) {
+                self.add_serving_tasks(name, frameworks, records);
+            }
+        }
+    }
+
+    /// The names of a task before that of its framework.
+    pub(super) fn names(&self, task: &Task, framework: &str) -> Cow<'a, [String]> {
+        if let Some(app) = self.table.listed_app(task) {
+            return Cow::Borrowed(&app.dns_names);
+        }
+        let mut names = task_names(task.info());
+        names.retain(|name| self.owner(name, framework).is_none());
+        Cow::Owned(names)
+    }
+
+    /// The app for which a name is reserved, even while it has no instances.
+    fn owner(&self, name: &str, framework: &str) -> Option<&'a Arc<PublishedApp>> {
+        if framework != APPS_FRAMEWORK {
+            return None;
+        }
+        self.table.apps.by_name.get(name).first()
+    }
+
+    /// The tasks of a name, serving or not; `None` if it is not in use.
+    fn named_tasks(
+        &self,
+        name: TaskName<'_>,
+        frameworks: &Frameworks,
+    ) -> Option<Vec<&'a Arc<Task>>> {
+        if let Some(app) = self.owner(name.name, name.framework) {
+            return Some(Vec::from_iter(self.table.tasks.by_app.get(&app.id)));
+        }
+        let tasks = self.table.tasks.by_name.get(name.name).iter();
+        let tasks = tasks
+            .filter(|task| belongs_to(task, frameworks) && self.table.listed_app(task).is_none());
+        let tasks = Vec::from_iter(tasks);
+        (!tasks.is_empty()).then_some(tasks)
+    }
+
+    fn add_serving_tasks(
+        &self,
+        name: TaskName<'_>,
+        frameworks: &Frameworks,
+        records: &mut Records<'a>,
+    ) {
+        let Some(tasks) = self.named_tasks(name, frameworks) else {
+            records.exists |= self.table.apps.by_name.has_names_below(name.name)
+                || self.table.tasks.by_name.has_names_below(name.name);
+            return;
+        };
+        records.exists = true;
+        for task in tasks.iter().filter(|task| task.is_serving()) {
+            self.add_addresses(task, name.domain, records);
+        }
+    }
+
+    /// Returns whether the name is that of an instance, which nothing else may then add to.
+    fn add_instance(
+        &self,
+        name: TaskName<'_>,
+        frameworks: &Frameworks,
+        records: &mut Records<'a>,
+    ) -> bool {
+        let Some(tag) = tag_in(name.name) else {
+            return false;
+        };
+        let mut is_instance = false;
+        for task in self.table.tasks.by_tag.get(tag) {
+            let is_allowed = self.table.listed_app(task).is_some()
+                || self.owner(name.name, name.framework).is_none();
+            if !is_allowed || !belongs_to(task, frameworks) {
+                continue;
+            }
+            for own_name in self.names(task, name.framework).iter() {
+                let instance = instance_name(own_name, tag);
+                records.exists |= strip_domain(&instance, name.name).is_some();
+                if instance == name.name {
+                    is_instance = true;
+                    self.add_addresses(task, name.domain, records);
+                }
+            }
+        }
+        is_instance
+    }
+
+    pub(super) fn add_addresses(&self, task: &Task, domain: TaskDomain, records: &mut Records<'a>) {
+        let container = &task.info().container_addresses;
+        let agent = || self.table.hosts.get(HostKind::Agent, &task.info().agent);
+        match domain {
+            TaskDomain::Mesos | TaskDomain::AutoIp => {
+                match agent_endpoint(task).map(|it| it.address) {
+                    Some(Some(address)) => records.addresses.push(address),
+                    Some(None) => self.add_hosts(agent(), records),
+                    None => records.addresses.extend(container),
+                }
+            }
+            TaskDomain::ContainerIp if !container.is_empty() => records.addresses.extend(container),
+            TaskDomain::ContainerIp | TaskDomain::Slave | TaskDomain::AgentIp => {
+                self.add_hosts(agent(), records)
+            }
+        }
+    }
+
+    /// For `_NAME` and `_PORT._NAME`.
+    fn add_service(
+        &self,
+        service: TaskName<'a>,
+        protocol: &str,
+        frameworks: &Frameworks,
+        records: &mut Records<'a>,
+    ) {
+        let Some(labels) = service.name.strip_prefix('_') else {
+            return;
+        };
+        let (port_name, name) = match labels.split_once("._") {
+            Some((port_name, name)) => (Some(port_name), name),
+            None => (None, labels),
+        };
+        let name = TaskName { name, ..service };
+        for task in self.named_tasks(name, frameworks).unwrap_or_default() {
+            self.add_task_ports(
+                task,
+                name,
+                PortFilter {
+                    port_name,
+                    protocol,
+                },
+                records,
+            );
+        }
+    }
+
+    pub(super) fn add_task_ports(
+        &self,
+        task: &'a Task,
+        name: TaskName<'a>,
+        filter: PortFilter<'_>,
+        records: &mut Records<'a>,
+    ) {
+        for endpoint in task.endpoints.iter().filter(|it| it.serving) {
+            if let Some(port) = endpoint.port
+                && let Some(domain) = self.target_domain(task, endpoint, name.domain, filter)
+            {
+                let target = Target::Instance {
+                    tag: &task.tag,
+                    name: TaskName { domain, ..name },
+                };
+                records.services.push(Service { port, target });
+            }
+        }
+    }
+
+    /// The domain whose address has this port, if the name of the SRV record selects it.
+    fn target_domain(
+        &self,
+        task: &Task,
+        endpoint: &Endpoint,
+        domain: TaskDomain,
+        filter: PortFilter<'_>,
+    ) -> Option<TaskDomain> {
+        let is_default_protocol = matches!(filter.protocol, "tcp" | "udp");
+        match domain {
+            TaskDomain::Mesos if endpoint.has_discovery_info => {
+                let has_protocol = endpoint
+                    .protocol
+                    .as_deref()
+                    .map_or(is_default_protocol, |it| mangle(it) == filter.protocol);
+                let has_name = filter.port_name.is_none()
+                    || endpoint.port_name.as_deref().map(mangle).as_deref() == filter.port_name;
+                let is_beside_mapped_port =
+                    is_at_container(endpoint) && agent_endpoint(task).is_some();
+                let target = if is_beside_mapped_port {
+                    TaskDomain::ContainerIp
+                } else {
+                    TaskDomain::Mesos
+                };
+                (has_protocol && has_name).then_some(target)
+            }
+            TaskDomain::Mesos | TaskDomain::Slave => (is_default_protocol
+                && filter.port_name.is_none()
+                && self.is_at_agent(task, endpoint))
+            .then_some(TaskDomain::Slave),
+            TaskDomain::AgentIp | TaskDomain::AutoIp | TaskDomain::ContainerIp => None,
+        }
+    }
+
+    /// On the host's network a container has the agent's address.
+    fn is_at_agent(&self, task: &Task, endpoint: &Endpoint) -> bool {
+        if !is_at_container(endpoint) {
+            return true;
+        }
+        let mut agent = Records::default();
+        self.add_addresses(task, TaskDomain::Slave, &mut agent);
+        endpoint
+            .address
+            .is_some_and(|it| agent.addresses.contains(&it))
+    }
+}
+
+fn belongs_to(task: &Task, frameworks: &Frameworks) -> bool {
+    frameworks.iter().any(|it| it.id == task.info().framework)
+}
+
+fn is_at_container(endpoint: &Endpoint) -> bool {
+    endpoint
+        .address
+        .is_some_and(|it| endpoint.container_addresses.contains(&it))
+}
+
+/// An endpoint that is reached only through the agent's address.
+fn agent_endpoint(task: &Task) -> Option<&Endpoint> {
+    task.endpoints.iter().find(|it| !is_at_container(it))
+}
