@@ -25,7 +25,7 @@ pub struct MetricSpec {
 pub struct Catalogue(pub BTreeMap<String, MetricSpec>);
 
 impl Catalogue {
-    /// Reads a section of the document, `Masters` or `Agents`.
+    /// Reads a section of the document, `Masters`, `Agents` or `Discovery`.
     ///
     /// # Panics
     /// When it is not there.
@@ -40,11 +40,12 @@ impl Catalogue {
         Self(text.lines().filter_map(row).collect())
     }
 
-    /// The metrics of masters and agents together.
+    /// The metrics of all processes together.
     #[must_use]
     pub fn from_all_sections() -> Self {
         let mut all = Self::from_section("Masters");
         all.0.extend(Self::from_section("Agents").0);
+        all.0.extend(Self::from_section("Discovery").0);
         all
     }
 

@@ -67,6 +67,8 @@ enum Command {
     Master(commands::master::Flags),
     /// Run an agent, which offers the resources of this machine and runs tasks on it.
     Agent(commands::agent::Flags),
+    /// Serve DNS names, stable ports and Traefik's routes on this machine, so that apps find each other.
+    Discovery(commands::discovery::Flags),
     /// Run a complete cluster on this machine, with a demo framework and optional leader kills or freezes.
     ///
     /// Exits with 3 if the machine was too busy to decide whether a task or status update of the demo framework was
@@ -162,7 +164,7 @@ enum Command {
 }
 
 /// The commands that write a log.
-const LOGGING_COMMANDS: [&str; 4] = ["master", "agent", "local", "chaos"];
+const LOGGING_COMMANDS: [&str; 5] = ["master", "agent", "discovery", "local", "chaos"];
 
 /// All commands and flags. Commands without a log accept the flags of logs, but do not list them.
 fn command_line() -> clap::Command {
@@ -207,9 +209,11 @@ fn main() -> ExitCode {
         }
     };
     let format = match program.command {
-        Command::Master(_) | Command::Agent(_) | Command::Local(_) | Command::Chaos(_) => {
-            program.logs.log_format
-        }
+        Command::Master(_)
+        | Command::Agent(_)
+        | Command::Discovery(_)
+        | Command::Local(_)
+        | Command::Chaos(_) => program.logs.log_format,
         _ => LogFormat::Text,
     };
     let variables = match variables {
@@ -219,6 +223,7 @@ fn main() -> ExitCode {
     let result = match program.command {
         Command::Master(flags) => commands::master::run(flags, &program.logs, &variables),
         Command::Agent(flags) => commands::agent::run(flags, &program.logs, &variables),
+        Command::Discovery(flags) => commands::discovery::run(flags, &program.logs),
         Command::Local(flags) => commands::local::run(&flags, &program.logs),
         Command::Run(flags) => commands::run::run(flags),
         Command::Service(command) => commands::service::run(command),

@@ -1,4 +1,4 @@
-//! Golden test and generator of `docs/metrics.md`, from the metric catalogues of masters and agents.
+//! Golden test and generator of `docs/metrics.md`, from the metric catalogues of masters, agents and discovery.
 
 use std::path::PathBuf;
 
@@ -11,7 +11,7 @@ const HEAD: &str = "\
 <!-- Generated: REGENCY_WRITE_DOCS=1 cargo test -p regency --test golden -->
 # Metrics
 
-Masters and agents export these at `/metrics` on their HTTP ports, in the text format of Prometheus. Dashboards and alerts
+Masters, agents and `regency discovery` export these at `/metrics` on their HTTP ports, in the text format of Prometheus. Dashboards and alerts
 are in [../grafana](../grafana/README.md).
 
 | scope | values | over several masters |
@@ -32,7 +32,8 @@ fn document() -> String {
     };
     let masters = section("Masters", regency_master::metrics::CATALOGUE);
     let agents = section("Agents", regency_agent::metrics::CATALOGUE);
-    format!("{HEAD}{masters}{agents}")
+    let discovery = section("Discovery", regency_discovery::metrics::CATALOGUE);
+    format!("{HEAD}{masters}{agents}{discovery}")
 }
 
 #[test]
@@ -58,6 +59,7 @@ fn no_metric_is_listed_twice() {
     for catalogue in [
         regency_master::metrics::CATALOGUE,
         regency_agent::metrics::CATALOGUE,
+        regency_discovery::metrics::CATALOGUE,
     ] {
         let mut names: Vec<&str> = catalogue
             .iter()

@@ -27,6 +27,9 @@ pub struct ClusterInfo {
     pub masters: Vec<MemberInfo>,
     /// The agents, in the order of their ids.
     pub agents: Vec<MemberInfo>,
+    /// The discovery, if the cluster has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub discovery: Option<MemberInfo>,
     /// The directory with all data and logs.
     pub dir: PathBuf,
 }
@@ -55,6 +58,7 @@ impl ClusterInfo {
         let members = match kind {
             MemberKind::Master => &mut self.masters,
             MemberKind::Agent => &mut self.agents,
+            MemberKind::Discovery => return self.discovery.as_mut(),
         };
         members.iter_mut().find(|member| member.id == id)
     }
@@ -68,6 +72,8 @@ pub struct Cluster {
     pub masters: Vec<Member>,
     /// The agents, in the order of their ids.
     pub agents: Vec<Member>,
+    /// The discovery, which all agents share.
+    pub discovery: Option<Member>,
     netns: Netns,
     ports: Ports,
 }
@@ -96,10 +102,15 @@ impl Cluster {
         let masters = masters.collect::<anyhow::Result<_>>()?;
         let agents = (1..=config.agents).map(|id| layout.agent(id));
         let agents = agents.collect::<anyhow::Result<_>>()?;
+        let discovery = config
+            .has_discovery
+            .then(|| layout.discovery())
+            .transpose()?;
         Ok(Self {
             dir: dir.to_owned(),
             masters,
             agents,
+            discovery,
             netns: config.netns.clone(),
             ports,
         })
@@ -111,6 +122,7 @@ impl Cluster {
         ClusterInfo {
             masters: self.masters.iter().map(Member::info).collect(),
             agents: self.agents.iter().map(Member::info).collect(),
+            discovery: self.discovery.as_ref().map(Member::info),
             dir: self.dir.clone(),
         }
     }
@@ -186,6 +198,7 @@ impl Cluster {
             grpc: Some(format!("{host}:{agents}")),
             raft: Some(format!("{host}:{raft}")),
             zk: None,
+            dns: None,
             dir,
             launch: LaunchSpec { argv, log },
             process: None,
@@ -198,7 +211,7 @@ impl Cluster {
         let at = match kind {
             // All masters have networks of their own, or none has.
             MemberKind::Master => self.netns.enter(1).len(),
-            MemberKind::Agent => 0,
+            MemberKind::Agent | MemberKind::Discovery => 0,
         };
         let program = utf8(program)?.to_owned();
         let member = self.member_mut(kind, id);
@@ -223,12 +236,19 @@ impl Cluster {
     }
 
     fn members_mut(&mut self) -> impl Iterator<Item = &mut Member> {
-        self.masters.iter_mut().chain(&mut self.agents)
+        self.masters
+            .iter_mut()
+            .chain(&mut self.agents)
+            .chain(&mut self.discovery)
     }
 
-    /// Stops all members and remaining tasks: agents first, so that masters do not wait for them.
+    /// Stops all members and remaining tasks: masters last, so that they do not wait for the others.
     pub async fn stop(mut self) -> anyhow::Result<()> {
-        for group in [&mut self.agents, &mut self.masters] {
+        for group in [
+            self.discovery.as_mut_slice(),
+            &mut self.agents,
+            &mut self.masters,
+        ] {
             for member in group.iter() {
                 if let Some(process) = &member.process {
                     process.send(Signal::SIGTERM);

@@ -31,6 +31,8 @@ pub struct Config {
     pub agent_groups: bool,
     /// Whether the masters get a key for secrets, and with TLS that of the agents' CA. Earlier releases lack these flags.
     pub has_keys: bool,
+    /// Whether to run `regency discovery`, which earlier releases lack. It takes the HTTP ports of masters 9 and 10.
+    pub has_discovery: bool,
     /// Format of the members' logs.
     pub log_format: LogFormat,
     /// Filter of the members' logs.
@@ -41,6 +43,8 @@ pub struct Config {
     pub master_flags: Vec<String>,
     /// Further flags for every agent. They replace those of `tls` with the same name.
     pub agent_flags: Vec<String>,
+    /// Further flags for the discovery. They replace its own with the same name.
+    pub discovery_flags: Vec<String>,
     /// Ports of proxies through which masters reach each other, in the order of their ids; empty without proxies.
     pub raft_proxies: Vec<u16>,
     /// Ports of proxies through which agents reach the masters, spare ones included; empty without proxies.
@@ -66,11 +70,13 @@ impl Config {
             zk_facade: false,
             agent_groups: false,
             has_keys: false,
+            has_discovery: false,
             log_format: LogFormat::default(),
             log_filter: DEFAULT_FILTER.to_owned(),
             timing_flags: Vec::new(),
             master_flags: Vec::new(),
             agent_flags: Vec::new(),
+            discovery_flags: Vec::new(),
             raft_proxies: Vec::new(),
             agent_proxies: Vec::new(),
             netns: Netns::default(),

@@ -1,4 +1,4 @@
-//! Directories and command lines of the masters and agents that a cluster starts with.
+//! Directories and command lines of the members that a cluster starts with.
 
 use std::path::{Path, PathBuf};
 
@@ -6,7 +6,7 @@ use anyhow::Context;
 
 use crate::config::Config;
 use crate::member::{Member, MemberKind};
-use crate::ports::Ports;
+use crate::ports::{HOST, Ports};
 use crate::process::LaunchSpec;
 use crate::security_files::SecurityFiles;
 
@@ -71,6 +71,7 @@ impl Layout<'_> {
             grpc: Some(format!("{host}:{agents}")),
             raft: Some(format!("{host}:{raft}")),
             zk: zk.map(|port| format!("{host}:{port}")),
+            dns: None,
             dir,
             launch,
             process: None,
@@ -131,7 +132,58 @@ impl Layout<'_> {
             grpc: None,
             raft: None,
             zk: None,
+            dns: None,
             dir,
+            launch,
+            process: None,
+        })
+    }
+
+    pub(crate) fn discovery(&self) -> anyhow::Result<Member> {
+        let masters: Vec<String> = (1..=self.config.masters)
+            .map(|id| {
+                format!(
+                    "{}:{}",
+                    self.config.netns.host(id),
+                    self.ports.master_http(id)
+                )
+            })
+            .collect();
+        let given = &self.config.discovery_flags;
+        let (dir, mut launch) = self.member(MemberKind::Discovery, 1)?;
+        let mut setting = |flag: &str, default: String| {
+            flag_value(given, flag).map_or_else(
+                || {
+                    launch.argv.extend([flag.to_owned(), default.clone()]);
+                    default
+                },
+                str::to_owned,
+            )
+        };
+        setting("--masters", masters.join(","));
+        let dir = setting("--work-dir", dir.to_string_lossy().into_owned());
+        let ips = setting("--ip", HOST.to_owned());
+        let dns = setting("--dns-port", self.ports.discovery_dns().to_string());
+        let http = setting("--http-port", self.ports.discovery_http().to_string());
+        let ip = ips.split(',').next().unwrap_or_default();
+        let host = if ip.contains(':') {
+            format!("[{ip}]")
+        } else {
+            ip.to_owned()
+        };
+        launch
+            .argv
+            .extend(self.last_flags(MemberKind::Discovery, 1, given)?);
+        Ok(Member {
+            tls: false,
+            kind: MemberKind::Discovery,
+            id: 1,
+            http: format!("{host}:{http}"),
+            grpc: None,
+            raft: None,
+            zk: None,
+            dns: Some(format!("{host}:{dns}")),
+            dir: dir.into(),
             launch,
             process: None,
         })
@@ -171,7 +223,43 @@ impl Layout<'_> {
     }
 }
 
+/// The value of `--flag=VALUE` or `--flag VALUE`.
+fn flag_value<'a>(args: &'a [String], flag: &str) -> Option<&'a str> {
+    let mut words = args.iter().flat_map(|arg| arg.splitn(2, '='));
+    words.find(|word| *word == flag)?;
+    words.next()
+}
+
 pub(crate) fn utf8(program: &Path) -> anyhow::Result<&str> {
     let text = program.to_str();
     text.with_context(|| format!("the path {} is not UTF-8", program.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::{Cluster, Config};
+
+    #[test]
+    fn the_discovery_gets_all_masters_a_certificate_and_the_flags_of_the_user() {
+        let dir = tempfile::tempdir().unwrap();
+        let config = Config {
+            tls: true,
+            has_discovery: true,
+            discovery_flags: vec!["--dns-port=5353".to_owned()],
+            ..Config::new("regency")
+        };
+        let info = Cluster::new(dir.path(), &config).unwrap().info();
+        let discovery = info.discovery.unwrap();
+        let line = discovery.argv.join(" ");
+        assert!(
+            info.masters.iter().all(|it| line.contains(&it.http)),
+            "{line}"
+        );
+        assert!(
+            line.contains("--tls-cert=") && !line.contains("--acls"),
+            "{line}"
+        );
+        assert_eq!(line.matches("--dns-port").count(), 1);
+        assert_eq!(discovery.dns.unwrap(), "127.0.0.1:5353");
+    }
 }

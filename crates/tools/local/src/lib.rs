@@ -54,5 +54,5 @@ pub use reap::{SHIM_SUBCOMMAND, destroy_tasks};
 pub use run::{RunOptions, Verdict, run};
 pub use run_dir::RunDir;
 pub use security_files::quoted_tls_file;
-pub use subprocess::LocalProcess;
+pub use subprocess::{DISCOVERY_VARIABLE, LocalProcess};
 pub use supervisor::{FaultSchedule, LeaderFault, Timeout};

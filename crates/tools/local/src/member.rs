@@ -1,4 +1,4 @@
-//! One master or agent of a local cluster: its addresses, its process, and its exit.
+//! One master, agent or discovery of a local cluster: its addresses, its process, and its exit.
 
 use std::path::PathBuf;
 use std::process::ExitStatus;
@@ -21,22 +21,25 @@ pub enum MemberKind {
     Master,
     /// `regency agent`.
     Agent,
+    /// `regency discovery`.
+    Discovery,
 }
 
 impl MemberKind {
-    /// `master` or `agent`.
+    /// The name of its command.
     pub fn name(self) -> &'static str {
         match self {
             Self::Master => "master",
             Self::Agent => "agent",
+            Self::Discovery => "discovery",
         }
     }
 }
 
-/// One master or agent.
+/// One master, agent or discovery.
 #[derive(Debug)]
 pub struct Member {
-    /// Master or agent.
+    /// Its kind.
     pub kind: MemberKind,
     /// Its number among those of its kind, from 1.
     pub id: u16,
@@ -50,6 +53,8 @@ pub struct Member {
     pub raft: Option<String>,
     /// Masters only: `host:port` of the ZooKeeper facade, if enabled.
     pub zk: Option<String>,
+    /// Discovery only: `host:port` of DNS.
+    pub dns: Option<String>,
     /// Its data.
     pub dir: PathBuf,
     pub(crate) launch: LaunchSpec,
@@ -75,6 +80,9 @@ pub struct MemberInfo {
     /// Masters only: `host:port` of the ZooKeeper facade, if enabled.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub zk: Option<String>,
+    /// Discovery only: `host:port` of DNS.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub dns: Option<String>,
     /// Its process, if it runs.
     pub pid: Option<i32>,
     /// Its data directory.
@@ -127,6 +135,7 @@ impl Member {
             grpc: self.grpc.clone(),
             raft: self.raft.clone(),
             zk: self.zk.clone(),
+            dns: self.dns.clone(),
             pid: self.pid(),
             dir: self.dir.clone(),
             log: self.launch.log.clone(),
@@ -138,7 +147,7 @@ impl Member {
     pub fn start(&mut self) -> anyhow::Result<i32> {
         let process = self
             .launch
-            .start()
+            .start(self.kind)
             .with_context(|| format!("{} {}", self.kind.name(), self.id))?;
         Ok(self.process.insert(process).pid)
     }
@@ -216,6 +225,7 @@ mod tests {
             grpc: None,
             raft: None,
             zk: None,
+            dns: None,
             dir: dir.to_owned(),
             launch: LaunchSpec {
                 argv: ["/bin/sh", "-c", script].map(str::to_owned).to_vec(),

@@ -3,7 +3,7 @@
 //! All ports are in one block, so that one number moves them. They are checked before any process starts, to
 //! report a port in use here and not in five log files.
 
-use std::net::{Ipv4Addr, TcpListener};
+use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::ops::{Range, RangeInclusive};
 
 /// The address of all members without a network namespace.
@@ -11,6 +11,9 @@ pub(crate) const HOST: &str = "127.0.0.1";
 
 /// Offsets of the ports within the block.
 const MASTER_HTTP: u16 = 0;
+/// Those of the ninth and tenth master, which only clusters without a discovery have.
+const DISCOVERY_DNS: u16 = 8;
+const DISCOVERY_HTTP: u16 = 9;
 const MASTER_RAFT: u16 = 10;
 const MASTER_AGENTS: u16 = 20;
 const MASTER_ZK: u16 = 25;
@@ -70,7 +73,7 @@ impl Ports {
                 base,
                 anchor: Some(anchor),
             };
-            if ports.first_taken(n_masters, n_agents).is_none() {
+            if ports.first_taken(n_masters, n_agents).is_none() && ports.is_free_for_discovery() {
                 return Ok(ports);
             }
         }
@@ -98,6 +101,20 @@ impl Ports {
         of_masters
             .chain(of_agents)
             .find(|(port, _)| listen(*port).is_err())
+    }
+
+    fn is_free_for_discovery(&self) -> bool {
+        listen(self.discovery_http()).is_ok()
+            && listen(self.discovery_dns()).is_ok()
+            && UdpSocket::bind((Ipv4Addr::LOCALHOST, self.discovery_dns())).is_ok()
+    }
+
+    pub(crate) fn discovery_dns(&self) -> u16 {
+        self.base + DISCOVERY_DNS
+    }
+
+    pub(crate) fn discovery_http(&self) -> u16 {
+        self.base + DISCOVERY_HTTP
     }
 
     pub(crate) fn master_http(&self, id: u16) -> u16 {
@@ -158,7 +175,10 @@ mod tests {
             ]
         });
         let of_agents = (1..=AGENTS_MAX).map(|id| ports.agent_http(id));
-        let all: Vec<u16> = of_masters.chain(of_agents).chain([1000 + ANCHOR]).collect();
+        let all: Vec<u16> = of_masters
+            .chain(of_agents)
+            .chain([ports.discovery_dns(), ports.discovery_http(), 1000 + ANCHOR])
+            .collect();
         assert_eq!(all.iter().collect::<BTreeSet<_>>().len(), all.len());
         assert!(all.iter().all(|port| (1000..1000 + BLOCK).contains(port)));
     }

@@ -12,8 +12,18 @@ use nix::unistd::Pid;
 use tokio::process::{Child, ChildStdin, Command};
 use tokio::time::timeout;
 
+use crate::member::MemberKind;
+
 /// The hidden flag with which a master or an agent exits when its standard input is closed.
 const STOP_WITH_STDIN: &str = "--stop-with-stdin";
+/// The shell may have these for another cluster, and the discovery would use them.
+const CLIENT_VARIABLES: [&str; 5] = [
+    "REGENCY_TLS_CA",
+    "REGENCY_TLS_CERT",
+    "REGENCY_TLS_KEY",
+    "REGENCY_TOKEN_FILE",
+    "REGENCY_CREDENTIAL",
+];
 /// Number of bytes read from the end of a log to get its last lines.
 const LOG_TAIL_BYTES: u64 = 16 * 1024;
 
@@ -37,10 +47,16 @@ pub(crate) struct Process {
 }
 
 impl LaunchSpec {
-    pub(crate) fn start(&self) -> anyhow::Result<Process> {
+    pub(crate) fn start(&self, kind: MemberKind) -> anyhow::Result<Process> {
         let (program, args) = self.argv.split_first().context("empty command line")?;
         let log = append(&self.log)?;
-        let mut child = Command::new(program)
+        let mut command = Command::new(program);
+        if kind == MemberKind::Discovery {
+            for variable in CLIENT_VARIABLES {
+                command.env_remove(variable);
+            }
+        }
+        let mut child = command
             .args(args)
             .arg(STOP_WITH_STDIN)
             .stdin(Stdio::piped())
@@ -137,7 +153,7 @@ mod tests {
     async fn output_goes_to_the_log_and_the_exit_status_is_returned() {
         let folder = tempfile::tempdir().expect("a directory");
         let launch = shell(folder.path(), "echo one; echo two >&2; echo three; exit 3");
-        let mut process = launch.start().expect("a shell");
+        let mut process = launch.start(MemberKind::Agent).expect("a shell");
         let status = process.child.wait().await.expect("an end");
         assert_eq!(status.code(), Some(3));
         assert!(!was_killed(status));
@@ -151,7 +167,7 @@ mod tests {
             folder.path(),
             "trap '' TERM; echo ready; while :; do sleep 1; done",
         );
-        let mut process = launch.start().expect("a shell");
+        let mut process = launch.start(MemberKind::Agent).expect("a shell");
         eventually(async || assert_eq!(launch.last_lines(1), "ready")).await;
         let ended = process.stop(Duration::from_millis(50)).await;
         assert!(was_killed(ended.expect("it ends")));

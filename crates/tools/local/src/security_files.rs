@@ -94,6 +94,11 @@ impl SecurityFiles {
                 ]);
                 Identity::Agent(id.to_string())
             }
+            MemberKind::Discovery => {
+                // It is only a client. An agent's certificate needs no ACL.
+                flags.clear();
+                Identity::Agent(kind.name().to_owned())
+            }
         };
         let hosts = [HOST, "localhost"].map(str::to_owned);
         flags.extend(

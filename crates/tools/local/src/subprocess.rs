@@ -19,6 +19,9 @@ use crate::cluster::ClusterInfo;
 use crate::event::Event;
 use crate::member::MemberKind;
 
+/// The variable of `regency local --discovery`. Releases without that flag ignore it.
+pub const DISCOVERY_VARIABLE: &str = "REGENCY_LOCAL_DISCOVERY";
+
 const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A running `regency local`. Dropping it kills it, which ends its masters, agents and tasks.
@@ -38,11 +41,13 @@ struct EventLog {
 
 impl LocalProcess {
     /// The command for a cluster on free ports. Add further flags, spawn it, and pass the child to [`Self::attach`].
+    /// It has a discovery only with the flag `--discovery`.
     #[must_use]
     pub fn command(program: &Path) -> Command {
         let mut command = Command::new(program);
         command
             .args(["local", "--json", "--port-base", "0"])
+            .env(DISCOVERY_VARIABLE, "false")
             .stdin(Stdio::null())
             .stdout(Stdio::piped());
         command

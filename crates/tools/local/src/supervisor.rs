@@ -94,7 +94,9 @@ pub(crate) async fn await_ready(cluster: &mut Cluster, http: &Http) -> anyhow::R
         }
         let statuses = poll_statuses(http, &addresses, started).await;
         let mut statuses = statuses.iter().flatten();
-        if statuses.any(|status| status.leads() && status.agents_attached >= n_agents) {
+        if statuses.any(|status| status.leads() && status.agents_attached >= n_agents)
+            && is_discovery_listening(cluster, started).await
+        {
             return Ok(());
         }
         if started.elapsed() >= READY_LIMIT {
@@ -110,6 +112,17 @@ pub(crate) async fn await_ready(cluster: &mut Cluster, http: &Http) -> anyhow::R
         }
         sleep(AWAIT_PAUSE).await;
     }
+}
+
+/// Any status counts: the masters' flags may keep it from ever getting a list.
+async fn is_discovery_listening(cluster: &Cluster, started: Instant) -> bool {
+    let Some(discovery) = &cluster.discovery else {
+        return true;
+    };
+    Http::default()
+        .get(&discovery.http, "/health", status_timeout(started))
+        .await
+        .is_ok()
 }
 
 impl Supervisor {
@@ -285,7 +298,7 @@ impl Supervisor {
     /// Starts a member again; a master is waited for until it has caught up.
     async fn restart(&mut self, kind: MemberKind, id: u16) -> anyhow::Result<()> {
         self.start_again(kind, id)?;
-        if kind == MemberKind::Agent {
+        if kind != MemberKind::Master {
             return Ok(());
         }
         self.await_rejoin(id).await

@@ -3,10 +3,11 @@
 //! Secrets come from files, because every user of the machine can read the arguments of a process.
 
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 
 use anyhow::{Context, anyhow, ensure};
 use regency_client::{Credentials, Http};
-use regency_runtime::text;
+use regency_runtime::{address, text};
 use regency_tls::{Files, KeyFiles, Mode, Tls};
 use serde_json::Value;
 
@@ -38,7 +39,29 @@ pub(crate) struct ConnectionFlags {
 
 impl ConnectionFlags {
     pub(crate) fn http(&self) -> anyhow::Result<Http> {
-        let http = Http::new(&self.tls()?);
+        self.http_with(&self.tls()?)
+    }
+
+    /// For a process that outlives its credentials: each call reads them again. TLS files reload themselves.
+    pub(crate) fn into_client_factory(self) -> impl Fn() -> anyhow::Result<Http> {
+        let loaded = OnceLock::new();
+        move || {
+            let tls = loaded.get().cloned().map_or_else(|| self.tls(), Ok)?;
+            self.http_with(loaded.get_or_init(|| tls))
+        }
+    }
+
+    /// `HOST:PORT` of each entry of `--masters` that is not empty.
+    pub(crate) fn addresses(&self, masters: &[String]) -> anyhow::Result<Vec<String>> {
+        let given = masters.iter().filter(|master| !master.is_empty());
+        let addresses: Result<_, _> = given
+            .map(|master| address::for_client(master, self.tls_ca.is_some()))
+            .collect();
+        addresses.map_err(|error| anyhow!("{error}; check --masters and --tls-ca"))
+    }
+
+    fn http_with(&self, tls: &Tls) -> anyhow::Result<Http> {
+        let http = Http::new(tls);
         let credentials = match (&self.token_file, &self.credential) {
             (None, None) => return Ok(http),
             (Some(file), None) => {

@@ -10,6 +10,7 @@ mod connection;
 mod data_owner;
 pub(crate) mod debug;
 mod definitions;
+pub(crate) mod discovery;
 pub(crate) mod events;
 mod execute;
 pub(crate) mod explain;
@@ -78,12 +79,7 @@ impl ClusterFlags {
     /// default address.
     pub(crate) fn client(&self) -> anyhow::Result<OperatorClient> {
         let http = self.connection.http()?;
-        let given = self.masters.iter().filter(|master| !master.is_empty());
-        let masters: Result<Vec<_>, _> = given
-            .map(|master| address::for_client(master, http.uses_tls()))
-            .collect();
-        let mut masters =
-            masters.map_err(|error| anyhow::anyhow!("{error}; check --masters and --tls-ca"))?;
+        let mut masters = self.connection.addresses(&self.masters)?;
         if masters.is_empty() {
             masters.push(DEFAULT_MASTER.to_owned());
         }

@@ -33,7 +33,7 @@ fn the_version_is_that_of_the_package() {
 
 #[test]
 fn help_goes_to_standard_output_and_hides_internal_flags() {
-    for command in ["master", "agent", "local"] {
+    for command in ["master", "agent", "discovery", "local"] {
         let output = regency(&[command, "--help"]);
         assert!(output.status.success());
         assert!(output.stderr.is_empty());

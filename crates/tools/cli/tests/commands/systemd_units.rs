@@ -21,7 +21,7 @@ fn words(unit: &str, section: &str, setting: &str) -> Vec<String> {
 
 #[test]
 fn no_number_of_failed_starts_keeps_a_unit_down() {
-    for unit in ["agent", "master"] {
+    for unit in ["agent", "discovery", "master"] {
         assert_eq!(words(unit, "Unit", "StartLimitIntervalSec"), ["0"]);
         assert_eq!(words(unit, "Service", "Restart"), ["on-failure"]);
     }
@@ -40,17 +40,18 @@ fn no_unit_owns_the_files_of_another() {
         let words = words(unit, "Service", "StateDirectory");
         words.into_iter().map(PathBuf::from).collect::<Vec<_>>()
     };
-    for master in owned("master") {
-        for agent in owned("agent") {
-            let apart = !master.starts_with(&agent) && !agent.starts_with(&master);
-            assert!(apart, "{} and {}", master.display(), agent.display());
+    let dirs = ["agent", "discovery", "master"].map(owned).concat();
+    for (position, dir) in dirs.iter().enumerate() {
+        for other in &dirs[..position] {
+            let apart = !dir.starts_with(other) && !other.starts_with(dir);
+            assert!(apart, "{} and {}", dir.display(), other.display());
         }
     }
 }
 
 #[test]
 fn the_units_use_only_existing_flags() {
-    for unit in ["agent", "master"] {
+    for unit in ["agent", "discovery", "master"] {
         let line = words(unit, "Service", "ExecStart");
         let help = crate::program::command()
             .args([unit, "--help"])

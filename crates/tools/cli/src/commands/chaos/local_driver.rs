@@ -129,6 +129,7 @@ impl LocalDriver {
             let outgoing = match member.kind {
                 MemberKind::Master => &links,
                 MemberKind::Agent => &agent_links,
+                MemberKind::Discovery => &None,
             };
             if let Some(links) = outgoing {
                 links.register_pid(pid, u64::from(member.id));
@@ -256,13 +257,17 @@ impl LocalDriver {
     }
 }
 
+fn chaos_member(kind: MemberKind, id: u16) -> Member {
+    match kind {
+        MemberKind::Master => Member::master(id.into()),
+        MemberKind::Agent => Member::agent(id.into()),
+        MemberKind::Discovery => unreachable!("the driver configures no discovery"),
+    }
+}
+
 fn process_exit(exit: &MemberExit) -> ProcessExit {
-    let id = u64::from(exit.id);
     ProcessExit {
-        member: match exit.kind {
-            MemberKind::Master => Member::master(id),
-            MemberKind::Agent => Member::agent(id),
-        },
+        member: chaos_member(exit.kind, exit.id),
         code: exit.code,
         how: format!(
             "{}; {}",
@@ -352,10 +357,7 @@ impl Driver for LocalDriver {
         let masters = self.cluster.masters.iter();
         let all = masters.chain(&self.cluster.agents);
         all.map(|one| MemberAddress {
-            member: match one.kind {
-                MemberKind::Master => Member::master(u64::from(one.id)),
-                MemberKind::Agent => Member::agent(u64::from(one.id)),
-            },
+            member: chaos_member(one.kind, one.id),
             http: one.http.clone(),
         })
         .collect()

@@ -4,7 +4,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use regency_local::{
-    AGENTS_MAX, Config, DEFAULT_AGENT_RESOURCES, FaultSchedule, LeaderFault, RunOptions,
+    AGENTS_MAX, Config, DEFAULT_AGENT_RESOURCES, DISCOVERY_VARIABLE, FaultSchedule, LeaderFault,
+    RunOptions,
 };
 use regency_master::flags::TimingFlags;
 
@@ -73,6 +74,10 @@ pub(crate) struct LocalFlags {
     #[arg(long)]
     pub(crate) zk_facade: bool,
 
+    /// Run `regency discovery`, with DNS on `--port-base` plus 8 and HTTP on `--port-base` plus 9.
+    #[arg(long, value_name = "BOOL", default_value_t = true, default_missing_value = "true", num_args = 0..=1, action = clap::ArgAction::Set, env = DISCOVERY_VARIABLE)]
+    pub(crate) discovery: bool,
+
     /// Do not restart masters and agents that were killed externally; for scripts that restart them.
     #[arg(long)]
     pub(crate) no_restart: bool,
@@ -88,6 +93,10 @@ pub(crate) struct LocalFlags {
     /// Additional flag for every agent; may be repeated.
     #[arg(long, value_name = "FLAG", allow_hyphen_values = true)]
     pub(crate) agent_flag: Vec<String>,
+
+    /// Additional flag for `regency discovery`; may be repeated.
+    #[arg(long, value_name = "FLAG", allow_hyphen_values = true)]
+    pub(crate) discovery_flag: Vec<String>,
 }
 
 impl LocalFlags {
@@ -99,6 +108,10 @@ impl LocalFlags {
             self.freeze_leader_every.is_none() || self.masters > 1,
             "--freeze-leader-every needs another master to take over, but --masters is 1; use 3 or 5"
         );
+        anyhow::ensure!(
+            self.discovery || self.discovery_flag.is_empty(),
+            "--discovery-flag has no effect with --discovery=false"
+        );
         Ok(Config {
             masters: self.masters,
             agents: self.agents,
@@ -108,11 +121,13 @@ impl LocalFlags {
             zk_facade: self.zk_facade,
             agent_groups: self.agent_groups,
             has_keys: true,
+            has_discovery: self.discovery,
             log_format: logs.log_format,
             log_filter: logs.log_filter.clone(),
             timing_flags: self.timing.args(),
             master_flags: self.master_flag.clone(),
             agent_flags: self.agent_flag.clone(),
+            discovery_flags: self.discovery_flag.clone(),
             ..Config::new(program)
         })
     }

@@ -64,6 +64,14 @@ impl Reporter for StdoutReporter {
                         agent.pid.unwrap_or_default()
                     ));
                 }
+                if let Some(discovery) = &ready.discovery {
+                    self.print(&format!(
+                        "discovery at {}, DNS at {} (pid {})",
+                        discovery.url(),
+                        discovery.dns.as_deref().unwrap_or_default(),
+                        discovery.pid.unwrap_or_default()
+                    ));
+                }
                 self.print(&format!("data and logs in {}", ready.dir.display()));
                 for step in next_steps(ready) {
                     self.print(&format!("try in another terminal: {step}"));

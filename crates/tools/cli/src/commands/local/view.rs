@@ -57,6 +57,7 @@ fn lines(state: &RunState, elapsed: Duration) -> Vec<String> {
         "  agents    {attached} of {} attached, {offers} offers outstanding",
         state.cluster.agents.len()
     ));
+    lines.extend(state.cluster.discovery.as_ref().map(discovery));
     if let Some(totals) = &state.totals {
         lines.push(format!(
             "  tasks     {} launched, {} running, {} done, {} lost",
@@ -123,6 +124,13 @@ fn headline(state: &RunState, elapsed: Duration) -> String {
     text
 }
 
+fn discovery(member: &MemberInfo) -> String {
+    match (member.pid, &member.dns) {
+        (Some(_), Some(dns)) => format!("  discovery {}  DNS at {dns}", member.url()),
+        _ => format!("  discovery {}  down", member.url()),
+    }
+}
+
 fn master(member: &MemberInfo, status: Option<&MasterStatus>) -> String {
     let part = match (member.pid, status) {
         (None, _) => "down".to_owned(),
@@ -157,6 +165,7 @@ mod tests {
         let cluster = ClusterInfo {
             masters,
             agents: Vec::new(),
+            discovery: None,
             dir: PathBuf::from("/d"),
         };
         RunState::new(cluster, None)
@@ -170,6 +179,7 @@ mod tests {
             grpc: None,
             raft: None,
             zk: None,
+            dns: None,
             pid: Some(1000 + i32::from(id)),
             dir: PathBuf::new(),
             log: PathBuf::new(),
