@@ -8,8 +8,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 
 use regency_chaos_tests::binary;
+use regency_client::Http;
 use regency_testkit::loopback::unique_address;
-use regency_testkit::wait::eventually;
+use regency_testkit::wait::{PATIENCE, eventually};
 
 fn run_ok(command: &mut Command) -> String {
     let output = command.output().expect("it runs");
@@ -165,6 +166,25 @@ async fn the_package_runs_masters_and_agents_from_its_units() {
     assert_symbols_are_apart(&program, dir.path());
 }
 
+/// The unit gets the list with the agent's certificate and the example's ACLs.
+async fn assert_discovery_unit_follows(root: &Path, host: &str, master: &str) {
+    let master = format!("{master}:5050");
+    let settings = [
+        ("REGENCY_DISCOVERY_MASTERS", master.as_str()),
+        ("REGENCY_DISCOVERY_IP", host),
+        ("REGENCY_DISCOVERY_FLAGS", "--dns-port 8053"),
+    ];
+    let _discovery = start(root, "discovery", &settings);
+    eventually(async || {
+        let health = Http::default()
+            .get(&format!("{host}:8123"), "/health", PATIENCE)
+            .await
+            .expect("it listens");
+        assert!(health.status.is_success(), "{}", health.text());
+    })
+    .await;
+}
+
 /// The unit saves a backup with the example's ACLs, and the masters record it.
 fn assert_backup_unit_saves(root: &Path, host: &str, certificates: Option<&Path>) {
     assert!(
@@ -279,6 +299,9 @@ async fn run_cluster(package: &Path, hosts: &[String], dir: &Path, certificates:
         "a client without a certificate: {answer:?}"
     );
     assert_backup_unit_saves(&roots[0], &hosts[1], certificates);
+    if certificates.is_some() {
+        assert_discovery_unit_follows(&roots[3], &hosts[3], &hosts[1]).await;
+    }
     let pages = roots[0].join("usr/share/man/man1");
     assert!(
         pages.join("regency-run.1.gz").exists(),
