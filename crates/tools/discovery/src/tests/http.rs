@@ -51,7 +51,7 @@ async fn the_document_for_traefik_follows_changes() {
     list.apps[0].routes.push(RouteObject {
         section: "http.services".into(),
         name: "db".into(),
-        settings: json!({}),
+        settings: json!({"loadBalancer": {}}),
         backend: Some(RouteBackend {
             port_name: "pg".into(),
             port_index: 0,
