@@ -760,6 +760,28 @@ groups:
             It has been waiting for tasks for an hour.
           runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/drain-unfinished.md'
 
+      - alert: RegencyUpstreamUnknown
+        expr: >-
+          max by (subject) (regency:problem:present{problem="upstream-unknown"})
+          unless on() regency:page:firing
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'an upstream of {{ $labels.subject }} leads nowhere'
+          description: Its tasks run, but their connections to it fail.
+          runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/upstream-unknown.md'
+
+      - alert: RegencyRouteUnpublished
+        expr: >-
+          max by (subject) (regency:problem:present{problem="route-unpublished"})
+          unless on() regency:page:firing
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'a name, VIP or route of {{ $labels.subject }} is not published'
+          description: Requests do not reach the app that way.
+          runbook_url: '{{ or $externalLabels.runbooks "deploy/runbooks" }}/route-unpublished.md'
+
       - alert: RegencyServiceHeld
         expr: >-
           max by (subject) (regency:problem:present{problem="service-held"})

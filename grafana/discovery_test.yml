@@ -42,3 +42,31 @@ tests:
               description: Tasks there cannot reach some apps. Find the port and the cause with regency status.
               runbook_url: deploy/runbooks/discovery-ports.md
       - { alertname: RegencyDiscoveryPorts, eval_time: 5m }
+
+  - interval: 1m
+    input_series:
+      - { series: 'up{job="regency-master", instance="m1"}', values: 1x20 }
+      - { series: 'regency_raft_is_leader{instance="m1"}', values: 1x20 }
+      - { series: 'regency_master_problem{instance="m1", problem="upstream-unknown", subject="/web"}', values: 1x9 stale }
+      - { series: 'regency_master_problem{instance="m1", problem="route-unpublished", subject="/web"}', values: 1x9 stale }
+    alert_rule_test:
+      - { alertname: RegencyUpstreamUnknown, eval_time: 4m }
+      - alertname: RegencyUpstreamUnknown
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: { severity: warning, subject: /web }
+            exp_annotations:
+              summary: an upstream of /web leads nowhere
+              description: Its tasks run, but their connections to it fail.
+              runbook_url: deploy/runbooks/upstream-unknown.md
+      - { alertname: RegencyUpstreamUnknown, eval_time: 15m }
+      - { alertname: RegencyRouteUnpublished, eval_time: 4m }
+      - alertname: RegencyRouteUnpublished
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: { severity: warning, subject: /web }
+            exp_annotations:
+              summary: a name, VIP or route of /web is not published
+              description: Requests do not reach the app that way.
+              runbook_url: deploy/runbooks/route-unpublished.md
+      - { alertname: RegencyRouteUnpublished, eval_time: 15m }

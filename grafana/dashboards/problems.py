@@ -95,6 +95,8 @@ SERVICE_PROBLEMS = [
             ("Deployment has been running for an hour", "deployment-stalled"),
             ("An app lacks instances", "service-degraded"),
             ("A gentle drain waits for tasks", "drain-unfinished"),
+            ("An upstream leads nowhere", "upstream-unknown"),
+            ("A name or route is not published", "route-unpublished"),
             ("An app is held", "service-held"),
             ("An app has left orphans", "service-orphans"),
             ("An app has lost a volume", "volume-lost"),
