@@ -6,6 +6,7 @@
 mod clock;
 mod commands;
 mod errors;
+mod heap;
 mod input;
 mod mesos_variables;
 mod parent;

@@ -51,7 +51,10 @@ pub(crate) fn run(flags: Flags, logs: &LogFlags) -> anyhow::Result<ExitCode> {
         let discovery = Discovery::start(flags.discovery, masters, inherited).await?;
         regency_telemetry::systemd::notify_ready();
         let stop = stop_signal().map_ok(|signal| tracing::info!(%signal, "stopping"));
-        discovery.run(stop).await
+        tokio::select! {
+            result = discovery.run(stop) => result,
+            never = crate::heap::trim_periodically() => match never {},
+        }
     });
     runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
     result.map(|()| ExitCode::SUCCESS)
