@@ -101,6 +101,12 @@ def _downloads() -> list[Step]:
         download("cargo-deny", "cargo-deny", ".ci/tool cargo-deny", ()),
         download("prometheus", "Prometheus", ".ci/prometheus", prometheus),
         download("nginx", "nginx", ".ci/nginx", has.installed_or(apt, "nginx")),
+        download(
+            "nftables",
+            "nftables",
+            "command -v nft || { apt-get -q update && apt-get -qy install --no-install-recommends nftables; }",
+            has.installed_or(apt + has.root(), "nft"),
+        ),
         download("grafana", "Grafana's library for data", "grafana/frames/test --install", npm),
         download("spark", "PySpark", "chaos-tests/clients/spark/run --install", has.programs("javac")),
         download("clients", "Mesos clients from PyPI", pypi_clients, ()),
@@ -128,8 +134,9 @@ def _downloads() -> list[Step]:
 def _rust_tests() -> list[Step]:
     built = ("build-tests", "build-shipped")
     use_shipped = f"export REGENCY_BINARY=$PWD/{SHIPPED}\n"
-    # Without nginx its test reports that it was not checked.
+    # Without nginx and nftables their tests report that they were not checked.
     get_nginx = () if has.installed_or(has.programs("apt-get"), "nginx") else ("get-nginx",)
+    get_nftables = () if has.installed_or(has.programs("apt-get") + has.root(), "nft") else ("get-nftables",)
     tests = Step(
         "tests",
         f"`{TESTS}`, as in the README",
@@ -139,7 +146,7 @@ def _rust_tests() -> list[Step]:
         Kind.REALTIME,
         1500,
         # Tests call cargo for the program, which must not wait for another build.
-        after=(*built, *get_nginx),
+        after=(*built, *get_nginx, *get_nftables),
         resources={"clusters": 1},
     )
     privileged = Step(

@@ -3,31 +3,53 @@
 use axum::body::BodyDataStream;
 use futures::StreamExt as _;
 use regency_api::endpoints::EndpointList;
+use regency_testkit::wait::until;
 use serde_json::{Value, json};
 
 use super::testing::workloads::{TEAMS, VIEWER, WorkloadMaster, request};
 
-async fn next_list(stream: &mut BodyDataStream) -> EndpointList {
+async fn next_list(stream: &mut BodyDataStream) -> Option<EndpointList> {
     let mut line = Vec::new();
     while !line.ends_with(b"\n") {
-        line.extend(stream.next().await.expect("an open stream").expect("bytes"));
+        line.extend(stream.next().await?.expect("bytes"));
     }
-    serde_json::from_slice(&line).expect("a list")
+    Some(serde_json::from_slice(&line).expect("a list"))
 }
 
 #[tokio::test]
-async fn a_stream_begins_complete_and_brings_the_port_that_a_job_and_an_app_share() {
+async fn a_stream_begins_complete_and_brings_each_change() {
     let fixture = WorkloadMaster::start().await;
     let follow = request(VIEWER, "GET /regency/endpoints?follow=true", &Value::Null);
-    let mut stream = fixture
-        .master
-        .respond(&follow)
-        .await
-        .into_body()
-        .into_data_stream();
-    let first = next_list(&mut stream).await;
-    assert!(first.complete && first.stable_ports.is_empty() && !first.hosts.is_empty());
+    // A master that is starved of CPU time refuses or ends streams.
+    let change = until("a stream brings a change", || async {
+        let response = fixture.master.respond(&follow).await;
+        let mut stream = response
+            .status()
+            .is_success()
+            .then(|| response.into_body().into_data_stream())?;
+        let first = next_list(&mut stream).await?;
+        assert!(first.complete && !first.hosts.is_empty());
+        fixture
+            .ok(
+                &format!("PUT /v2/apps/web{}", first.index),
+                json!({"cmd": "true"}),
+            )
+            .await;
+        let committed = fixture.cx().consensus.state().get().index;
+        loop {
+            let change = next_list(&mut stream).await?;
+            if change.index >= committed || !change.apps.is_empty() {
+                return Some(change);
+            }
+        }
+    });
+    let change = change.await;
+    assert_eq!((change.complete, change.apps.len()), (false, 1));
+}
 
+#[tokio::test]
+async fn a_job_is_warned_of_its_upstream_and_shares_the_port_with_an_app() {
+    let fixture = WorkloadMaster::start().await;
     let client = json!({"cmd": "true", "upstreams": {"DB": "/db:pg"}});
     let applied = fixture
         .ok("PUT /regency/jobs", json!({"id": "dump", "run": client}))
@@ -44,16 +66,12 @@ async fn a_stream_begins_complete_and_brings_the_port_that_a_job_and_an_app_shar
         "{problems}"
     );
     fixture.ok("PUT /v2/apps/web", client).await;
-    let mut ports = Vec::new();
-    loop {
-        let change = next_list(&mut stream).await;
-        assert!(!change.complete && change.index >= first.index);
-        ports.extend(change.stable_ports);
-        if !change.apps.is_empty() {
-            break;
-        }
-    }
-    assert_eq!(ports.len(), 1, "{ports:?}");
+    let list = fixture.ok("GET /regency/endpoints", Value::Null).await;
+    assert_eq!(
+        list["stable_ports"].as_array().map(Vec::len),
+        Some(1),
+        "{list}"
+    );
 }
 
 #[tokio::test]

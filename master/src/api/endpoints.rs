@@ -1,6 +1,7 @@
 //! The route `/regency/endpoints`, and the task that publishes for its streams. Every master answers itself.
 
 use std::convert::Infallible;
+use std::pin::pin;
 use std::time::Duration;
 
 use axum::Json;
@@ -20,7 +21,7 @@ use super::spawn_on_read_pool;
 use super::workload::{RequestContext, WorkloadError};
 use crate::access::permissions::may_view_all_endpoints;
 use crate::access::realm::agent_name;
-use crate::context::{CurrentLeader, MasterContext};
+use crate::context::MasterContext;
 use crate::endpoints::Follower;
 
 pub(super) const NDJSON: &str = "application/x-ndjson";
@@ -30,6 +31,9 @@ const PAUSE_MIN: Duration = Duration::from_millis(10);
 /// A line costs a write for each follower. With this pause after it, a busy cluster sends fewer and longer lines, and
 /// spends a bounded share of its time on them.
 const PAUSE_PER_FOLLOWER: Duration = Duration::from_micros(800);
+/// Longer than an election.
+const BARRIER_TIMEOUT: Duration = Duration::from_millis(1500);
+const BARRIER_RETRY: Duration = Duration::from_millis(100);
 const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) async fn get(request: RequestContext) -> Result<Response, WorkloadError> {
@@ -133,19 +137,27 @@ pub(super) async fn publish(cx: MasterContext) {
     }
 }
 
-/// Also ends once no leader was heard for longer than an election takes, so that followers go to another master.
-async fn publish_while_followed(cx: &MasterContext) {
-    let mut states = cx.consensus.state();
-    let mut last_line = Instant::now();
-    let mut leaderless_since = None;
-    while cx.endpoints.n_followers() > 0 {
-        leaderless_since = match cx.leader() {
-            CurrentLeader::Nowhere => leaderless_since.or(Some(Instant::now())),
-            CurrentLeader::Here(_) | CurrentLeader::There(_) => None,
+/// Completes when this master may have missed entries, because it hears no leader or applies them late.
+async fn fall_behind(cx: MasterContext) {
+    loop {
+        sleep(HEARTBEAT_INTERVAL).await;
+        let barrier = async {
+            while cx.consensus.read_barrier().await.is_err() {
+                sleep(BARRIER_RETRY).await;
+            }
         };
-        if leaderless_since.is_some_and(|time| time.elapsed() >= HEARTBEAT_INTERVAL / 2) {
+        if timeout(BARRIER_TIMEOUT, barrier).await.is_err() {
             return;
         }
+    }
+}
+
+/// Also ends once this master is behind, so that followers go to another.
+async fn publish_while_followed(cx: &MasterContext) {
+    let mut behind = pin!(fall_behind(cx.clone()));
+    let mut states = cx.consensus.state();
+    let mut last_line = Instant::now();
+    while cx.endpoints.n_followers() > 0 {
         let context = cx.clone();
         let has_changes =
             match spawn_blocking(move || context.endpoints.publish(snapshot(&context))).await {
@@ -163,9 +175,15 @@ async fn publish_while_followed(cx: &MasterContext) {
         } else {
             0
         };
-        sleep((PAUSE_PER_FOLLOWER * n_writes as u32).clamp(PAUSE_MIN, HEARTBEAT_INTERVAL)).await;
+        let pause = (PAUSE_PER_FOLLOWER * n_writes as u32).clamp(PAUSE_MIN, HEARTBEAT_INTERVAL);
+        let next_state = async {
+            sleep(pause).await;
+            states.changed().await
+        };
         tokio::select! {
-            changed = states.changed() => if changed.is_err() { return },
+            biased;
+            () = &mut behind => return,
+            changed = next_state => if changed.is_err() { return },
             () = sleep_until(last_line + HEARTBEAT_INTERVAL) => {}
         }
     }

@@ -78,12 +78,14 @@ impl Acls {
     #[must_use]
     pub fn allows(&self, principal: Option<&str>, action: Action, object: Option<&str>) -> bool {
         // A token can name any principal, which a file from before there were tokens did not mean to allow.
-        // Nor did one that hides tasks mean to show their endpoints.
-        let needs_entry = action == Action::ViewEndpoints
-            || (action, object) == (Action::AdministerCluster, Some(crate::operation::TOKENS));
+        let needs_entry =
+            (action, object) == (Action::AdministerCluster, Some(crate::operation::TOKENS));
         self.entries_for(principal, action)
             .find(|entry| entry.objects.matches(object))
-            .map_or(self.permissive && !needs_entry, Entry::allows)
+            .map_or(
+                self.allows_by_default(action) && !needs_entry,
+                Entry::allows,
+            )
     }
 
     /// Whether the principal certainly may do this to every object, so that a view need not be filtered.
@@ -91,7 +93,7 @@ impl Acls {
     pub fn allows_all(&self, principal: Option<&str>, action: Action) -> bool {
         self.entries_for(principal, action)
             .find(|entry| !entry.allows() || entry.objects == Entity::Any)
-            .map_or(self.permissive, Entry::allows)
+            .map_or(self.allows_by_default(action), Entry::allows)
     }
 
     /// Whether there may be an object to which the principal may do this.
@@ -99,7 +101,7 @@ impl Acls {
     pub fn allows_any(&self, principal: Option<&str>, action: Action) -> bool {
         self.entries_for(principal, action)
             .find(|entry| entry.allows() || !matches!(entry.objects, Entity::Some { .. }))
-            .map_or(self.permissive, Entry::allows)
+            .map_or(self.allows_by_default(action), Entry::allows)
     }
 
     /// Whether any entry lists this principal by its name.
@@ -107,6 +109,11 @@ impl Acls {
     pub fn names_principal(&self, principal: &str) -> bool {
         let mut entries = self.lists.values().flatten();
         entries.any(|entry| matches!(&entry.principals, Entity::Some { names, .. } if names.contains(principal)))
+    }
+
+    /// A file that hides tasks did not mean to show their endpoints.
+    fn allows_by_default(&self, action: Action) -> bool {
+        self.permissive && action != Action::ViewEndpoints
     }
 
     fn entries_for(&self, principal: Option<&str>, action: Action) -> impl Iterator<Item = &Entry> {

@@ -1,4 +1,4 @@
-//! What is published at one log index. It holds no endpoints: they are derived for a list, and for the tasks that differ
+//! The snapshot of one log index. It holds no endpoints: they are derived for a list, and for the tasks that differ
 //! between two snapshots.
 
 use std::collections::{BTreeMap, BTreeSet};

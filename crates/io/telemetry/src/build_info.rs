@@ -13,7 +13,7 @@ crate::catalogue! {
     pub const METRICS;
 
     /// Always 1. The labels name the version and commit of the program, and the highest feature level that it supports.
-    BUILD_INFO = "regency_build_info", Gauge, Process, [VERSION], [COMMIT], [FEATURE_LEVEL], [COMPONENT => ["master", "agent"]];
+    BUILD_INFO = "regency_build_info", Gauge, Process, [VERSION], [COMMIT], [FEATURE_LEVEL], [COMPONENT => ["master", "agent", "discovery"]];
 }
 
 /// Identifies a build of the program.

@@ -21,6 +21,8 @@ use crate::state::State;
 use crate::store::{ListFile, Store};
 use crate::{host_names, http};
 
+/// A saved list may be of any age, so no task starts on its ports.
+const UNCONFIRMED: &str = "no master has confirmed it since the start";
 const STALENESS_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A discovery whose ports answer, from the saved list if there is one.
@@ -62,6 +64,7 @@ impl Discovery {
             &flags.work_dir,
             inherited,
         )?;
+        forwarder.set_staleness(Some(UNCONFIRMED.to_owned()));
         let state = Arc::new(State::new(flags, forwarder));
         let store = Store::load(file, Arc::clone(&state));
         if state.table().is_none() {
@@ -152,18 +155,27 @@ fn bind_error(error: &io::Error, address: SocketAddr, flag: &str) -> anyhow::Err
 
 /// Reports to metrics, the log and, through the forwarder, the agents. Never returns.
 async fn report_staleness(state: Arc<State>) {
-    let mut reported = None;
+    let mut logged = None;
+    let mut reported = Some(UNCONFIRMED.to_owned());
     loop {
         tokio::time::sleep(STALENESS_INTERVAL).await;
         let now = Instant::now();
         let staleness = state.health().staleness(now);
         gauge!(SILENCE).set(state.health().silence(now));
         gauge!(STALE).set(f64::from(staleness.is_some()));
-        match (&reported, &staleness) {
+        match (&logged, &staleness) {
             (None, Some(reason)) => tracing::warn!(reason, "list is stale"),
             (Some(_), None) => tracing::info!("list is current again"),
             _ => {}
         }
+        logged.clone_from(&staleness);
+        let staleness = staleness.or_else(|| {
+            state
+                .health()
+                .master
+                .is_none()
+                .then(|| UNCONFIRMED.to_owned())
+        });
         if staleness != reported {
             state.forwarder.set_staleness(staleness.clone());
             reported = staleness;

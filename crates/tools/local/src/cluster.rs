@@ -82,6 +82,9 @@ impl Cluster {
     /// Lays the cluster out in a directory, and starts nothing yet.
     pub fn new(dir: &Path, config: &Config) -> anyhow::Result<Self> {
         let ports = Ports::claim(config.port_base, config.masters, config.agents)?;
+        if config.has_discovery && config.discovery_flags.is_empty() {
+            ports.check_discovery()?;
+        }
         let secure = config.tls.then(|| SecurityFiles::create(dir)).transpose()?;
         let mut config = config.clone();
         if config.has_keys {

@@ -103,6 +103,16 @@ impl Ports {
             .find(|(port, _)| listen(*port).is_err())
     }
 
+    pub(crate) fn check_discovery(&self) -> anyhow::Result<()> {
+        anyhow::ensure!(
+            self.is_free_for_discovery(),
+            "port {} or {} (discovery) is in use; choose another --port-base, or add --discovery=false",
+            self.discovery_dns(),
+            self.discovery_http()
+        );
+        Ok(())
+    }
+
     fn is_free_for_discovery(&self) -> bool {
         listen(self.discovery_http()).is_ok()
             && listen(self.discovery_dns()).is_ok()

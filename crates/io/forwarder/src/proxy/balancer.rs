@@ -1,6 +1,7 @@
 //! The choice of a backend: round robin, with those that failed recently as the last resort.
 
 use std::collections::BTreeMap;
+use std::hash::{BuildHasher as _, RandomState};
 use std::io;
 use std::net::SocketAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -33,12 +34,18 @@ impl Rotation {
         let mut candidates = (self.next..self.next + count)
             .map(|index| (index % count, self.backends[index % count]))
             .filter(|(_, backend)| !tried.contains(backend));
-        let preferred = candidates.clone().find(|(_, backend)| {
+        let mut preferred = candidates.clone().filter(|(_, backend)| {
             self.avoided_until
                 .get(backend)
                 .is_none_or(|&until| until <= now)
         });
-        let (index, backend) = preferred.or_else(|| candidates.next())?;
+        // A dead machine may have several instances, and each would cost a timeout.
+        let elsewhere = preferred
+            .clone()
+            .find(|(_, backend)| tried.iter().all(|it| it.ip() != backend.ip()));
+        let (index, backend) = elsewhere
+            .or_else(|| preferred.next())
+            .or_else(|| candidates.next())?;
         self.next = index + 1;
         // Only this connection waits to find out whether it has recovered.
         if let Some(until) = self.avoided_until.get_mut(&backend) {
@@ -62,6 +69,10 @@ impl Balancer {
     pub(super) fn set_backends(&self, backends: &[SocketAddr]) {
         let mut rotation = self.rotation();
         if rotation.backends != backends {
+            if rotation.backends.is_empty() {
+                // Or the first connections of all machines would go to one instance.
+                rotation.next = RandomState::new().hash_one(backends) as usize % backends.len();
+            }
             rotation.backends = backends.to_vec();
             rotation
                 .avoided_until
@@ -139,5 +150,19 @@ mod tests {
         );
         assert_eq!(rotation.pick(&[a, c], later), Some(b));
         assert_eq!(rotation.pick(&[a, b, c], later), None);
+    }
+
+    #[test]
+    fn another_machine_is_tried_after_a_failure() {
+        let backends = [(1, 1), (1, 2), (2, 1)]
+            .map(|(host, port)| SocketAddr::from(([127, 0, 0, host], port)));
+        let mut rotation = Rotation {
+            backends: backends.into(),
+            ..Rotation::default()
+        };
+        assert_eq!(
+            rotation.pick(&backends[..1], Instant::now()),
+            Some(backends[2])
+        );
     }
 }

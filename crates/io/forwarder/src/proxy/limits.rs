@@ -14,6 +14,8 @@ use crate::metrics;
 
 /// Descriptors that are left to DNS, HTTP and agents: a quarter, but at most this.
 const FILE_RESERVE_MAX: usize = 4096;
+/// The number of ports that it takes to fill the reserve of connections.
+const RESERVE_SHARES: usize = 64;
 const DRAIN_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The used part of a budget.
@@ -113,6 +115,12 @@ impl Limits {
             .forward_max_connections_per_port
             .get()
             .min(total_max.div_ceil(2));
+        // The last fifth is for ports with few connections, so that some leaking apps do not close all others.
+        let reserve = total_max / 5;
+        let total_max = match port.get() <= reserve / RESERVE_SHARES {
+            true => total_max,
+            false => total_max - reserve,
+        };
         let leases = [
             port.lease_one(port_max).ok_or(Reset::PortLimit)?,
             self.connections

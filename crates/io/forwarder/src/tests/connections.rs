@@ -35,15 +35,24 @@ async fn backends_that_refuse_or_do_not_answer_are_skipped() {
     let fixture = Fixture::new();
     let backends = [refusing, silent, backend(1).await];
     let _forwarder = fixture
-        .serve(&["--forward-connect-timeout=100ms"], &backends)
+        .serve(
+            &[
+                "--forward-connect-timeout=100ms",
+                "--forward-backend-timeout=1h",
+            ],
+            &backends,
+        )
         .await;
-    assert_eq!(greeting(fixture.ports[0]).await, Ok(1));
+    // The rotation begins anywhere.
+    for _ in backends {
+        assert_eq!(greeting(fixture.ports[0]).await, Ok(1));
+    }
 }
 
 #[tokio::test]
 async fn a_connection_waits_for_a_backend_and_outlives_its_port() {
     let fixture = Fixture::new();
-    let forwarder = fixture.serve(&[], &[]).await;
+    let forwarder = fixture.serve(&["--forward-backend-timeout=1h"], &[]).await;
     let mut stream = TcpStream::connect(fixture.ports[0]).await.unwrap();
     forwarder.update(&fixture.cluster, fixture.targets(&[backend(1).await]));
     assert_eq!(next_byte(&mut stream).await, Ok(1));

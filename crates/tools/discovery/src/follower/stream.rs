@@ -37,7 +37,7 @@ pub(super) enum StreamError {
         "it has no {ENDPOINTS} (404); upgrade it, or check that --masters has the HTTP ports of masters"
     )]
     Unsupported,
-    #[error("it has no leader, or is overloaded (503)")]
+    #[error("it has no leader, is overloaded, or waits for its agents after a restore (503)")]
     Unavailable,
     #[error("status {0}")]
     Status(StatusCode),
