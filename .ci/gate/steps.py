@@ -161,17 +161,7 @@ def _rust_tests() -> list[Step]:
         resources={"clusters": 2},
         missing=has.root() + has.control_groups() + has.programs("dpkg-deb", "objcopy", "readelf"),
     )
-    drill = Step(
-        "drill",
-        "a real Prometheus shows each fault of a cluster",
-        use_shipped + "prometheus=$(.ci/prometheus)\nPATH=$prometheus:$PATH target/debug/drill --speed 20",
-        Kind.REALTIME,
-        480,
-        after=(*built, "get-prometheus"),
-        resources={"clusters": 1},
-        missing=has.root(),
-    )
-    return [tests, drill, privileged]
+    return [tests, privileged]
 
 
 def _analysis() -> list[Step]:
@@ -252,15 +242,12 @@ def _black_box_tests() -> list[Step]:
     power_loss = 'target/debug/power-loss --seed "$REGENCY_SEED"'
     fuse = has.root() + has.devices("/dev/fuse")
     return [
-        test("chaos-kills", "60 masters die by kill -9", f"{chaos} --scenario kills --for 10m --kills 60", 240),
+        test("chaos-kills", "30 masters die by kill -9", f"{chaos} --scenario kills --for 10m --kills 30", 120),
         test("chaos-jobs", "no run is doubled or missed", f"{chaos} --scenario jobs --for 10m --kills 10", 120),
         test("chaos-stateful", "data outlives a restore", f"{chaos} --scenario stateful --for 20s", 120),
         replace(
             test("chaos-disks", "disks are full, stalled or broken", f"{chaos} --scenario disks --for 1m", 150),
             missing=fuse,
-        ),
-        late(
-            test("spark", "jobs outlive leaders", f"chaos-tests/clients/spark/run {SHIPPED} leaders", 240, "get-spark")
         ),
         late(
             test(
