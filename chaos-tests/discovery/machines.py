@@ -1,0 +1,199 @@
+"""A cluster with TLS and authentication, on a bridge that leads nowhere else.
+
+Each agent has a network namespace and a discovery, and a2 has Docker. The test's own namespace is the machine `edge`,
+with the masters, Traefik, Prometheus and a fourth discovery.
+"""
+
+import json
+import os
+import re
+import signal
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Any
+
+import prometheus
+from cluster import CHECKOUT, MASTERS, Cluster, Word
+from wait import eventually
+
+AGENTS = ("a1", "a2", "a3")
+MACHINES = ("edge", *AGENTS)
+ADDRESSES = {f"m{node}": f"192.0.2.1{node}" for node in MASTERS} | {it: f"192.0.2.2{it[1]}" for it in AGENTS}
+# That of the first bridge of `.ci/docker`.
+GATEWAY = "198.18.0.1"
+VIP_RANGE = "10.200.0.0/16"
+TRAEFIK_PORT = 8000
+
+
+def tls_flags(name: str) -> list[str]:
+    return [f"--tls-cert={name}.pem", f"--tls-key={name}.key", "--tls-ca=pki/ca.pem"]
+
+
+class Machines(Cluster):
+    def __init__(self, program: Path, directory: Path, stack: ExitStack) -> None:
+        # Only methods that are replaced here use the folder of tools.
+        super().__init__(program, directory, directory, stack)
+
+    def start(self) -> None:
+        self.prepare_machine()
+        self.connect_agents()
+        self.regency("tls", "ca", "--cluster", "discovery", "--dir", self.pki)
+        for client in ("admin", "edge"):
+            self.regency("tls", "cert", "--dir", self.pki, "--client", client)
+        self.install("client-edge", "edge")
+        for name in ADDRESSES:
+            self.certify(name)
+        for node in MASTERS:
+            self.start_master(node)
+        for name in MACHINES:
+            self.start_discovery(name)
+        self.start_docker()
+        for name in AGENTS:
+            self.stack.callback(self.stop_tasks, name)
+            self.start_agent(name)
+        eventually(self.is_healthy, 60)
+        self.start_traefik()
+
+    def prepare_machine(self) -> None:
+        assert not self.run("ip", "link", "show", "up"), "not in a new namespace; use `run`"
+        self.run("ip", "link", "set", "lo", "up")
+        hosts = "127.0.0.1 localhost\n" + "".join(f"{ip} {name}.example\n" for name, ip in ADDRESSES.items())
+        for name, text in {"hosts": hosts, "resolv.conf": "nameserver 127.0.0.1\n"}.items():
+            (self.directory / name).write_text(text)
+            self.run("mount", "--bind", name, f"/etc/{name}")
+        # PostgreSQL does not run as root, and leaves shared memory behind when it is killed.
+        self.directory.chmod(0o755)
+        self.run("mount", "-t", "tmpfs", "shm", "/dev/shm")
+        programs = self.directory / "bin"
+        programs.mkdir()
+        (programs / "regency").symlink_to(self.program)
+        (programs / "docker").symlink_to(self.docker / "docker")
+
+    def connect_agents(self) -> None:
+        # Without a hardware address of its own, a bridge changes it as ports are added.
+        self.run("ip", "link", "add", "lan", "address", "02:00:00:00:00:01", "up", "type", "bridge")
+        for node in MASTERS:
+            self.run("ip", "address", "add", f"{ADDRESSES[f'm{node}']}/24", "dev", "lan")
+        for name in AGENTS:
+            namespace = self.directory / f"{name}.net"
+            namespace.touch()
+            self.run("unshare", f"--net={namespace}", "ip", "link", "set", "lo", "up")
+            self.stack.callback(self.run, "umount", namespace)
+            self.run("ip", "link", "add", name, "type", "veth", "peer", "name", "eth0", "netns", namespace)
+            self.run("ip", "link", "set", name, "master", "lan", "up")
+            self.run_on(name, "ip", "address", "add", f"{ADDRESSES[name]}/24", "dev", "eth0")
+            self.run_on(name, "ip", "link", "set", "eth0", "up")
+
+    def enter(self, machine: str) -> list[str]:
+        return [] if machine == "edge" else ["nsenter", f"--net={self.directory / machine}.net"]
+
+    def run_on(self, machine: str, *words: Word) -> str:
+        return self.run(*self.enter(machine), *words)
+
+    def certify(self, name: str, *flags: str) -> None:
+        kind = "agent" if name in AGENTS else "master"
+        identity = name.removeprefix("m")
+        hosts = [f"--host={name}.example", f"--host={ADDRESSES[name]}"]
+        self.regency("tls", "cert", "--dir", self.pki, f"--{kind}", identity, *hosts, *flags)
+        self.install(f"{kind}-{identity}", name)
+
+    def listener(self, name: str) -> list[str]:
+        return [
+            f"--ip={ADDRESSES[name]}",
+            "--authenticate-http-readonly",
+            "--authenticate-http-readwrite",
+            *tls_flags(name),
+        ]
+
+    def start_master(self, node: int) -> None:
+        peers = ",".join(f"{it}=m{it}.example:5060:5050:5061" for it in MASTERS)
+        flags = [
+            f"--id={node}",
+            "--bootstrap",
+            f"--data-dir=m{node}",
+            f"--peers={peers}",
+            "--authenticate-http-frameworks",
+        ]
+        self.spawn(f"m{node}", "regency", "master", *flags, *self.listener(f"m{node}"))
+
+    def start_agent(self, name: str) -> None:
+        flags = [
+            "--master=" + ",".join(f"m{node}.example" for node in MASTERS),
+            f"--hostname={name}.example",
+            f"--work-dir={self.directory / name}",
+            "--resources=cpus:4;mem:4096;disk:1024;ports:[31000-32000]",
+            "--isolation=process",
+        ]
+        if name == "a2":
+            flags += ["--containerizers=docker,mesos", f"--docker-socket={self.docker}/docker.sock"]
+        self.spawn(name, *self.enter(name), "regency", "agent", *flags, *self.listener(name))
+
+    def start_docker(self) -> None:
+        self.run_on("a2", CHECKOUT / ".ci/docker", self.docker, f"--dns={GATEWAY}")
+        self.stack.callback(self.run_on, "a2", CHECKOUT / ".ci/docker", "--end", self.docker)
+
+    def start_discovery(self, machine: str) -> None:
+        flags = [
+            f"--masters={self.operator['REGENCY_MASTERS']}",
+            f"--work-dir=discovery-{machine}",
+            f"--ip=127.0.0.1,{GATEWAY}" if machine == "a2" else "--ip=127.0.0.1",
+            f"--vip-range={VIP_RANGE}",
+            *tls_flags(machine),
+        ]
+        self.spawn(f"discovery-{machine}", *self.enter(machine), "regency", "discovery", *flags)
+
+    def start_traefik(self) -> None:
+        flags = [
+            f"--entrypoints.web.address=127.0.0.1:{TRAEFIK_PORT}",
+            "--global.checkNewVersion=false",
+            "--providers.http.endpoint=http://127.0.0.1:8123/traefik",
+            "--providers.http.pollInterval=1s",
+            "--providers.providersThrottleDuration=1s",
+        ]
+        self.spawn("traefik", os.environ["TRAEFIK"], *flags)
+
+    def start_prometheus(self) -> None:
+        tls = {"ca_file": "pki/ca.pem", "cert_file": "edge.pem", "key_file": "edge.key"}
+        targets = {
+            "url": "https://m1.example:5050/regency/targets?kind=task",
+            "refresh_interval": "2s",
+            "tls_config": tls,
+        }
+        relabeling = [
+            {"source_labels": ["__meta_regency_port_name"], "regex": "http", "action": "keep"},
+            {"source_labels": ["__meta_regency_app"], "target_label": "app"},
+            {"source_labels": ["__meta_regency_task"], "target_label": "task"},
+        ]
+        jobs = [
+            {"job_name": "apps", "http_sd_configs": [targets], "relabel_configs": relabeling},
+            {"job_name": "discovery", "static_configs": [{"targets": ["127.0.0.1:8123"]}]},
+        ]
+        settings = self.directory / "prometheus.yml"
+        settings.write_text(json.dumps({"global": {"scrape_interval": "2s"}, "scrape_configs": jobs}))
+        self.spawn(
+            "prometheus", "prometheus", f"--config.file={settings}", f"--web.listen-address={prometheus.ADDRESS}"
+        )
+
+    def stop(self, name: str, cause: signal.Signals) -> None:
+        process = self.processes[name]
+        assert process.poll() is None, f"{name} has ended by itself"
+        process.send_signal(cause)
+        process.wait(60)
+
+    def health(self, machine: str) -> dict[str, Any]:
+        return json.loads(self.run_on(machine, "curl", "-sS", "127.0.0.1:8123/health"))
+
+    def has_status(self, machine: str, status: str) -> None:
+        health = self.health(machine)
+        assert health["status"] == status, f"{machine}: {health}"
+
+    def is_healthy(self) -> None:
+        status = self.status()
+        for line in ("cluster +healthy", "masters +3 of 3 voters alive.*", "agents +3 attached"):
+            assert re.search(rf"^ *{line} *$", status, re.M), status
+        assert "discovery" not in status, status
+        for machine in MACHINES:
+            self.has_status(machine, "current")
+
+    def dig(self, machine: str, *words: str) -> list[str]:
+        return sorted(self.run_on(machine, "dig", "@127.0.0.1", "+short", "+tries=1", *words).splitlines())
