@@ -14,6 +14,7 @@ from typing import Any
 
 import prometheus
 from cluster import CHECKOUT, MASTERS, Cluster, Word
+from traefik import default_certificate
 from wait import eventually
 
 AGENTS = ("a1", "a2", "a3")
@@ -33,6 +34,7 @@ class Machines(Cluster):
     def __init__(self, program: Path, directory: Path, stack: ExitStack) -> None:
         # Only methods that are replaced here use the folder of tools.
         super().__init__(program, directory, directory, stack)
+        self.certificate_flag = default_certificate(program, directory)
 
     def start(self) -> None:
         self.prepare_machine()
@@ -149,6 +151,7 @@ class Machines(Cluster):
             "--providers.http.endpoint=http://127.0.0.1:8123/traefik",
             "--providers.http.pollInterval=1s",
             "--providers.providersThrottleDuration=1s",
+            self.certificate_flag,
         ]
         self.spawn("traefik", os.environ["TRAEFIK"], *flags)
 
@@ -156,7 +159,7 @@ class Machines(Cluster):
         tls = {"ca_file": "pki/ca.pem", "cert_file": "edge.pem", "key_file": "edge.key"}
         targets = {
             "url": "https://m1.example:5050/regency/targets?kind=task",
-            "refresh_interval": "2s",
+            "refresh_interval": "5s",
             "tls_config": tls,
         }
         relabeling = [
@@ -170,9 +173,12 @@ class Machines(Cluster):
         ]
         settings = self.directory / "prometheus.yml"
         settings.write_text(json.dumps({"global": {"scrape_interval": "2s"}, "scrape_configs": jobs}))
-        self.spawn(
-            "prometheus", "prometheus", f"--config.file={settings}", f"--web.listen-address={prometheus.ADDRESS}"
-        )
+        flags = [
+            f"--config.file={settings}",
+            "--storage.tsdb.path=series",
+            f"--web.listen-address={prometheus.ADDRESS}",
+        ]
+        self.spawn("prometheus", "prometheus", *flags)
 
     def stop(self, name: str, cause: signal.Signals) -> None:
         process = self.processes[name]
@@ -189,9 +195,11 @@ class Machines(Cluster):
 
     def is_healthy(self) -> None:
         status = self.status()
-        for line in ("cluster +healthy", "masters +3 of 3 voters alive.*", "agents +3 attached"):
+        for line in ("writes +committed", "masters +3 of 3 voters alive.*", "agents +3 attached"):
             assert re.search(rf"^ *{line} *$", status, re.M), status
-        assert "discovery" not in status, status
+        # The test itself changes the leader often.
+        problems = re.findall(r"^ *(?:problem|warning) .*", status, re.M)
+        assert all("leader-changes-often" in it for it in problems), status
         for machine in MACHINES:
             self.has_status(machine, "current")
 

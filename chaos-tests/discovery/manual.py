@@ -1,4 +1,4 @@
-"""Runs the example of docs/discovery.md, with no change but free ports, and compares its output."""
+"""Runs the example of docs/discovery.md, with free ports and a certificate for Traefik, and compares its output."""
 
 import json
 import os
@@ -15,9 +15,12 @@ from pathlib import Path
 from typing import Any
 
 from load import Load
+from traefik import default_certificate
 from wait import eventually
 
 PAGE = Path(__file__).resolve().parents[2] / "docs/discovery.md"
+# Above the ports of other local clusters and their tasks, and below the ephemeral ones.
+STABLE_PORTS = "32100-32699"
 
 
 def blocks(language: str) -> list[str]:
@@ -94,12 +97,13 @@ def follow_page(terminal: Terminal) -> None:
     servers, deployment, visit, upgrade = blocks("sh")
     deployed, visited, upgraded = blocks("text")
     local, traefik = servers.replace("\\\n", "").splitlines()
-    output = terminal.spawn(f"{local} --port-base 0 --json")
+    output = terminal.spawn(f"{local} --port-base 0 --json --master-flag=--stable-ports={STABLE_PORTS}")
     cluster = eventually(lambda: first_object(output), 60)
     port = reserve_port(terminal.stack)
     terminal.environment["REGENCY_MASTERS"] = cluster["masters"][0]["http"]
     terminal.addresses = {"127.0.0.1:8000": f"127.0.0.1:{port}", "127.0.0.1:5059": cluster["discovery"]["http"]}
-    terminal.spawn(traefik)
+    certificate = default_certificate(terminal.directory / "regency", terminal.directory)
+    terminal.spawn(f"{traefik} {certificate}")
 
     (terminal.directory / "shop.yaml").write_text(blocks("yaml")[0])
     terminal.check(deployment, deployed)

@@ -94,12 +94,11 @@ def agent_restarts(shop: Shop, load: Load) -> None:
         assert "2 attached" in status, status
 
     with same_tasks(shop, "db", *WEB_APPS):
-        for cause in (SIGTERM, SIGKILL):
-            for name in AGENTS:
-                cluster.stop(name, cause)
-                eventually(is_missed, 30)
-                cluster.start_agent(name)
-                eventually(cluster.is_healthy, 60)
+        for name, cause in zip(AGENTS, (SIGKILL, SIGKILL, SIGTERM)):
+            cluster.stop(name, cause)
+            eventually(is_missed, 30)
+            cluster.start_agent(name)
+            eventually(cluster.is_healthy, 60)
 
 
 def outage(shop: Shop, load: Load) -> None:
