@@ -124,6 +124,7 @@ def _downloads() -> list[Step]:
             "chaos-tests/environment chaos-tests/clients/metronome",
             (),
         ),
+        download("discovery", "Traefik 3", "chaos-tests/discovery/run --install", has.programs("micromamba")),
         download("openapi", "schemathesis and a generator", "chaos-tests/environment chaos-tests/clients/openapi", ()),
         download("terminal", "tmux", terminal, has.installed_or(apt + has.root(), "tmux")),
         download("browser", "Chromium and Playwright", "chaos-tests/browser/run --install", browser),
@@ -242,7 +243,7 @@ def _black_box_tests() -> list[Step]:
     power_loss = 'target/debug/power-loss --seed "$REGENCY_SEED"'
     fuse = has.root() + has.devices("/dev/fuse")
     return [
-        test("chaos-kills", "30 masters die by kill -9", f"{chaos} --scenario kills --for 10m --kills 30", 120),
+        test("chaos-kills", "60 masters die by kill -9", f"{chaos} --scenario kills --for 10m --kills 60", 240),
         test("chaos-jobs", "no run is doubled or missed", f"{chaos} --scenario jobs --for 10m --kills 10", 120),
         test("chaos-stateful", "data outlives a restore", f"{chaos} --scenario stateful --for 20s", 120),
         replace(
@@ -270,6 +271,7 @@ def _black_box_tests() -> list[Step]:
                 ("openapi", "a generated client, and schemathesis"),
             ]
         ),
+        test("discovery", "the example of its page", f"chaos-tests/discovery/run {SHIPPED}", 60, "get-discovery"),
         test("browser", "the web pages in Chromium", f"chaos-tests/browser/run {SHIPPED}", 240, "get-browser"),
         test(
             "marathon",
