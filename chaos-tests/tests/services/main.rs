@@ -5,6 +5,7 @@
 
 mod access;
 mod api;
+mod application;
 mod checks;
 mod cli;
 mod client;

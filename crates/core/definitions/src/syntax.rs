@@ -93,8 +93,13 @@ fn is_meant_as_json(text: &str) -> bool {
 }
 
 fn yaml(text: &str) -> Result<Vec<Node>, serde_saphyr::Error> {
-    // Or `no` and `on` in labels and variables would be booleans.
-    let options = serde_saphyr::options! { strict_booleans: true, non_finite_float_policy: NonFiniteFloatPolicy::PassThrough };
+    let options = serde_saphyr::options! {
+        // Or `no` and `on` in labels and variables would be booleans.
+        strict_booleans: true,
+        non_finite_float_policy: NonFiniteFloatPolicy::PassThrough,
+        // An export has a document for each app. The budget of nodes bounds them.
+        budget: serde_saphyr::budget! { max_documents: usize::MAX },
+    };
     let documents: Vec<SpannedNode> = serde_saphyr::from_str_multiple_with_options(text, options)?;
     Ok(documents
         .into_iter()

@@ -79,6 +79,12 @@ enum Command {
     ///
     /// Exits with the exit status of the command.
     Run(commands::run::Flags),
+    /// Create or replace the apps and jobs of files and folders. All are checked before any is changed.
+    Apply(commands::application::ApplyFlags),
+    /// Show what `apply` would change, what would restart, and whether it would fit. Exits with 1 if it would not.
+    Plan(commands::application::PlanFlags),
+    /// Print the definitions of apps and jobs without their defaults, as `apply` takes them.
+    Export(commands::export::ExportFlags),
     /// Manage long-running apps: deploy, scale, restart, roll back, remove.
     #[command(subcommand)]
     Service(commands::service::ServiceCommand),
@@ -227,6 +233,9 @@ fn main() -> ExitCode {
         Command::Discovery(flags) => commands::discovery::run(flags, &program.logs),
         Command::Local(flags) => commands::local::run(&flags, &program.logs),
         Command::Run(flags) => commands::run::run(flags),
+        Command::Apply(flags) => commands::application::apply(&flags),
+        Command::Plan(flags) => commands::application::plan(&flags),
+        Command::Export(flags) => commands::export::run(&flags),
         Command::Service(command) => commands::service::run(command),
         Command::Job(command) => commands::job::run(command),
         Command::Pool(command) => commands::pools::run(command),

@@ -21,8 +21,8 @@ use serde::{Deserialize, Serialize};
 pub(crate) use self::pools::{
     PREEMPTION_GRACE_SECONDS_MAX, check_gang_bytes, check_in_cluster as validate_pools,
 };
-pub use self::read::Defaults;
-pub(crate) use self::read::{read, read_schedule};
+pub(crate) use self::read::read_schedule;
+pub use self::read::{Defaults, read};
 pub(crate) use self::retry::{Restart, Retries};
 pub(crate) use self::validate::{PRIORITY_MAX, check as validate};
 use crate::JobId;

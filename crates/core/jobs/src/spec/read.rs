@@ -20,8 +20,11 @@ pub struct Defaults<'a> {
     pub network: Option<&'a str>,
 }
 
-/// Reads a job and fills in its defaults. [`super::validate`] checks the values.
-pub(crate) fn read(body: &Value, defaults: Defaults<'_>) -> Result<JobSpec, Error> {
+/// Reads a job and fills in its defaults. It does not check the values.
+///
+/// # Errors
+/// If a field is unknown or has the wrong type.
+pub fn read(body: &Value, defaults: Defaults<'_>) -> Result<JobSpec, Error> {
     let mut given = Value::Object(object(body)?);
     if let Some(Value::Array(dependencies)) = given.get_mut("dependencies") {
         for id in dependencies.iter_mut().filter(|it| it.is_string()) {

@@ -31,7 +31,7 @@ pub(crate) use self::check::{Check, HealthCheck, IpProtocol, ReadinessCheck};
 pub(crate) use self::container::Container;
 use self::port::PortDefinition;
 pub use self::port::SERVICE_PORTS;
-pub use self::read::Defaults;
+pub use self::read::{Defaults, with_defaults};
 pub(crate) use self::read::{read, with_kept_fields};
 pub(crate) use self::service_ports::ServicePorts;
 use crate::{PathId, RunAs};

@@ -106,6 +106,21 @@ pub(crate) fn read(
     Ok(app)
 }
 
+/// The app that a body defines by itself, before service ports are assigned.
+///
+/// # Errors
+/// If the body is invalid.
+pub fn with_defaults(id: &PathId, body: &Value, defaults: Defaults<'_>) -> Result<App, Error> {
+    read(
+        id,
+        &PathId::root(),
+        body,
+        None,
+        defaults,
+        &mut PatternBudget::default(),
+    )
+}
+
 /// A body with those of the [`KEPT_FIELDS`] of the stored app that it does not mention.
 pub(crate) fn with_kept_fields<'a>(body: &'a Value, stored: Option<&App>) -> Cow<'a, Value> {
     let mut body = Cow::Borrowed(body);

@@ -2,6 +2,7 @@
 
 pub(crate) mod agent;
 pub(crate) mod agents;
+pub(crate) mod application;
 pub(crate) mod audit;
 pub(crate) mod chaos;
 pub(crate) mod completions;
@@ -14,6 +15,7 @@ pub(crate) mod discovery;
 pub(crate) mod events;
 mod execute;
 pub(crate) mod explain;
+pub(crate) mod export;
 pub(crate) mod frameworks;
 pub(crate) mod job;
 mod leader_changes;

@@ -1,4 +1,4 @@
-//! The output of `regency service plan`, `regency job plan` and `regency service versions`.
+//! The output of the `plan` commands and of `regency service versions`.
 
 use anyhow::ensure;
 use regency_api::plan::{ChangePlan, FieldChange, VersionList};

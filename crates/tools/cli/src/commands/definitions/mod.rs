@@ -1,5 +1,6 @@
-//! Definition files of `regency service apply` and `regency job apply`, in JSON or YAML.
+//! Definition files of apps and jobs, in JSON or YAML.
 
+mod document;
 mod refusal;
 
 use std::io::Write as _;
@@ -9,23 +10,21 @@ use anyhow::{Context as _, ensure};
 use regency_definitions::fields::FieldWarning;
 use regency_telemetry::printable;
 
+pub(crate) use self::document::{DefinitionList, Document};
 pub(crate) use self::refusal::{ApiRefusal, RequestSource, readable_error};
 
 /// Maximum number of warnings that are printed; the others are counted.
 const WARNINGS_MAX: usize = 50;
 
-/// Reads a file, or standard input for `-`, and parses its text.
-pub(crate) fn read<T>(
-    file: &Path,
-    parse: impl FnOnce(&str) -> anyhow::Result<T>,
-) -> anyhow::Result<T> {
+/// Reads the documents of a file, or of standard input for `-`.
+pub(crate) fn read(file: &Path) -> anyhow::Result<Vec<Document>> {
     let source = if file == Path::new("-") {
         Path::new("/dev/stdin")
     } else {
         file
     };
     let text = regency_runtime::text::read_file(source).map_err(anyhow::Error::from);
-    text.and_then(|text| parse(&text))
+    text.and_then(|text| Document::parse_all(file, &text))
         .with_context(|| file.display().to_string())
 }
 

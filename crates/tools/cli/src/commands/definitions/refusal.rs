@@ -1,13 +1,13 @@
 //! Readable errors from the refusals of the APIs of services and jobs, with the lines of the file that caused them.
 
 use std::fmt;
-use std::path::PathBuf;
 
-use regency_definitions::syntax::Node;
 use regency_operator::CallError;
 use regency_services::view::bodies::DeploymentId;
 use serde::Deserialize;
 use serde_json::Value;
+
+use super::Document;
 
 /// The body of an error response.
 #[derive(Debug, Deserialize)]
@@ -94,11 +94,12 @@ fn owner<'a>(request: &'a Value, path: &str) -> Option<&'a str> {
     id
 }
 
-/// The part of a file from which the body of a request was made.
+/// The parts of files from which the body of a request was made.
 #[derive(Debug, PartialEq)]
-pub(crate) struct RequestSource {
-    pub(crate) file: PathBuf,
-    pub(crate) root: Node,
+pub(crate) enum RequestSource {
+    One(Document),
+    /// One for each element of the body.
+    List(Vec<Document>),
 }
 
 impl RequestSource {
@@ -106,11 +107,17 @@ impl RequestSource {
     pub(crate) fn locate(&self, mut error: anyhow::Error) -> anyhow::Error {
         let refusal = error.downcast_mut::<ApiRefusal>();
         for field in refusal.into_iter().flat_map(|it| &mut it.details) {
-            field.location = self
-                .root
-                .line_of(steps(&field.path))
-                .map(|line| format!("{}:{line}", self.file.display()));
+            field.location = self.location(&field.path);
         }
         error
+    }
+
+    fn location(&self, path: &str) -> Option<String> {
+        let mut steps = steps(path);
+        let document = match self {
+            Self::One(document) => document,
+            Self::List(documents) => documents.get(steps.next()?.parse::<usize>().ok()?)?,
+        };
+        Some(document.location(steps))
     }
 }

@@ -2,13 +2,13 @@
 
 use std::path::PathBuf;
 
-use anyhow::ensure;
-use regency_definitions::fields::{FieldWarning, convert};
-use regency_definitions::syntax::{self, Member, Node};
+use anyhow::Context as _;
+use regency_definitions::fields::FieldWarning;
+use regency_definitions::syntax::{Member, Node};
 use regency_jobs::spec::schema::JOB;
-use serde_json::Value;
 
-use crate::commands::definitions::{self, RequestSource};
+use super::request::JobRequest;
+use crate::commands::definitions::{self, DefinitionList, Document, RequestSource};
 
 /// The file of `apply` and `plan`.
 #[derive(Debug, Clone, clap::Args)]
@@ -20,42 +20,52 @@ pub(crate) struct JobFileFlags {
     ignore_unknown_fields: bool,
 }
 
-/// Returns the body of the request. Unknown fields are errors in JSON too, as in Metronome.
-pub(super) fn read(flags: &JobFileFlags) -> anyhow::Result<(Value, RequestSource)> {
-    let file = flags.file.clone();
-    let (mut nodes, mut jobs, remarks) = definitions::read(&file, parse)?;
-    definitions::report(
-        &file,
-        &remarks,
-        (!flags.ignore_unknown_fields).then_some("add --ignore-unknown-fields"),
-    )?;
-    ensure!(
-        !jobs.is_empty(),
-        "{} defines no job; expected a job with \"id\" and \"run\", or a list of them",
-        file.display()
-    );
-    // Errors then name the fields of the file, without an index in front.
-    let (body, root) = match jobs.len() {
-        1 => (jobs.remove(0), nodes.remove(0)),
-        _ => (jobs.into(), Node::List(nodes)),
-    };
-    Ok((body, RequestSource { file, root }))
+/// Unknown fields are errors in JSON too, as in Metronome.
+pub(super) fn read(flags: &JobFileFlags) -> anyhow::Result<JobRequest> {
+    let mut jobs = JobDefinitions::default();
+    let mut warnings = Vec::new();
+    for document in definitions::read(&flags.file)? {
+        jobs.add(document, &mut warnings);
+    }
+    let advice = (!flags.ignore_unknown_fields).then_some("add --ignore-unknown-fields");
+    definitions::report(&flags.file, &warnings, advice)?;
+    jobs.into_request().with_context(|| {
+        format!(
+            "{} defines no job; expected a job with \"id\" and \"run\", or a list of them",
+            flags.file.display()
+        )
+    })
 }
 
-fn parse(text: &str) -> anyhow::Result<(Vec<Node>, Vec<Value>, Vec<FieldWarning>)> {
-    let (mut nodes, mut remarks) = (Vec::new(), Vec::new());
-    for document in syntax::parse(text)? {
-        match document {
-            Node::Scalar(Value::Null, _) => {}
-            Node::List(items) => nodes.extend(items),
-            _ => nodes.push(unwrap_form(document)),
+/// The jobs of any number of documents.
+#[derive(Debug, Default)]
+pub(crate) struct JobDefinitions(DefinitionList);
+
+impl JobDefinitions {
+    /// Whether a document has a field that only jobs have.
+    pub(crate) fn is_job(document: &Document) -> bool {
+        document.has_any(&["run", "schedules", "job"])
+    }
+
+    pub(crate) fn add(&mut self, mut document: Document, warnings: &mut Vec<FieldWarning>) {
+        document.node = unwrap_form(document.node);
+        for job in document.into_elements() {
+            self.0.push(job, &JOB, warnings);
         }
     }
-    let jobs = nodes
-        .iter()
-        .map(|it| convert(it, &JOB, "", &mut remarks))
-        .collect();
-    Ok((nodes, jobs, remarks))
+
+    /// `None` without a job.
+    pub(crate) fn into_request(self) -> Option<JobRequest> {
+        let Self(mut list) = self;
+        let (body, source) = if list.0.len() > 1 {
+            list.into_array()
+        } else {
+            // Errors then name the fields of the file, without an index in front.
+            let (job, document) = list.0.pop()?;
+            (job, RequestSource::One(document))
+        };
+        Some(JobRequest { body, source })
+    }
 }
 
 /// The form of the DC/OS web interface saves `{"job": …, "schedule": …}`.
@@ -80,20 +90,29 @@ fn unwrap_form(document: Node) -> Node {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::*;
+
+    fn parse(text: &str) -> (Value, Vec<FieldWarning>) {
+        let mut jobs = JobDefinitions::default();
+        let mut warnings = Vec::new();
+        for document in Document::parse_all("jobs".as_ref(), text).unwrap() {
+            jobs.add(document, &mut warnings);
+        }
+        (jobs.into_request().unwrap().body, warnings)
+    }
 
     #[test]
     fn documents_and_lists_become_one_list_with_values_as_they_were_typed() {
         let text = "id: a\nrun: {cmd: 'true', mem: 1Gi, env: {VERSION: 1.10}}\n---\n---\n- id: 7\n  dependencies: [a]\n";
-        let (_, jobs, remarks) = parse(text).unwrap();
+        let (jobs, remarks) = parse(text);
         let first =
             json!({"id": "a", "run": {"cmd": "true", "mem": 1024.0, "env": {"VERSION": "1.10"}}});
         assert_eq!(
             (jobs, remarks),
             (
-                vec![first, json!({"id": "7", "dependencies": ["a"]})],
+                json!([first, {"id": "7", "dependencies": ["a"]}]),
                 Vec::new()
             )
         );
@@ -101,7 +120,7 @@ mod tests {
 
     #[test]
     fn an_unknown_field_gets_its_line_and_a_suggestion() {
-        let (.., remarks) = parse("id: a\ncmd: x\nrun:\n  timeout: 5\n").unwrap();
+        let (.., remarks) = parse("id: a\ncmd: x\nrun:\n  timeout: 5\n");
         let texts: Vec<_> = remarks
             .iter()
             .map(|it| format!("{} {}", it.line, it.text))
@@ -120,6 +139,6 @@ mod tests {
         let text =
             "run: {timeoutSeconds: 1h 30M, retries: {delaySeconds: 500ms}, env: {waitSeconds: 1m}}";
         let run = json!({"timeoutSeconds": 5400.0, "retries": {"delaySeconds": 0.5}, "env": {"waitSeconds": "1m"}});
-        assert_eq!(parse(text).unwrap().1, [json!({"run": run})]);
+        assert_eq!(parse(text).0, json!({"run": run}));
     }
 }

@@ -6,9 +6,9 @@ mod file;
 mod follow;
 mod logs;
 mod report;
+mod request;
 mod schedules;
 
-use std::io::Write as _;
 use std::process::ExitCode;
 
 use regency_api::jobs::{LATEST, Submission, Workflow};
@@ -16,8 +16,10 @@ use regency_api::routes::ORPHAN_RUNS;
 use serde_json::json;
 
 use self::api::JobClient;
+pub(super) use self::file::JobDefinitions;
 use self::follow::FollowOutput;
-pub(super) use self::report::time;
+pub(super) use self::report::{applied as describe_applied, time};
+pub(super) use self::request::JobRequest;
 use super::execute::{block_on_status, print};
 use super::request::below;
 use super::snapshot::release::send_until_complete;
@@ -255,30 +257,13 @@ async fn answer(command: JobCommand) -> anyhow::Result<()> {
             dry_run,
             common,
         } => {
-            let (jobs, source) = file::read(&file)?;
-            let applied = connect(&common)
-                .await?
-                .apply(&jobs, dry_run)
-                .await
-                .map_err(|error| source.locate(error))?;
-            schedules::explain(&jobs, &applied)?;
-            print_warnings(&applied)?;
+            let request = file::read(&file)?;
+            let applied = request.send(&common.masters, dry_run).await?;
+            request.explain(&applied)?;
             show(&common, &applied, || report::applied(&applied, dry_run))
         }
         JobCommand::Plan { file, common } => {
-            let (jobs, source) = file::read(&file)?;
-            let applied = connect(&common)
-                .await?
-                .plan(&jobs)
-                .await
-                .map_err(|error| source.locate(error))?;
-            schedules::explain(&jobs, &applied)?;
-            print_warnings(&applied)?;
-            anyhow::ensure!(
-                !applied.plan.is_empty() || applied.jobs.iter().all(|it| it.change == "unchanged"),
-                "the leader makes no plans; upgrade the masters"
-            );
-            super::plan::show(&common, &applied.plan)
+            super::plan::show(&common, &file::read(&file)?.plan(&common.masters).await?)
         }
         JobCommand::Backfill(flags) => backfill::run(flags).await,
         JobCommand::Pause { job, common } => {
@@ -404,18 +389,4 @@ fn show(
     } else {
         text()
     })
-}
-
-fn print_warnings(applied: &regency_api::jobs::Applied) -> std::io::Result<()> {
-    for job in &applied.jobs {
-        for warning in &job.warnings {
-            writeln!(
-                std::io::stderr(),
-                "warning: {}: {}",
-                job.id,
-                regency_telemetry::printable(warning)
-            )?;
-        }
-    }
-    Ok(())
 }

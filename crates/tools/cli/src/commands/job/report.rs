@@ -91,7 +91,7 @@ pub(super) fn progress(run: &Run) -> String {
     [vec![state], details(run)].concat().join("; ")
 }
 
-pub(super) fn applied(applied: &Applied, is_dry_run: bool) -> String {
+pub(crate) fn applied(applied: &Applied, is_dry_run: bool) -> String {
     let lines = applied.jobs.iter().map(|job| {
         let verb = if is_dry_run { "would be " } else { "" };
         format!("{}: {verb}{}{}", job.id, job.change, outlook(job))

@@ -30,7 +30,7 @@ const ID_ESCAPES: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove
 
 /// A request that starts a deployment.
 #[derive(Debug, PartialEq)]
-pub(super) struct DeploymentRequest {
+pub(crate) struct DeploymentRequest {
     method: Method,
     path: String,
     body: Value,
@@ -116,7 +116,7 @@ impl DeploymentRequest {
 }
 
 /// Whether an app has this id, or lies in a group that has it.
-fn is_within(app: &str, id: &str) -> bool {
+pub(crate) fn is_within(app: &str, id: &str) -> bool {
     let mut parts = app.split('/').filter(|part| !part.is_empty());
     id.split('/')
         .filter(|part| !part.is_empty())

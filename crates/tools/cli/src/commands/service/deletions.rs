@@ -14,7 +14,7 @@ const LISTED_MAX: usize = 20;
 
 /// Fails if a change would be refused. Prints the volumes that are concerned and the apps that go beside `named_app`, and
 /// asks before data is destroyed, or a command for one app deletes another.
-pub(super) async fn confirm(
+pub(crate) async fn confirm(
     changes: &[DeploymentRequest],
     named_app: Option<&str>,
     flags: &DeployFlags,

@@ -34,7 +34,7 @@ pub(crate) struct DeployFlags {
     timeout: Duration,
 
     #[command(flatten)]
-    pub(super) common: QueryFlags,
+    pub(crate) common: QueryFlags,
 }
 
 pub(super) async fn rollback(
@@ -126,38 +126,51 @@ pub(super) async fn deploy(
     flags: &DeployFlags,
     outcome: &str,
 ) -> anyhow::Result<()> {
-    let api = MarathonClient::connect(&flags.common.masters).await?;
-    await_all(
-        &api,
-        &start_all(&api, changes, flags).await?,
-        flags,
-        outcome,
-    )
+    let started = start_all(changes, flags).await?;
+    await_all(&started, flags, outcome, |deployment| {
+        print(serde_json::to_string(deployment)?)
+    })
     .await
 }
 
-async fn start_all<'a>(
-    api: &MarathonClient,
+/// Deployments with the requests that started them.
+pub(crate) struct StartedDeployments<'a> {
+    api: MarathonClient,
+    started: Vec<(&'a DeploymentRequest, DeploymentResult<'static>)>,
+}
+
+pub(crate) async fn start_all<'a>(
     changes: &'a [DeploymentRequest],
     flags: &DeployFlags,
-) -> anyhow::Result<Vec<(&'a DeploymentRequest, DeploymentResult<'static>)>> {
+) -> anyhow::Result<StartedDeployments<'a>> {
+    let api = MarathonClient::connect(&flags.common.masters).await?;
     let mut started = Vec::new();
     for change in changes {
-        let mut result = api.change(change, flags.force).await?;
+        let mut result =
+            api.change(change, flags.force)
+                .await
+                .map_err(|error| match started.len() {
+                    0 => error,
+                    n_started => error.context(format!(
+                        "only {n_started} of {} deployments have started",
+                        changes.len()
+                    )),
+                })?;
         result.warnings.take_if(|warnings| warnings.is_empty());
         for warning in result.warnings.iter().flatten() {
             writeln!(std::io::stderr(), "warning: {}", printable(warning))?;
         }
         started.push((change, result));
     }
-    Ok(started)
+    Ok(StartedDeployments { api, started })
 }
 
-async fn await_all(
-    api: &MarathonClient,
-    started: &[(&DeploymentRequest, DeploymentResult<'static>)],
+/// Prints the outcome of each; with `--json`, it calls `report` instead.
+pub(crate) async fn await_all(
+    StartedDeployments { api, started }: &StartedDeployments<'_>,
     flags: &DeployFlags,
     outcome: &str,
+    mut report: impl FnMut(&DeploymentResult<'_>) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
     let deadline = tokio::time::Instant::now().checked_add(flags.timeout);
     for (change, begun) in started {
@@ -192,7 +205,7 @@ async fn await_all(
             .map(|it| format!(", version {it}"))
             .unwrap_or_default();
         match (flags.common.json, flags.detach) {
-            (true, _) => print(serde_json::to_string(&begun)?),
+            (true, _) => report(begun),
             (false, true) => print(format!("deployment {id} started{version}")),
             (false, false) => print(format!("{outcome}{version}")),
         }?;

@@ -4,13 +4,17 @@ use std::path::PathBuf;
 
 use anyhow::{bail, ensure};
 use http::Method;
-use regency_definitions::fields::{FieldWarning, convert};
-use regency_definitions::syntax::{self, Node};
+use regency_definitions::fields::FieldWarning;
+use regency_definitions::syntax::Node;
 use regency_services::app::schema::{APP, GROUP};
 use serde_json::Value;
 
-use super::api::{DeploymentRequest, path};
-use crate::commands::definitions::{self, RequestSource};
+use super::api::{DeploymentRequest, is_within, path};
+use crate::commands::definitions::{self, DefinitionList, Document, RequestSource};
+
+const MISSING_ID: &str = "\"id\" is missing; expected an app, a list of apps, or a group";
+/// The fields of a group beside its members.
+const GROUP_SETTINGS: [&str; 3] = ["id", "dependencies", "enforceRole"];
 
 /// The file of `apply` and `plan`.
 #[derive(Debug, Clone, clap::Args)]
@@ -26,97 +30,154 @@ pub(crate) struct ServiceFileFlags {
     ignore_unknown_fields: bool,
 }
 
-#[derive(Debug, Default)]
-struct DefinitionFile {
-    /// One for all apps, and one for each group; with the node of its body.
-    changes: Vec<(DeploymentRequest, Node)>,
-    remarks: Vec<FieldWarning>,
-}
-
 /// Unknown fields are warnings by default: files are written for Marathon, which ignores them.
 pub(super) fn read(flags: &ServiceFileFlags) -> anyhow::Result<Vec<DeploymentRequest>> {
-    let (file, name) = (&flags.file, flags.file.display());
-    let contents = definitions::read(file, parse)?;
+    let mut services = ServiceDefinitions::default();
+    let mut warnings = Vec::new();
+    for document in definitions::read(&flags.file)? {
+        services.add(document, &mut warnings)?;
+    }
     definitions::report(
-        file,
-        &contents.remarks,
+        &flags.file,
+        &warnings,
         flags.strict.then_some("leave out --strict"),
     )?;
+    let requests = services.into_requests()?;
     ensure!(
-        !contents.changes.is_empty(),
-        "{name}: \"id\" is missing; expected an app, a list of apps, or a group"
+        !requests.is_empty(),
+        "{}: {MISSING_ID}",
+        flags.file.display()
     );
-    let located = contents.changes.into_iter().map(|(mut change, root)| {
-        change.replace_kept_fields();
-        change.source = Some(RequestSource {
-            file: file.clone(),
-            root,
-        });
-        change
-    });
-    Ok(located.collect())
+    Ok(requests)
 }
 
-fn parse(text: &str) -> anyhow::Result<DefinitionFile> {
-    let documents = syntax::parse(text)?;
-    let (mut contents, mut apps, mut is_list) = (DefinitionFile::default(), Vec::new(), false);
-    for document in &documents {
-        let remarks = &mut contents.remarks;
-        let has_id = document.get("id").is_some();
-        // What `GET /v2/apps` and `GET /v2/apps/ID` return.
-        let exported = match document {
-            Node::Object(members) if members.len() == 1 => {
-                document.get("apps").or(document.get("app"))
-            }
-            _ => None,
-        };
-        let document = exported.unwrap_or(document);
-        if let Node::List(items) = document {
-            apps.extend(
-                items
-                    .iter()
-                    .map(|it| (convert(it, &APP, "", remarks), it.clone())),
-            );
-            is_list = true;
-        } else if document.get("apps").or(document.get("groups")).is_some() {
-            // Without an id it is not the root group, which would delete all other apps.
+/// The apps and groups of any number of documents.
+#[derive(Debug, Default)]
+pub(crate) struct ServiceDefinitions {
+    groups: DefinitionList,
+    apps: DefinitionList,
+    /// Whether a document is a list, which may be empty.
+    has_list: bool,
+}
+
+impl ServiceDefinitions {
+    pub(crate) fn add(
+        &mut self,
+        mut document: Document,
+        warnings: &mut Vec<FieldWarning>,
+    ) -> anyhow::Result<()> {
+        // The responses of `GET /v2/apps` and `GET /v2/apps/ID`.
+        if let Node::Object(members) = &mut document.node
+            && matches!(&members[..], [only] if only.key == "apps" || only.key == "app")
+        {
+            document.node = members.remove(0).value;
+        }
+        if is_group(&document) {
+            self.groups.push(document, &GROUP, warnings);
+            return Ok(());
+        }
+        if matches!(document.node, Node::Scalar(Value::Null, _)) {
+            return Ok(());
+        }
+        self.has_list |= matches!(document.node, Node::List(_));
+        for app in document.into_elements() {
             ensure!(
-                has_id,
-                "\"id\" is missing; expected an app, a list of apps, or a group"
+                !is_pod(&app),
+                "{}: this is a pod, and its \"containers\" are not supported; define an app for each",
+                app.location(["containers"])
             );
-            let group = convert(document, &GROUP, "", remarks);
-            contents
-                .changes
-                .push((put("groups", group)?, document.clone()));
-        } else if !matches!(document, Node::Scalar(Value::Null, _)) {
-            apps.push((convert(document, &APP, "", remarks), document.clone()));
+            self.apps.push(app, &APP, warnings);
         }
+        Ok(())
     }
-    if is_list || apps.len() > 1 {
-        let (apps, nodes) = apps.into_iter().unzip();
-        let change = DeploymentRequest::new(Method::PUT, "/v2/apps".to_owned(), Value::Array(apps));
-        contents.changes.push((change, Node::List(nodes)));
-    } else if let Some((app, node)) = apps.pop() {
-        // Reporting an unknown `name` is more helpful than reporting a missing `id`.
-        match put("apps", app) {
-            Ok(change) => contents.changes.push((change, node)),
-            Err(error) if contents.remarks.is_empty() || !contents.changes.is_empty() => {
-                return Err(error);
+
+    /// Fails if one request would undo another: a group deletes the members that it does not list.
+    pub(crate) fn refuse_overlaps(&self) -> anyhow::Result<()> {
+        let groups = Vec::from_iter(with_ids(&self.groups));
+        for (id, document) in with_ids(&self.groups).chain(with_ids(&self.apps)) {
+            let enclosing = groups.iter().find(|(group_id, group)| {
+                !std::ptr::eq(document, *group)
+                    && is_within(id, group_id)
+                    && (group.has_any(&["apps", "groups"]) || is_within(group_id, id))
+            });
+            if let Some((group_id, group)) = enclosing {
+                bail!(
+                    "{}: '{id}' overlaps the group '{group_id}' of {}; define it only there",
+                    document.location(["id"]),
+                    group.location(["id"])
+                );
             }
-            Err(_) => {}
         }
+        Ok(())
     }
-    Ok(contents)
+
+    /// One request for each group, and one for all apps.
+    pub(crate) fn into_requests(self) -> anyhow::Result<Vec<DeploymentRequest>> {
+        let parts = self.into_parts()?.into_iter();
+        let requests = parts.map(|(path, body, source)| {
+            let mut request = DeploymentRequest::new(Method::PUT, path, body);
+            request.replace_kept_fields();
+            request.source = Some(source);
+            request
+        });
+        Ok(requests.collect())
+    }
+
+    /// The path, body and source of each request.
+    fn into_parts(mut self) -> anyhow::Result<Vec<(String, Value, RequestSource)>> {
+        let mut parts = Vec::new();
+        for (group, document) in self.groups.0 {
+            parts.push((
+                route("groups", &group, &document)?,
+                group,
+                RequestSource::One(document),
+            ));
+        }
+        if self.has_list || self.apps.0.len() > 1 {
+            let (apps, source) = self.apps.into_array();
+            parts.push(("/v2/apps".to_owned(), apps, source));
+        } else if let Some((app, document)) = self.apps.0.pop() {
+            parts.push((
+                route("apps", &app, &document)?,
+                app,
+                RequestSource::One(document),
+            ));
+        }
+        Ok(parts)
+    }
 }
 
-fn put(kind: &str, body: Value) -> anyhow::Result<DeploymentRequest> {
-    let path = match &body["id"] {
-        Value::Null => bail!("\"id\" is missing; expected an app, a list of apps, or a group"),
-        Value::String(id) if id.is_empty() => bail!("\"id\" is empty"),
-        Value::String(id) => path(kind, id),
-        other => bail!("\"id\" is {other}; expected text"),
+fn with_ids(list: &DefinitionList) -> impl Iterator<Item = (&str, &Document)> {
+    list.0
+        .iter()
+        .filter_map(|(body, document)| Some((body["id"].as_str()?, document)))
+}
+
+fn is_group(document: &Document) -> bool {
+    let Node::Object(members) = &document.node else {
+        return false;
     };
-    Ok(DeploymentRequest::new(Method::PUT, path, body))
+    let has_only_settings = members
+        .iter()
+        .all(|it| GROUP_SETTINGS.contains(&it.key.as_str()));
+    document.has_any(&["apps", "groups"])
+        || (has_only_settings && document.has_any(&["enforceRole"]))
+}
+
+fn is_pod(document: &Document) -> bool {
+    matches!(document.node.get("containers"), Some(Node::List(_)))
+        && !document.has_any(&["cmd", "args", "container"])
+}
+
+/// A group without an id is not the root group, which would delete all other apps.
+fn route(kind: &str, body: &Value, document: &Document) -> anyhow::Result<String> {
+    let location = document.location(["id"]);
+    match &body["id"] {
+        Value::Null => bail!("{location}: {MISSING_ID}"),
+        Value::String(id) if id.is_empty() => bail!("{location}: \"id\" is empty"),
+        Value::String(id) => Ok(path(kind, id)),
+        other => bail!("{location}: \"id\" is {other}; expected text"),
+    }
 }
 
 #[cfg(test)]
@@ -125,14 +186,24 @@ mod tests {
 
     use super::*;
 
-    fn changes(text: &str) -> Vec<DeploymentRequest> {
-        let contents = parse(text).unwrap();
-        assert_eq!(contents.remarks, []);
-        contents.changes.into_iter().map(|it| it.0).collect()
+    fn parse(text: &str) -> anyhow::Result<(ServiceDefinitions, Vec<FieldWarning>)> {
+        let mut services = ServiceDefinitions::default();
+        let mut warnings = Vec::new();
+        for document in Document::parse_all("f".as_ref(), text)? {
+            services.add(document, &mut warnings)?;
+        }
+        Ok((services, warnings))
     }
 
-    fn request(path: &str, body: Value) -> DeploymentRequest {
-        DeploymentRequest::new(Method::PUT, path.into(), body)
+    fn changes(text: &str) -> Vec<(String, Value)> {
+        let (services, warnings) = parse(text).unwrap();
+        assert_eq!(warnings, []);
+        let parts = services.into_parts().unwrap().into_iter();
+        parts.map(|(path, body, _)| (path, body)).collect()
+    }
+
+    fn request(path: &str, body: Value) -> (String, Value) {
+        (path.to_owned(), body)
     }
 
     #[test]
@@ -173,7 +244,7 @@ mod tests {
     #[test]
     fn each_field_without_effect_is_named_with_its_line() {
         let remarks = |text: &str| -> Vec<String> {
-            let remarks = parse(text).unwrap().remarks;
+            let remarks = parse(text).unwrap().1;
             remarks
                 .iter()
                 .map(|it| format!("{} {}", it.line, it.text))
@@ -201,9 +272,31 @@ mod tests {
             ("groups: []", "is missing"),
             (r#"{"id": "", "apps": []}"#, "is empty"),
         ] {
-            let error = parse(text).unwrap_err();
+            let error = parse(text).unwrap().0.into_requests().unwrap_err();
             assert!(error.to_string().contains(words), "{error}");
         }
-        assert!(parse(r#"{"id": "/", "apps": []}"#).is_ok());
+        assert_eq!(changes(r#"{"id": "/", "apps": []}"#)[0].0, "/v2/groups/");
+    }
+
+    #[test]
+    fn a_pod_is_refused_as_one() {
+        let error = parse("id: shop\ncontainers: [{name: web}]").unwrap_err();
+        assert!(
+            error.to_string().starts_with("f:2: this is a pod"),
+            "{error}"
+        );
+    }
+
+    #[test]
+    fn only_a_group_with_members_overlaps_what_lies_in_it() {
+        let overlap = |group: &str, other: &str| {
+            let (services, _) = parse(&format!("id: shop\n{group}\n---\n{other}")).unwrap();
+            services.refuse_overlaps().err().map(|it| it.to_string())
+        };
+        let expected = "f:4: '/shop/web' overlaps the group 'shop' of f:1; define it only there";
+        assert_eq!(overlap("apps: []", "id: /shop/web").unwrap(), expected);
+        assert_eq!(overlap("apps: []", "id: shop2/web"), None);
+        assert_eq!(overlap("enforceRole: true", "id: shop/web"), None);
+        assert!(overlap("enforceRole: true", "id: /shop\nenforceRole: false").is_some());
     }
 }

@@ -2,8 +2,8 @@
 
 mod api;
 mod autoscale;
-mod deletions;
-mod deploy;
+pub(super) mod deletions;
+pub(super) mod deploy;
 mod endpoints;
 mod explain;
 mod file;
@@ -18,11 +18,14 @@ use std::process::ExitCode;
 
 use anyhow::Context as _;
 use http::Method;
+use regency_api::plan::ChangePlan;
 use serde_json::{Value, json};
 
-use self::api::{DeploymentRequest, MarathonClient, app_path};
+pub(super) use self::api::{DeploymentRequest, is_within};
+use self::api::{MarathonClient, app_path};
 use self::deploy::{DeployFlags, deploy, rollback};
 pub(super) use self::explain::explain;
+pub(super) use self::file::ServiceDefinitions;
 use super::confirmation::ConfirmationFlags;
 use super::execute::{block_on, print};
 use super::tasks::logs;
@@ -300,8 +303,13 @@ pub(crate) fn run(command: ServiceCommand) -> anyhow::Result<ExitCode> {
     })
 }
 
-async fn show_plan(changes: &[DeploymentRequest], common: &QueryFlags) -> anyhow::Result<()> {
-    let (api, mut plans) = (MarathonClient::connect(&common.masters).await?, Vec::new());
+/// Returns what the requests would change, and prints which of their apps are locked.
+pub(super) async fn plans(
+    changes: &[DeploymentRequest],
+    masters: &ClusterFlags,
+) -> anyhow::Result<Vec<ChangePlan>> {
+    let api = MarathonClient::connect(masters).await?;
+    let mut plans = Vec::new();
     for change in changes {
         plans.extend(api.plan(change).await?);
     }
@@ -318,6 +326,11 @@ async fn show_plan(changes: &[DeploymentRequest], common: &QueryFlags) -> anyhow
             plan.id
         )?;
     }
+    Ok(plans)
+}
+
+async fn show_plan(changes: &[DeploymentRequest], common: &QueryFlags) -> anyhow::Result<()> {
+    let plans = plans(changes, &common.masters).await?;
     plan::show(common, &plans)?;
     if let ([change], [plan], false) = (changes, &plans[..], common.json)
         && let Some(number) = plan.version.filter(|_| change.is_for_one_app())

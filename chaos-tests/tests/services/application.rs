@@ -1,0 +1,137 @@
+//! Tests of `regency apply`, `regency plan` and `regency export`.
+
+use std::fs;
+
+use regency_chaos_tests::cluster::Cluster;
+use regency_chaos_tests::operator::{Operator, text};
+use serde_json::{Value, json};
+
+const MANUAL: &str = include_str!("../../../docs/applications.md");
+
+/// Fields that Marathon's routes hide, defaults that depend on other fields, and the settings of a group.
+const UNUSUAL_DEFINITIONS: &str = r#"
+id: team
+enforceRole: true
+dependencies: [/base]
+apps:
+  - id: db
+    cmd: "printf '\t\e[0m'"
+    instances: 0
+    container: {volumes: [{containerPath: data, mode: RW, persistent: {size: 1}}]}
+---
+id: base
+cmd: exec sleep 1000
+cpus: 0.1
+autoscale: {min: 1, max: 4, cpuPercent: 60}
+shutdownDelaySeconds: 0
+env: {VERSION: 1.10, DEBUG: no}
+---
+- {id: first, run: {cmd: 'true', retries: {count: 2}}, schedules: [{id: s, cron: 0 0 1 1 *, timezone: Asia/Tokyo}]}
+- {id: second, run: {cmd: 'true'}, dependencies: [first]}
+"#;
+
+/// A cluster, and a folder for definitions.
+struct Project {
+    cluster: Cluster,
+    folder: String,
+}
+
+impl Project {
+    async fn start() -> Self {
+        let cluster = Cluster::start(&["--masters=1", "--timing=wan", "--agents=1"]).await;
+        let folder = cluster.dir().join("project").display().to_string();
+        fs::create_dir(&folder).unwrap();
+        Self { cluster, folder }
+    }
+
+    fn write(&self, name: &str, content: &str) {
+        fs::write(format!("{}/{name}", self.folder), content).unwrap();
+    }
+
+    /// The standard output of a success, or the standard error of a failure.
+    async fn run(&self, command: &str, args: &[&str]) -> Result<String, String> {
+        let operator = Operator::for_masters([self.cluster.masters()[0].clone()]);
+        let output = operator.regency(command, args).await;
+        if output.status.success() {
+            Ok(text(&output.stdout))
+        } else {
+            Err(text(&output.stderr))
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_example_of_the_manual_is_exported_as_shown() {
+    let blocks = MANUAL.split("```yaml\n").skip(1);
+    let blocks = Vec::from_iter(blocks.map(|it| it.split_once("```").unwrap().0));
+    let project = Project::start().await;
+    project.write("shop.yaml", blocks[0]);
+    let plan = project.run("plan", &[&project.folder]).await.unwrap();
+    assert!(
+        plan.contains("/shop/web") && plan.contains("shop.report"),
+        "{plan}"
+    );
+    project.run("apply", &[&project.folder]).await.unwrap();
+    assert_eq!(project.run("export", &["shop"]).await.unwrap(), blocks[1]);
+    assert!(
+        project
+            .run("export", &["shop", "sho"])
+            .await
+            .unwrap_err()
+            .contains("'sho'")
+    );
+}
+
+#[tokio::test]
+async fn an_export_changes_nothing_and_fills_another_cluster_alike() {
+    let (original, copy) = tokio::join!(Project::start(), Project::start());
+    original.write("all.yaml", UNUSUAL_DEFINITIONS);
+    original.run("apply", &[&original.folder]).await.unwrap();
+    for format in [&[][..], &["--json"]] {
+        let export = original.run("export", format).await.unwrap();
+        for field in [
+            "enforceRole",
+            "autoscale",
+            "shutdownDelaySeconds",
+            "Asia/Tokyo",
+        ] {
+            assert!(export.contains(field), "{export}");
+        }
+        copy.write("export.yaml", &export);
+        assert_eq!(
+            original.run("plan", &[&copy.folder]).await.unwrap(),
+            "no changes\n"
+        );
+        let applied = copy.run("apply", &[&copy.folder, "--json"]).await.unwrap();
+        assert_eq!(
+            serde_json::from_str::<Value>(&applied).unwrap()["jobs"][1]["id"],
+            json!("second")
+        );
+        assert_eq!(copy.run("export", format).await.unwrap(), export);
+    }
+}
+
+#[tokio::test]
+async fn a_mistake_in_any_file_is_located_and_nothing_is_stored() {
+    let project = Project::start().await;
+    project.write("a.yaml", UNUSUAL_DEFINITIONS);
+    for mistake in [
+        "id: web\nmem: -1\ncmd: x",
+        "id: web\nmemory: 1\ncmd: x",
+        "cmd: x\nid: base",
+        "cmd: x\nid: team/web",
+        "id: group\napps: [{id: web}]",
+        "id: pod\ncontainers: []",
+        "id: job\nrun: {cmd: x, cpus: -1}",
+        "run: {cmd: x}\nid: first",
+    ] {
+        project.write("b.yml", mistake);
+        let error = project.run("apply", &[&project.folder]).await.unwrap_err();
+        assert!(error.contains("b.yml:2"), "{mistake}: {error}");
+        assert_eq!(
+            project.run("export", &[]).await.unwrap(),
+            "[]\n",
+            "{mistake}"
+        );
+    }
+}

@@ -1,0 +1,122 @@
+//! The `regency export` command, which prints the stored definitions of groups, apps and jobs.
+
+mod short_form;
+mod yaml;
+
+use std::io::Write as _;
+use std::process::ExitCode;
+
+use anyhow::ensure;
+use http::Method;
+use regency_api::jobs::{JobList, JobStatus};
+use regency_api::routes;
+use regency_operator::OperatorClient;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use self::short_form::UNRESERVED_ROLE;
+use super::execute::{block_on, print};
+use super::service::is_within;
+use super::{QueryFlags, request};
+
+/// With `condition` come the fields that Marathon lacks.
+const ALL_GROUPS: &str = "/v2/groups?embed=group.apps.condition";
+
+/// Flags of `regency export`.
+#[derive(Debug, Clone, clap::Args)]
+pub(crate) struct ExportFlags {
+    /// Ids of apps, groups or jobs; `shop` also selects `/shop/web` and `shop.report`. Without any, all that you may see.
+    #[arg(value_name = "ID", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    ids: Vec<String>,
+    #[command(flatten)]
+    common: QueryFlags,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Group {
+    id: String,
+    dependencies: Vec<String>,
+    #[serde(default)]
+    enforce_role: bool,
+    apps: Vec<Value>,
+    groups: Vec<Group>,
+}
+
+pub(crate) fn run(flags: &ExportFlags) -> anyhow::Result<ExitCode> {
+    block_on(async {
+        let client = flags.common.masters.client()?.with_all_members().await?;
+        let definitions = flags.fetch(&client).await?;
+        for selector in &flags.ids {
+            ensure!(
+                definitions
+                    .iter()
+                    .any(|it| is_selected_by(id(it), selector)),
+                "no app or job is at or below '{selector}'; see 'regency service list' and 'regency job list'"
+            );
+        }
+        if flags.common.json || definitions.is_empty() {
+            return print(serde_json::to_string_pretty(&definitions)?);
+        }
+        let documents: anyhow::Result<Vec<_>> = definitions.iter().map(yaml::document).collect();
+        Ok(std::io::stdout().write_all(documents?.join("---\n").as_bytes())?)
+    })
+}
+
+impl ExportFlags {
+    fn selects(&self, id: &str) -> bool {
+        self.ids.is_empty() || self.ids.iter().any(|selector| is_selected_by(id, selector))
+    }
+
+    async fn fetch(&self, client: &OperatorClient) -> anyhow::Result<Vec<Value>> {
+        let root = request::send(client, Method::GET, ALL_GROUPS, None).await?;
+        // For a caller who may not read the masters' flags, each role is written out.
+        let master = client.get("/flags").await.unwrap_or_default();
+        let is_unreserved = |flag: &str| master["flags"][flag] == UNRESERVED_ROLE;
+        let mut definitions = Vec::new();
+        self.add_group(root, is_unreserved("service_role"), &mut definitions)?;
+
+        let list: JobList = request::send(client, Method::GET, routes::JOBS, None).await?;
+        for job in list.jobs.iter().filter(|job| self.selects(&job.id)) {
+            let path = request::below(routes::JOBS, &job.id)?;
+            let status: JobStatus = request::send(client, Method::GET, &path, None).await?;
+            definitions.push(short_form::job(
+                &status.definition,
+                is_unreserved("job_role"),
+            ));
+        }
+        Ok(definitions)
+    }
+
+    /// A group's definition has no members, so that applying it deletes no app that is newer or hidden.
+    fn add_group(
+        &self,
+        group: Group,
+        may_omit_role: bool,
+        definitions: &mut Vec<Value>,
+    ) -> anyhow::Result<()> {
+        let may_omit_role = may_omit_role && !group.enforce_role;
+        if self.selects(&group.id) && (group.enforce_role || !group.dependencies.is_empty()) {
+            definitions.push(json!({"id": group.id, "dependencies": group.dependencies, "enforceRole": group.enforce_role}));
+        }
+        for app in group.apps.into_iter().filter(|app| self.selects(id(app))) {
+            definitions.push(short_form::app(app, may_omit_role)?);
+        }
+        for subgroup in group.groups {
+            self.add_group(subgroup, may_omit_role, definitions)?;
+        }
+        Ok(())
+    }
+}
+
+fn id(definition: &Value) -> &str {
+    definition["id"].as_str().unwrap_or_default()
+}
+
+/// The ids of apps and groups are paths. Those of jobs have dots in place of slashes.
+fn is_selected_by(id: &str, selector: &str) -> bool {
+    if id.starts_with('/') {
+        return is_within(id, selector);
+    }
+    is_within(&id.replace('.', "/"), &selector.replace('.', "/"))
+}

@@ -1,0 +1,148 @@
+//! A definition as a YAML document that reads back the same, and is safe for a terminal.
+
+use anyhow::Context as _;
+use regency_definitions::fields::convert;
+use regency_definitions::syntax;
+use regency_telemetry::printable_lines;
+use regency_workload::schema::Kind;
+use serde::{Serialize, Serializer};
+use serde_json::{Value, json};
+
+/// The other fields follow in alphabetical order.
+const LEADING_FIELDS: [&str; 10] = [
+    "id",
+    "name",
+    "description",
+    "cmd",
+    "args",
+    "instances",
+    "cpus",
+    "mem",
+    "disk",
+    "gpus",
+];
+
+/// The most readable style that keeps the values. Only within quotes do escapes of control characters read back.
+pub(super) fn document(definition: &Value) -> anyhow::Result<String> {
+    let ordered = Ordered(definition);
+    let blocks = serde_saphyr::ser_options! { folded_wrap_chars: usize::MAX / 2 };
+    let quotes = serde_saphyr::ser_options! { prefer_block_scalars: false };
+    let styles = [
+        serde_saphyr::to_string_with_options(&ordered, blocks)?,
+        serde_saphyr::to_string_with_options(&ordered, quotes)?,
+        ascii_json(&ordered)?,
+    ];
+    let expected = json!(ordered);
+    let mut styles = styles.into_iter();
+    styles
+        .find(|text| printable_lines(text) == *text && reads_as(text, &expected))
+        .with_context(|| format!("cannot write {} as YAML; use --json", definition["id"]))
+}
+
+/// JSON with the escapes of YAML (1.2.2, 5.7) for all but printable ASCII.
+fn ascii_json(definition: &Ordered<'_>) -> serde_json::Result<String> {
+    let text = serde_json::to_string_pretty(definition)?;
+    let escaped = text.chars().map(|character| match character {
+        ..='~' => character.to_string(),
+        _ => format!("\\U{:08x}", u32::from(character)),
+    });
+    // The comment keeps a file with only this document from being read as JSON.
+    Ok(format!(
+        "# With escapes, because of control characters.\n{}\n",
+        String::from_iter(escaped)
+    ))
+}
+
+fn reads_as(text: &str, expected: &Value) -> bool {
+    let documents = syntax::parse(text);
+    matches!(documents.as_deref(), Ok([node]) if convert(node, &Kind::Any, "", &mut Vec::new()) == *expected)
+}
+
+/// A value with the [`LEADING_FIELDS`] first, and whole numbers without a fraction.
+struct Ordered<'a>(&'a Value);
+
+impl Serialize for Ordered<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match self.0 {
+            Value::Array(items) => serializer.collect_seq(items.iter().map(Ordered)),
+            Value::Object(fields) => {
+                let mut fields =
+                    Vec::from_iter(fields.iter().map(|(key, value)| (key, Ordered(value))));
+                fields.sort_by_key(|(key, _)| {
+                    LEADING_FIELDS
+                        .iter()
+                        .position(|it| it == key)
+                        .unwrap_or(usize::MAX)
+                });
+                serializer.collect_map(fields)
+            }
+            Value::Number(number) => match number
+                .to_string()
+                .strip_suffix(".0")
+                .and_then(|it| it.parse().ok())
+            {
+                Some(whole) => serializer.serialize_i64(whole),
+                None => number.serialize(serializer),
+            },
+            scalar => scalar.serialize(serializer),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_id_comes_first_and_a_script_keeps_its_lines() {
+        let app = json!({"id": "/web", "backoffFactor": 1.5, "mem": 32.0, "cmd": "cd /\nls\n"});
+        assert_eq!(
+            document(&app).unwrap(),
+            "id: /web\ncmd: |\n  cd /\n  ls\nmem: 32\nbackoffFactor: 1.5\n"
+        );
+    }
+
+    #[test]
+    fn any_text_reads_back_as_a_key_and_as_a_value() {
+        let parts = [
+            "",
+            " ",
+            "\n",
+            "\t",
+            "\r",
+            "---",
+            "<<",
+            "~",
+            "null",
+            "1.10",
+            "0x1F",
+            "#",
+            ": ",
+            "'",
+            "\"",
+            "\\",
+            "*a",
+            "é",
+            "\u{1f600}",
+            "\0",
+            "\x1b[2J",
+            "\u{85}",
+            "\u{202e}",
+            "\u{2028}",
+            "\u{feff}",
+        ];
+        for first in parts {
+            for text in parts.map(|second| format!("{first}{second}")) {
+                let app = json!({"id": text, "labels": {&text: text}});
+                let written = document(&app).unwrap();
+                assert_eq!(printable_lines(&written), written);
+                let documents = syntax::parse(&format!("{written}---\nid: next")).unwrap();
+                assert_eq!(
+                    convert(&documents[0], &Kind::Any, "", &mut Vec::new()),
+                    app,
+                    "{written}"
+                );
+            }
+        }
+    }
+}
