@@ -61,7 +61,7 @@ impl Project {
 }
 
 #[tokio::test]
-async fn the_example_of_the_manual_is_exported_as_shown() {
+async fn the_example_of_the_manual_has_its_output() {
     let blocks = MANUAL.split("```yaml\n").skip(1);
     let blocks = Vec::from_iter(blocks.map(|it| it.split_once("```").unwrap().0));
     let project = Project::start().await;

@@ -804,6 +804,7 @@ pub(crate) fn state() -> State {
     running.kill = Some(PendingKill {
         grace: Some(DurationMs(3000)),
         command_seq: 10,
+        signal_at: None,
     });
     let staging = task(key(1, "t-2"), 8, TaskState::Staging);
     let mut lost = task(key(2, "t-3"), 6, TaskState::Unreachable);
