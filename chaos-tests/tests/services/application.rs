@@ -17,7 +17,7 @@ apps:
   - id: db
     cmd: "printf '\t\e[0m'"
     instances: 0
-    container: {volumes: [{containerPath: data, mode: RW, persistent: {size: 1}}]}
+    container: {type: MESOS, volumes: [{containerPath: data, mode: RW, persistent: {size: 1}}]}
 ---
 id: base
 cmd: exec sleep 1000

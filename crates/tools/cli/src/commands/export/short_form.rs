@@ -112,6 +112,7 @@ mod tests {
         let mut body = json!({"id": "/web", "cmd": "true", "labels": {"MARATHON_SINGLE_INSTANCE_APP": "true"}});
         assert_eq!(app(stored(&body), true).unwrap(), body);
         body["labels"] = json!({"tier": ""});
+        body["role"] = json!("shop");
         body["container"] = json!({"type": "MESOS", "volumes": [{"containerPath": "data", "mode": "RW", "persistent": {"size": 1}}]});
         body["unreachableStrategy"] = json!({"inactiveAfterSeconds": 0, "expungeAfterSeconds": 0});
         let short = app(stored(&body), true).unwrap();
