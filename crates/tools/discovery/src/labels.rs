@@ -8,7 +8,7 @@ use regency_routing::mangle;
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 
 /// RFC 1035, 2.3.4.
-const LABEL_BYTES_MAX: usize = 63;
+pub(crate) const LABEL_BYTES_MAX: usize = 63;
 /// With these three limits the name of an instance fits into the 253 bytes of a DNS name, in every domain.
 const DOTTED_NAME_BYTES_MAX: usize = 100;
 const FRAMEWORK_BYTES_MAX: usize = 100;

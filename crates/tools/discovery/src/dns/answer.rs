@@ -1,10 +1,10 @@
 //! The authoritative answer to a question about the zone.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use hickory_proto::ProtoError;
 use hickory_proto::op::ResponseCode;
-use hickory_proto::rr::rdata::{NS, SOA, SRV};
+use hickory_proto::rr::rdata::{NS, SOA};
 use hickory_proto::rr::{Name, RData, RecordType};
 use rand::Rng;
 use rand::seq::SliceRandom as _;
@@ -13,10 +13,6 @@ use super::response::Response;
 use crate::zone::{
     EXPIRE_SECONDS, MAILBOX, NAME_SERVER, REFRESH_SECONDS, RETRY_SECONDS, Service, Zone,
 };
-
-/// The defaults of Mesos-DNS.
-const SRV_PRIORITY: u16 = 0;
-const SRV_WEIGHT: u16 = 1;
 
 /// A question about a name at or below `apex`.
 pub(super) struct Question<'a> {
@@ -55,7 +51,7 @@ impl Question<'_> {
         }
         if response.header.counts.answers == 0 && !response.header.truncation {
             // It sets the time for which the absence is cached (RFC 2308, 3).
-            response.add_authority(&wire_name(self.apex)?, soa(zone, response.ttl)?)?;
+            response.add_authority(self.apex, soa(zone, response.ttl)?)?;
         }
         Ok(if records.exists {
             ResponseCode::NoError
@@ -74,18 +70,17 @@ fn add_services(
     zone: &Zone<'_>,
     response: &mut Response<'_>,
 ) -> Result<(), ProtoError> {
-    let mut targets = BTreeSet::new();
+    let mut targets = BTreeMap::new();
     for service in services {
         let target = service.target();
-        let record = SRV::new(SRV_PRIORITY, SRV_WEIGHT, service.port, wire_name(&target)?);
-        if !response.add_answer(RData::SRV(record))? {
+        let Some(offset) = response.add_service(service.port, &target)? else {
             return Ok(());
-        }
-        targets.insert(target);
+        };
+        targets.entry(target).or_insert(offset);
     }
-    for target in &targets {
+    for (target, offset) in &targets {
         let addresses = Vec::from_iter(zone.lookup(target).addresses.into_iter().map(RData::from));
-        if !response.add_additionals(&wire_name(target)?, &addresses)? {
+        if !response.add_additionals(target, *offset, &addresses)? {
             break;
         }
     }

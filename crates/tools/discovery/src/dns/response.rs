@@ -1,18 +1,27 @@
 //! The encoding of a DNS response, record by record until it is full.
 //!
 //! Hickory's `Message` needs all records beforehand, and marks a response as truncated if only additional records are
-//! missing, which RFC 2181, 9 advises against.
+//! missing, which RFC 2181, 9 advises against. Its search for names to compress is slow, and in an SRV
+//! response the place of each repeated name is known.
 
 use hickory_proto::ProtoError;
 use hickory_proto::op::{Edns, Header, HeaderCounts, Metadata, ResponseCode};
-use hickory_proto::rr::{DNSClass, Name, RData};
+use hickory_proto::rr::{DNSClass, RData, RecordType};
 use hickory_proto::serialize::binary::{BinEncodable as _, BinEncoder};
 
 use super::request::Request;
 use crate::flags::DnsFlags;
+use crate::labels::LABEL_BYTES_MAX;
+use crate::zone::NAME_BYTES_MAX;
 
-/// A pointer to the name of the question, which follows the header (RFC 1035, 4.1.4).
-const QUESTION_POINTER: u16 = 0xC00C;
+/// The name of the question follows the header.
+const QUESTION: WireName<'_> = WireName::Pointer(12);
+/// The bits that mark a pointer, and the largest offset that the others hold (RFC 1035, 4.1.4).
+const POINTER_BITS: u16 = 0xC000;
+const OFFSET_MAX: usize = 0x3FFF;
+/// The defaults of Mesos-DNS.
+const SRV_PRIORITY: u16 = 0;
+const SRV_WEIGHT: u16 = 1;
 /// The size of an EDNS record without options.
 const EDNS_BYTES: u16 = 11;
 
@@ -74,35 +83,78 @@ impl Response<'_> {
 
     /// Returns whether it fits; otherwise the response is marked as truncated.
     pub(super) fn add_answer(&mut self, data: RData) -> Result<bool, ProtoError> {
-        let fits = self.add(None, &[data])?;
-        self.header.counts.answers += u16::from(fits);
-        self.header.metadata.truncation |= !fits;
+        let fits = self.add(QUESTION, &[data])?;
+        self.count_answer(fits);
         Ok(fits)
     }
 
-    pub(super) fn add_authority(&mut self, name: &Name, data: RData) -> Result<(), ProtoError> {
-        let fits = self.add(Some(name), &[data])?;
+    /// Adds an SRV record as an answer. If it fits, returns the offset of its target.
+    pub(super) fn add_service(
+        &mut self,
+        port: u16,
+        target: &str,
+    ) -> Result<Option<usize>, ProtoError> {
+        let mut offset = 0;
+        let fits = self.emit_if_it_fits(|response| {
+            response.emit(QUESTION, RecordType::SRV, |encoder| {
+                encoder.emit_u16(SRV_PRIORITY)?;
+                encoder.emit_u16(SRV_WEIGHT)?;
+                encoder.emit_u16(port)?;
+                offset = encoder.offset();
+                // It must not be compressed (RFC 2782).
+                WireName::Labels(target).emit(encoder)
+            })
+        })?;
+        self.count_answer(fits);
+        Ok(fits.then_some(offset))
+    }
+
+    fn count_answer(&mut self, fits: bool) {
+        self.header.counts.answers += u16::from(fits);
+        self.header.metadata.truncation |= !fits;
+    }
+
+    pub(super) fn add_authority(&mut self, name: &str, data: RData) -> Result<(), ProtoError> {
+        let fits = self.add(WireName::Labels(name), &[data])?;
         self.header.counts.authorities += u16::from(fits);
         self.header.metadata.truncation |= !fits;
         Ok(())
     }
 
-    /// Adds all or none, since a client would take a part for the whole. Returns whether they fit.
+    /// Adds the records of the target at `offset`: all or none, since a client would take a part for the whole. Returns
+    /// whether they fit.
     pub(super) fn add_additionals(
         &mut self,
-        name: &Name,
+        target: &str,
+        offset: usize,
         records: &[RData],
     ) -> Result<bool, ProtoError> {
-        let fits = self.add(Some(name), records)?;
+        let name = match offset {
+            ..=OFFSET_MAX => WireName::Pointer(offset as u16),
+            _ => WireName::Labels(target),
+        };
+        let fits = self.add(name, records)?;
         if fits {
             self.header.counts.additionals += records.len() as u16;
         }
         Ok(fits)
     }
 
-    fn add(&mut self, name: Option<&Name>, records: &[RData]) -> Result<bool, ProtoError> {
+    fn add(&mut self, name: WireName<'_>, records: &[RData]) -> Result<bool, ProtoError> {
+        self.emit_if_it_fits(|response| {
+            let mut records = records.iter();
+            records.try_for_each(|data| {
+                response.emit(name, data.record_type(), |encoder| data.emit(encoder))
+            })
+        })
+    }
+
+    fn emit_if_it_fits(
+        &mut self,
+        emit: impl FnOnce(&mut Self) -> Result<(), ProtoError>,
+    ) -> Result<bool, ProtoError> {
         let start = self.encoder.offset();
-        match records.iter().try_for_each(|data| self.emit(name, data)) {
+        match emit(self) {
             Err(ProtoError::MaxBufferSizeExceeded(_)) => {
                 self.encoder.set_offset(start);
                 self.encoder.trim();
@@ -112,19 +164,45 @@ impl Response<'_> {
         }
     }
 
-    /// Without a name, the record has that of the question.
-    fn emit(&mut self, name: Option<&Name>, data: &RData) -> Result<(), ProtoError> {
+    fn emit(
+        &mut self,
+        name: WireName<'_>,
+        record_type: RecordType,
+        emit_data: impl FnOnce(&mut BinEncoder<'_>) -> Result<(), ProtoError>,
+    ) -> Result<(), ProtoError> {
         let encoder = &mut self.encoder;
-        match name {
-            Some(name) => name.emit(encoder)?,
-            None => encoder.emit_u16(QUESTION_POINTER)?,
-        }
-        data.record_type().emit(encoder)?;
+        name.emit(encoder)?;
+        record_type.emit(encoder)?;
         DNSClass::IN.emit(encoder)?;
         encoder.emit_u32(self.ttl)?;
         let length_place = encoder.place::<u16>()?;
-        data.emit(encoder)?;
+        emit_data(encoder)?;
         let length = encoder.len_since_place(&length_place);
         length_place.replace(encoder, length as u16)
+    }
+}
+
+/// A name in a response.
+#[derive(Clone, Copy)]
+enum WireName<'a> {
+    /// The offset of its first occurrence.
+    Pointer(u16),
+    /// Its text, without the last dot.
+    Labels(&'a str),
+}
+
+impl WireName<'_> {
+    fn emit(self, encoder: &mut BinEncoder<'_>) -> Result<(), ProtoError> {
+        let name = match self {
+            Self::Pointer(offset) => return encoder.emit_u16(POINTER_BITS | offset),
+            Self::Labels(name) => name,
+        };
+        for label in name.split('.') {
+            if name.len() > NAME_BYTES_MAX || !(1..=LABEL_BYTES_MAX).contains(&label.len()) {
+                return Err(format!("invalid name {name}").into());
+            }
+            encoder.emit_character_data(label)?;
+        }
+        encoder.emit(0)
     }
 }

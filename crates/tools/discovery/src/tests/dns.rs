@@ -66,6 +66,36 @@ async fn only_missing_answers_truncate_a_response_and_tcp_has_all_in_random_orde
 }
 
 #[tokio::test]
+async fn each_target_has_its_address_also_beyond_the_reach_of_pointers() {
+    let dir = tempdir().unwrap();
+    let endpoints = (1..=400)
+        .map(|port| endpoint(&port.to_string(), port))
+        .collect();
+    let (discovery, _) = TestDiscovery::with_list(
+        dir.path(),
+        EndpointList {
+            endpoints,
+            ..list(1)
+        },
+        "",
+    )
+    .await;
+    let response = discovery
+        .tcp(&query("_db-shop._tcp.marathon.mesos.", SRV))
+        .await;
+    let names = Vec::from_iter(
+        response
+            .additionals
+            .iter()
+            .map(|it| format!(" {}", it.name)),
+    );
+    assert_eq!([response.answers.len(), names.len()], [400, 400]);
+    for answer in response.answers.iter().map(ToString::to_string) {
+        assert!(names.iter().any(|name| answer.ends_with(name)), "{answer}");
+    }
+}
+
+#[tokio::test]
 async fn invalid_messages_are_rejected_or_ignored() {
     let dir = tempdir().unwrap();
     let (discovery, _) = TestDiscovery::with_list(dir.path(), list(1), "").await;

@@ -20,7 +20,7 @@ pub(crate) const MESOS: &str = "mesos";
 const DCOS: &str = "thisdcos.directory";
 const VIPS: &str = "marathon.l4lb.thisdcos.directory";
 /// Of a name as text (RFC 1035, 2.3.4). A URL can have a longer one.
-const NAME_BYTES_MAX: usize = 253;
+pub(crate) const NAME_BYTES_MAX: usize = 253;
 /// The fields of the SOA record, with the defaults of Mesos-DNS (`records/config.go`).
 pub(crate) const NAME_SERVER: &str = "ns1.mesos.";
 pub(crate) const MAILBOX: &str = "root.ns1.mesos.";
