@@ -13,6 +13,7 @@ from pathlib import Path
 import commits
 import forwarding
 import memory
+import memory_limit
 import propagation
 import queries
 import records
@@ -23,6 +24,7 @@ BENCHMARKS = {
     "queries": queries.run,
     "forwarding": forwarding.run,
     "memory": memory.run,
+    "memory-limit": memory_limit.run,
     "commits": commits.run,
 }
 PARTS = BENCHMARKS | {"records": records.run}

@@ -67,6 +67,7 @@ def cpu_seconds(pid: int) -> float:
 class Testbed:
     def __init__(self, binary: Path, directory: Path, stack: ExitStack) -> None:
         self.binary = binary
+        self.discovery_program: list[Word] = [binary]
         self.directory = directory
         self.stack = stack
         self.processes: dict[str, subprocess.Popen[bytes]] = {}
@@ -104,7 +105,7 @@ class Testbed:
 
     def start_discovery(self, masters: list[str]) -> None:
         flags = [f"--work-dir={self.directory / 'discovery'}", f"--dns-port={DNS_PORT}"]
-        self.spawn("discovery", self.binary, "discovery", "--masters", ",".join(masters), *flags)
+        self.spawn("discovery", *self.discovery_program, "discovery", "--masters", ",".join(masters), *flags)
         eventually(lambda: get(DISCOVERY, "/health"), PATIENCE)
 
     def leader(self) -> str:
