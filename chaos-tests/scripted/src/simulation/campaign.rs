@@ -245,6 +245,16 @@ mod tests {
     }
 
     #[test]
+    fn a_withdrawal_outlasts_an_inspection_and_ends_the_use_of_a_volume() {
+        for seed in [1_473, 1_738] {
+            assert_eq!(
+                Campaign::run(Profile::Discovery, seed..seed + 1).failures(0),
+                [""; 0]
+            );
+        }
+    }
+
+    #[test]
     fn the_same_seed_gives_the_same_history() {
         let profile = Profile::Mixed;
         (0..5).for_each(|seed| assert_eq!(trace(profile, seed), trace(profile, seed)));

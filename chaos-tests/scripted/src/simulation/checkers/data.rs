@@ -131,7 +131,10 @@ impl DataChecker {
         }
         self.last_tick = world.wall;
         let is_complete = users.iter().all(|(machine, it)| {
-            world.is_attached(machine) && it.is_serving() && it.updates.is_empty()
+            let is_withdrawn = world
+                .task(it)
+                .is_some_and(|task| task.signal_at().is_some());
+            world.is_attached(machine) && it.is_serving() && !is_withdrawn && it.updates.is_empty()
         }) && world
             .wanted(AppName::Db)
             .is_some_and(|it| it.instances == users.len());

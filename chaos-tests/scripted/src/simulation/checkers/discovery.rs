@@ -11,6 +11,7 @@ use regency_api::endpoints::{EndpointList, ItemKey};
 use regency_endpoints::Snapshot;
 use regency_types::WallTime;
 use regency_wire::v1::TaskInfo;
+use regency_workload::restore;
 
 use super::{Checker, Event, SignalCause, require};
 use crate::CheckResult;
@@ -108,6 +109,8 @@ impl DiscoveryChecker {
                 .iter()
                 .find(|it| it.task == process.spec.task.as_str())
             {
+                // Such masters refuse streams. They may be a copy for inspection, which does not know of a withdrawal.
+                _ if restore::awaits_agents(&world.masters.state) => {}
                 Some(endpoint) if endpoint.serving => {
                     self.last_listed.insert(process.pid, world.wall);
                 }
