@@ -66,7 +66,7 @@ fn meta_labels(
     let listed = labels.iter().filter(|(name, value)| {
         name.len().max(value.len()) <= LABEL_BYTES_MAX
             && !name.starts_with("regency.")
-            && !name.starts_with("traefik.")
+            && !regency_routing::is_route_label(name)
     });
     listed.map(move |(name, value)| {
         let name = name.replace(|character: char| !character.is_ascii_alphanumeric(), "_");

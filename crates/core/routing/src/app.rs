@@ -2,12 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use regency_api::endpoints::RouteBackend;
+
 use crate::claim::Claim;
 use crate::label::{Diagnostics, Label, limit_messages};
 use crate::port::LabelledPort;
 use crate::traefik::key::ObjectKey;
 use crate::traefik::labels::{self, is_traefik_key};
-use crate::traefik::object::Object;
+use crate::traefik::object::{Object, selector};
 use crate::vip::{self, VipLabel};
 use crate::{dns, marathon_lb};
 
@@ -33,6 +35,8 @@ pub struct AppRouting {
     pub(crate) vips: BTreeMap<VipLabel, String>,
     /// Invalid ones too: a typo does not release a name.
     pub(crate) objects: BTreeMap<ObjectKey, Object>,
+    /// Its valid routers, by what Traefik selects them by.
+    pub(crate) selectors: BTreeMap<String, ObjectKey>,
     pub(crate) diagnostics: Diagnostics,
 }
 
@@ -46,7 +50,12 @@ impl AppRouting {
         warn_of_misplaced_labels(app, &mut diagnostics);
         limit_messages(&mut diagnostics.warnings);
         limit_messages(&mut diagnostics.errors);
+        let selectors = objects
+            .iter()
+            .filter(|(_, object)| object.is_valid)
+            .filter_map(|(key, object)| Some((selector(key, &object.settings)?, key.clone())));
         Self {
+            selectors: selectors.collect(),
             dns_names: dns::app_names(app.id),
             vips,
             objects,
@@ -66,6 +75,45 @@ impl AppRouting {
         &self.diagnostics.warnings
     }
 
+    /// The old and the new position of a routed port that had no name. Instances of `earlier` are called at the new one.
+    #[must_use]
+    pub fn moved_port(&self, earlier: &Self) -> Option<(u16, u16)> {
+        let mut lost = earlier.backends_unlike(self);
+        let unnamed = lost.find(|port| port.port_name == port.port_index.to_string())?;
+        Some((
+            unnamed.port_index,
+            self.backends_unlike(earlier).next()?.port_index,
+        ))
+    }
+
+    /// Whether a routed port gets another scheme, with which the instances of `earlier` are called too.
+    #[must_use]
+    pub fn changes_scheme(&self, earlier: &Self) -> bool {
+        let mut changed = self
+            .backends()
+            .filter(|new| !earlier.backends().any(|old| old == *new));
+        changed.any(|new| {
+            earlier
+                .backends()
+                .any(|old| old.port_name == new.port_name && old.scheme != new.scheme)
+        })
+    }
+
+    fn backends(&self) -> impl Iterator<Item = &RouteBackend> {
+        self.objects
+            .values()
+            .filter_map(|object| object.backend.as_ref())
+    }
+
+    fn backends_unlike(&self, other: &Self) -> impl Iterator<Item = &RouteBackend> {
+        self.backends().filter(|own| {
+            !other
+                .backends()
+                .any(|it| it.port_name == own.port_name || it.port_index == own.port_index)
+        })
+    }
+
+    /// The names that have an owner.
     pub(crate) fn claims(&self) -> BTreeSet<Claim> {
         let dns_names = self.dns_names.iter().cloned().map(Claim::DnsName);
         let vips = self.vips.keys().map(|vip| Claim::Vip(vip.host.clone()));
@@ -83,11 +131,31 @@ impl AppRouting {
     }
 }
 
+/// Whether this is the key of a label of Traefik or marathon-lb, whose value may be a credential.
+#[must_use]
+pub fn is_route_label(key: &str) -> bool {
+    is_traefik_key(key) || key.starts_with(marathon_lb::PREFIX)
+}
+
+/// Whether two apps have equal labels of Traefik and marathon-lb.
+#[must_use]
+pub fn has_same_route_labels(
+    one: &BTreeMap<String, String>,
+    other: &BTreeMap<String, String>,
+) -> bool {
+    route_labels(one).eq(route_labels(other))
+}
+
 fn route_labels(labels: &BTreeMap<String, String>) -> impl Iterator<Item = Label<'_>> {
     labels
         .iter()
-        .filter(|(key, _)| is_traefik_key(key) || key.starts_with(marathon_lb::PREFIX))
+        .filter(|(key, _)| is_route_label(key))
         .map(|(key, value)| Label { key, value })
+}
+
+/// The name of an app in the Marathon provider of Traefik 2. Ids have no `_`, so that no two apps get the same.
+pub(crate) fn name_in_traefik(id: &str) -> String {
+    id.trim_matches('/').replace('/', "_")
 }
 
 fn read_objects(
@@ -110,8 +178,7 @@ fn read_objects(
         ));
         return BTreeMap::new();
     }
-    // The name in the Marathon provider of Traefik 2. Ids have no `_`, so that no two apps get the same.
-    let app_name = app.id.trim_matches('/').replace('/', "_");
+    let app_name = name_in_traefik(app.id);
     let (traefik, haproxy): (Vec<_>, Vec<_>) =
         all.into_iter().partition(|label| is_traefik_key(label.key));
     let mut drafts = labels::read(&app_name, &traefik, diagnostics);

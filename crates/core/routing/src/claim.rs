@@ -14,6 +14,8 @@ pub(crate) enum Claim {
     Vip(VipHost),
     Host(String),
     Object(ObjectKey),
+    /// All that Traefik selects a router by. It is never withheld, and serves to find routers that tie.
+    Selector(String),
 }
 
 impl Claim {
@@ -29,6 +31,7 @@ impl Claim {
             Self::Vip(host) => format!("vip:{host}"),
             Self::Host(host) => format!("host:{host}"),
             Self::Object(key) => format!("{}:{}", key.section(), key.name),
+            Self::Selector(selector) => format!("selector:{selector}"),
         }
     }
 
@@ -58,6 +61,7 @@ impl fmt::Display for Claim {
             Self::Vip(host) => write!(formatter, "VIP {}", quote(&host.to_string())),
             Self::Host(host) => write!(formatter, "host {}", quote(host)),
             Self::Object(key) => key.fmt(formatter),
+            Self::Selector(_) => formatter.write_str("rule"),
         }
     }
 }

@@ -14,7 +14,7 @@ const SECRET_KEYS: &[&str] = &[
 const SECRET_VALUES: &[&str] = &[":$", "{sha}", "header", "query"];
 
 /// A label of an app or port. It is displayed escaped, shortened, and without a value that may be secret.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Label<'a> {
     pub(crate) key: &'a str,
     pub(crate) value: &'a str,

@@ -17,7 +17,7 @@ mod tests;
 mod traefik;
 mod vip;
 
-pub use app::{AppRouting, LabelledApp};
+pub use app::{AppRouting, LabelledApp, has_same_route_labels, is_route_label};
 pub use dns::mangle;
 pub use port::LabelledPort;
 pub use publication::Publication;

@@ -1,9 +1,9 @@
 //! The translation of marathon-lb's labels to routers, services and middlewares.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU16;
 
-use crate::dns::literal_host;
+use crate::dns::{is_word, literal_host};
 use crate::error::LabelError;
 use crate::label::{Diagnostics, Label};
 use crate::port::LabelledPort;
@@ -13,6 +13,8 @@ use crate::traefik::key::{ObjectKey, ObjectKind, Protocol};
 pub(crate) const PREFIX: &str = "HAPROXY_";
 /// The groups that get Traefik's default entry points. Any other may be private, and names its entry point.
 const PUBLIC_GROUPS: [&str; 2] = ["external", "*"];
+/// Above the priority of any virtual host without a path.
+const PATH_PRIORITY: usize = 1_000;
 
 /// An invalid label, for which its port gets no route.
 type Rejection<'a> = (Label<'a>, LabelError);
@@ -24,6 +26,7 @@ pub(crate) fn read<'a>(
     diagnostics: &mut Diagnostics,
 ) -> Drafts<'a> {
     let mut group = None;
+    let mut pool_name = app_name.to_owned();
     let mut options_by_port: BTreeMap<usize, BTreeMap<&str, Label<'a>>> = BTreeMap::new();
     for &label in labels {
         match split_key(label.key) {
@@ -35,6 +38,16 @@ pub(crate) fn read<'a>(
             }
             Some((index, _)) => diagnostics.ignore(label, format!("the app has no port {index}")),
             None if label.key == "HAPROXY_GROUP" => group = Some(label),
+            // The two apps of a blue-green deployment share their objects, and so pool their instances.
+            None if label.key == "HAPROXY_DEPLOYMENT_GROUP" => {
+                let name = label.value.trim().trim_matches('/').replace('/', "_");
+                if name.split('.').all(is_word) {
+                    pool_name = name.to_ascii_lowercase() + "~group";
+                } else {
+                    diagnostics
+                        .ignore(label, "expected letters, digits, hyphens, dots and slashes");
+                }
+            }
             None => diagnostics.ignore(label, "it is not supported"),
         }
     }
@@ -45,8 +58,8 @@ pub(crate) fn read<'a>(
     }
     let mut drafts = Drafts::new();
     for (index, options) in options_by_port {
-        // No label can spell a name with `~`, so no other app can have taken it.
-        let name = format!("{app_name}~{index}");
+        // No label of Traefik can spell a name with `~`.
+        let name = format!("{pool_name}~{index}");
         let mut frontend = Frontend {
             name,
             index,
@@ -137,10 +150,7 @@ impl<'a> Frontend<'a> {
     ) -> Result<(), Rejection<'a>> {
         self.take_mode("http");
         self.add_service(Protocol::Http, vhost);
-        let rule = match self.take("PATH") {
-            Some(path) => format!("({}) && ({})", host_rule(vhost)?, path_rule(path)?),
-            None => host_rule(vhost)?,
-        };
+        let (rule, priority) = rule_with_priority(vhost, self.take("PATH"))?;
         let is_public = group
             .value
             .split(',')
@@ -156,6 +166,7 @@ impl<'a> Frontend<'a> {
         for (suffix, tls) in [("", "false"), ("~tls", "true")] {
             let router = self.draft(Protocol::Http, ObjectKind::Router, suffix, vhost);
             router.set(vhost, "rule", &rule);
+            router.set(vhost, "priority", &priority.to_string());
             router.set(vhost, "service", &service);
             router.set(vhost, "tls", tls);
             if !is_public {
@@ -249,25 +260,56 @@ fn is_true(label: Label<'_>) -> Result<bool, Rejection<'_>> {
     }
 }
 
-fn host_rule(label: Label<'_>) -> Result<String, Rejection<'_>> {
-    let matcher = |host: &str| Some(format!("Host(`{}`)", literal_host(host.trim())?));
-    let matchers: Option<Vec<String>> = label.value.split(',').map(matcher).collect();
-    let matchers = matchers.ok_or((
+/// By Traefik's default, the length of the rule, a list of hosts would take the paths of other apps.
+fn rule_with_priority<'a>(
+    vhost: Label<'a>,
+    path: Option<Label<'a>>,
+) -> Result<(String, usize), Rejection<'a>> {
+    let hosts = host_matchers(vhost)?;
+    let host_rule = hosts.join(" || ");
+    let Some(path) = path else {
+        return Ok((host_rule, hosts.iter().map(String::len).min().unwrap_or(0)));
+    };
+    let paths = path
+        .value
+        .split_whitespace()
+        .filter(|word| word.starts_with('/'));
+    let priority = PATH_PRIORITY + paths.map(str::len).max().unwrap_or(0);
+    Ok((format!("({host_rule}) && ({})", path_rule(path)?), priority))
+}
+
+/// Traefik compares hosts without their ports (`parseHost` in `pkg/middlewares/requestdecorator`).
+fn host_matchers(label: Label<'_>) -> Result<Vec<String>, Rejection<'_>> {
+    let without_port = |text: &str| {
+        let (host, port) = text.split_once(':')?;
+        literal_host(host).filter(|_| port.parse::<u16>().is_ok())
+    };
+    let hosts = label.value.split(',').map(str::trim);
+    let hosts: Option<BTreeSet<String>> = hosts
+        .map(|text| literal_host(text).or_else(|| without_port(text)))
+        .collect();
+    let hosts = hosts.ok_or((
         label,
         LabelError::Expected("host names, separated by commas"),
     ))?;
-    Ok(matchers.join(" || "))
+    Ok(hosts.iter().map(|host| format!("Host(`{host}`)")).collect())
 }
 
+/// The value holds the arguments of HAProxy's `path_beg`, whose flag `-i` ignores case.
 fn path_rule(label: Label<'_>) -> Result<String, Rejection<'_>> {
+    let mut words = label.value.split_whitespace().peekable();
+    let ignores_case = words.next_if_eq(&"-i").is_some();
     let matcher = |path: &str| {
-        let is_plain = path.starts_with('/') && !path.contains(['`', '{', '}']);
-        is_plain.then(|| format!("PathPrefix(`{path}`)"))
+        let is_plain = path.starts_with('/') && !path.contains(['`', '{', '}', '\\']);
+        is_plain.then(|| match ignores_case {
+            true => format!(r"PathRegexp(`(?i)^\Q{path}\E`)"),
+            false => format!("PathPrefix(`{path}`)"),
+        })
     };
-    let matchers: Option<Vec<String>> = label.value.split_whitespace().map(matcher).collect();
-    let matchers = matchers.ok_or((
+    let matchers: Option<Vec<String>> = words.map(matcher).collect();
+    let matchers = matchers.filter(|all| !all.is_empty()).ok_or((
         label,
-        LabelError::Expected("paths that begin with /, without backticks or braces"),
+        LabelError::Expected("paths that begin with /, without backticks, backslashes or braces"),
     ))?;
     Ok(matchers.join(" || "))
 }

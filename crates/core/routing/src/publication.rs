@@ -5,6 +5,7 @@ use std::sync::Arc;
 use regency_api::endpoints::RouteObject;
 use thiserror::Error;
 
+use crate::app::name_in_traefik;
 use crate::claim::Claim;
 use crate::label::limit_messages;
 use crate::registry::{NameRegistry, Registration};
@@ -85,18 +86,27 @@ impl NameRegistry {
                 Err(refusal) => problems.push(format!("a VIP is left out: {label}: {refusal}")),
             }
         }
-        for (key, object) in app
-            .routing
-            .objects
-            .iter()
-            .filter(|(_, object)| object.is_valid)
-        {
+        for (number, (key, object)) in app.routing.objects.iter().enumerate() {
             let mut resolver = Resolver {
                 registry: self,
                 is_unrestricted,
                 references: 0,
             };
-            match resolver.resolve(app, key) {
+            let source = object.is_valid.then(|| resolver.resolve(app, key));
+            if !matches!(source, Some(Ok(_)))
+                && let Some(barrier) = &object.barrier
+                && resolver
+                    .check_requirements(app, &barrier.requirements)
+                    .is_ok()
+            {
+                publication
+                    .routes
+                    .extend(barrier.routes(&name_in_traefik(&app.id), number));
+            }
+            let Some(source) = source else {
+                continue;
+            };
+            match source {
                 Ok(source) if source.id == app.id => publication.routes.push(object.route(key)),
                 Ok(source) => {
                     if key.kind == ObjectKind::Service {
@@ -110,9 +120,29 @@ impl NameRegistry {
                 Err(refusal) => problems.push(format!("{key} is left out: {refusal}")),
             }
         }
+        problems.extend(self.ties(app));
         limit_messages(&mut problems);
         publication.problems = [&app.routing.diagnostics.errors[..], &problems].concat();
         publication
+    }
+
+    /// The routers whose requests another app of the owner sends to another service. Traefik 3.7.1 was seen to choose
+    /// between them anew at each reload.
+    fn ties(&self, app: &Registration) -> impl Iterator<Item = String> {
+        app.routing.selectors.iter().filter_map(|(selector, key)| {
+            let claim = Claim::Selector(selector.clone());
+            let service = &app.claims.get(&claim)?.settings;
+            let rival = self
+                .definitions(&claim)
+                .filter(|terms| terms.owner == app.owner && terms.settings != *service)
+                .map(|terms| self.first_claimant(&claim, terms))
+                .find(|rival| rival.routing.selectors.get(selector) != Some(key))?;
+            Some(format!(
+                "{key} has the same rule as a router of the app {}, so either may get all requests; \
+                 give both the same service or HAPROXY_DEPLOYMENT_GROUP, or one a priority",
+                rival.id
+            ))
+        })
     }
 
     fn check_claim(&self, app: &Registration, claim: Claim) -> Result<(), Refusal> {

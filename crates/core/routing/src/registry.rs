@@ -42,7 +42,7 @@ pub(crate) struct Terms {
     /// The settings of the lowest rank are in force.
     pub(crate) rank: u64,
     pub(crate) owner: NameOwner,
-    /// Those of a valid router, service or middleware, as JSON.
+    /// Those of a valid router, service or middleware, as JSON; for a selector, the service of its router.
     pub(crate) settings: Option<String>,
 }
 
@@ -74,7 +74,8 @@ impl NameRegistry {
     ) {
         self.remove(app);
         let mut claims = BTreeMap::new();
-        for claim in routing.claims() {
+        let selectors = routing.selectors.keys().cloned().map(Claim::Selector);
+        for claim in routing.claims().into_iter().chain(selectors) {
             if withheld.contains(&claim.entry()) {
                 continue;
             }
@@ -214,9 +215,15 @@ impl NameRegistry {
 }
 
 fn settings(routing: &AppRouting, claim: &Claim) -> Option<String> {
-    let Claim::Object(key) = claim else {
-        return None;
-    };
-    let object = routing.objects.get(key)?;
-    object.is_valid.then(|| object.settings.to_string())
+    match claim {
+        Claim::Object(key) => {
+            let object = routing.objects.get(key)?;
+            object.is_valid.then(|| object.settings.to_string())
+        }
+        Claim::Selector(selector) => {
+            let router = routing.objects.get(routing.selectors.get(selector)?)?;
+            Some(router.settings["service"].to_string())
+        }
+        Claim::DnsName(_) | Claim::Vip(_) | Claim::Host(_) => None,
+    }
 }

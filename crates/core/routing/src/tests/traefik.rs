@@ -209,3 +209,62 @@ fn messages_hide_credentials() {
         assert!(!problems.contains("sesame"), "{problems}");
     }
 }
+
+#[test]
+fn a_reference_to_the_provider_that_labels_came_from_is_warned_of() {
+    let warnings = |provider| {
+        routing(
+            "/a",
+            &format!("R.a.rule=Host(`a`); R.a.middlewares=b, c@{provider}"),
+        )
+        .warnings()
+        .concat()
+    };
+    assert_contains(&warnings("marathon"), "remove `@marathon`");
+    assert_eq!(warnings("file"), "");
+}
+
+#[test]
+fn a_path_whose_router_is_left_out_is_closed_unless_another_app_serves_it() {
+    let routers = "R.site.rule=Host(`a`); R.admin.rule=Host(`a`) && PathPrefix(`/admin`)";
+    let closed = |cluster: &Cluster| {
+        let routers = cluster.routers().as_object().unwrap().clone();
+        routers
+            .into_iter()
+            .find(|(name, _)| name.ends_with("~closed"))
+    };
+    for fault in [
+        "R.admin.middleware=auth",
+        "R.admin.middlewares=auth; M.auth.basicauth.user=a:b",
+        "R.admin.middlewares=auth; M.auth.forwardauth.address=http://auth",
+    ] {
+        let mut cluster = Cluster::with_app(&format!("{routers}; {fault}"));
+        let (name, router) = closed(&cluster).unwrap();
+        assert_eq!(
+            router,
+            json!({"rule": "Host(`a`) && PathPrefix(`/admin`)", "service": name})
+        );
+        assert_eq!(cluster.balancer(&name), json!({"servers": []}));
+        cluster.apply(
+            "/stable",
+            "shop",
+            "R.other.rule=Host(`a`) && PathPrefix(`/admin`)",
+        );
+        cluster.apply(
+            "/stranger",
+            "bank",
+            "R.b.rule=Host(`a`) && Path(`/`); R.b.typo=1",
+        );
+        assert_eq!(closed(&cluster), None);
+    }
+}
+
+#[test]
+fn a_named_pattern_selects_the_syntax_of_traefik_2() {
+    let syntax = |matcher| {
+        Cluster::with_app(&format!("R.a.rule=Host(`a`) && {matcher}")).routers()["a"]["ruleSyntax"]
+            .clone()
+    };
+    assert_eq!(syntax("hostregexp(`{host:.+}`)"), "v2");
+    assert!(syntax("HostRegexp(`a{1,2}(?:b)`)").is_null());
+}

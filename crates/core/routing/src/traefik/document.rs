@@ -6,8 +6,9 @@ use std::net::SocketAddr;
 use regency_api::endpoints::{Endpoint, PublishedApp, RouteBackend, RouteObject};
 use serde_json::{Map, Value, json};
 
+use super::barrier::BARRIER_SUFFIX;
 use super::key::{ObjectKey, ObjectKind, Protocol};
-use super::object::SERVER_TEMPLATE;
+use super::object::{SERVER_TEMPLATE, selector};
 
 /// An object, joined from all apps that publish it.
 #[derive(Default)]
@@ -42,6 +43,7 @@ pub fn traefik_document<'a, E: Iterator<Item = &'a Endpoint>>(
         }
     }
     objects.retain(|_, object| !object.settings.is_empty());
+    remove_needless_barriers(&mut objects);
     let names: Vec<String> = objects
         .keys()
         .map(|key| document_name(key, &objects))
@@ -54,6 +56,21 @@ pub fn traefik_document<'a, E: Iterator<Item = &'a Endpoint>>(
         document[key.protocol.name()][key.kind.plural()][name] = object.settings.into();
     }
     document
+}
+
+/// A typo in a canary must not close the route that another app still publishes.
+fn remove_needless_barriers(objects: &mut BTreeMap<ObjectKey, MergedObject>) {
+    let is_barrier = |key: &ObjectKey| key.name.ends_with(BARRIER_SUFFIX);
+    if !objects.keys().any(is_barrier) {
+        return;
+    }
+    let selector_of =
+        |key: &ObjectKey, object: &MergedObject| selector(key, &object.settings.clone().into());
+    let routers = objects.iter().filter(|(key, _)| !is_barrier(key));
+    let served = BTreeSet::from_iter(routers.filter_map(|(key, object)| selector_of(key, object)));
+    objects.retain(|key, object| {
+        !is_barrier(key) || selector_of(key, object).is_none_or(|it| !served.contains(&it))
+    });
 }
 
 impl MergedObject {

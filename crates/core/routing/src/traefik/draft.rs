@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use regency_api::endpoints::RouteBackend;
 use serde_json::{Value, json};
 
+use super::barrier::Barrier;
 use super::field::{Field, Segment, nest, path};
 use super::key::{MAX_NAME_BYTES, ObjectKey, ObjectKind, Protocol};
 use super::object::{Object, Privilege, Requirements};
@@ -98,6 +99,11 @@ impl<'a> Draft<'a> {
             _ => None,
         };
         diagnostics.errors.append(&mut self.errors);
+        let http_rule = self
+            .settings
+            .get(&path("rule"))
+            .filter(|_| self.key.protocol == Protocol::Http);
+        let barrier = http_rule.and_then(|rule| Barrier::new(&settings, &rule.requirements));
         let requirements = self
             .settings
             .into_values()
@@ -109,6 +115,7 @@ impl<'a> Draft<'a> {
             requirements: requirements
                 .filter(|requirements| !requirements.is_empty())
                 .collect(),
+            barrier,
             server_template,
             backend,
         }

@@ -9,6 +9,8 @@ use crate::label::{Diagnostics, Label};
 
 const PREFIX: &str = "traefik.";
 const ENABLE: &str = "traefik.enable";
+/// The providers of Traefik from which labels are brought.
+const LABEL_PROVIDERS: [&str; 5] = ["consulcatalog", "docker", "marathon", "nomad", "swarm"];
 
 pub(crate) fn is_traefik_key(key: &str) -> bool {
     key.get(..PREFIX.len())
@@ -47,6 +49,7 @@ pub(crate) fn read<'a>(
     for &label in labels.iter().filter(|label| !is_enable(label)) {
         match (split_key(label.key), advice(label.key)) {
             (Ok((key, field)), _) => {
+                warn_of_former_provider(label, diagnostics);
                 Draft::get_or_insert(&mut drafts, key, label).set(label, field, label.value);
             }
             (Err(_), Some(advice)) => diagnostics.ignore(label, advice),
@@ -64,6 +67,19 @@ pub(crate) fn read<'a>(
         drafts.values_mut().for_each(Draft::invalidate);
     }
     drafts
+}
+
+fn warn_of_former_provider(label: Label<'_>, diagnostics: &mut Diagnostics) {
+    let mut references = label
+        .value
+        .split(',')
+        .filter_map(|item| item.trim().split_once('@'));
+    if let Some((_, provider)) = references.find(|(_, provider)| LABEL_PROVIDERS.contains(provider))
+    {
+        diagnostics.warnings.push(format!(
+            "{label}: the route works only if Traefik has that provider; for what the labels of apps define, remove `@{provider}`"
+        ));
+    }
 }
 
 /// The object and the field.

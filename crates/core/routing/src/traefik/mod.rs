@@ -3,6 +3,7 @@
 //! [`labels`] sorts labels into a [`draft`] for each object. A draft checks each [`field`] and [`value`] against the
 //! [`schema`], and becomes an [`object`]. Those that are published form the [`document`].
 
+pub(crate) mod barrier;
 pub(crate) mod document;
 pub(crate) mod draft;
 mod field;

@@ -5,7 +5,8 @@ use std::fmt;
 use regency_api::endpoints::{RouteBackend, RouteObject};
 use serde_json::{Value, json};
 
-use super::key::ObjectKey;
+use super::barrier::Barrier;
+use super::key::{ObjectKey, ObjectKind};
 
 /// The key in published settings for what each server of the app gets, such as a weight. Traefik never sees it.
 pub(super) const SERVER_TEMPLATE: &str = "server";
@@ -18,8 +19,18 @@ pub(crate) struct Object {
     /// What apps that share it must agree on.
     pub(crate) settings: Value,
     pub(crate) requirements: Vec<Requirements>,
+    pub(crate) barrier: Option<Barrier>,
     pub(super) server_template: Option<Value>,
-    pub(super) backend: Option<RouteBackend>,
+    pub(crate) backend: Option<RouteBackend>,
+}
+
+/// For a router, what Traefik selects it by.
+pub(crate) fn selector(key: &ObjectKey, settings: &Value) -> Option<String> {
+    (key.kind == ObjectKind::Router).then(|| {
+        let fields =
+            ["rule", "entryPoints", "priority", "parentRefs"].map(|field| &settings[field]);
+        json!([key.protocol.name(), fields, settings["tls"].is_object()]).to_string()
+    })
 }
 
 impl Object {
@@ -46,7 +57,7 @@ impl Object {
 }
 
 /// The conditions that one label sets for the publication of its object.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Requirements {
     /// As messages display it.
     pub(crate) label: String,

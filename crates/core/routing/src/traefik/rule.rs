@@ -6,6 +6,7 @@
 use thiserror::Error;
 
 use super::key::Protocol;
+use crate::dns::is_word;
 
 const MAX_DEPTH: usize = 16;
 
@@ -75,6 +76,12 @@ impl Rule {
     }
 }
 
+/// Whether a text has `{NAME:PATTERN}`, which syntax v3 would take literally.
+fn has_named_pattern(text: &str) -> bool {
+    let mut groups = text.split('{').skip(1);
+    groups.any(|group| group.split_once(':').is_some_and(|(name, _)| is_word(name)))
+}
+
 /// A recursive descent. Each step returns whether its expression matches only the hosts that it names.
 struct Parser<'a> {
     protocol: Protocol,
@@ -127,6 +134,8 @@ impl Parser<'_> {
         }
         self.require(")")?;
         self.rule.needs_v2 |= arguments.len() > max_arguments;
+        let has_templates = matches!(name, "HostRegexp" | "HostSNIRegexp" | "Path" | "PathPrefix");
+        self.rule.needs_v2 |= has_templates && arguments.iter().any(|it| has_named_pattern(it));
         let is_host = matches!(name, "Host" | "HostHeader" | "HostSNI");
         if is_host {
             self.rule.hosts.append(&mut arguments);

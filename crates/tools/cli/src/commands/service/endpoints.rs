@@ -31,8 +31,9 @@ fn report(list: &EndpointList) -> String {
     let names = names.map(|name| ["name".to_owned(), format!("{name}.marathon.mesos")]);
     let routes = list.apps.iter().flat_map(|app| &app.routes);
     let rules = routes.filter_map(|route| {
+        let is_closed = route.name.ends_with("~closed");
         Some([
-            "route".to_owned(),
+            if is_closed { "closed route" } else { "route" }.to_owned(),
             route.settings["rule"].as_str()?.to_owned(),
         ])
     });
