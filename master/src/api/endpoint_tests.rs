@@ -75,7 +75,7 @@ async fn a_job_is_warned_of_its_upstream_and_shares_the_port_with_an_app() {
 }
 
 #[tokio::test]
-async fn a_team_sees_only_its_endpoints_and_gains_no_route_when_an_administrator_scales() {
+async fn a_team_sees_only_its_endpoints_and_its_routes_have_the_rights_of_their_author() {
     let fixture = WorkloadMaster::start().await;
     let [bank, shop] = TEAMS;
     let app = json!({"cmd": "true", "user": shop, "role": shop, "labels": {"traefik.http.routers.all.rule": "PathPrefix(`/`)"}});
@@ -101,8 +101,22 @@ async fn a_team_sees_only_its_endpoints_and_gains_no_route_when_an_administrator
             "{team} {query}"
         );
     }
-    for (body, is_published) in [(json!({"instances": 2}), false), (app, true)] {
-        fixture.ok("PUT /v2/apps/web?force=true", body).await;
+    let mut enabled = app.clone();
+    enabled["labels"]["traefik.enable"] = json!("true");
+    let put = "PUT /v2/apps/web?force=true";
+    for (is_administrator, body, is_published) in [
+        (true, &json!({"instances": 2}), false),
+        (true, &app, false),
+        (true, &app, false),
+        (true, &enabled, true),
+        (false, &enabled, true),
+        (false, &app, false),
+    ] {
+        if is_administrator {
+            fixture.ok(put, body.clone()).await;
+        } else {
+            assert_eq!(fixture.master.send(&request(shop, put, body)).await.0, 200);
+        }
         let list = fixture.ok("GET /regency/endpoints", Value::Null).await;
         assert_eq!(
             list.to_string().contains("PathPrefix"),

@@ -1,6 +1,7 @@
 //! The part of apps in discovery: their names and routes, their upstreams, and what is wrong with these.
 
 mod names;
+mod port_changes;
 mod upstreams;
 
 use regency_api::problems::Problem;
@@ -24,6 +25,7 @@ impl Catalog {
         let mut warnings = self.upstream_faults(&definition.upstreams, "restart this app", rights);
         warnings.extend(publication.problems);
         warnings.extend_from_slice(definition.app.routing().warnings());
+        warnings.extend(self.port_change_warnings(definition));
         if !publication.routes.is_empty() && definition.app.shutdown_delay_seconds.is_none() {
             warnings.push("it has routes but no shutdownDelaySeconds, so requests may fail when an instance stops; set more than the proxy takes to notice, such as 10".to_owned());
         }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use regency_routing::{
     AppRouting, LabelledApp, LabelledPort, NameOwner, NameRegistry, Publication,
+    has_same_route_labels,
 };
 use serde::{Deserialize, Serialize};
 
@@ -17,7 +18,10 @@ use crate::{Catalog, Definition};
 pub(crate) struct NameGrant {
     /// The names that had another owner.
     pub(crate) withheld: BTreeSet<String>,
-    /// Whether ACLs let its author publish any route. Without ACLs that needs no grant.
+    /// The principal that wrote its routes under ACLs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) author: Option<String>,
+    /// Whether they let it publish any route. Without ACLs that needs no grant.
     pub(crate) may_route_all: bool,
 }
 
@@ -36,6 +40,15 @@ impl App {
             labels: &self.labels,
             ports: &ports.collect::<Vec<_>>(),
         })
+    }
+
+    /// Whether a grant for `other` would allow it nothing new. A service port may name an entry point of Traefik.
+    pub(crate) fn has_routes_of(&self, other: &Self) -> bool {
+        let service_ports =
+            |app: &Self| Vec::from_iter(app.ports().iter().map(|port| port.service));
+        has_same_route_labels(&self.labels, &other.labels)
+            && self.name_owner() == other.name_owner()
+            && service_ports(self).starts_with(&service_ports(other))
     }
 
     pub(crate) fn name_owner(&self) -> NameOwner {

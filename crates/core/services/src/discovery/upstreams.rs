@@ -111,7 +111,7 @@ impl Service {
 
 impl App {
     /// The labels of each, by its name or else its position.
-    fn tcp_ports(&self) -> BTreeMap<String, &Labels> {
+    pub(super) fn tcp_ports(&self) -> BTreeMap<String, &Labels> {
         let ports = self.ports().into_iter().enumerate();
         ports
             .filter(|(_, port)| port.protocols.contains(&"tcp"))

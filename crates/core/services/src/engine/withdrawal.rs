@@ -1,11 +1,11 @@
 //! The two halves of a kill in an app with `shutdownDelaySeconds`: the withdrawal, and later the signal.
 
 use regency_state::{ClaimChange, Transaction, Withdrawal};
-use regency_types::{TaskId, TaskState};
+use regency_types::{ClusterTime, DurationMs, TaskId, TaskState};
 use regency_workload::Call;
 
 use super::{Inputs, ROUND_MAX, Round};
-use crate::Catalog;
+use crate::{Catalog, Version};
 
 /// Replaces the kills and stops of such apps by withdrawals, and adds the signals that are due.
 pub(super) fn delay_kills(inputs: Inputs<'_>, round: &mut Round) {
@@ -36,11 +36,25 @@ pub(super) fn delay_kills(inputs: Inputs<'_>, round: &mut Round) {
     let due = catalog
         .withdrawn
         .iter()
-        .take_while(|(time, _)| *time <= inputs.now);
+        .filter(|(time, task)| *time <= inputs.now || is_cut_short(inputs, task, *time));
     round.calls.extend(
         due.take(ROUND_MAX)
             .map(|(_, task)| Call::Kill(task.clone())),
     );
+}
+
+/// Whether a later version has lowered the delay, and the lower one has passed since.
+fn is_cut_short(inputs: Inputs<'_>, task: &TaskId, signal_at: ClusterTime) -> bool {
+    let instance = inputs.catalog.instances.get(task);
+    let newest = instance.and_then(|it| inputs.catalog.definition(it.app()));
+    newest.is_some_and(|definition| {
+        let delay =
+            DurationMs::from_secs(definition.app.shutdown_delay_seconds.unwrap_or(0).into());
+        // The round's time may be older than the entry of the withdrawal.
+        let now = inputs.now.max(inputs.catalog.newest_state.now());
+        let Version(written) = definition.version;
+        now + delay < signal_at && written.0 + delay.0 <= inputs.wall.0
+    })
 }
 
 /// `None` also for an instance that does not run, and so is in no list.

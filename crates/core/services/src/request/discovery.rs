@@ -14,7 +14,6 @@ use crate::{Definition, Error, PathId, Version};
 impl Draft<'_> {
     /// Claims the names of an app that are free. Who only scales it or rolls it back lends its labels no rights.
     pub(super) fn grant_names(&mut self, app: &App, config: Version) -> Option<NameGrant> {
-        let rights = self.cx.rights;
         let service = self
             .catalog
             .service(&app.id)
@@ -42,11 +41,32 @@ impl Draft<'_> {
             || !self.names.publish(id, false).problems.is_empty();
         is_needed.then(|| NameGrant {
             withheld,
-            may_route_all: match earlier {
-                Some(version) => version.names.as_ref().is_some_and(|it| it.may_route_all),
-                None => rights.may_route_all(),
-            },
+            ..match earlier {
+                Some(version) => version.names.clone().unwrap_or_default(),
+                None => self.route_rights(app),
+            }
         })
+    }
+
+    /// Routes keep the rights of their author when another principal applies them unchanged, as from an export.
+    fn route_rights(&self, app: &App) -> NameGrant {
+        let rights = self.cx.rights;
+        let author = rights
+            .principal()
+            .filter(|_| rights.has_acls())
+            .map(str::to_owned);
+        let unchanged = self
+            .catalog
+            .definition(&app.id)
+            .filter(|it| app.has_routes_of(&it.app));
+        match unchanged.and_then(|it| it.names.as_ref()) {
+            Some(grant) if grant.author.is_some() && grant.author != author => grant.clone(),
+            _ => NameGrant {
+                author,
+                may_route_all: rights.may_route_all(),
+                ..NameGrant::default()
+            },
+        }
     }
 
     /// Gives the upstreams of all new definitions their ports. It comes last, since a target may be in the same request.

@@ -259,3 +259,54 @@ fn a_long_delay_causes_no_rollback_and_holds_up_no_replacement() {
         assert_eq!(cluster.tasks("web").len(), count);
     }
 }
+
+#[test]
+fn an_upgrade_that_moves_or_names_a_port_in_use_is_warned_of() {
+    let mut cluster = with_discovery();
+    let routed = |vhost: &str, ports: Value| {
+        app(
+            json!({"labels": {"HAPROXY_GROUP": "external", vhost: "db"}, "portDefinitions": ports, "shutdownDelaySeconds": 1}),
+        )
+    };
+    cluster.put("db", routed("HAPROXY_0_VHOST", json!([{}])));
+    cluster.put("web", app(json!({"upstreams": {"DB": "/db:0"}})));
+    cluster.settle();
+    cluster.put("db", routed("HAPROXY_0_VHOST", json!([{}, {}])));
+    assert_eq!(warnings(&cluster, "db"), "");
+    cluster.put("db", routed("HAPROXY_1_VHOST", json!([{}, {}])));
+    assert!(warnings(&cluster, "db").contains("from the unnamed port 0 to port 1"));
+    cluster.put("db", routed("HAPROXY_0_VHOST", json!([{"name": "pg"}])));
+    assert!(warnings(&cluster, "db").ends_with("the upstream /db:0"));
+}
+
+#[test]
+fn an_upgrade_that_changes_the_scheme_or_the_role_of_a_port_is_warned_of() {
+    let mut cluster = with_discovery();
+    let labels = |scheme| json!({"traefik.http.services.a.loadbalancer.server.scheme": scheme});
+    cluster.put("web", app(json!({"labels": labels("http"), "portDefinitions": [{"labels": {"VIP_0": "/web:80"}}]})));
+    cluster.settle();
+    cluster.put("web", json!({"labels": labels("https"), "role": "shop"}));
+    let text = warnings(&cluster, "web");
+    assert!(
+        text.contains("changes its scheme") && text.contains("its role changes"),
+        "{text}"
+    );
+}
+
+#[test]
+fn a_lower_delay_also_holds_for_an_instance_that_is_withdrawn_already() {
+    let mut cluster = with_discovery();
+    cluster.put("web", app(json!({"shutdownDelaySeconds": 3000})));
+    cluster.settle();
+    cluster.put("web", json!({"instances": 0}));
+    cluster.settle();
+    cluster.pass(60_000);
+    cluster.put("web", json!({"shutdownDelaySeconds": 10}));
+    for is_withdrawn in [true, false] {
+        cluster.pass(6_000);
+        assert_eq!(
+            cluster.state.tasks().any(|it| it.signal_at().is_some()),
+            is_withdrawn
+        );
+    }
+}

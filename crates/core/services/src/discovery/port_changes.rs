@@ -1,0 +1,65 @@
+//! The warnings of an upgrade that changes a port, its scheme or its role while it is in use.
+
+use std::collections::BTreeSet;
+
+use regency_workload::stable_ports::{PortTable, PortTarget};
+
+use crate::{Catalog, Definition};
+
+const NEW_SCHEME: &str = "a route changes its scheme, with which the old instances are called too; \
+                          to drop no request, serve it on a further port in an upgrade before";
+const NEW_ROLE: &str = "its role changes, so its VIPs lead only to new instances, and named ones may get other addresses";
+
+impl Catalog {
+    /// Compares a definition with the earlier ones that still have instances.
+    pub(super) fn port_change_warnings(&self, definition: &Definition) -> BTreeSet<String> {
+        let app = &definition.app;
+        let mut warnings = BTreeSet::new();
+        let Some(service) = self.service(&app.id) else {
+            return warnings;
+        };
+        let ports = app.tcp_ports();
+        let mut lost_ports = BTreeSet::new();
+        let mut configs = BTreeSet::from_iter(service.instances().map(|it| it.marks.config));
+        configs.remove(&definition.config);
+        for earlier in service.versions().filter(|it| configs.remove(&it.config)) {
+            let routing = app.routing();
+            let earlier_routing = earlier.app.routing();
+            if routing.changes_scheme(&earlier_routing) {
+                warnings.insert(NEW_SCHEME.to_owned());
+            }
+            if earlier.app.role != app.role && !self.publication(definition, false).vips.is_empty()
+            {
+                warnings.insert(NEW_ROLE.to_owned());
+            }
+            if let Some((old, new)) = routing.moved_port(&earlier_routing) {
+                warnings.insert(format!(
+                    "a route moves from the unnamed port {old} to port {new}, at which the old instances get its requests too; \
+                     to move a port, name it in an upgrade before"
+                ));
+            }
+            lost_ports.extend(
+                earlier
+                    .app
+                    .tcp_ports()
+                    .into_keys()
+                    .filter(|name| !ports.contains_key(name)),
+            );
+        }
+        if lost_ports.is_empty() {
+            return warnings;
+        }
+        for record in PortTable::read(&self.newest_state).records().values() {
+            if let PortTarget::App(target) = &record.target
+                && target.app == app.id.as_str()
+                && lost_ports.contains(&target.port_name)
+            {
+                warnings.insert(format!(
+                    "it no longer has the port '{1}', which cuts off all that still have the upstream {0}:{1}",
+                    target.app, target.port_name
+                ));
+            }
+        }
+        warnings
+    }
+}
