@@ -118,6 +118,7 @@ async fn a_mistake_in_any_file_is_located_and_nothing_is_stored() {
     for mistake in [
         "id: web\nmem: -1\ncmd: x",
         "id: web\nmemory: 1\ncmd: x",
+        "mem: 1\nid: web",
         "cmd: x\nid: base",
         "cmd: x\nid: team/web",
         "id: group\napps: [{id: web}]",

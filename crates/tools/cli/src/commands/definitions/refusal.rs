@@ -118,6 +118,8 @@ impl RequestSource {
             Self::One(document) => document,
             Self::List(documents) => documents.get(steps.next()?.parse::<usize>().ok()?)?,
         };
-        Some(document.location(steps))
+        // A mistake of the whole definition gets the line of its id.
+        let field = steps.next().unwrap_or("id");
+        Some(document.location([field].into_iter().chain(steps)))
     }
 }

@@ -269,7 +269,7 @@ impl MarathonClient {
         let parameters = format!(
             "{}&warnings={}",
             change.force_parameter(force),
-            change.source.is_some()
+            change.method == Method::PUT || change.is_undo()
         );
         let answer = self.send(change, &parameters).await?;
         DeploymentResult::deserialize(answer).context("the response names no deployment")
