@@ -52,7 +52,7 @@ pub(crate) fn beside<'a>(
     }
     let task = TaskDemand {
         role: &app.role,
-        amounts: [app.cpus, app.mem, app.disk, app.gpus.into()],
+        amounts: app.instance_amounts(),
         accepted_roles: &app.accepted_resource_roles,
         default_roles,
         constraints,

@@ -22,12 +22,16 @@
 //! | 14 | [`Command::AdoptAgent`], [`Command::PrepareInventory`], last statuses in [`Command::TakeInventory`]; in documents, holds, the volumes of instances, and orders to destroy volumes |
 //! | 15 | in documents, paused jobs, backfills, outputs and chosen indexes of runs, and schedules with a dialect |
 //! | 16 | withdrawals in [`Command::Transaction`]; in documents, stable ports, upstreams and shutdown delays |
+//! | 17 | in documents, config files, members of instances, `beforeDeploy`, `everyAgent`, canaries, and the progress of rollouts |
 
 use crate::command::{Command, LaunchSpec, Operation};
 use crate::model::AgentSpec;
 
 /// The highest level that this program supports.
-pub const FEATURE_LEVEL: u32 = 16;
+pub const FEATURE_LEVEL: u32 = 17;
+
+/// The level from which on apps have config files, members, `beforeDeploy`, `everyAgent` and canaries.
+pub const FEATURE_LEVEL_APPLICATIONS: u32 = 17;
 
 /// The level from which on apps and jobs have upstreams, and instances are withdrawn before their signal.
 pub const FEATURE_LEVEL_DISCOVERY: u32 = 16;

@@ -7,6 +7,7 @@ mod autoscale;
 mod check;
 mod container;
 mod legacy;
+mod members;
 mod port;
 mod read;
 pub mod schema;
@@ -20,7 +21,7 @@ use std::collections::BTreeMap;
 use regency_types::DurationMs;
 use regency_workload::framework;
 use regency_workload::template::{
-    Artifact, CommandTemplate, Environment, SecretSources, Upstreams,
+    Artifact, CommandTemplate, ConfigFile, Environment, SecretSources, Upstreams,
 };
 pub(crate) use regency_workload::template::{Containerizer, Labels, Network, NetworkMode};
 use schemars::JsonSchema;
@@ -29,6 +30,7 @@ use serde::{Deserialize, Serialize};
 pub use self::autoscale::Autoscale;
 pub(crate) use self::check::{Check, HealthCheck, IpProtocol, ReadinessCheck};
 pub(crate) use self::container::Container;
+pub use self::members::Member;
 use self::port::PortDefinition;
 pub use self::port::SERVICE_PORTS;
 pub use self::read::{Defaults, with_defaults};
@@ -93,6 +95,15 @@ pub struct App {
     /// Ports of other apps, as `APP:PORT`, which its tasks reach at `NAME_HOST` and `NAME_PORT`.
     #[serde(skip_serializing_if = "Upstreams::is_empty")]
     pub(crate) upstreams: Upstreams,
+    /// Config files of each instance.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub files: Vec<ConfigFile>,
+    /// Steps that run in order before each instance, and must succeed.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub init: Vec<Member>,
+    /// Programs that start before the main task and stop after it. The instance ends with any of them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub sidecars: Vec<Member>,
     /// Empty or `//cmd`; custom executors are refused.
     pub(crate) executor: String,
     /// Files to download into each sandbox.
@@ -163,6 +174,9 @@ impl Default for App {
             env: Environment::default(),
             secrets: SecretSources::default(),
             upstreams: Upstreams::default(),
+            files: Vec::new(),
+            init: Vec::new(),
+            sidecars: Vec::new(),
             executor: String::new(),
             fetch: Vec::new(),
             resource_limits: BTreeMap::new(),

@@ -201,7 +201,7 @@ impl Demand {
 
     fn amounts(&self) -> [Milli; 4] {
         let app = &self.definition.app;
-        let amounts = [app.cpus, app.mem, app.disk, app.gpus.into()];
+        let amounts = app.instance_amounts();
         amounts.map(|it| Milli::from_f64(it).unwrap_or(Milli::INPUT_MAX))
     }
 
