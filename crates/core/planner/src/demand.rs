@@ -15,6 +15,7 @@ use crate::cluster::ActiveRun;
 use crate::shape::Shape;
 
 const APP_PREFIX: &str = "app ";
+const FALLBACK_SUFFIX: &str = " (old version)";
 const STARTING_SUFFIX: &str = " (starting)";
 
 /// The app or run that room is for, in words for people. It is the key of a claim, and so a stored format.
@@ -26,6 +27,12 @@ impl Owner {
     #[must_use]
     pub fn app(id: &str) -> Self {
         Self(format!("{APP_PREFIX}{id}"))
+    }
+
+    /// The old version of the app with this id, which is kept at its count beside a new one.
+    #[must_use]
+    pub fn fallback(id: &str) -> Self {
+        Self(format!("{APP_PREFIX}{id}{FALLBACK_SUFFIX}"))
     }
 
     /// A run of a job.
@@ -66,7 +73,8 @@ impl Owner {
     /// The id of the app, if it is one.
     #[must_use]
     pub fn as_app(&self) -> Option<&str> {
-        self.0.strip_prefix(APP_PREFIX)
+        let id = self.0.strip_prefix(APP_PREFIX)?;
+        Some(id.strip_suffix(FALLBACK_SUFFIX).unwrap_or(id))
     }
 
     /// The ids of the run and of its job, if it is one.
@@ -133,6 +141,8 @@ pub struct Demand<'a> {
     pub batch_max: usize,
     /// Whether all of `count` start together or none does. One of them then needs a port.
     pub is_gang: bool,
+    /// Whether it is for an app on every agent, which launches out of turn.
+    pub is_for_every_agent: bool,
     /// Whether it may use the guarantees that other pools lend.
     pub borrows: bool,
     /// Whether attempts may be killed for it.
@@ -211,6 +221,17 @@ pub struct VolumeDemand<'a> {
     pub resources: &'a Resources,
 }
 
+/// The room of an app with `everyAgent` on an agent that the service engine has not seen yet.
+#[derive(Debug)]
+pub struct NewAgentDemand<'a> {
+    /// The role of the app.
+    pub role: &'a str,
+    /// The agent.
+    pub agent: &'a AgentId,
+    /// What its instance will take.
+    pub resources: Resources,
+}
+
 /// The input from the service engine.
 #[derive(Default)]
 pub struct AppDemands<'a> {
@@ -220,6 +241,8 @@ pub struct AppDemands<'a> {
     pub lanes: Vec<Lane<'a>>,
     /// The volumes to destroy.
     pub volumes: Vec<VolumeDemand<'a>>,
+    /// The room that no other work gets before the engine's next round.
+    pub new_agents: Vec<NewAgentDemand<'a>>,
     /// The state on which the engine has decided them. It knows no instance that ended later.
     pub decided_on: Option<&'a State>,
 }
@@ -229,6 +252,7 @@ impl<'a> AppDemands<'a> {
     pub(crate) fn needs_pass(&self, state: &'a State) -> bool {
         !self.lanes.is_empty()
             || !self.volumes.is_empty()
+            || !self.new_agents.is_empty()
             || self.unseen_ends(state).next().is_some()
     }
 

@@ -592,6 +592,7 @@ impl Site {
                 hosts: Some(&self.hosts),
                 lanes: lanes(true),
                 volumes: Vec::new(),
+                new_agents: Vec::new(),
                 decided_on: self.decided_on.as_ref(),
             }),
             runs: Some(RunDemands {

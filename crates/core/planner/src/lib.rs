@@ -16,7 +16,8 @@
 //!
 //! # One pass
 //!
-//! [`Planner::plan`] first gives restarting instances their kept room. Then the allocator says whose turn it is. An
+//! [`Planner::plan`] first gives restarting instances their kept room, and apps on every agent theirs.
+//! Then the allocator says whose turn it is. An
 //! outside framework is offered an agent. For a role with demands, the planner takes the first demand of its pool, and
 //! does the first of these that is possible:
 //!
@@ -69,13 +70,14 @@ pub use assignments::{Assignments, OwnedOffers, Stop};
 pub use cause::{Cause, Diagnosis, Rival, WaitingApp};
 pub use cluster::{ActiveRun, Cluster, Conditions, Node, NodeKind, PoolName};
 pub use demand::{
-    AppDemands, Bidder, Demand, Lane, Owner, Restart, RunDemands, Tender, Terms, VolumeDemand,
+    AppDemands, Bidder, Demand, Lane, NewAgentDemand, Owner, Restart, RunDemands, Tender, Terms,
+    VolumeDemand,
 };
 pub use loans::{Loans, PREEMPTIBLE_LABEL, reclaimable, wanted_pools};
 pub use pass::{Award, Plan};
 pub use planner::{Inputs, Planner};
 pub use preemption::Preemption;
-pub use shape::{Fit, IdleVolume, Shape, VolumeChoice, VolumeNeeds};
+pub use shape::{AgentSlot, Fit, IdleVolume, Shape, VolumeChoice, VolumeNeeds};
 pub use trial::{Obstacle, PendingTasks, Trial};
 
 #[cfg(test)]

@@ -245,6 +245,7 @@ impl<'a> Cluster<'a> {
             node.is_in_use
                 && (node.is_attached || access.is_awaiting)
                 && node.may_hold(&amounts, access.horizon)
+                && (access.horizon != Horizon::Now || shape.has_free_slot(&node.agent.id))
         })
     }
 

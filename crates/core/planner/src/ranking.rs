@@ -47,7 +47,10 @@ impl NodeRank {
                 shape.needs.crowding(node.host).min(1)
             },
             wastes_gpus: node.has_gpus && !shape.needs_gpus(),
-            moves_to_spare: shape.is_moving && node.group.is_some() && n_tasks == 0,
+            moves_to_spare: shape.is_moving
+                && node.group.is_some()
+                && n_more == 0
+                && node.is_empty(),
             n_siblings,
             has_failed: failed_on == Some(node.agent.id.as_str()),
             crowding: node.group.map_or(n_tasks, |_| usize::MAX - n_tasks),

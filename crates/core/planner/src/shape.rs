@@ -26,6 +26,17 @@ pub struct Shape<'a> {
     pub instances: Option<BTreeMap<&'a AgentId, usize>>,
     /// Whether it replaces an instance on an agent that is being emptied.
     pub is_moving: bool,
+    /// For an app on every agent, the agents that may get one instance each.
+    pub slots: Option<BTreeMap<&'a AgentId, AgentSlot>>,
+}
+
+/// The place of the one instance that an app has on an agent.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum AgentSlot {
+    /// An instance can start now.
+    Free,
+    /// Its predecessor has to end first.
+    Occupied,
 }
 
 /// The persistent volumes that the instances of an app return to or get.
@@ -91,6 +102,7 @@ impl<'a> Shape<'a> {
             volumes: None,
             instances: None,
             is_moving: false,
+            slots: None,
         }
     }
 
@@ -110,6 +122,14 @@ impl<'a> Shape<'a> {
         amounts
     }
 
+    /// False if its app runs on every agent, and can start no instance on this one now.
+    #[must_use]
+    pub fn has_free_slot(&self, agent: &AgentId) -> bool {
+        self.slots
+            .as_ref()
+            .is_none_or(|slots| slots.get(agent) == Some(&AgentSlot::Free))
+    }
+
     pub(crate) fn needs_gpus(&self) -> bool {
         self.needs.demand.amounts[GPUS] > 0.0
     }
@@ -125,6 +145,13 @@ impl<'a> Shape<'a> {
         free: &Resources,
         seed: u64,
     ) -> Result<Fit, Mismatch> {
+        if self
+            .slots
+            .as_ref()
+            .is_some_and(|slots| !slots.contains_key(&agent.id))
+        {
+            return Err(Mismatch::Covered);
+        }
         let existing = self.volumes.as_ref().and_then(|volumes| {
             let mut idle = volumes.idle.iter();
             idle.find(|it| it.agent == agent.id && free.contains(&it.resources))
@@ -156,6 +183,10 @@ impl<'a> Shape<'a> {
 
     /// Records that a task got `taken` on an agent.
     pub fn placed(&mut self, agent: &'a Agent, host: &'a Host, taken: &Resources) {
+        if let Some(slots) = &mut self.slots {
+            slots.remove(&agent.id);
+            return;
+        }
         if let Some(instances) = &mut self.instances {
             *instances.entry(&agent.id).or_default() += 1;
         }

@@ -34,6 +34,8 @@ pub struct ScalerInputs<'a> {
     pub runs: &'a [ActiveRun<'a>],
     /// The tasks that wait only for resources, the most important first.
     pub pending: &'a [PendingTasks<'a>],
+    /// The instances that a new agent gets first, if it matches.
+    pub on_every_agent: &'a [regency_planner::Shape<'a>],
     /// See [`Replacements`].
     pub replacements: &'a dyn Fn(&Agent) -> Replacements<'a>,
     /// Without a program the round changes nothing.
@@ -107,6 +109,7 @@ impl Scaler {
             state,
             is_attached,
             pending,
+            on_every_agent: inputs.on_every_agent,
             replacements: &replacements,
             program,
             now,
@@ -117,7 +120,7 @@ impl Scaler {
             .members
             .iter()
             .filter_map(|it| it.agent)
-            .filter(|it| it.is_active() && is_underused(it));
+            .filter(|it| it.is_active() && is_underused(inputs.state, it));
         self.idle_since = idle
             .map(|it| {
                 (

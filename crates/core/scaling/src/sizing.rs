@@ -6,9 +6,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use regency_planner::{
     Cluster, Conditions, Node, NodeKind, Obstacle, Owner, PendingTasks, PoolName, Trial,
 };
+use regency_resources::Milli;
+use regency_state::State;
 use regency_state::model::{Agent, Evacuation};
 use regency_types::{AgentId, ClusterTime, DurationMs};
 use regency_workload::constraint::Host;
+use regency_workload::every_agent::{self, has_other_tasks};
 use regency_workload::explain::nearest_miss;
 use regency_workload::framework::SERVICES;
 
@@ -59,11 +62,23 @@ pub(crate) struct GroupSizer<'a, 'm> {
     pub(crate) idle_since: &'m BTreeMap<AgentId, ClusterTime>,
 }
 
-/// Whether less than half of each main resource is allocated.
-pub(crate) fn is_underused(agent: &Agent) -> bool {
+/// Whether less than half is allocated of each main resource, beside the part of the apps on every agent.
+pub(crate) fn is_underused(state: &State, agent: &Agent) -> bool {
+    let keys = agent
+        .tasks
+        .iter()
+        .filter(|key| every_agent::is_instance(key));
+    let instances: Vec<_> = keys
+        .filter_map(|key| state.task(key))
+        .filter(|task| task.is_charged())
+        .collect();
     ["cpus", "mem", "gpus"].into_iter().all(|name| {
-        let used = agent.allocated.scalar(name);
-        used.is_zero() || used + used < agent.total.scalar(name)
+        let overhead: Milli = instances
+            .iter()
+            .map(|task| task.resources.scalar(name))
+            .sum();
+        let used = agent.allocated.scalar(name) - overhead;
+        used.is_zero() || used + used < agent.total.scalar(name) - overhead
     })
 }
 
@@ -98,10 +113,9 @@ impl<'a> GroupSizer<'a, '_> {
             // A claim would leave its agent together with the instances there, and take the room that they need.
             let state = self.inputs.state;
             let has_instances = |agent: &Agent| {
-                agent
-                    .tasks
-                    .iter()
-                    .any(|it| SERVICES.has_id(it.framework.as_str()))
+                agent.tasks.iter().any(|it| {
+                    SERVICES.has_id(it.framework.as_str()) && !every_agent::is_instance(it)
+                })
             };
             let claimed = lasting_claims
                 .iter()
@@ -212,8 +226,24 @@ impl<'a> GroupSizer<'a, '_> {
     fn fits_template_without_gpus(&self, tasks: &PendingTasks<'_>) -> bool {
         let groups = self.snapshot.groups.iter().filter(|(_, it)| it.max > 0);
         groups
-            .map(|(name, it)| it.template.expected_agent(name, &name.as_str().into()))
+            .map(|(name, it)| self.expected_agent(name, it, &name.as_str().into()))
             .any(|(agent, host)| !has_gpus(&agent) && fits(tasks, &agent, &host))
+    }
+
+    /// The agent of a new machine, less what the apps on every agent will take.
+    fn expected_agent(
+        &self,
+        name: &GroupName,
+        group: &Group,
+        machine: &MachineName,
+    ) -> (Agent, Host) {
+        let (mut agent, host) = group.template.expected_agent(name, machine);
+        for shape in self.inputs.on_every_agent {
+            if let Ok(fit) = shape.fit(&agent, &host, &agent.total, 0) {
+                agent.total = agent.total.less(&fit.total());
+            }
+        }
+        (agent, host)
     }
 
     fn cannot_be_created(&self, member: &Member<'_>) -> bool {
@@ -265,7 +295,7 @@ impl<'a> GroupSizer<'a, '_> {
         for (name, group) in groups {
             let (members, max) = (|| self.snapshot.members_in(name), group.max as usize);
             let expected = |kind, machine: &MachineName| {
-                (kind, name, group.template.expected_agent(name, machine))
+                (kind, name, self.expected_agent(name, group, machine))
             };
             let booting = members().filter(|it| it.is_booting() && !self.cannot_be_created(it));
             all.extend(booting.map(|it| expected(NodeKind::Booting, &it.name)));
@@ -341,7 +371,7 @@ impl<'a> GroupSizer<'a, '_> {
         if failed.is_empty() || trial.nodes().iter().any(is_awaited) {
             return Vec::new();
         }
-        let (agent, host) = group.template.expected_agent(name, &name.as_str().into());
+        let (agent, host) = self.expected_agent(name, group, &name.as_str().into());
         if unplaced.iter().any(|tasks| fits(tasks, &agent, &host)) {
             return Vec::new();
         }
@@ -375,7 +405,7 @@ impl<'a> GroupSizer<'a, '_> {
                 (
                     name,
                     it,
-                    it.template.expected_agent(name, &name.as_str().into()),
+                    self.expected_agent(name, it, &name.as_str().into()),
                 )
             })
             .collect();
@@ -450,7 +480,7 @@ impl<'a> GroupSizer<'a, '_> {
         let members = || self.snapshot.members_in(name);
         let (mut size, freeze) = (members().filter(|it| it.stays()).count(), self.freeze(name));
         let mut is_evacuating =
-            members().any(|it| it.is_leaving() && it.agent.is_some_and(|it| !it.tasks.is_empty()));
+            members().any(|it| it.is_leaving() && it.agent.is_some_and(has_other_tasks));
         let is_growing = trial.nodes().iter().any(|it| {
             it.group == Some(name.as_str()) && it.is_in_use && it.kind != NodeKind::Active
         });
@@ -490,7 +520,7 @@ impl<'a> GroupSizer<'a, '_> {
                 ),
                 (size <= group.min as usize, "the group is at its minimum"),
                 (
-                    !is_surplus && !is_underused(agent),
+                    !is_surplus && !is_underused(self.inputs.state, agent),
                     "it is at least half used",
                 ),
                 (
@@ -507,7 +537,7 @@ impl<'a> GroupSizer<'a, '_> {
                 ),
                 (!is_surplus && is_growing, "the group is growing"),
                 (
-                    is_evacuating && !agent.tasks.is_empty(),
+                    is_evacuating && has_other_tasks(agent),
                     "another agent with tasks is leaving",
                 ),
             ];
@@ -529,7 +559,7 @@ impl<'a> GroupSizer<'a, '_> {
                 });
             match verdict {
                 Ok(()) => {
-                    (size, is_evacuating) = (size - 1, is_evacuating || !agent.tasks.is_empty());
+                    (size, is_evacuating) = (size - 1, is_evacuating || has_other_tasks(agent));
                     plan.removable.insert(agent.id.clone());
                 }
                 Err(why) => drop(plan.reasons.insert(agent.id.clone(), why)),

@@ -143,6 +143,22 @@ impl Constraint {
         matches!(self.operator, Operator::GroupBy(_))
     }
 
+    /// Whether it selects agents regardless of the tasks that are placed.
+    #[must_use]
+    pub fn is_selector(&self) -> bool {
+        matches!(
+            self.operator,
+            Operator::Is(_) | Operator::Like(_) | Operator::Unlike(_)
+        )
+    }
+
+    /// Whether it allows one task on each host.
+    #[must_use]
+    pub fn is_one_per_host(&self) -> bool {
+        matches!(self.operator, Operator::MaxPer(1))
+            && matches!(&*self.field, "hostname" | "@hostname")
+    }
+
     /// Whether it can demand a value that placed tasks have.
     #[must_use]
     pub fn follows_placed_tasks(&self) -> bool {

@@ -36,6 +36,7 @@ pub fn nearest_miss(
         }
     };
     match miss {
+        Mismatch::Covered => "the agents that lack an instance are not attached".to_owned(),
         Mismatch::Volumes => {
             "its persistent volumes are still held by a task that is being killed or is unreachable"
                 .to_owned()

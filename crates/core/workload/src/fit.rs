@@ -27,6 +27,8 @@ pub enum AcceptedRoles {
 /// The first requirement that an agent does not meet. A greater value is a nearer miss.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Mismatch {
+    /// The app runs on every agent, and wants no further instance on this one.
+    Covered,
     /// The volumes of the task are elsewhere.
     Volumes,
     /// It is being emptied.
@@ -50,7 +52,7 @@ impl Mismatch {
     #[must_use]
     pub fn stage(&self) -> usize {
         match self {
-            Self::Volumes | Self::Evacuation => 0,
+            Self::Covered | Self::Volumes | Self::Evacuation => 0,
             Self::Role => 1,
             Self::Region | Self::Constraint(_) | Self::Ability(_) => 2,
             Self::Scalar(index, _) => 3 + index,

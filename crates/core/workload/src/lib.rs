@@ -8,15 +8,18 @@
 //! | [`template`] | the command and container of a task |
 //! | [`constraint`], [`pattern`], [`fit`], [`explain`] | whether a task fits on an agent, and why it fits on none |
 //! | [`stable_ports`] | the ports that lead to upstreams and VIPs |
+//! | [`before_deploy`], [`every_agent`] | what jobs, planner and scaler know of these fields of apps |
 //! | [`preview`] | the effect of a change before it is made |
 //! | [`offers`], [`roles`], [`Call`] | their offers and scheduler calls |
 //! | [`restore`] | the phases after a restore, and the drains that it holds |
 //! | [`Rights`] | the interface to the ACLs |
 
+pub mod before_deploy;
 mod call;
 pub mod constraint;
 pub mod document;
 mod error;
+pub mod every_agent;
 pub mod explain;
 pub mod fit;
 pub mod framework;

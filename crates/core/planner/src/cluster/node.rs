@@ -5,6 +5,7 @@ use std::cell::OnceCell;
 use regency_resources::{Milli, Resources};
 use regency_state::model::Agent;
 use regency_workload::constraint::Host;
+use regency_workload::every_agent;
 use regency_workload::fit::{Mismatch, SCALARS};
 
 use super::Horizon;
@@ -86,10 +87,10 @@ impl<'a> Node<'a> {
         }
     }
 
-    /// Whether it has neither real nor placed tasks.
+    /// Whether it has neither real nor placed tasks, beside those of apps on every agent.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.n_tasks() == 0
+        self.n_placed == 0 && !every_agent::has_other_tasks(self.agent)
     }
 
     pub(crate) fn n_tasks(&self) -> usize {

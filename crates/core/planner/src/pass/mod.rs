@@ -3,13 +3,14 @@
 //! | file | job |
 //! |---|---|
 //! | `start` | the model with the stored claims and offers, and the lanes |
-//! | `restart` | kept room |
+//! | `restart`, `every_agent` | room out of turn: kept room, and that of apps on every agent |
 //! | `queue`, `misfits` | whose turn it is in a pool, and who is not tried |
 //! | `launch`, `claim`, `waiting` | the steps of a turn |
 //! | `decisions` | the result as offers, claims and kills |
 
 mod claim;
 mod decisions;
+mod every_agent;
 mod launch;
 mod misfits;
 mod queue;

@@ -82,14 +82,27 @@ impl<'a> Pass<'_, 'a> {
             stored.push((at, role, parts));
         }
         // Only now, so that no successor starts in the room of another app.
-        for (at, role, parts) in stored {
-            self.launch_successors(at, role);
-            self.record_kept_room(at, role, &parts);
-        }
+        let (in_place, movable): (Vec<_>, Vec<_>) = stored
+            .into_iter()
+            .partition(|(at, ..)| self.is_for_every_agent(*at));
+        self.use_kept_rooms(in_place);
+        apps.new_agents
+            .iter()
+            .for_each(|it| self.withhold_on_new_agent(it));
+        self.launch_on_every_agent();
+        self.use_kept_rooms(movable);
         let now = self.now;
         self.memory
             .preemptors
             .retain(|_, time| now.since(*time) < PREEMPTOR_MEMORY);
+    }
+
+    /// Each lane comes with its role and its stored claim.
+    fn use_kept_rooms(&mut self, lanes: Vec<(usize, &'a str, Parts)>) {
+        for (at, role, stored) in lanes {
+            self.launch_successors(at, role);
+            self.record_kept_room(at, role, &stored);
+        }
     }
 
     /// Counts on the instances that are being killed wherever an assured claim or a successor may. A waiting claim must
@@ -350,7 +363,10 @@ impl<'a> Pass<'_, 'a> {
         let request = self.queue.contenders[at].request(role)?.smallest();
         let now = Access::default().now();
         let in_place = self.place_entitled(entitlement, request, 1, now);
-        let anywhere = self.cluster.place(request, now).ok();
+        let anywhere = match request.shape.slots {
+            Some(_) => None,
+            None => self.cluster.place(request, now).ok(),
+        };
         let options = in_place.into_iter().chain(anywhere).flatten();
         options.min_by_key(|(node, _)| {
             NodeRank::new(

@@ -152,6 +152,7 @@ impl Cloud {
             .unwrap_or_default();
         pending.extend(self.pools.jobs.view().pending_tasks());
         let inputs = regency_scaling::ScalerInputs {
+            on_every_agent: &[],
             state,
             is_attached: &|it| attached.contains(it),
             is_idle: &|it| !planner.paused_lenders().contains(it),

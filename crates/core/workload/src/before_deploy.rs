@@ -1,0 +1,69 @@
+//! The interface through which the `beforeDeploy` of apps runs as a job.
+
+use regency_state::DocumentWrite;
+use regency_wire::upstreams::BoundUpstreams;
+use serde_json::Value;
+
+use crate::Error;
+
+/// The beginning of the ids of such jobs. The name of the app and eight hexadecimal digits follow.
+pub const JOB_PREFIX: &str = "before-deploy.";
+/// The label of such a job that has the id of its app.
+pub const APP_LABEL: &str = "REGENCY_APP";
+
+/// Whether a job has the id of such a one. Only its app defines and starts it.
+#[must_use]
+pub fn is_job(id: &str) -> bool {
+    let parts = id
+        .strip_prefix(JOB_PREFIX)
+        .and_then(|rest| rest.rsplit_once('.'));
+    parts.is_some_and(|(_, digest)| {
+        digest.len() == 8 && digest.bytes().all(|it| it.is_ascii_hexdigit())
+    })
+}
+
+/// The progress of a run.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum RunStatus {
+    /// It waits or runs.
+    Unfinished,
+    /// Its command exited with 0.
+    Succeeded,
+    /// It had another end, or is no longer known; with the cause.
+    Failed(String),
+}
+
+/// A job to store and start.
+#[derive(Debug)]
+pub struct JobOrder<'a> {
+    /// Its definition, as in a request.
+    pub body: Value,
+    /// The stable ports of its app.
+    pub upstreams: &'a BoundUpstreams,
+    /// The author of its app, whose rights each launch checks.
+    pub author: Option<&'a str>,
+}
+
+/// The jobs of one state. The writes of one call are refused if other writes of jobs come before them.
+pub trait JobRunner {
+    /// The ids of the apps that have such a job.
+    fn apps(&self) -> Vec<&str>;
+
+    /// The progress of a run of a job.
+    fn status(&self, job: &str, run: &str) -> RunStatus;
+
+    /// Whether a job has an unfinished run, or a task that may still run.
+    fn is_busy(&self, job: &str) -> bool;
+
+    /// Returns the id of a new run, and the writes that start it.
+    ///
+    /// # Errors
+    /// Why the job is refused.
+    fn start(&self, order: &JobOrder<'_>) -> Result<(String, Vec<DocumentWrite>), Error>;
+
+    /// The writes that stop the runs of a job that have no task yet.
+    fn stop_unstarted(&self, job: &str) -> Vec<DocumentWrite>;
+
+    /// The writes that remove a job.
+    fn remove(&self, job: &str) -> Vec<DocumentWrite>;
+}

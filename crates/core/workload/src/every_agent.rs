@@ -1,0 +1,22 @@
+//! The mark of the instances of apps with `everyAgent`, which count for neither evacuation nor idleness.
+
+use regency_state::model::Agent;
+use regency_types::TaskKey;
+
+use crate::framework::SERVICES;
+
+/// The end of the ids of their tasks; the launches of other instances are numbered from 1. Running tasks keep it, so it
+/// is a stored format.
+pub const TASK_ID_SUFFIX: &str = "._app.0";
+
+/// Whether a task is such an instance.
+#[must_use]
+pub fn is_instance(task: &TaskKey) -> bool {
+    task.task.as_str().ends_with(TASK_ID_SUFFIX) && SERVICES.has_id(task.framework.as_str())
+}
+
+/// Whether an agent has other tasks than such instances.
+#[must_use]
+pub fn has_other_tasks(agent: &Agent) -> bool {
+    !agent.tasks.iter().all(is_instance)
+}
