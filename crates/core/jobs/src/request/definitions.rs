@@ -198,7 +198,7 @@ impl Planner<'_> {
         )
     }
 
-    fn write(
+    pub(super) fn write(
         &mut self,
         job: &JobSpec,
         upstreams: BoundUpstreams,

@@ -1,6 +1,7 @@
 //! Planning of requests to the APIs of jobs. Each becomes one atomic write of documents.
 
 mod backfill;
+mod before_deploy;
 mod budgets;
 mod definitions;
 mod metronome;
@@ -21,6 +22,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use xxhash_rust::xxh3::xxh3_128;
 
+pub use self::before_deploy::AppJobs;
 use crate::draft::Draft;
 use crate::spec::Defaults;
 use crate::{Catalog, Definition, JobId, Limits, RunId, RunKey};
@@ -152,23 +154,13 @@ impl Request {
                     .as_bytes(),
             )
         };
-        let mut planner = Planner {
-            cx,
-            catalog,
-            definitions: Vec::new(),
-            ports: None,
-            draft: Draft::new(
-                catalog,
-                if catalog.is_used() {
-                    &catalog.state
-                } else {
-                    cx.state
-                },
-            ),
-            digest: cx
-                .idempotency_key
-                .map(|key| format!("{:032x}", digest(key))),
-        };
+        let digest = cx
+            .idempotency_key
+            .map(|key| format!("{:032x}", digest(key)));
+        let mut planner = Planner::new(catalog, cx, digest);
+        if let Self::Submit(job, _) | Self::Retry(job, _) = self {
+            before_deploy::refuse_reserved(job)?;
+        }
         let subject = match self {
             Self::Apply(body) => planner.apply(body),
             Self::ApplyAndStart(body) => planner.apply_and_start(body),
@@ -190,6 +182,12 @@ impl Request {
             Self::SetBudget(principal, settings) => planner.set_budget(principal, settings),
             Self::RemoveBudget(principal) => planner.remove_budget(principal),
         }?;
+        for job in planner.definitions.iter().map(|it| &it.job) {
+            let parents = job.dependencies.iter().map(|it| &it.id);
+            parents
+                .chain([&job.id])
+                .try_for_each(before_deploy::refuse_reserved)?;
+        }
         let mut writes = planner.draft.into_writes();
         if let Some(ports) = planner.ports.filter(|_| !writes.is_empty()) {
             writes.extend(ports.into_writes());
@@ -275,6 +273,22 @@ impl Request {
 }
 
 impl<'a> Planner<'a> {
+    fn new(catalog: &'a Catalog, cx: Context<'a>, digest: Option<String>) -> Self {
+        let state = if catalog.is_used() {
+            &catalog.state
+        } else {
+            cx.state
+        };
+        Self {
+            cx,
+            catalog,
+            definitions: Vec::new(),
+            ports: None,
+            draft: Draft::new(catalog, state),
+            digest,
+        }
+    }
+
     fn admit(&self) -> Result<(), Error> {
         self.draft.admit(self.cx.limits, self.cx.rights.principal())
     }

@@ -83,7 +83,7 @@ impl<'a> Planner<'a> {
     }
 
     /// Creates the runs of one workflow. `number` distinguishes the workflows of a request.
-    fn start(
+    pub(super) fn start(
         &mut self,
         jobs: Vec<&Definition>,
         is_named: impl Fn(&JobId) -> bool,

@@ -114,6 +114,8 @@ impl View<'_> {
                 (
                     "job-failed",
                     self.last_failure(job)
+                        // It is a problem of its app, for as long as that waits for it.
+                        .filter(|_| !regency_workload::before_deploy::is_job(job.as_str()))
                         .or_else(|| self.replaced_runs(job))
                         .or_else(|| self.backfill_gaps(job)),
                 ),

@@ -1,0 +1,138 @@
+//! The jobs that run the `beforeDeploy` of apps.
+
+use regency_api::jobs::Submission;
+use regency_state::DocumentWrite;
+use regency_workload::Error;
+use regency_workload::before_deploy::{
+    self, APP_LABEL, JOB_PREFIX, JobOrder, JobRunner, RunStatus,
+};
+use regency_workload::{Rights, RunAs};
+
+use super::{Context, Planner};
+use crate::job::Revision;
+use crate::run::Outcome;
+use crate::{Catalog, JobId, spec};
+
+/// The jobs of a catalog, as apps use them.
+pub struct AppJobs<'a> {
+    /// The newest jobs.
+    pub catalog: &'a Catalog,
+    /// The time and the masters' settings. Its rights are not used.
+    pub cx: Context<'a>,
+}
+
+/// The author of an app, which was authorized with that app.
+struct Author<'a>(Option<&'a str>);
+
+impl Rights for Author<'_> {
+    fn principal(&self) -> Option<&str> {
+        self.0
+    }
+
+    fn may_view(&self, _: Option<&RunAs>) -> bool {
+        true
+    }
+
+    fn authorize(&self, _: Option<&RunAs>) -> Result<(), String> {
+        Ok(())
+    }
+}
+
+/// Refuses a client's request that would define or start such a job.
+pub(super) fn refuse_reserved(id: &JobId) -> Result<(), Error> {
+    match before_deploy::is_job(id.as_str()) {
+        true => Err(Error::Conflict(format!(
+            "'{id}' is the id of an app's beforeDeploy; apply that app to change it or to run it again"
+        ))),
+        false => Ok(()),
+    }
+}
+
+fn job_id(text: &str) -> JobId {
+    JobId::new(text).expect("the parts of an app's id are valid in a job's")
+}
+
+impl JobRunner for AppJobs<'_> {
+    fn apps(&self) -> Vec<&str> {
+        let stem = JOB_PREFIX.trim_end_matches('.');
+        let jobs = self.catalog.jobs.range(job_id(stem)..);
+        jobs.take_while(|(id, _)| id.as_str().starts_with(stem))
+            .filter(|(id, _)| before_deploy::is_job(id.as_str()))
+            .filter_map(|(_, job)| Some(job.definition()?.job.labels.get(APP_LABEL)?.as_str()))
+            .collect()
+    }
+
+    fn status(&self, job: &str, run: &str) -> RunStatus {
+        let Some(run) = self.catalog.run_of(&job_id(job), &run.into()) else {
+            return RunStatus::Failed("its run was removed, so its result is unknown".to_owned());
+        };
+        let cause = match run.end.map(|end| end.outcome) {
+            None => return RunStatus::Unfinished,
+            Some(Outcome::Succeeded) => return RunStatus::Succeeded,
+            Some(Outcome::TimedOut) => Some("it took longer than its timeoutSeconds".to_owned()),
+            Some(Outcome::Stopped) => run
+                .stop
+                .as_ref()
+                .map(|stop| format!("it was stopped, because {}", stop.reason)),
+            Some(_) => run
+                .reported_failure()
+                .map(|attempt| attempt.message.clone()),
+        };
+        RunStatus::Failed(
+            cause
+                .filter(|text| !text.is_empty())
+                .unwrap_or_else(|| "its task did not succeed".to_owned()),
+        )
+    }
+
+    fn is_busy(&self, job: &str) -> bool {
+        let id = job_id(job);
+        let mut tasks = self
+            .catalog
+            .tasks
+            .iter()
+            .filter(|(run, _)| run.job == id)
+            .flat_map(|(_, tasks)| tasks.values());
+        self.catalog.unfinished_runs(&id).next().is_some() || tasks.any(|task| !task.is_terminal())
+    }
+
+    fn start(&self, order: &JobOrder<'_>) -> Result<(String, Vec<DocumentWrite>), Error> {
+        let cx = Context {
+            rights: &Author(order.author),
+            ..self.cx
+        };
+        let job = spec::read(&order.body, cx.defaults)?;
+        spec::validate(&job, None, cx.wall)?;
+        spec::validate_pools(&job, cx.state)?;
+        let mut planner = Planner::new(self.catalog, cx, None);
+        planner.write(&job, order.upstreams.clone(), order.author);
+        let definition = planner.definitions.remove(0);
+        let run = planner.start(vec![&definition], |_| true, &Submission::default(), 0)?;
+        planner.admit()?;
+        Ok((run.to_string(), planner.draft.into_writes()))
+    }
+
+    fn stop_unstarted(&self, job: &str) -> Vec<DocumentWrite> {
+        let id = job_id(job);
+        let mut draft = Planner::new(self.catalog, self.cx, None).draft;
+        let runs = self
+            .catalog
+            .unfinished_runs(&id)
+            .filter(|run| run.active.is_empty() && run.stop.is_none());
+        draft.stop_runs(runs, "its app no longer waits for it");
+        draft.into_writes()
+    }
+
+    fn remove(&self, job: &str) -> Vec<DocumentWrite> {
+        let id = job_id(job);
+        let mut draft = Planner::new(self.catalog, self.cx, None).draft;
+        if let Some(definition) = self.catalog.definition(&id) {
+            let removal = Revision::Removed {
+                at: self.cx.now,
+                request: None,
+            };
+            draft.remove_job(&id, &removal, definition.author.as_deref());
+        }
+        draft.into_writes()
+    }
+}
