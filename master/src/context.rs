@@ -23,7 +23,7 @@ use crate::leader::{Duty, Leader, LeaderWatch};
 use crate::metrics::cluster::StatsCache;
 use crate::query::{LocalState, MasterIdentity};
 use crate::scaling::{AutoscaleRounds, GroupRounds, Scaling};
-use crate::services::{RollbackRounds, ServiceRounds, Services};
+use crate::services::{BeforeDeployRounds, RollbackRounds, ServiceRounds, Services};
 use crate::workload::driver;
 use crate::write_queue::WriteQueues;
 
@@ -177,6 +177,10 @@ impl MasterContext {
             jobs: Arc::clone(&self.jobs),
             ids: Arc::clone(&self.ids),
         };
+        let before_deploy = BeforeDeployRounds {
+            services: Arc::clone(&self.services),
+            jobs: Arc::clone(&self.jobs),
+        };
         let ports = PortRounds {
             services: Arc::clone(&self.services),
             jobs: Arc::clone(&self.jobs),
@@ -188,6 +192,7 @@ impl MasterContext {
             driver::duty(autoscaler, &self.ids),
             driver::duty(groups, &self.ids),
             driver::duty(ports, &self.ids),
+            driver::duty(before_deploy, &self.ids),
         ]
     }
 

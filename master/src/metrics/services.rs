@@ -99,7 +99,7 @@ pub(crate) fn text(sample: &ServicesSample<'_>) -> String {
         waiting[match demand.hold {
             None => 0,
             Some(LaunchHold::Backoff { .. }) => 1,
-            Some(LaunchHold::Dependency(_)) => 2,
+            Some(LaunchHold::Dependency(_) | LaunchHold::BeforeDeploy) => 2,
             Some(LaunchHold::Refused(_)) => 3,
         }] += demand.n_wanted();
     }

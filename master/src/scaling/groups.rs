@@ -163,6 +163,8 @@ impl GroupRounds {
                 is_idle: &|pool| !planner.paused_lenders.contains(pool),
                 runs: &regency_jobs::planning::active_runs(&job_catalog),
                 pending: &pending,
+                on_every_agent: &catalog
+                    .every_agent_shapes(services.flags.accepted_resource_roles_default_behavior),
                 replacements: &|agent| {
                     evacuation::replacements(
                         &catalog,

@@ -4,8 +4,10 @@
 //! |---|---|---|
 //! | `feed` | every master | the catalog, and the events of each applied entry |
 //! | `rounds` | the leader | the rounds of the engine |
+//! | `auto_rollback`, `before_deploy` | the leader | automatic rollbacks; the runs of `beforeDeploy` |
 
 mod auto_rollback;
+mod before_deploy;
 mod feed;
 mod rounds;
 
@@ -19,6 +21,7 @@ use regency_types::ClusterTime;
 use tokio::sync::{Mutex, Notify, watch};
 
 pub(crate) use self::auto_rollback::RollbackRounds;
+pub(crate) use self::before_deploy::BeforeDeployRounds;
 use self::feed::ServiceFeed;
 pub(crate) use self::rounds::ServiceRounds;
 use crate::flags::ServiceFlags;

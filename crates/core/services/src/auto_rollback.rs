@@ -52,7 +52,7 @@ fn rollback<'a>(
     now: ClusterTime,
     wall: WallTime,
 ) -> Option<AutoRollback<'a>> {
-    let start = deployment.began + deployment.shutdown_delays(catalog);
+    let start = deployment.began + deployment.delays(catalog, now);
     let (service, before, cause) = deployment.own_changes().find_map(|change| {
         let service = catalog.services.get(&change.app)?;
         // A rollback has an earlier configuration, and so is never rolled back itself.
@@ -63,7 +63,9 @@ fn rollback<'a>(
         })?;
         let seconds = newest.app.rollback_after_seconds()?;
         let deadline = DurationMs::from_secs(seconds.into());
-        let is_late = now.since(start) >= deadline && !change.is_done(catalog);
+        let is_late = now.since(start) >= deadline
+            && !change.is_done(catalog)
+            && !newest.progress.awaits_decision();
         let is_failing =
             service.status(wall) == Status::Failing && service.counts().up_to_date == 0;
         let last_failure = || {
@@ -75,6 +77,10 @@ fn rollback<'a>(
             ))
         };
         let (mut cause, detail) = match (is_failing, is_late) {
+            _ if newest.progress.failure().is_some() => (
+                "failed in beforeDeploy".to_owned(),
+                newest.progress.failure().map(str::to_owned),
+            ),
             (true, _) => ("kept failing".to_owned(), last_failure()),
             (_, true) => (
                 format!("was not deployed within {seconds} s"),

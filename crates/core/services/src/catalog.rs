@@ -1,6 +1,7 @@
 //! The catalog: a parsed, indexed view of the apps, groups, deployments and instances in one replicated state.
 
 mod advance;
+mod target_agents;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -74,6 +75,9 @@ pub struct Catalog {
     pub(crate) expunging: OrdSet<(ClusterTime, TaskId)>,
     /// Withdrawn instances, by the time of their signal.
     pub(crate) withdrawn: OrdSet<(ClusterTime, TaskId)>,
+    /// The apps whose `beforeDeploy` has not succeeded.
+    pub(crate) blocked_apps: OrdSet<PathId>,
+    pub(crate) every_agent_apps: OrdSet<PathId>,
     /// The names that the newest definitions claim.
     pub(crate) names: NameRegistry,
     /// Those of the newest definitions.

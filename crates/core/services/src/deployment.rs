@@ -6,6 +6,7 @@ use regency_types::{ClusterTime, DurationMs, TaskId};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::dependencies::Graph;
 use crate::instance::instance_of;
 use crate::{Catalog, Group, PathId, Rights, RunAs, Service, Version};
 
@@ -74,6 +75,9 @@ pub struct Deployment {
     /// Set once its own changes are done and it waits only for successors. Its apps are then free of it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_released_apps: bool,
+    /// Whether each app waits only for its own dependencies. In deployments of earlier releases it waits for all earlier steps.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) follows_dependencies: bool,
     /// The author of the request.
     #[serde(skip)]
     pub author: Option<String>,
@@ -99,17 +103,52 @@ pub struct Deployment {
 }
 
 impl Deployment {
-    /// The time that its steps may spend in shutdown delays, which no deadline counts.
-    pub(crate) fn shutdown_delays(&self, catalog: &Catalog) -> DurationMs {
+    /// The time that its steps may spend in shutdown delays, and have spent at gates. No deadline counts it.
+    pub(crate) fn delays(&self, catalog: &Catalog, now: ClusterTime) -> DurationMs {
         let mut by_step = BTreeMap::new();
         for change in self.own_changes() {
-            let delay = catalog
-                .definition(&change.app)
-                .map_or(0, |it| it.app.upgrade_delay().0);
+            let definition = catalog.definition(&change.app);
+            let delay =
+                definition.map_or(0, |it| it.app.upgrade_delay().0 + it.progress.paused(now).0);
             let longest = by_step.entry(change.step).or_default();
             *longest = delay.max(*longest);
         }
         DurationMs(by_step.values().sum())
+    }
+
+    /// The apps whose turn has not come, each with its change and an app that it waits for.
+    pub(crate) fn waiting_apps<'a>(
+        &'a self,
+        catalog: &'a Catalog,
+    ) -> BTreeMap<&'a PathId, (&'a Change, &'a PathId)> {
+        let earlier = self
+            .changes
+            .iter()
+            .filter(|it| it.step + 1 < self.n_steps());
+        let mut open = earlier
+            .filter(|it| it.successor.is_none() || self.follows_dependencies)
+            .filter(|it| {
+                !it.is_done(catalog) && (it.successor.is_none() || !it.has_reached_goal(catalog))
+            })
+            .peekable();
+        let Some(first) = open.peek().copied() else {
+            return BTreeMap::new();
+        };
+        let later = || self.own_changes().filter(|it| it.step > first.step);
+        if self.follows_dependencies && first.action != Action::Stop {
+            let open: BTreeSet<&PathId> = open.map(|it| &it.app).collect();
+            let awaited = Graph::from_catalog(catalog)
+                .greatest(later().map(|it| &it.app), |app, below: Option<&PathId>| {
+                    below.or(open.contains(app).then_some(app))
+                });
+            // Requests refuse cycles. Should damaged documents have one, the steps still give an order.
+            if let Ok(awaited) = awaited {
+                return later()
+                    .filter_map(|it| Some((&it.app, (it, awaited[&it.app]?))))
+                    .collect();
+            }
+        }
+        later().map(|it| (&it.app, (it, &first.app))).collect()
     }
 
     /// Returns the number of steps.
@@ -166,18 +205,6 @@ impl Deployment {
             .find_map(|id| catalog.deployments.get(id)?.end.as_ref()?.failure.clone())
     }
 
-    /// Whether other changes of its apps need `force`. Marathon has no warm-up, so its clients send their next request
-    /// as soon as the tasks run. A held app waits for a request.
-    pub(crate) fn holds_lock(&self, catalog: &Catalog) -> bool {
-        !self.own_changes().all(|change| {
-            let service = catalog.services.get(&change.app);
-            change.is_done(catalog)
-                || service.is_some_and(|it| {
-                    it.lacks_only_default_uptime() || it.contradiction().is_some()
-                })
-        })
-    }
-
     /// Whether nothing is left to do.
     pub(crate) fn is_done(&self, catalog: &Catalog) -> bool {
         let is_killed = |service: &Service, task: &TaskId| {
@@ -223,6 +250,10 @@ impl Change {
                 .get(successor)
                 .is_none_or(|it| it.end.is_some());
         }
+        self.has_reached_goal(catalog)
+    }
+
+    fn has_reached_goal(&self, catalog: &Catalog) -> bool {
         let Some(service) = catalog.services.get(&self.app) else {
             return true;
         };
@@ -231,6 +262,13 @@ impl Change {
             return counts.present == service.orphans().filter(|it| it.is_present()).count();
         };
         let wanted = after.app.instances as usize;
+        let is_suspension = self.action == Action::Scale && wanted == 0;
+        if after.progress.is_gated() && !is_suspension {
+            return false;
+        }
+        if after.app.every_agent {
+            return service.serves_where_it_fits(catalog, after);
+        }
         let before = self.before.and_then(|version| service.version(version));
         // Who scales a failing app down does not wait for the rest to become healthy.
         let shrinks = self.action == Action::Scale

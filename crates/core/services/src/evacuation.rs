@@ -5,23 +5,29 @@ use std::collections::BTreeMap;
 use regency_planner::PendingTasks;
 use regency_state::State;
 use regency_state::model::{Agent, Evacuation};
+use regency_workload::every_agent;
 use regency_workload::framework::{JOBS, SERVICES};
 
 use crate::{AcceptedRoles, Catalog, PathId, Rights, shape};
 
-/// The apps with instances on an agent, and their number.
+/// The apps with instances on an agent, and their number. Those on every agent move nowhere, and are left out.
 fn apps_on<'a>(catalog: &'a Catalog, agent: &Agent) -> BTreeMap<&'a PathId, usize> {
     let mut apps = BTreeMap::new();
     for key in &agent.tasks {
-        if let Some(instance) = catalog
-            .instances
-            .get(&key.task)
-            .filter(|it| it.task.key == *key)
-        {
+        if let Some(instance) = catalog.instances.get(&key.task).filter(|it| {
+            it.task.key == *key && !(every_agent::is_instance(key) && stops_last(catalog, it.app()))
+        }) {
             *apps.entry(instance.app()).or_default() += 1;
         }
     }
     apps
+}
+
+/// Whether the engine stops an app's instance on an agent that is otherwise empty.
+fn stops_last(catalog: &Catalog, app: &PathId) -> bool {
+    catalog
+        .service(app)
+        .is_some_and(|it| it.is_on_every_agent() && it.hold_reason().is_none())
 }
 
 /// The instances that need room elsewhere if an agent leaves.
@@ -115,6 +121,9 @@ pub fn remaining_work(
     let (attempts, tasks): (Vec<_>, Vec<_>) = others.partition(|it| JOBS.has_id(it));
     for (n, owners) in [(attempts.len(), "jobs"), (tasks.len(), "other frameworks")] {
         all.extend((n > 0).then(|| format!("{n} task(s) of {owners} to end")));
+    }
+    if all.is_empty() && !agent.tasks.is_empty() && !every_agent::has_other_tasks(agent) {
+        all.push("the instances of apps on every agent to end".to_owned());
     }
     if all.is_empty() && !state.is_empty_of_work(agent) {
         all.push("acknowledgements of frameworks, or the agent's inventory".to_owned());

@@ -1,6 +1,6 @@
 //! The history of an app: the numbers and outcomes of its versions, and the target of a rollback.
 //!
-//! A version is never rewritten, so its outcome is stored with its successor.
+//! The outcome of a version is stored with its successor.
 
 use std::ops::Bound;
 
@@ -50,6 +50,7 @@ impl Service {
         let was_deployed = self.deployment.is_none() && counts.up_to_date >= counts.serving.max(1);
         Some(match self.status(now) {
             Status::Failing => VersionOutcome::Failed,
+            _ if newest.progress.is_gated() => VersionOutcome::Unfinished,
             _ if is_complete || was_deployed => VersionOutcome::Stable,
             _ => VersionOutcome::Unfinished,
         })
@@ -85,6 +86,9 @@ impl Service {
     /// last that differs, a stable one first.
     #[must_use]
     pub fn rollback_version(&self) -> Option<Version> {
+        if let Some(version) = self.version_behind_gate() {
+            return Some(version);
+        }
         let newest = self.versions().next()?;
         let still_serves = self.versions().find(|it| self.is_served_by(it));
         let different = || self.versions().filter(|it| it.app != newest.app);

@@ -6,6 +6,7 @@
 //! | [`request`] | a catalog and a client's request | one write of documents |
 //! | [`engine`] | a catalog, the attached agents and the time | scheduler calls and writes of documents |
 //! | [`autoscaler`] | a catalog and samples of load | writes of the counts of apps |
+//! | [`before_deploy`] | a catalog and the jobs | the start of a run, or the record of its end |
 //! | [`restore`] | a restored catalog | reviews of apps, and their holds |
 //! | [`discovery`] | a catalog | the names, routes and upstreams of apps |
 //! | [`problems`] | a catalog | the problems of apps |
@@ -19,19 +20,23 @@
 pub mod app;
 pub mod auto_rollback;
 pub mod autoscaler;
+pub mod before_deploy;
 mod catalog;
+mod dependencies;
 mod deployment;
 pub mod discovery;
 mod document;
 pub mod engine;
 pub mod evacuation;
 pub mod events;
+mod every_agent;
 mod failures;
 mod history;
 mod id;
 mod instance;
 mod orphan;
 pub mod problems;
+mod progress;
 pub mod request;
 pub mod restore;
 mod revision;
@@ -41,6 +46,7 @@ mod task_info;
 mod version;
 pub mod view;
 mod volume;
+mod warnings;
 
 pub use catalog::{Catalog, Group};
 pub use deployment::{Action, Change, Deployment, DeploymentEnd};

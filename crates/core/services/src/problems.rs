@@ -61,7 +61,9 @@ pub fn list(catalog: &Catalog, rights: &dyn Rights, now: ClusterTime) -> Vec<Pro
             ));
         }
         all.extend(
-            degraded_message(catalog, service, now).map(|it| problem("service-degraded", id, it)),
+            gated_message(service, now)
+                .or_else(|| degraded_message(catalog, service, now))
+                .map(|it| problem("service-degraded", id, it)),
         );
     }
     all.extend(catalog.discovery_problems(rights));
@@ -103,11 +105,44 @@ pub fn unfinished_drains(catalog: &Catalog, state: &State, rights: &dyn Rights) 
     problems.collect()
 }
 
+/// An app at a gate that lacks old instances, or that has no deployment to show the gate.
+fn gated_message(service: &Service, now: ClusterTime) -> Option<String> {
+    let id = &service.id;
+    let newest = service
+        .definition()
+        .filter(|it| it.progress.is_gated() && service.counts().serving > 0)?;
+    if service.deployment.is_none() && service.before_deploy_failure().is_none() {
+        let gate = service
+            .gate_message()
+            .unwrap_or_else(|| "its canary does not serve".to_owned());
+        return Some(format!(
+            "app {id} is in an upgrade whose deployment has ended: {gate}"
+        ));
+    }
+    let old = service
+        .fallback()
+        .filter(|it| newest.progress.awaits_decision() && !it.app.every_agent)?;
+    let present = service
+        .instances()
+        .filter(|it| it.marks.config != newest.config && it.is_present());
+    let n_old = present
+        .filter(|it| it.is_serving() || now.since(it.task.launched) < START_TIME)
+        .count();
+    let wanted = old.app.instances;
+    (n_old < wanted as usize).then(|| format!("app {id} serves with {n_old} of {wanted} instances of its old version; see 'regency service status {id}'"))
+}
+
 /// An app that serves with too few instances, while no deployment, hold or crash loop accounts for that.
 fn degraded_message(catalog: &Catalog, service: &Service, now: ClusterTime) -> Option<String> {
     let id = &service.id;
     let wanted = service.definition()?.app.instances as usize;
     let counts = service.counts();
+    if let Some(shortage) = service
+        .agents_without_room(catalog)
+        .filter(|_| counts.serving > 0)
+    {
+        return Some(format!("app {id}: {shortage}"));
+    }
     if counts.serving == 0
         || (counts.up_to_date >= wanted && counts.unhealthy == 0)
         || matches!(
@@ -153,15 +188,35 @@ fn stalled_deployment(
     now: ClusterTime,
 ) -> Option<Problem> {
     let age = now.since(deployment.began);
-    if now.since(deployment.began + deployment.shutdown_delays(catalog)) <= DEPLOYMENT_TIME_MAX
-        || deployment.is_handed_over()
-    {
+    let open = deployment.changes.iter().find(|it| !it.is_done(catalog));
+    let service = open.and_then(|it| catalog.service(&it.app));
+    // Only a pause that ends by itself is excused while it lasts: a canary may be forgotten.
+    let is_timed = service.and_then(Service::definition).is_some_and(|it| {
+        !it.is_blocked()
+            && it
+                .app
+                .canary
+                .is_some_and(|canary| canary.promote_after_seconds.is_some())
+    });
+    let delays = deployment.delays(
+        catalog,
+        if is_timed {
+            now
+        } else {
+            ClusterTime::default()
+        },
+    );
+    if now.since(deployment.began + delays) <= DEPLOYMENT_TIME_MAX || deployment.is_handed_over() {
         return None;
     }
     let age = humantime::format_duration(Duration::from_secs(age.0 / 60_000 * 60));
     let mut message = format!("deployment {} has been running for {age}", deployment.id);
-    let open = deployment.changes.iter().find(|it| !it.is_done(catalog));
     message.extend(open.map(|it| format!(", and waits for {}", it.app)));
+    message.extend(
+        service
+            .and_then(Service::gate_message)
+            .map(|it| format!(": {it}")),
+    );
     Some(problem("deployment-stalled", &deployment.id, message))
 }
 
@@ -249,6 +304,9 @@ fn volume_message(service: &Service) -> Option<String> {
 }
 
 fn failing_message(service: &Service) -> String {
+    if let Some(gate) = service.before_deploy_failure().and(service.gate_message()) {
+        return format!("app {} is not deployed: {gate}", service.id);
+    }
     let failures = service.failures().cloned().unwrap_or_default();
     let cause = failures
         .attempts

@@ -196,7 +196,8 @@ impl RestoreReview {
         let mut newer = self
             .former_instances(service)
             .filter(|it| it.version() > self.version);
-        let has_grown = n_reported > n_allowed && newer.any(Instance::is_active);
+        let has_grown =
+            !app.every_agent && n_reported > n_allowed && newer.any(Instance::is_active);
         match (self.contradiction, self.other_version(service)) {
             (Some(Contradiction::OtherVersion(_) | Contradiction::Unreadable), _) => {
                 self.contradiction

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
 
-use imbl::OrdMap;
+use imbl::{OrdMap, OrdSet};
 use regency_api::plan::VersionOutcome;
 use regency_api::scaling::ScalingDecision;
-use regency_types::{DurationMs, TaskId, TaskState, WallTime};
+use regency_types::{AgentId, DurationMs, TaskId, TaskState, WallTime};
 use regency_wire::upstreams::BoundUpstreams;
 use regency_workload::constraint::Constraint;
 use serde::{Deserialize, Serialize};
@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use crate::app::App;
 use crate::discovery::NameGrant;
 use crate::instance::instance_of;
+use crate::progress::Progress;
 use crate::restore::RestoreReview;
 use crate::revision::Revision;
 use crate::volume::{VolumeLedger, VolumeSet, VolumeUse};
@@ -50,6 +51,8 @@ pub struct Definition {
     /// Absent if it has no labels for routes and nothing was withheld, and from earlier releases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) names: Option<NameGrant>,
+    #[serde(default, skip_serializing_if = "Progress::is_default")]
+    pub(crate) progress: Progress,
     /// The principal that wrote it.
     #[serde(skip)]
     pub author: Option<String>,
@@ -192,7 +195,7 @@ impl Deref for InstanceMap {
 pub enum Status {
     /// The agents contradict what a restore brought back.
     Held,
-    /// Its instances fail again and again.
+    /// Its instances fail again and again, or its `beforeDeploy` has failed.
     Failing,
     /// A deployment changes it.
     Deploying,
@@ -227,6 +230,7 @@ impl Status {
 pub(crate) struct Cache {
     /// Its JSON, for each choice of what is embedded.
     pub(crate) json: [OnceLock<Arc<str>>; 8],
+    pub(crate) covers_its_agents: OnceLock<bool>,
 }
 
 /// All state kept under the id of an app, even after its deletion.
@@ -243,7 +247,9 @@ pub struct Service {
     pub(crate) failures: Failures,
     pub(crate) history: OrdMap<Version, Revision>,
     pub(crate) scaled_count: Option<Arc<ScaledCount>>,
-    /// The newest version with that count, if it is overridden.
+    /// With `everyAgent`, the agents that should have an instance.
+    pub(crate) target_agents: OrdSet<AgentId>,
+    /// The newest version with one of these counts, if it is overridden.
     pub(crate) scaled: Option<Arc<Definition>>,
     /// With those whose end is not acknowledged.
     pub(crate) instances: InstanceMap,
@@ -265,6 +271,7 @@ impl Service {
             failures: Failures::default(),
             history: OrdMap::new(),
             scaled_count: None,
+            target_agents: OrdSet::new(),
             scaled: None,
             instances: InstanceMap::default(),
             volumes: OrdMap::new(),
@@ -275,7 +282,7 @@ impl Service {
         }
     }
 
-    /// The newest version, with the autoscaler's count as its `instances`; `None` if the app is deleted.
+    /// The newest version, with the count of the autoscaler or of its agents as its `instances`; `None` if the app is deleted.
     #[must_use]
     pub fn definition(&self) -> Option<&Arc<Definition>> {
         self.scaled
@@ -283,14 +290,22 @@ impl Service {
             .or_else(|| self.history.get_max()?.1.definition())
     }
 
-    /// To be called after each change of its history or its scaled count.
+    /// To be called after each change of its history, its scaled count or its target agents.
     pub(crate) fn apply_scaled_count(&mut self) {
+        let newest = self.versions().next().filter(|it| it.app.every_agent);
+        if let Some(counted) = newest.map(|it| it.with_instances(self.target_agents.len() as u32)) {
+            self.scaled = Some(counted);
+            return;
+        }
         let both = self.versions().next().zip(self.scaled_count.as_ref());
         self.scaled = both
             .filter(|(newest, it)| newest.version == it.version)
             .map(|(newest, it)| {
                 let mut scaled = Definition::clone(newest);
                 scaled.app.instances = it.count;
+                if let Some(fallback) = &mut scaled.progress.fallback {
+                    fallback.instances = it.count;
+                }
                 Arc::new(scaled)
             });
     }
@@ -319,13 +334,16 @@ impl Service {
         })
     }
 
-    /// Returns why too few instances are serving, if a hold or the existing instances are the cause.
+    /// Returns why too few instances are serving, if a hold, a gate or the existing instances are the cause.
     #[must_use]
     pub fn obstacle(&self) -> Option<String> {
-        if let Some(reason) = self.hold_reason() {
+        if let Some(reason) = self.hold_reason().or_else(|| self.gate_message()) {
             return Some(reason);
         }
         let definition = self.definition()?;
+        if definition.app.every_agent && self.target_agents.is_empty() {
+            return Some("no agent in use matches its constraints".to_owned());
+        }
         if self.counts().up_to_date >= definition.app.instances as usize {
             return None;
         }
@@ -407,21 +425,27 @@ impl Service {
         (self.definition()?.config == self.failures.config).then_some(&self.failures)
     }
 
+    pub(crate) fn before_deploy_failure(&self) -> Option<&str> {
+        self.definition()?.progress.failure()
+    }
+
     /// Returns the service's status at `now`.
     #[must_use]
     pub fn status(&self, now: WallTime) -> Status {
         let wanted = self.definition().map_or(0, |it| it.app.instances as usize);
         if self.hold_reason().is_some() {
             Status::Held
-        } else if wanted > 0 && self.failures().is_some_and(|it| it.is_crash_loop(now)) {
+        } else if self.before_deploy_failure().is_some()
+            || (wanted > 0 && self.failures().is_some_and(|it| it.is_crash_loop(now)))
+        {
             Status::Failing
         } else if self.deployment.is_some() {
             Status::Deploying
-        } else if wanted == 0 {
+        } else if wanted == 0 && !self.is_on_every_agent() {
             Status::Suspended
         } else if self.counts().unhealthy > 0 {
             Status::Unhealthy
-        } else if self.counts().serving < wanted {
+        } else if self.counts().serving < wanted.max(1) {
             Status::Waiting
         } else {
             Status::Running
@@ -449,6 +473,8 @@ impl Service {
         self.instances.len() == wanted
             && self.counts().up_to_date == wanted
             && self.counts().displaced == 0
+            && self.definition().is_none_or(|it| !it.progress.is_open())
+            && (!self.is_on_every_agent() || self.covers_its_agents())
     }
 
     /// Whether all wanted instances run, in an app that has neither checks nor an uptime of its own to wait for.
@@ -458,7 +484,8 @@ impl Service {
             let running = self
                 .instances()
                 .filter(|it| it.marks.config == definition.config && it.passes_checks());
-            app.health_checks.is_empty()
+            !definition.progress.is_gated()
+                && app.health_checks.is_empty()
                 && app.readiness_checks.is_empty()
                 && app.min_uptime_seconds().is_none()
                 && running.count() >= app.instances as usize

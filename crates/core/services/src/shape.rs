@@ -2,14 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use regency_planner::{IdleVolume, Owner, PendingTasks, Shape, VolumeNeeds};
+use regency_planner::{AgentSlot, IdleVolume, Owner, PendingTasks, Shape, VolumeNeeds};
 use regency_resources::Milli;
+use regency_types::AgentId;
 use regency_wire::abilities;
 use regency_workload::constraint::{Constraint, Host};
 use regency_workload::fit::{Requirements, TaskDemand};
 
 use crate::volume::VolumeSet;
-use crate::{AcceptedRoles, Catalog, Definition, Instance, PathId, task_info};
+use crate::{AcceptedRoles, Catalog, Definition, Instance, PathId, Service, task_info};
 
 /// The shape beside those instances that stay, without any volumes to choose from. `region` is that of the masters.
 pub(crate) fn beside<'a>(
@@ -22,7 +23,9 @@ pub(crate) fn beside<'a>(
     let app = &definition.app;
     // A demand whose constraints do not compile is held.
     let constraints = definition.constraints().unwrap_or_default();
-    let service = catalog.services.get(&app.id);
+    // The place of an app on every agent depends on neither its other instances nor the region.
+    let service = catalog.services.get(&app.id).filter(|_| !app.every_agent);
+    let region = region.filter(|_| !app.every_agent);
     // Instances of other configurations do not count, or `hostname:UNIQUE` would stop an upgrade.
     let all = service.into_iter().flat_map(|it| it.instances.values());
     let current: Vec<&Instance> = all
@@ -75,7 +78,34 @@ pub(crate) fn beside<'a>(
         }),
         instances: Some(instances),
         is_moving: service.is_some_and(|it| it.counts().displaced > 0),
+        slots: None,
     }
+}
+
+/// The shape of an instance of an app with `everyAgent`, on any agent that matches.
+pub(crate) fn alone<'a>(
+    catalog: &'a Catalog,
+    definition: &'a Definition,
+    default_roles: AcceptedRoles,
+) -> Shape<'a> {
+    beside(catalog, definition, default_roles, None, |_| false)
+}
+
+/// Those of `agents` on which no instance stays.
+pub(crate) fn slots<'a>(
+    service: &Service,
+    agents: impl IntoIterator<Item = &'a AgentId>,
+    stays: impl Fn(&Instance) -> bool,
+) -> BTreeMap<&'a AgentId, AgentSlot> {
+    let by_agent = service.instances_by_agent();
+    let slots = agents
+        .into_iter()
+        .filter_map(|agent| match by_agent.get(agent) {
+            None => Some((agent, AgentSlot::Free)),
+            Some(instances) if instances.iter().any(|it| it.is_active() && stays(it)) => None,
+            Some(_) => Some((agent, AgentSlot::Occupied)),
+        });
+    slots.collect()
 }
 
 /// Up to `count` instances for a trial, as far as there are volumes for them.

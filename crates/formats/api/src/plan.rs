@@ -34,6 +34,9 @@ pub struct ChangePlan {
     pub starts: usize,
     /// The instances that would be stopped.
     pub stops: usize,
+    /// What comes before that, in order: `beforeDeploy`, and the pause at a canary.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub gates: Vec<String>,
     /// The reason why it would not start now, such as a lack of room or a missing secret.
     pub obstacle: Option<String>,
     /// What would become of its persistent volumes.

@@ -120,6 +120,7 @@ fn audit_record(request: &Request, deployment: &Deployment) -> (&'static str, St
         Request::CreateApp(_) => "create_app",
         Request::UpdateApp(..) | Request::UpdateApps(..) => "update_app",
         Request::RestartApp(_) => "restart_app",
+        Request::Promote(_) => "promote_app",
         Request::DeleteApp(_) => "delete_app",
         Request::DestroyVolume(_) => "destroy_volume",
         Request::Kill(_, KillMode::Wipe) => "wipe_instances",
@@ -167,7 +168,7 @@ fn response(
                 json!({"tasks": killed().collect::<Value>()}),
             );
         }
-        Request::Cancel(_) => return StatusCode::ACCEPTED.into_response(),
+        Request::Cancel(_) | Request::Promote(_) => return StatusCode::ACCEPTED.into_response(),
         _ => (None, result()),
     };
     if let Some(warnings) = warnings {

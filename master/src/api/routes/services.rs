@@ -217,6 +217,15 @@ fn apps(api: &mut RouteTable) {
     .handler(versions::list)
     .returns::<VersionList>(200);
     api.add(
+        "POST /regency/promote/{*app} promote_app",
+        "Let an upgrade go on after its canary",
+    )
+    .writes(|it| Ok(Request::Promote(it.app()?)))
+    .query::<bool>("force", "Also if the canaries do not serve.")
+    .query::<u32>("ifVersion", "Only if the newest version has this number.")
+    .previews()
+    .returns_nothing(202);
+    api.add(
         "GET /regency/autoscale/{*app} get_autoscale",
         "Get load and scaling decisions",
     )

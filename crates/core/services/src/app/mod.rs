@@ -10,6 +10,7 @@ mod legacy;
 mod members;
 mod port;
 mod read;
+mod rollout;
 pub mod schema;
 mod service_ports;
 #[cfg(test)]
@@ -35,6 +36,7 @@ use self::port::PortDefinition;
 pub use self::port::SERVICE_PORTS;
 pub use self::read::{Defaults, with_defaults};
 pub(crate) use self::read::{read, with_kept_fields};
+pub use self::rollout::{BeforeDeploy, Canary};
 pub(crate) use self::service_ports::ServicePorts;
 use crate::{PathId, RunAs};
 
@@ -46,7 +48,16 @@ const MIN_UPTIME_LABEL: &str = "REGENCY_MIN_UPTIME_SECONDS";
 pub const ROLLBACK_AFTER_LABEL: &str = "REGENCY_ROLLBACK_AFTER_SECONDS";
 
 /// Fields that Marathon lacks. Its clients do not see them, so only `null` removes them.
-pub const KEPT_FIELDS: [&str; 2] = ["upstreams", "shutdownDelaySeconds"];
+pub const KEPT_FIELDS: [&str; 8] = [
+    "upstreams",
+    "shutdownDelaySeconds",
+    "files",
+    "init",
+    "sidecars",
+    "beforeDeploy",
+    "everyAgent",
+    "canary",
+];
 
 /// The definition of an app: what to run, how many instances, and where.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -70,6 +81,9 @@ pub struct App {
     /// The policy by which that number follows the load. Marathon has no such field.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub autoscale: Option<Autoscale>,
+    /// Whether each agent that matches its constraints has one instance, instead of that number.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub every_agent: bool,
     /// Processors of each instance.
     #[schemars(extend("x-unit" = "cpus"))]
     pub cpus: f64,
@@ -104,6 +118,12 @@ pub struct App {
     /// Programs that start before the main task and stop after it. The instance ends with any of them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub sidecars: Vec<Member>,
+    /// A command that runs once for each new definition, before its instances.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub before_deploy: Option<BeforeDeploy>,
+    /// The pause of an upgrade after its first instances.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub canary: Option<Canary>,
     /// Empty or `//cmd`; custom executors are refused.
     pub(crate) executor: String,
     /// Files to download into each sandbox.
@@ -164,6 +184,7 @@ impl Default for App {
             role: regency_resources::role::DEFAULT.to_owned(),
             instances: 1,
             autoscale: None,
+            every_agent: false,
             cpus: 1.0,
             mem: 128.0,
             disk: 0.0,
@@ -177,6 +198,8 @@ impl Default for App {
             files: Vec::new(),
             init: Vec::new(),
             sidecars: Vec::new(),
+            before_deploy: None,
+            canary: None,
             executor: String::new(),
             fetch: Vec::new(),
             resource_limits: BTreeMap::new(),
@@ -231,6 +254,7 @@ impl App {
             == Self {
                 instances,
                 autoscale: self.autoscale.clone(),
+                canary: self.canary,
                 shutdown_delay_seconds: self.shutdown_delay_seconds,
                 ..other.clone()
             }
@@ -238,6 +262,21 @@ impl App {
 
     pub(crate) fn uses_discovery_fields(&self) -> bool {
         !self.upstreams.is_empty() || self.shutdown_delay_seconds.is_some()
+    }
+
+    /// The first of its fields that needs the feature level of whole applications.
+    pub(crate) fn application_field(&self) -> Option<&'static str> {
+        let fields = [
+            ("'files'", !self.files.is_empty()),
+            ("'init'", !self.init.is_empty()),
+            ("'sidecars'", !self.sidecars.is_empty()),
+            ("'beforeDeploy'", self.before_deploy.is_some()),
+            ("'everyAgent'", self.every_agent),
+            ("'canary'", self.canary.is_some()),
+        ];
+        fields
+            .into_iter()
+            .find_map(|(name, is_set)| is_set.then_some(name))
     }
 
     pub(crate) fn rollback_after_seconds(&self) -> Option<u16> {
@@ -248,12 +287,13 @@ impl App {
         self.labels.get(MIN_UPTIME_LABEL)?.parse().ok()
     }
 
-    /// Equal for apps that differ only in their counts and shutdown delays.
+    /// Equal for apps that differ only in their counts, canaries and shutdown delays.
     pub(crate) fn config_digest(&self) -> u64 {
         let config = Self {
             instances: 0,
             shutdown_delay_seconds: None,
             autoscale: None,
+            canary: None,
             ..self.clone()
         };
         xxhash_rust::xxh3::xxh3_64(serde_json::json!(config).to_string().as_bytes())
@@ -308,7 +348,10 @@ impl App {
     /// The time that an upgrade spends in shutdown delays: one for each batch of instances that its bounds allow.
     pub(crate) fn upgrade_delay(&self) -> DurationMs {
         let bounds = self.capacity();
-        let batch = bounds.active_max.saturating_sub(bounds.healthy_min).max(1);
+        let batch = match self.every_agent {
+            true => 1,
+            false => bounds.active_max.saturating_sub(bounds.healthy_min).max(1),
+        };
         let n_batches = (self.instances as usize).div_ceil(batch).max(1) as u64;
         DurationMs::from_secs(n_batches * u64::from(self.shutdown_delay_seconds.unwrap_or(0)))
     }
@@ -323,6 +366,12 @@ impl App {
         }
         let strategy = &self.upgrade_strategy;
         let healthy_min = times(self.instances, strategy.minimum_health_capacity).ceil() as usize;
+        if self.every_agent {
+            return UpgradeBounds {
+                healthy_min: healthy_min.min(self.instances.saturating_sub(1) as usize),
+                active_max: self.instances as usize,
+            };
+        }
         let extra = times(self.instances, strategy.maximum_over_capacity).floor() as usize;
         let mut capacity = UpgradeBounds {
             healthy_min,

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::{
     App, KEPT_FIELDS, Network, NetworkMode, UnreachableStrategy, UnreachableTimeouts,
-    UpgradeStrategy, container, legacy, schema, validate,
+    UpgradeStrategy, container, legacy, rollout, schema, validate,
 };
 use crate::{Error, PathId};
 
@@ -97,6 +97,7 @@ pub(crate) fn read(
     let mut wrong = Violations::default();
     find_misspelt("", &merged, &json!(app), &mut wrong);
     validate::app(&app, &mut wrong);
+    rollout::validate(&app, &mut wrong);
     // An app that an earlier release has stored can still be scaled.
     if given.contains_key("container") {
         container::validate_secret_paths(&app, &mut wrong);
@@ -124,12 +125,22 @@ pub fn with_defaults(id: &PathId, body: &Value, defaults: Defaults<'_>) -> Resul
 /// A body with those of the [`KEPT_FIELDS`] of the stored app that it does not mention.
 pub(crate) fn with_kept_fields<'a>(body: &'a Value, stored: Option<&App>) -> Cow<'a, Value> {
     let mut body = Cow::Borrowed(body);
-    let Some(stored) = stored.filter(|it| it.uses_discovery_fields()) else {
+    // What was read from Marathon's routes lacks `autoscale` too.
+    let is_export = body.get("versionInfo").is_some() && body.get("condition").is_none();
+    let has_hidden_fields = |app: &&App| {
+        app.uses_discovery_fields()
+            || app.application_field().is_some()
+            || (is_export && app.autoscale.is_some())
+    };
+    let Some(stored) = stored.filter(has_hidden_fields) else {
         return body;
     };
     let mut stored = json!(stored);
     if let Some(fields) = body.to_mut().as_object_mut() {
-        for field in KEPT_FIELDS {
+        for field in KEPT_FIELDS
+            .into_iter()
+            .chain(is_export.then_some("autoscale"))
+        {
             fields.entry(field).or_insert(stored[field].take());
         }
     }
@@ -159,6 +170,12 @@ fn complete(app: &mut App, given: &Value) {
     if (app.is_resident() || app.is_single_instance()) && given.get("upgradeStrategy").is_none() {
         app.upgrade_strategy = UpgradeStrategy {
             minimum_health_capacity: if app.is_single_instance() { 0.0 } else { 0.5 },
+            maximum_over_capacity: 0.0,
+        };
+    }
+    if app.every_agent && given.get("upgradeStrategy").is_none() {
+        app.upgrade_strategy = UpgradeStrategy {
+            minimum_health_capacity: 0.75,
             maximum_over_capacity: 0.0,
         };
     }

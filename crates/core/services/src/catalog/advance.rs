@@ -134,7 +134,7 @@ impl Catalog {
     }
 
     /// Changes a service, which exists as long as anything is known of it.
-    fn edit(&mut self, id: &PathId, change: impl FnOnce(&mut Service)) {
+    pub(super) fn edit(&mut self, id: &PathId, change: impl FnOnce(&mut Service)) {
         let entry = self.services.entry(id.clone());
         let service = Arc::make_mut(entry.or_insert_with(|| Arc::new(Service::new(id.clone()))));
         service.cache = Cache::default();
@@ -187,6 +187,11 @@ impl Catalog {
                     service.apply_scaled_count();
                 });
                 self.service_ports.reserve(&self.service_ports_of(&id));
+                self.select_agents(&id);
+                match self.definition(&id).is_some_and(|it| it.is_blocked()) {
+                    true => self.blocked_apps.insert(id.clone()),
+                    false => self.blocked_apps.remove(&id),
+                };
                 match self.definition(&id).cloned() {
                     Some(newest) if newest.version > version => {}
                     Some(newest) => newest.claim_names(&mut self.names),
@@ -260,6 +265,7 @@ impl Catalog {
 
     fn agent_changed(&mut self, change: Difference<'_, Agent>) {
         self.hosts.update(change);
+        self.match_agent(change);
         let Difference { before, after } = change;
         if let Some((_, agent)) = before
             .zip(after)

@@ -8,19 +8,20 @@ use regency_api::problems::Problem;
 
 pub(crate) use self::names::NameGrant;
 use crate::problems::problem;
-use crate::{Catalog, Definition, Deployment, Rights};
+use crate::{Catalog, Definition, Rights};
 
 /// The runbook of an upstream that leads nowhere.
 pub const UPSTREAM_RUNBOOK: &str = "upstream-unknown";
 /// The runbook of a name, VIP or route that is not published.
 pub const ROUTE_RUNBOOK: &str = "route-unpublished";
-/// Most warnings of one request; the others are counted.
-const WARNINGS_MAX: usize = 100;
 
 impl Catalog {
     /// What the author of an app should know of its upstreams and labels.
-    #[must_use]
-    pub fn warnings(&self, definition: &Definition, rights: &dyn Rights) -> Vec<String> {
+    pub(crate) fn discovery_warnings(
+        &self,
+        definition: &Definition,
+        rights: &dyn Rights,
+    ) -> Vec<String> {
         let publication = self.publication(definition, rights.has_acls());
         let mut warnings = self.upstream_faults(&definition.upstreams, "restart this app", rights);
         warnings.extend(publication.problems);
@@ -31,27 +32,6 @@ impl Catalog {
         }
         if !publication.vips.is_empty() && !self.has_discovery() {
             warnings.push("its VIP labels work only where 'regency discovery' runs with --vip-range, and no agent reports a discovery".to_owned());
-        }
-        warnings
-    }
-
-    /// The warnings of all apps that a request has named, each with the id of its app.
-    #[must_use]
-    pub fn request_warnings(&self, request: &Deployment, rights: &dyn Rights) -> Vec<String> {
-        let definitions = request
-            .scope
-            .iter()
-            .filter_map(|id| Some((id, self.app(id, rights).ok()?.1)));
-        let mut all = definitions.flat_map(|(id, definition)| {
-            self.warnings(definition, rights)
-                .into_iter()
-                .map(move |text| format!("{id}: {text}"))
-        });
-        let mut warnings: Vec<String> = all.by_ref().take(WARNINGS_MAX).collect();
-        if let n_more @ 1.. = all.count() {
-            warnings.push(format!(
-                "and {n_more} more; see 'regency service status APP'"
-            ));
         }
         warnings
     }

@@ -156,6 +156,7 @@ pub(super) fn versions_beyond_limits(
 ) -> impl Iterator<Item = Version> {
     // The second newest version identifies the owner of a deleted app.
     let n_needed = if service.definition().is_none() { 2 } else { 1 };
+    let fallback = service.definition().and_then(|it| it.progress.fallback);
     let mut bytes = 0;
     service
         .history
@@ -173,6 +174,7 @@ pub(super) fn versions_beyond_limits(
             };
             let is_needed = n < n_needed
                 || has_volumes_left()
+                || fallback.is_some_and(|it| it.version == *version)
                 || service.rollback_target.is_some_and(|it| it <= *version);
             (!is_needed && (n >= versions_max || bytes > HISTORY_BYTES_MAX)).then_some(*version)
         })

@@ -8,7 +8,11 @@ mod app_index;
 mod backoff;
 mod cleanup;
 mod demand;
+mod directives;
+mod every_agent;
+mod fallback;
 mod placement;
+mod reconcile;
 mod records;
 mod roles;
 mod rollout;
@@ -19,7 +23,7 @@ mod withdrawal;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use regency_planner::{Assignments, Stop};
+use regency_planner::{Assignments, Owner, Stop};
 use regency_state::{DocumentWrite, Transaction};
 use regency_types::{AgentId, ClusterTime, WallTime};
 use regency_workload::Call;
@@ -27,9 +31,10 @@ use regency_workload::framework;
 
 use self::app_index::AppTracker;
 use self::backoff::Backoffs;
-use self::demand::DeploymentDirectives;
 pub use self::demand::{Demand, LaunchHold};
+use self::directives::DeploymentDirectives;
 use self::placement::Placement;
+use self::reconcile::Reconciler;
 pub use self::waiting::{WaitingApps, demands};
 use crate::task_info::UPGRADE_WARM_UP_SECONDS;
 use crate::{AcceptedRoles, Catalog, Definition, Instance, PathId, Service};
@@ -99,7 +104,7 @@ pub struct Engine {
     first_round: Option<ClusterTime>,
     apps: AppTracker,
     backoffs: Backoffs,
-    queue: BTreeMap<PathId, Demand>,
+    queue: BTreeMap<Owner, Demand>,
     waiting: Option<Arc<WaitingApps>>,
     /// The app that is being decided on, to know the culprit after a panic.
     at_work: Option<PathId>,
@@ -151,14 +156,16 @@ impl Engine {
             if self.set_aside.contains_key(&service.id) {
                 continue;
             }
-            let writes = records::due_writes(catalog, &orders, service);
+            let writes = records::due_writes(inputs, &orders, service);
             if !writes.is_empty() {
                 records.insert(&service.id, writes);
                 // Only so that the app keeps its room.
-                self.decide(inputs, &orders, service, before.get(&service.id));
-                self.queue
-                    .entry(service.id.clone())
-                    .and_modify(|it| it.is_deferred = true);
+                self.decide(inputs, &orders, service, &before);
+                for owner in [Owner::app, Owner::fallback].map(|owner| owner(service.id.as_str())) {
+                    self.queue
+                        .entry(owner)
+                        .and_modify(|it| it.is_deferred = true);
+                }
                 continue;
             }
             obsolete.extend(
@@ -171,7 +178,7 @@ impl Engine {
                 || orders.kills_in(&service.id)
                 || service.contradiction().is_some()
             {
-                kills.extend(self.decide(inputs, &orders, service, before.get(&service.id)));
+                kills.extend(self.decide(inputs, &orders, service, &before));
             }
         }
         let mut calls = roles::calls(index, framework, &self.queue, &obsolete);
@@ -188,6 +195,12 @@ impl Engine {
             demands: self.queue.values().cloned().collect(),
             obsolete,
             decided_on: catalog.state.clone(),
+            target_agents: catalog
+                .every_agent_apps
+                .iter()
+                .map(|id| (id.clone(), catalog.services[id].target_agents.clone()))
+                .collect(),
+            default_roles: inputs.default_roles,
         }));
         calls.extend(kills.into_iter().take(ROUND_MAX));
         calls.extend(acknowledgements(catalog, |app| records.contains_key(app)));
@@ -215,7 +228,7 @@ impl Engine {
         inputs: Inputs<'_>,
         orders: &DeploymentDirectives<'_>,
         service: &Service,
-        before: Option<&Demand>,
+        earlier_queue: &BTreeMap<Owner, Demand>,
     ) -> Vec<Call> {
         self.at_work = Some(service.id.clone());
         // The tasks of a dead agent look healthy until it is marked unreachable. And a leader whose clock is
@@ -228,8 +241,15 @@ impl Engine {
                 .min(1000 * u64::from(UPGRADE_WARM_UP_SECONDS));
             (inputs.is_attached)(&it.task.agent) && led_ms >= doubt_ms
         };
-        let (kills, demand) = demand::reconcile_app(inputs, orders, service, &is_confirmed);
-        if let Some(mut demand) = demand {
+        let reconciler = Reconciler {
+            inputs,
+            directives: orders,
+            service,
+            is_confirmed: &is_confirmed,
+        };
+        let decision = reconciler.decide();
+        for mut demand in decision.demand.into_iter().chain(decision.fallback) {
+            let before = earlier_queue.get(&demand.owner());
             demand.since = before.map_or(inputs.wall, |it| it.since);
             demand.hold = demand
                 .hold
@@ -237,11 +257,15 @@ impl Engine {
             demand.failed_on = self.backoffs.failed_on(&demand.definition);
             demand.add_vacancies(inputs, orders, service, before);
             if demand.n_wanted() > 0 || !demand.vacated.is_empty() {
-                self.queue.insert(service.id.clone(), demand);
+                self.queue.insert(demand.owner(), demand);
             }
         }
         self.at_work = None;
-        kills.iter().map(|it| Call::Kill(it.id().clone())).collect()
+        decision
+            .kills
+            .iter()
+            .map(|it| Call::Kill(it.id().clone()))
+            .collect()
     }
 
     /// The stops that the planner allows and the apps still want.
@@ -259,11 +283,11 @@ impl Engine {
 
     /// Answers the offers, the oldest first.
     fn place(&mut self, mut placement: Placement<'_>) -> Vec<Call> {
-        for (index, app) in placement.apps() {
-            let Some(demand) = self.queue.get(&app) else {
+        for (index, owner) in placement.apps() {
+            let Some(demand) = self.queue.get(&owner) else {
                 continue;
             };
-            self.at_work = Some(app);
+            self.at_work = Some(demand.definition.app.id.clone());
             for task in placement.launch(index, demand, self.seed, &mut self.n_launches) {
                 self.backoffs.launched(task, Arc::clone(&demand.definition));
             }

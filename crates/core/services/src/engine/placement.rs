@@ -2,17 +2,17 @@
 //! calls.
 
 use prost::Message as _;
-use regency_planner::{Fit, VolumeChoice};
+use regency_planner::{Fit, Owner, VolumeChoice};
 use regency_resources::{ResourceKey, Resources};
 use regency_state::model::Framework;
 use regency_types::OfferId;
 use regency_workload::Call;
+use regency_workload::every_agent::TASK_ID_SUFFIX;
 use regency_workload::offers::{self, MergedOffer};
 use regency_workload::template::TASK_BYTES_MAX;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{Demand, Inputs, ROUND_MAX};
-use crate::PathId;
 use crate::id::derived_uuid;
 use crate::instance::{instance_id, task_id};
 use crate::task_info::Launch;
@@ -20,7 +20,7 @@ use crate::volume::{self, VolumeSet};
 
 /// The offers for one app.
 struct AppOffers<'a> {
-    app: PathId,
+    owner: Owner,
     offered: Vec<MergedOffer<'a>>,
     /// Whether those that are not used now are left for a later round.
     is_unfinished: bool,
@@ -44,16 +44,16 @@ impl<'a> Placement<'a> {
         let mut by_app = Vec::new();
         let mut n_offers = 0;
         for (owner, ids) in owned.by_owner {
-            let Some(app) = owner.as_app().and_then(|id| PathId::new(id).ok()) else {
+            if owner.as_app().is_none() {
                 unowned.extend(ids);
                 continue;
-            };
+            }
             if n_offers >= ROUND_MAX {
                 break;
             }
             n_offers += ids.len();
             by_app.push(AppOffers {
-                app,
+                owner: owner.clone(),
                 offered: offers::merge(
                     &catalog.state,
                     &catalog.hosts,
@@ -73,10 +73,10 @@ impl<'a> Placement<'a> {
     }
 
     /// The apps that have offers, each with its index.
-    pub(super) fn apps(&self) -> Vec<(usize, PathId)> {
+    pub(super) fn apps(&self) -> Vec<(usize, Owner)> {
         self.by_app
             .iter()
-            .map(|it| it.app.clone())
+            .map(|it| it.owner.clone())
             .enumerate()
             .collect()
     }
@@ -119,6 +119,7 @@ impl<'a> Placement<'a> {
                 }
                 let uuid = derived_uuid(seed, *n_launches);
                 if tasks.len() < demand.n_launchable()
+                    && shape.has_free_slot(&offered.agent.id)
                     && let Ok(fit) = shape.fit(
                         offered.agent,
                         offered.host,
@@ -166,6 +167,9 @@ fn launch_on(
     let definition = &*demand.definition;
     let instance = instance_id(&definition.app.id, uuid);
     let (task, volumes) = match &fit.volumes {
+        VolumeChoice::None if definition.app.every_agent => {
+            (instance + TASK_ID_SUFFIX, Resources::new())
+        }
         VolumeChoice::None => (task_id(&instance, 1), Resources::new()),
         VolumeChoice::Existing(volumes) => {
             let set = demand

@@ -1,17 +1,20 @@
-//! The documents that follow what the agents report of an app: its review and the ledger of its volumes.
+//! The documents that follow what the agents report of an app: its review, the ledger of its volumes, and the progress
+//! of its rollout.
 
 use regency_state::{DocumentWrite, FEATURE_LEVEL_ORPHANS};
 
-use super::demand::DeploymentDirectives;
+use super::Inputs;
+use super::directives::DeploymentDirectives;
 use crate::document::Key;
-use crate::{Catalog, Service, restore};
+use crate::{Service, progress, restore};
 
 /// The writes that must be committed before the engine kills, launches, destroys or acknowledges anything of an app.
 pub(super) fn due_writes(
-    catalog: &Catalog,
+    inputs: Inputs<'_>,
     orders: &DeploymentDirectives<'_>,
     service: &Service,
 ) -> Vec<DocumentWrite> {
+    let catalog = inputs.catalog;
     if catalog.feature_level < FEATURE_LEVEL_ORPHANS {
         return Vec::new();
     }
@@ -28,6 +31,11 @@ pub(super) fn due_writes(
             true => key.remove(state),
             false => key.put(state, &ledger, author),
         });
+    }
+    if !orders.awaits_agents
+        && let Some(progress) = progress::updated(service, inputs.is_attached, inputs.now)
+    {
+        writes.extend(service.progress_write(state, progress));
     }
     writes
 }

@@ -3,19 +3,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use regency_planner::Owner;
 use regency_state::model::Framework;
 use regency_workload::Call;
 
 use super::Demand;
 use super::app_index::AppIndex;
-use crate::PathId;
 use crate::volume::VolumeSet;
 
 /// The UPDATE_FRAMEWORK, REVIVE and SUPPRESS calls that are due. Destroying volumes needs offers, too.
 pub(super) fn calls(
     index: &AppIndex,
     framework: &Framework,
-    queue: &BTreeMap<PathId, Demand>,
+    queue: &BTreeMap<Owner, Demand>,
     obsolete: &[Arc<VolumeSet>],
 ) -> Vec<Call> {
     let due = queue.values().filter(|it| it.hold.is_none());

@@ -4,7 +4,8 @@
 
 use regency_workload::constraint::ConstraintCounts;
 
-use crate::app::{App, KillSelection};
+use super::demand::InstanceScope;
+use crate::app::KillSelection;
 use crate::{Definition, Instance, Service};
 
 #[derive(Debug)]
@@ -17,36 +18,43 @@ pub(super) struct Step<'a> {
 
 /// Returns how many more instances may exist. An instance that is being killed takes a slot until it terminates. On an
 /// unreachable agent it does not, unless it is the only instance that may run.
-pub(super) fn free_slots(app: &App, service: &Service, active: &[&Instance]) -> usize {
+pub(super) fn free_slots(
+    definition: &Definition,
+    service: &Service,
+    active: &[&Instance],
+    scope: InstanceScope,
+) -> usize {
+    let app = &definition.app;
+    let instances = service.instances.values().filter(|it| scope.contains(it));
     let n_existing = match app.waits_for_unreachable() {
-        true => service
-            .instances
-            .values()
-            .filter(|it| !it.task.is_terminal())
-            .count(),
-        false => service.counts().present + active.iter().filter(|it| !it.is_present()).count(),
+        true => instances.filter(|it| !it.task.is_terminal()).count(),
+        false => {
+            instances.filter(|it| it.is_present()).count()
+                + active.iter().filter(|it| !it.is_present()).count()
+        }
     };
-    (app.capacity().active_max + n_withdrawn_surplus(app, service)).saturating_sub(n_existing)
+    (app.capacity().active_max + n_withdrawn_surplus(definition, service))
+        .saturating_sub(n_existing)
 }
 
 /// The instances that scaling has withdrawn take no slot, or no crashed one could be replaced during their delay.
-fn n_withdrawn_surplus(app: &App, service: &Service) -> usize {
+fn n_withdrawn_surplus(definition: &Definition, service: &Service) -> usize {
+    let app = &definition.app;
     if app.shutdown_delay_seconds.is_none() || app.is_single_instance() || app.is_resident() {
         return 0;
     }
-    let config = service.definition().map(|it| it.config);
     let withdrawn = service
         .instances()
         .filter(|it| it.task.signal_at().is_some());
     withdrawn
-        .filter(|it| Some(it.marks.config) == config && !it.is_displaced)
+        .filter(|it| it.marks.config == definition.config && !it.is_displaced)
         .count()
 }
 
 /// `active` are the instances that have not ended, are not being killed, and were not given up. `is_whole` is whether the
 /// app has exactly as many tasks as it wants.
 pub(super) fn step<'a>(
-    definition: &'a Definition,
+    definition: &Definition,
     mut active: Vec<&'a Instance>,
     room: usize,
     is_confirmed: &dyn Fn(&Instance) -> bool,
@@ -147,7 +155,7 @@ fn put_replaced_last(definition: &Definition, current: &[&Instance], displaced: 
 }
 
 /// Moves the first instance of each group of GROUP_BY to the front, then the second of each, and so on.
-fn keep_groups_even<'a>(definition: &'a Definition, instances: &mut Vec<&'a Instance>) {
+fn keep_groups_even(definition: &Definition, instances: &mut Vec<&Instance>) {
     let mut spread = ConstraintCounts::new(
         definition.constraints().unwrap_or_default(),
         std::iter::empty(),

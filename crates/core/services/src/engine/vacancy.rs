@@ -7,7 +7,7 @@ use regency_state::model::Task;
 use regency_types::{ClusterTime, DurationMs};
 use xxhash_rust::xxh3::Xxh3;
 
-use super::demand::DeploymentDirectives;
+use super::directives::DeploymentDirectives;
 use super::{Demand, Inputs};
 use crate::instance::instance_of;
 use crate::volume::Ownership;
@@ -44,6 +44,7 @@ impl Demand {
             .instances
             .values()
             .filter(is_leaving)
+            .filter(|it| self.scope.contains(it))
             .map(|it| Vacancy {
                 task: Arc::clone(&it.task),
                 until: inputs.now + VACANCY_LIFE,
@@ -60,6 +61,9 @@ impl Demand {
             ..it.clone()
         });
         let mut vacated: Vec<Vacancy> = ended.chain(leaving).collect();
+        if let Some(agents) = &self.agents {
+            vacated.retain(|it| agents.contains(&it.task.agent));
+        }
         // The planner chooses among more than are needed, except among volumes. The newest stay, on agents in use first.
         let n_most = match self.definition.app.is_resident() {
             true => self.n_lacking,
@@ -91,8 +95,10 @@ impl Demand {
     /// known, and so did not take its room.
     pub(super) fn open_vacancies(&self, n_launched: usize) -> impl Iterator<Item = &Vacancy> {
         let earlier = self.vacated.iter().filter(|it| !it.is_new);
+        // An instance on one agent fills no vacancy on another.
+        let n_filled = if self.agents.is_some() { 0 } else { n_launched };
         earlier
-            .skip(n_launched)
+            .skip(n_filled)
             .chain(self.vacated.iter().filter(|it| it.is_new))
     }
 
@@ -109,6 +115,9 @@ impl Demand {
         );
         for set in self.idle_volumes.iter().chain(&self.returning_volumes) {
             digest.update(set.instance.as_bytes());
+        }
+        for agent in self.agents.iter().flatten() {
+            digest.update(agent.as_str().as_bytes());
         }
         if !app.constraints.is_empty() {
             digest.update(&service.volumes.len().to_le_bytes());

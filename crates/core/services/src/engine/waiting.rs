@@ -4,8 +4,11 @@ use std::cell::{LazyCell, RefCell};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use imbl::OrdSet;
+use imbl::ordset::DiffItem;
 use regency_planner::{
-    AppDemands, Cluster, Lane, Owner, PendingTasks, Restart, Shape, VolumeDemand, WaitingApp,
+    AppDemands, Cluster, Lane, NewAgentDemand, Owner, PendingTasks, Restart, Shape, VolumeDemand,
+    WaitingApp,
 };
 use regency_resources::{Milli, Quantities, role};
 use regency_state::State;
@@ -16,7 +19,7 @@ use regency_workload::fit::SCALARS;
 use super::{Demand, LaunchHold};
 use crate::shape::idle_volume;
 use crate::volume::VolumeSet;
-use crate::{Catalog, Rights, shape};
+use crate::{AcceptedRoles, Catalog, PathId, Rights, shape};
 
 /// Most apps of one pool for which its status asks the planner.
 const DIAGNOSES_MAX: usize = 8;
@@ -28,6 +31,9 @@ pub struct WaitingApps {
     /// The volumes that are to be destroyed.
     pub(super) obsolete: Vec<Arc<VolumeSet>>,
     pub(super) decided_on: State,
+    /// The target agents that the apps on every agent had.
+    pub(super) target_agents: Vec<(PathId, OrdSet<AgentId>)>,
+    pub(super) default_roles: AcceptedRoles,
 }
 
 impl WaitingApps {
@@ -58,6 +64,7 @@ impl WaitingApps {
             )
         };
         self.obsolete != earlier.obsolete
+            || self.target_agents != earlier.target_agents
             || !self
                 .demands
                 .iter()
@@ -72,7 +79,9 @@ impl WaitingApps {
         catalog: &'a Catalog,
         region: Option<&'a str>,
     ) -> Vec<PendingTasks<'a>> {
-        let due = self.queue().filter(|it| it.hold.is_none());
+        let due = self
+            .queue()
+            .filter(|it| it.hold.is_none() && it.agents.is_none());
         let pending = due.filter_map(|demand| {
             let count = demand
                 .n_wanted()
@@ -83,11 +92,36 @@ impl WaitingApps {
                 volumes.idle.clear();
             }
             Some(PendingTasks {
+                owner: demand.owner(),
                 predecessor: demand.predecessor.as_deref().filter(|_| demand.count == 0),
                 ..shape::pending(&demand.definition.app.id, shape, count)
             })
         });
         pending.filter(|it| it.count > 0).collect()
+    }
+
+    /// The instances that apps will ask for on the agents that have opened since.
+    fn on_new_agents<'a>(&self, catalog: &'a Catalog) -> Vec<NewAgentDemand<'a>> {
+        let mut demands = Vec::new();
+        for (id, known) in &self.target_agents {
+            let Some((service, definition)) = catalog.service(id).zip(catalog.definition(id))
+            else {
+                continue;
+            };
+            let shape = LazyCell::new(|| shape::alone(catalog, definition, self.default_roles));
+            for change in known.diff(&service.target_agents) {
+                if let DiffItem::Add(agent) = change
+                    && let Ok(resources) = catalog.fit_on(&shape, agent, None)
+                {
+                    demands.push(NewAgentDemand {
+                        role: &definition.app.role,
+                        agent,
+                        resources,
+                    });
+                }
+            }
+        }
+        demands
     }
 
     /// The apps that wait only for room in configured pools, for the status of those.
@@ -163,6 +197,7 @@ pub fn demands<'a>(
         hosts: Some(&catalog.hosts),
         lanes: lanes.collect(),
         volumes: volumes.collect(),
+        new_agents: waiting.on_new_agents(catalog),
         decided_on: Some(&waiting.decided_on),
     })
 }
@@ -186,7 +221,7 @@ impl Demand {
     pub(super) fn n_launchable(&self) -> usize {
         let is_held = matches!(
             self.hold,
-            Some(LaunchHold::Dependency(_) | LaunchHold::Refused(_))
+            Some(LaunchHold::Dependency(_) | LaunchHold::BeforeDeploy | LaunchHold::Refused(_))
         );
         match self.definition.app.is_resident() {
             _ if is_held || self.is_deferred => 0,
@@ -196,7 +231,12 @@ impl Demand {
     }
 
     pub(super) fn owner(&self) -> Owner {
-        Owner::app(self.definition.app.id.as_str())
+        let id = self.definition.app.id.as_str();
+        if self.is_fallback {
+            Owner::fallback(id)
+        } else {
+            Owner::app(id)
+        }
     }
 
     fn amounts(&self) -> [Milli; 4] {
@@ -214,7 +254,9 @@ impl Demand {
             .filter(|_| has_launches);
         let instances = service.into_iter().flat_map(|it| it.instances.values());
         instances
-            .filter(|it| it.task.generation > self.counted_at)
+            .filter(|it| {
+                it.task.generation > self.counted_at && it.marks.config == self.definition.config
+            })
             .count()
     }
 
@@ -224,17 +266,17 @@ impl Demand {
         catalog: &'a Catalog,
         region: Option<&'a str>,
     ) -> Shape<'a> {
-        let mut shape = shape::beside(
-            catalog,
-            &self.definition,
-            self.default_roles,
-            region,
-            |instance| {
-                self.predecessor
-                    .as_ref()
-                    .is_none_or(|it| it.key != instance.task.key)
-            },
-        );
+        let stays = |instance: &crate::Instance| {
+            self.predecessor
+                .as_ref()
+                .is_none_or(|it| it.key != instance.task.key)
+        };
+        let mut shape = shape::beside(catalog, &self.definition, self.default_roles, region, stays);
+        let agents = self
+            .agents
+            .as_ref()
+            .zip(catalog.service(&self.definition.app.id));
+        shape.slots = agents.map(|(agents, service)| shape::slots(service, agents, stays));
         if let Some(volumes) = &mut shape.volumes {
             volumes.idle = self.idle_volumes.iter().map(|it| idle_volume(it)).collect();
             volumes.n_new = self.n_new_volumes;
@@ -282,7 +324,9 @@ impl Demand {
         let delay = match &self.hold {
             None => DurationMs(0),
             Some(LaunchHold::Backoff { until, .. }) => until.since(now),
-            Some(LaunchHold::Dependency(_) | LaunchHold::Refused(_)) => return None,
+            Some(LaunchHold::Dependency(_) | LaunchHold::BeforeDeploy | LaunchHold::Refused(_)) => {
+                return None;
+            }
         };
         let app = &self.definition.app;
         let service = catalog.services.get(&app.id)?;
@@ -307,7 +351,8 @@ impl Demand {
             sequence: self.since.0,
             count: self.n_due().saturating_sub(n_launched),
             batch_max: usize::MAX,
-            may_preempt: !only_moves,
+            may_preempt: !only_moves || self.agents.is_some(),
+            is_for_every_agent: self.agents.is_some(),
             failed_on: self.failed_on.as_ref().map(AgentId::as_str),
             restart: Restart {
                 n_lacking: (self.n_lacking + usize::from(stopped.is_some()))

@@ -121,11 +121,22 @@ impl Draft<'_> {
         if base.is_none() || given.contains_key("labels") {
             self.relabelled.insert(id.clone());
         }
+        if given.contains_key("beforeDeploy") {
+            self.with_before_deploy.insert(id.clone());
+        }
         let body = &app::with_kept_fields(body, self.catalog.definition(id).map(|it| &it.app));
         let app = app::read(id, group, body, base, defaults, &mut self.patterns)?;
         // A request that changes nothing but the count would be ignored.
         if base.is_some_and(|it| it.instances != app.instances && it.has_config_of(&app))
             && !given.contains_key("autoscale")
+        {
+            refuse_manual_scaling(&app)?;
+        }
+        // With a version it is the count that the client has read.
+        if app.every_agent
+            && given.contains_key("everyAgent")
+            && given.contains_key("instances")
+            && !given.contains_key("version")
         {
             refuse_manual_scaling(&app)?;
         }
@@ -138,7 +149,10 @@ impl Draft<'_> {
                 defaults,
                 &mut PatternBudget::default(),
             )
-            .is_ok_and(|alone| {
+            .is_ok_and(|mut alone| {
+                if alone.every_agent {
+                    alone.instances = app.instances;
+                }
                 self.with_service_ports(alone) == self.with_service_ports(app.clone())
             })
         };

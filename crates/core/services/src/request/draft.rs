@@ -8,14 +8,15 @@ use regency_api::plan::VersionOutcome;
 use regency_api::short_id;
 use regency_routing::NameRegistry;
 use regency_state::{
-    FEATURE_LEVEL_AUTOSCALING, FEATURE_LEVEL_DISCOVERY, FEATURE_LEVEL_ORPHANS,
-    FEATURE_LEVEL_SECRETS,
+    DocumentWrite, FEATURE_LEVEL_APPLICATIONS, FEATURE_LEVEL_AUTOSCALING, FEATURE_LEVEL_DISCOVERY,
+    FEATURE_LEVEL_ORPHANS, FEATURE_LEVEL_SECRETS,
 };
 use regency_workload::pattern::PatternBudget;
 
 use super::Context;
 use crate::app::{App, ServicePorts};
 use crate::id::derived_uuid;
+use crate::progress::NewVersion;
 use crate::{Catalog, Definition, Deployment, Error, Group, PathId, RunAs, Service, Version};
 
 pub(super) struct Draft<'a> {
@@ -41,6 +42,10 @@ pub(super) struct Draft<'a> {
     pub(super) confirmed: BTreeSet<PathId>,
     /// Apps whose labels the request gives.
     pub(super) relabelled: BTreeSet<PathId>,
+    /// Apps whose `beforeDeploy` the request gives.
+    pub(super) with_before_deploy: BTreeSet<PathId>,
+    /// The write that ends a canary.
+    pub(super) promotion: Option<DocumentWrite>,
     /// The claimed names, with those of this request.
     pub(super) names: NameRegistry,
     /// Groups of other principals to which the caller was found to be allowed to add apps.
@@ -83,6 +88,8 @@ impl<'a> Draft<'a> {
             destroys_volumes: false,
             confirmed: BTreeSet::new(),
             relabelled: BTreeSet::new(),
+            with_before_deploy: BTreeSet::new(),
+            promotion: None,
             names: catalog.names.clone(),
             shared_groups: BTreeSet::new(),
             rollback_reason: None,
@@ -138,6 +145,10 @@ impl<'a> Draft<'a> {
     /// without that, if more than their number changes.
     pub(super) fn define(&mut self, mut app: App, config: Option<Version>) -> Result<(), Error> {
         self.claim(&app.id)?;
+        if app.every_agent {
+            // The catalog counts its agents.
+            app.instances = 1;
+        }
         let catalog = self.catalog;
         let version = self.record.version;
         let before = catalog.definition(&app.id);
@@ -161,16 +172,7 @@ impl<'a> Draft<'a> {
             let message = format!("is '{}', but the group /{role} has enforceRole", app.role);
             return Err(Error::invalid("/role", message));
         }
-        if !app.secrets.is_empty() || app.secret_uses().next().is_some() {
-            Error::require_level("a secret", FEATURE_LEVEL_SECRETS, catalog.feature_level)?;
-        }
-        if app.uses_discovery_fields() {
-            Error::require_level(
-                "'upstreams' or 'shutdownDelaySeconds'",
-                FEATURE_LEVEL_DISCOVERY,
-                catalog.feature_level,
-            )?;
-        }
+        check_feature_level(&app, catalog.feature_level)?;
         self.keep_count(&mut app)?;
         app.assign_service_ports(&self.former_service_ports(&app.id), &mut self.service_ports)?;
         let unchanged = before
@@ -193,6 +195,14 @@ impl<'a> Draft<'a> {
             .or_else(still_serving)
             .unwrap_or(version);
         let names = self.grant_names(&app, config);
+        let new_version = NewVersion {
+            app: &app,
+            version,
+            config,
+            gives_before_deploy: self.with_before_deploy.contains(&app.id),
+            now: self.cx.now,
+        };
+        let progress = new_version.progress(catalog);
         if let Some(before) = before {
             // After the backup it may have been created again, with other volumes.
             let mut sets = service.iter().flat_map(|it| it.volumes.values());
@@ -200,7 +210,13 @@ impl<'a> Draft<'a> {
                 keeps_volumes(&before.app, &app)?;
             }
             // Another author takes the app over, which matters once the first has lost its rights.
-            if before.app == app
+            let stored = if app.every_agent {
+                &before.with_instances(1)
+            } else {
+                before
+            };
+            if stored.app == app
+                && before.progress.before_deploy == progress.before_deploy
                 && before.config == config
                 && before.names.clone().unwrap_or_default() == names.clone().unwrap_or_default()
                 && before.author == self.record.author
@@ -228,6 +244,7 @@ impl<'a> Draft<'a> {
                 config,
                 created,
                 names,
+                progress,
                 number: Some(previous_number.unwrap_or(0) + 1),
                 previous_outcome,
                 confirmed: is_confirmed
@@ -431,7 +448,30 @@ impl<'a> Draft<'a> {
     }
 }
 
+fn check_feature_level(app: &App, level: u32) -> Result<(), Error> {
+    if !app.secrets.is_empty() || app.secret_uses().next().is_some() {
+        Error::require_level("a secret", FEATURE_LEVEL_SECRETS, level)?;
+    }
+    if app.uses_discovery_fields() {
+        Error::require_level(
+            "'upstreams' or 'shutdownDelaySeconds'",
+            FEATURE_LEVEL_DISCOVERY,
+            level,
+        )?;
+    }
+    app.application_field().map_or(Ok(()), |field| {
+        Error::require_level(field, FEATURE_LEVEL_APPLICATIONS, level)
+    })
+}
+
 pub(super) fn refuse_manual_scaling(app: &App) -> Result<(), Error> {
+    if app.every_agent {
+        let message = format!(
+            "cannot be set with everyAgent: {} has one instance on each agent that matches its constraints",
+            app.id
+        );
+        return Err(Error::invalid("/instances", message));
+    }
     let Some(policy) = &app.autoscale else {
         return Ok(());
     };

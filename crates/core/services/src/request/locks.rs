@@ -6,7 +6,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use regency_api::short_id;
 
 use super::Draft;
-use crate::{Catalog, Change, Deployment, Error, Version};
+use crate::{Catalog, Change, Deployment, Error, PathId, Version};
+
+/// What a running deployment means for a request that changes some of its apps.
+enum Lock {
+    /// The request needs `force`.
+    Held,
+    /// Only warm-ups and held apps are left of it.
+    Open,
+    /// It stands at a failed `beforeDeploy` or at a canary, to which a further request is the answer.
+    AtGate {
+        /// Whether it has unfinished apps that the request leaves alone.
+        has_other_apps: bool,
+    },
+}
 
 impl Draft<'_> {
     pub(super) fn take_locks(&mut self) -> Result<(), Error> {
@@ -17,24 +30,70 @@ impl Draft<'_> {
             .filter_map(|id| catalog.services.get(id)?.deployment.as_ref())
             .filter(|id| !self.ended.contains_key(id.as_str()))
             .collect();
-        let mut running = ids
-            .into_iter()
-            .filter_map(|id| catalog.deployments.get(id).map(|it| &**it));
-        if self.cx.force {
-            let reason = format!(
-                "superseded by deployment {}",
-                short_id::deployment(&self.record.id)
-            );
-            return running.try_for_each(|it| self.end(it, reason.clone()));
+        let running = ids.into_iter().filter_map(|id| catalog.deployments.get(id));
+        let reason = format!(
+            "superseded by deployment {}",
+            short_id::deployment(&self.record.id)
+        );
+        let mut locking = Vec::new();
+        let mut predecessors = Vec::new();
+        for deployment in running {
+            match self.lock_of(deployment) {
+                // Even with `force`, or the apps that depend on the one at the gate would start.
+                Lock::AtGate {
+                    has_other_apps: true,
+                } if self.rollback_reason.is_none() => {
+                    predecessors.push(Deployment::clone(deployment))
+                }
+                Lock::Held if !self.cx.force => locking.push(deployment.id.clone()),
+                Lock::Open if !self.cx.force => predecessors.push(Deployment::clone(deployment)),
+                _ => self.end(deployment, reason.clone())?,
+            }
         }
-        let (locking, unlocked): (Vec<_>, Vec<_>) = running.partition(|it| it.holds_lock(catalog));
         if !locking.is_empty() {
-            return Err(Error::Locked(
-                locking.iter().map(|it| it.id.clone()).collect(),
-            ));
+            return Err(Error::Locked(locking));
         }
-        self.take_over(unlocked.into_iter().cloned().collect());
+        self.take_over(predecessors);
         self.check_count()
+    }
+
+    fn lock_of(&self, deployment: &Deployment) -> Lock {
+        let catalog = self.catalog;
+        // Marathon has no warm-up, so its clients send their next request as soon as the tasks run. A held app waits for a request.
+        let is_open = |change: &&Change| {
+            let service = catalog.service(&change.app);
+            !change.is_done(catalog)
+                && !service.is_some_and(|it| {
+                    it.lacks_only_default_uptime() || it.contradiction().is_some()
+                })
+        };
+        let awaits_decision = |app: &PathId| {
+            let progress = catalog.definition(app).map(|it| &it.progress);
+            progress.is_some_and(|it| it.awaits_decision() || (self.cx.force && it.is_gated()))
+        };
+        let open: Vec<&PathId> = deployment
+            .own_changes()
+            .filter(is_open)
+            .map(|it| &it.app)
+            .collect();
+        if open.is_empty() {
+            return Lock::Open;
+        }
+        let waiting = deployment.waiting_apps(catalog);
+        let is_changed = |app: &PathId| self.apps.contains_key(app);
+        let is_free = |app: &&PathId| {
+            awaits_decision(app)
+                || waiting
+                    .get(app)
+                    .is_some_and(|(_, awaited)| awaits_decision(awaited) && is_changed(awaited))
+        };
+        let has_gate = deployment.changes.iter().any(|it| awaits_decision(&it.app));
+        match has_gate && open.iter().filter(|app| is_changed(app)).all(is_free) {
+            true => Lock::AtGate {
+                has_other_apps: !open.iter().all(|app| is_changed(app)),
+            },
+            false => Lock::Held,
+        }
     }
 
     fn take_over(&mut self, mut predecessors: Vec<Deployment>) {

@@ -7,6 +7,7 @@ mod draft;
 mod group_rights;
 mod groups;
 mod locks;
+mod promotion;
 mod removal;
 mod seal;
 
@@ -32,6 +33,8 @@ pub enum Request {
     UpdateApps(Value, UpdateMode),
     /// Replaces the instances of an app.
     RestartApp(PathId),
+    /// Lets the upgrade of an app go on after its canary.
+    Promote(PathId),
     /// Stops an app and destroys its volumes, or stops the orphaned instances of this id.
     DeleteApp(PathId),
     /// Destroys the idle volume with this name, or forgets a lost one.
@@ -131,7 +134,9 @@ impl Request {
     /// # Errors
     /// Unless this changes one app, whose newest version has that number; 0 if it does not exist.
     pub fn check_version(&self, catalog: &Catalog, expected: &str) -> Result<(), Error> {
-        let (Self::UpdateApp(id, ..), Ok(expected)) = (self, expected.parse::<u32>()) else {
+        let (Self::UpdateApp(id, ..) | Self::Promote(id), Ok(expected)) =
+            (self, expected.parse::<u32>())
+        else {
             return Err(Error::invalid(
                 "ifVersion",
                 format!("got '{expected:.20}', expected a number, in a change of one app"),
@@ -170,6 +175,7 @@ impl Request {
             Self::UpdateApp(id, body, update) => draft.update_app(id, body, *update),
             Self::UpdateApps(body, update) => draft.update_apps(body, *update),
             Self::RestartApp(id) => draft.restart_app(id),
+            Self::Promote(id) => draft.promote(id),
             Self::DeleteApp(id) => draft.delete_app(id),
             Self::DestroyVolume(name) => draft.destroy_volume(name),
             Self::Kill(tasks, after) => draft.kill(tasks, *after),
@@ -189,8 +195,16 @@ fn is_repeated(first: &Deployment, draft: &Draft<'_>) -> bool {
     let cx = draft.cx;
     let may_be_unanswered =
         first.term < draft.record.term && cx.now.since(first.began) <= DEPLOYMENT_RETENTION;
+    // Applying the same file again is how a failed `beforeDeploy` is retried.
+    let has_failed = |change: &crate::Change| {
+        draft
+            .catalog
+            .service(&change.app)
+            .is_some_and(|it| it.before_deploy_failure().is_some())
+    };
     (cx.request_id.is_some() && first.request_id.as_deref() == cx.request_id)
-        || ((cx.idempotency_key.is_some() || may_be_unanswered)
+        || ((cx.idempotency_key.is_some()
+            || (may_be_unanswered && !first.changes.iter().any(has_failed)))
             && is_still_current(first, draft.catalog, cx))
 }
 

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use regency_state::bounds::DocumentLimits;
-use regency_state::{DocumentWrite, FEATURE_LEVEL_ORPHANS};
+use regency_state::{DocumentWrite, FEATURE_LEVEL_APPLICATIONS, FEATURE_LEVEL_ORPHANS};
 use regency_workload::document::{self, ENTRY_OVERHEAD_BYTES, WRITE_OVERHEAD_BYTES};
 use regency_workload::store::{Owner, StoreSize, has_free_slot};
 
@@ -13,7 +13,7 @@ use crate::app::App;
 use crate::document::Key;
 use crate::{Definition, Deployment, DeploymentEnd, Error, Group, PathId};
 
-/// Room in a document for the end of a deployment.
+/// Room in a document for the end of a deployment, or the progress of a rollout.
 const END_BYTES: usize = 1024;
 const ENTRY_ADVICE: &str = "split the request, or raise --max-proposal-bytes on all masters";
 
@@ -21,6 +21,8 @@ impl Draft<'_> {
     pub(super) fn seal(mut self) -> Result<Plan, Error> {
         self.check_paths()?;
         self.record.changes = dependencies::changes(&self)?;
+        self.record.follows_dependencies =
+            self.record.n_steps() > 1 && self.catalog.feature_level >= FEATURE_LEVEL_APPLICATIONS;
         self.take_locks()?;
         if !self.is_authorized.get() {
             // It concerns nothing. A caller without any rights must not make the cluster write.
@@ -32,7 +34,7 @@ impl Draft<'_> {
         self.check_deployment_slot()?;
         let ports = self.bind_upstreams()?;
         let mut writes = self.writes();
-        writes.extend(ports);
+        writes.extend(ports.into_iter().chain(self.promotion.clone()));
         self.check_size(&writes)?;
         Ok(Plan {
             deployment: self.record,
@@ -40,7 +42,7 @@ impl Draft<'_> {
         })
     }
 
-    /// Whether it only stops, scales down or removes. Limits of capacity never refuse that.
+    /// Whether it only stops, scales down, promotes or removes. Limits of capacity never refuse that.
     fn is_reduction(&self) -> bool {
         let is_scaled_down = |after: &Definition| {
             let before = self.catalog.definition(&after.app.id);
@@ -51,6 +53,7 @@ impl Draft<'_> {
         let has_effect = !(self.apps.is_empty()
             && self.groups.is_empty()
             && self.ended.is_empty()
+            && self.promotion.is_none()
             && self.record.kills.is_empty());
         has_effect
             && self.apps.values().flatten().all(is_scaled_down)
@@ -225,10 +228,21 @@ impl Draft<'_> {
                 Some(Key::Deployment(_)) => {
                     (limits.document_bytes, self.advice("split the request"))
                 }
-                Some(Key::App(id, _)) if self.apps[&id].is_none() => {
+                Some(Key::App(id, _)) if matches!(self.apps.get(&id), Some(None)) => {
                     (limits.document_bytes, "wipe some of its instances first")
                 }
                 _ if write.expected.is_some() => continue,
+                // The progress of an earlier version may have used some of its room already.
+                Some(Key::App(id, _))
+                    if self.catalog.definition(&id).is_some_and(|it| {
+                        it.progress.is_open()
+                            && self.apps[&id]
+                                .as_ref()
+                                .is_some_and(|new| new.config == it.config)
+                    }) =>
+                {
+                    continue;
+                }
                 _ => (DocumentLimits::FIRST.document_bytes, "make it smaller"),
             };
             if document::size(write) > max - END_BYTES {

@@ -19,7 +19,7 @@ impl Launch<'_> {
             .command_info(self.environment())
     }
 
-    fn environment(&self) -> Environment {
+    pub(crate) fn environment(&self) -> Environment {
         let app = &self.definition.app;
         let mut all = BTreeMap::new();
         let mut set =

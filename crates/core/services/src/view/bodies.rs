@@ -72,6 +72,20 @@ pub(crate) struct ReadinessResult<'a> {
     pub(super) ready: bool,
 }
 
+/// The point at which a new version waits.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub enum RolloutGate {
+    BeforeDeployDue,
+    BeforeDeployRunning,
+    BeforeDeployFailed,
+    CanaryStarting,
+    CanaryServing,
+    /// One of a later release.
+    #[serde(other)]
+    Unknown,
+}
+
 /// The details of an app's state that Marathon lacks.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
@@ -90,6 +104,15 @@ pub struct AppCondition<'a> {
     pub failures: Vec<TaskFailure<'a>>,
     /// Why instances that were launched do not serve.
     pub obstacle: Option<String>,
+    /// Set while the newest version waits before it replaces any instance; `obstacle` says what to do.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub gate: Option<RolloutGate>,
+    /// With a gate of `beforeDeploy`, its job.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub before_deploy_job: Option<String>,
+    /// The run of that job, once it has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub before_deploy_run: Option<Cow<'a, str>>,
     /// The number of the newest version.
     pub version_number: Option<u32>,
     /// The default target of a rollback.

@@ -2,9 +2,35 @@
 
 use regency_types::WallTime;
 
-use super::bodies::AppCondition;
+use super::bodies::{AppCondition, RolloutGate};
 use super::task;
-use crate::{Definition, Service};
+use crate::progress::{BeforeDeployPhase, CanaryPhase};
+use crate::{Definition, Service, before_deploy};
+
+impl Service {
+    /// The point at which its newest version waits, if any.
+    #[must_use]
+    pub fn gate(&self) -> Option<RolloutGate> {
+        let progress = &self.definition()?.progress;
+        Some(match &progress.before_deploy {
+            Some(BeforeDeployPhase::Due { .. }) => RolloutGate::BeforeDeployDue,
+            Some(BeforeDeployPhase::Started { .. }) => RolloutGate::BeforeDeployRunning,
+            Some(BeforeDeployPhase::Failed { .. }) => RolloutGate::BeforeDeployFailed,
+            None if progress.canary? == CanaryPhase::Starting => RolloutGate::CanaryStarting,
+            None => RolloutGate::CanaryServing,
+        })
+    }
+
+    /// The run of `beforeDeploy` that its newest version waits for, or that has failed.
+    #[must_use]
+    pub fn before_deploy_run(&self) -> Option<&str> {
+        match self.definition()?.progress.before_deploy.as_ref()? {
+            BeforeDeployPhase::Due { .. } => None,
+            BeforeDeployPhase::Started { run, .. } => Some(run),
+            BeforeDeployPhase::Failed { run, .. } => run.as_deref(),
+        }
+    }
+}
 
 /// The value of `condition` in an app.
 pub(super) fn condition<'a>(
@@ -26,6 +52,11 @@ pub(super) fn condition<'a>(
         failure_count: failures.map_or(0, |it| it.count),
         failures: attempts.map(|it| task::failure(it)).collect(),
         obstacle: service.obstacle(),
+        gate: service.gate(),
+        before_deploy_job: newest
+            .is_blocked()
+            .then(|| before_deploy::job_id(&service.id)),
+        before_deploy_run: service.before_deploy_run().map(Into::into),
         version_number: service.version_number(newest.version),
         rollback_version: service.rollback_version(),
         rollback_reason: newest.rollback_reason.clone(),

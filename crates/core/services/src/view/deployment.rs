@@ -35,10 +35,18 @@ pub fn status(catalog: &Catalog, deployment: &Deployment) -> Value {
     let current = deployment
         .current_step(catalog)
         .filter(|_| deployment.end.is_none());
+    let waiting = deployment.waiting_apps(catalog);
+    let is_ahead = |change: &Change| {
+        deployment.follows_dependencies
+            && !waiting.contains_key(&change.app)
+            && !change.is_done(catalog)
+    };
     let actions = deployment
         .changes
         .iter()
-        .filter(|it| Some(it.step) == current)
+        .filter(|it| {
+            current.is_some_and(|step| it.step == step || (it.step > step && is_ahead(it)))
+        })
         .map(|change| DeploymentAction {
             readiness_check_results: Some(
                 catalog

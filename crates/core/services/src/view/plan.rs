@@ -10,12 +10,40 @@ use regency_workload::preview::{FieldBudget, author_change, field_changes};
 use serde_json::json;
 
 use crate::instance::instance_of;
+use crate::progress::BeforeDeployPhase;
 use crate::{
     AcceptedRoles, Catalog, Definition, Deployment, Instance, Rights, RunAs, Service, shape,
 };
 
 fn differences(before: &Definition, after: &Definition) -> Vec<FieldChange> {
     field_changes(&json!(before.app), &json!(after.app))
+}
+
+fn gates(definition: &Definition) -> Vec<String> {
+    let progress = &definition.progress;
+    let before_deploy = progress.before_deploy.as_ref().map(|phase| match phase {
+        BeforeDeployPhase::Due { .. } => "runs beforeDeploy first",
+        BeforeDeployPhase::Started { .. } => "waits for the run of beforeDeploy that has started",
+        BeforeDeployPhase::Failed { .. } => {
+            "starts nothing new, because its beforeDeploy has not succeeded"
+        }
+    });
+    let canary = progress.canary.and(definition.app.canary).map(|canary| {
+        let end = canary
+            .promote_after_seconds
+            .map_or("until it is promoted".to_owned(), |seconds| {
+                format!("for {seconds} s")
+            });
+        format!(
+            "pauses at {} canary instance(s) {end}",
+            definition.app.n_canaries()
+        )
+    });
+    before_deploy
+        .map(str::to_owned)
+        .into_iter()
+        .chain(canary)
+        .collect()
 }
 
 /// The versions of an app that the reader may see.
@@ -108,6 +136,10 @@ pub fn changes(
         let (mut kept, mut stopped): (Vec<_>, Vec<_>) =
             active.partition(|it| new.is_some_and(|new| new.config == it.marks.config));
         let wanted = new.map_or(0, |it| it.app.instances as usize);
+        if service.is_on_every_agent() {
+            // Those on agents that are out of use stay as they are.
+            kept.retain(|it| service.target_agents.contains(&it.task.agent));
+        }
         stopped.extend(kept.drain(wanted.min(kept.len())..));
         let mut plan = ChangePlan {
             id: service.id.to_string(),
@@ -126,6 +158,7 @@ pub fn changes(
                 .unwrap_or_default(),
             starts: wanted - kept.len(),
             stops: stopped.len(),
+            gates: new.map(|it| gates(it)).unwrap_or_default(),
             obstacle: None,
             warnings: new.map(|it| after.warnings(it, rights)).unwrap_or_default(),
             volumes: super::volume::changes(service, &wiped, rights),
@@ -152,19 +185,29 @@ pub fn changes(
                 let idle = owned.filter(|it| !used.contains(it.instance.as_str()));
                 volumes.idle = idle.map(|it| shape::idle_volume(it)).collect();
             }
+            if let Some(new) = new.filter(|it| it.app.every_agent) {
+                shape.slots = Some(shape::slots(service, &service.target_agents, |it| {
+                    it.marks.config == new.config
+                }));
+            }
             Some(shape::pending(&service.id, shape, count))
         };
-        let stops_none_first = new
-            .is_some_and(|it| kept.len() + stopped.len() <= it.app.capacity().healthy_min)
-            && stopped.iter().all(|it| it.passes_checks());
+        let stops_none_first = new.is_some_and(|it| {
+            !it.app.every_agent && kept.len() + stopped.len() <= it.app.capacity().healthy_min
+        }) && stopped.iter().all(|it| it.passes_checks());
         let first_step = pending(1)
             .filter(|_| plan.starts > 0 && plan.stops > 0 && stops_none_first)
             .and_then(|it| trial.probe(&it, &may_see));
+        let canaries = new
+            .filter(|it| it.progress.canary.is_some())
+            .and_then(|it| pending((it.app.n_canaries() as usize).saturating_sub(kept.len())))
+            .and_then(|it| trial.probe(&it, &may_see))
+            .map(|cause| format!("the canaries do not fit beside the old instances: {cause}"));
         stopped.iter().for_each(|it| trial.vacate(&it.task));
         let unsupported = new.and_then(|it| it.app.unsupported()).map(str::to_owned);
         let refusal = unsupported
             .or_else(|| check_launch(&new.filter(|_| plan.starts > 0)?.app.run_as()).err());
-        plan.obstacle = refusal.or_else(|| trial.preview(&pending(plan.starts)?, &may_see)).or_else(|| {
+        plan.obstacle = refusal.or_else(|| trial.preview(&pending(plan.starts)?, &may_see)).or(canaries).or_else(|| {
             Some(format!("no new instance fits beside the old ones, which minimumHealthCapacity keeps: {}", first_step?))
         });
         all.push(plan);

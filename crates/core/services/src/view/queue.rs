@@ -54,7 +54,22 @@ pub(super) fn may_see(catalog: &Catalog, rights: &dyn Rights, rival: Rival<'_>) 
 impl<'a> QueueView<'a> {
     /// The reason why an app's next instance is not launched.
     pub fn reason(&mut self, demand: &'a Demand) -> String {
+        let cause = self.cause(demand);
+        if demand.is_fallback {
+            format!("the old version: {cause}")
+        } else {
+            cause
+        }
+    }
+
+    fn cause(&mut self, demand: &'a Demand) -> String {
         match &demand.hold {
+            Some(LaunchHold::BeforeDeploy) => {
+                let service = self.catalog.service(&demand.definition.app.id);
+                service
+                    .and_then(crate::Service::gate_message)
+                    .unwrap_or_else(|| "waits for its beforeDeploy".to_owned())
+            }
             Some(LaunchHold::Backoff { failures, last, .. }) => format!(
                 "next launch in {} s, after {failures} failed round(s); the last was {last}",
                 self.seconds_left(demand)

@@ -1,0 +1,123 @@
+//! The job that runs the `beforeDeploy` of a definition.
+
+use regency_resources::Resources;
+use regency_workload::before_deploy::{APP_LABEL, JOB_PREFIX};
+use serde_json::{Value, json};
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::app::{App, Containerizer};
+use crate::task_info::Launch;
+use crate::{Definition, PathId};
+
+/// Of the app's id within the job's.
+const NAME_BYTES_MAX: usize = 120;
+/// The job stays for so long after its last run, for its logs.
+const LIFETIME_SECONDS: u32 = 24 * 3600;
+/// The highest of jobs: a deployment waits for it.
+const PRIORITY: u8 = 100;
+
+/// The id of the job of an app. Its digest tells `/a/b` from `/a.b`.
+#[must_use]
+pub fn job_id(app: &PathId) -> String {
+    let name = format!("{:.NAME_BYTES_MAX$}", app.as_str().replace('/', "."));
+    let digest = xxh3_64(app.as_str().as_bytes()) as u32;
+    format!("{JOB_PREFIX}{}.{digest:08x}", name.trim_matches(['.', '-']))
+}
+
+/// Its definition, as in a request.
+pub(super) fn body(definition: &Definition) -> Option<Value> {
+    let app = &definition.app;
+    let step = app.before_deploy.as_ref()?;
+    let mut run = json!({
+        "cmd": step.cmd,
+        "args": step.args,
+        "cpus": step.cpus.unwrap_or(app.cpus.max(0.01)),
+        "mem": step.mem.unwrap_or(app.mem.max(1.0)),
+        "disk": app.disk,
+        "user": app.user,
+        "role": app.role,
+        "env": environment(definition),
+        "secrets": app.secrets,
+        "files": app.files,
+        "upstreams": app.upstreams,
+        "artifacts": app.fetch,
+        "volumes": volumes(app),
+        "placement": {"constraints": constraints(definition)},
+        "priority": PRIORITY,
+        "bid": step.bid,
+        "timeoutSeconds": step.timeout_seconds,
+        "taskKillGracePeriodSeconds": app.task_kill_grace_period_seconds,
+        "removeAfterSeconds": LIFETIME_SECONDS,
+    });
+    if let Some(container) = &app.container
+        && let Some(docker) = &container.docker
+    {
+        run["networks"] = json!(app.networks);
+        match container.r#type {
+            Containerizer::Docker => run["docker"] = json!(docker),
+            Containerizer::Mesos => {
+                run["ucr"] = json!({"image": {"id": docker.image, "forcePull": docker.force_pull_image, "pullConfig": docker.pull_config}});
+            }
+        }
+    }
+    run.as_object_mut()?
+        .retain(|_, value| !value.is_null() && *value != json!([]));
+    Some(json!({
+        "id": job_id(&app.id),
+        "description": format!("beforeDeploy of app {}", app.id),
+        "labels": {APP_LABEL: app.id},
+        "run": run,
+    }))
+}
+
+/// The app's variables, with those that describe it to its instances, which its files may use. All ports are 0.
+fn environment(definition: &Definition) -> Value {
+    let launch = Launch {
+        definition,
+        task: "",
+        agent: "",
+        hostname: "",
+        resources: &Resources::new(),
+        host_ports: &vec![Some(0); definition.app.ports().len()],
+    };
+    let mut environment = launch.environment();
+    let upstream_variables: Vec<_> =
+        regency_workload::template::upstream_variables(&definition.upstreams)
+            .map(|(name, _)| name)
+            .collect();
+    environment.0.retain(|name, _| {
+        let is_set_by_job =
+            matches!(name.as_str(), "HOST" | "MESOS_TASK_ID") || upstream_variables.contains(name);
+        !is_set_by_job || definition.app.env.0.contains_key(name)
+    });
+    json!(environment)
+}
+
+/// Its secret files and host paths. Persistent volumes stay with their instances.
+fn volumes(app: &App) -> Value {
+    let is_persistent = |path: &String| {
+        app.persistent_volumes()
+            .any(|(name, _)| path.split('/').next() == Some(name))
+    };
+    let all = app.container.iter().flat_map(|it| &it.volumes);
+    let shared = all.filter(|it| {
+        it.secret.is_some()
+            || it
+                .host_path
+                .as_ref()
+                .is_some_and(|path| !is_persistent(path))
+    });
+    shared.map(|volume| json!(volume)).collect()
+}
+
+/// Those constraints that select agents.
+fn constraints(definition: &Definition) -> Value {
+    let all = definition
+        .constraints()
+        .unwrap_or_default()
+        .iter()
+        .zip(&definition.app.constraints);
+    all.filter(|(constraint, _)| constraint.is_selector())
+        .map(|(_, words)| json!({"attribute": words[0], "operator": words[1].replace("CLUSTER", "IS"), "value": words[2]}))
+        .collect()
+}

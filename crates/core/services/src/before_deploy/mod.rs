@@ -1,0 +1,147 @@
+//! The runs of `beforeDeploy`: their start, and the record of their end with the app.
+//!
+//! A run is created in the entry that records it with its app, so a new leader neither repeats nor loses it.
+
+mod job;
+
+use std::collections::BTreeMap;
+
+use regency_state::DocumentWrite;
+use regency_types::ClusterTime;
+use regency_workload::before_deploy::{JobOrder, JobRunner, RunStatus};
+use regency_workload::restore;
+
+pub use self::job::job_id;
+use crate::document::Key;
+use crate::progress::BeforeDeployPhase;
+use crate::{Catalog, Error, PathId, Service};
+
+/// Most bytes of a stored cause. Even as JSON it fits into the room that a request leaves in a document.
+const CAUSE_BYTES_MAX: usize = 300;
+
+/// The writes of the next entry, if one is due. `jobs` must not be older than `catalog`.
+#[must_use]
+pub fn next_writes(
+    catalog: &Catalog,
+    jobs: &dyn JobRunner,
+    now: ClusterTime,
+) -> Option<Vec<DocumentWrite>> {
+    if restore::awaits_agents(&catalog.state) {
+        return None;
+    }
+    let mut waits = BTreeMap::new();
+    let mut blocked = catalog
+        .blocked_apps
+        .iter()
+        .filter_map(|id| catalog.service(id));
+    let step = blocked.find_map(|service| {
+        let deployment = service
+            .deployment
+            .as_ref()
+            .and_then(|id| catalog.deployments.get(id));
+        let is_waiting = deployment.is_some_and(|it| {
+            waits
+                .entry(&it.id)
+                .or_insert_with(|| it.waiting_apps(catalog))
+                .contains_key(&service.id)
+        });
+        advance(catalog, service, jobs, is_waiting, now)
+    });
+    step.or_else(|| {
+        let apps = jobs
+            .apps()
+            .into_iter()
+            .filter_map(|id| catalog.service(&PathId::new(id).ok()?));
+        apps.map(|service| clean_up(service, jobs))
+            .find(|writes| !writes.is_empty())
+    })
+}
+
+fn advance(
+    catalog: &Catalog,
+    service: &Service,
+    jobs: &dyn JobRunner,
+    is_waiting: bool,
+    now: ClusterTime,
+) -> Option<Vec<DocumentWrite>> {
+    let state = &catalog.state;
+    let definition = service.definition()?;
+    let job = job_id(&service.id);
+    let mut writes = Vec::new();
+    let next = match definition.progress.before_deploy.as_ref()? {
+        BeforeDeployPhase::Failed { .. } => return None,
+        BeforeDeployPhase::Started { run, .. } => match jobs.status(&job, run) {
+            RunStatus::Unfinished => return None,
+            RunStatus::Succeeded => None,
+            RunStatus::Failed(cause) => Some(failure(Some(run), &cause)),
+        },
+        BeforeDeployPhase::Due { since }
+            if restore::restored_at(state).is_some_and(|time| *since <= time) =>
+        {
+            Some(failure(
+                None,
+                "it was due in the restored backup, and may have run since",
+            ))
+        }
+        BeforeDeployPhase::Due { .. }
+            if is_waiting || service.hold_reason().is_some() || jobs.is_busy(&job) =>
+        {
+            return None;
+        }
+        BeforeDeployPhase::Due { .. } => {
+            let order = JobOrder {
+                body: job::body(definition)?,
+                upstreams: &definition.upstreams,
+                author: definition.author.as_deref(),
+            };
+            Some(match jobs.start(&order) {
+                Ok((run, job_writes)) => {
+                    writes = job_writes;
+                    BeforeDeployPhase::Started { run, since: now }
+                }
+                Err(Error::Invalid(fields)) => {
+                    let messages: Vec<_> = fields
+                        .iter()
+                        .map(|it| format!("{} {}", it.path, it.message))
+                        .collect();
+                    failure(
+                        None,
+                        &format!("its job is invalid: {}", messages.join("; ")),
+                    )
+                }
+                Err(error) => failure(None, &format!("its job was refused: {error}")),
+            })
+        }
+    };
+    writes.extend(service.progress_write(state, definition.progress.with_before_deploy(next, now)));
+    // A request that was planned before this entry would copy the earlier phase into its version.
+    writes.push(Key::Head.put(state, &catalog.head, definition.author.as_deref()));
+    Some(writes)
+}
+
+fn failure(run: Option<&String>, cause: &str) -> BeforeDeployPhase {
+    let characters = cause
+        .char_indices()
+        .take_while(|(offset, _)| *offset < CAUSE_BYTES_MAX);
+    BeforeDeployPhase::Failed {
+        run: run.cloned(),
+        cause: characters
+            .map(|(_, it)| if it.is_control() { ' ' } else { it })
+            .collect(),
+    }
+}
+
+/// Ends what no version waits for. A command that has begun is left to finish: half a migration is worse than a needless one.
+fn clean_up(service: &Service, jobs: &dyn JobRunner) -> Vec<DocumentWrite> {
+    let job = job_id(&service.id);
+    let phase = service
+        .definition()
+        .and_then(|it| it.progress.before_deploy.as_ref());
+    if matches!(phase, Some(BeforeDeployPhase::Started { .. })) {
+        Vec::new()
+    } else if service.deleted().is_some() && !jobs.is_busy(&job) {
+        jobs.remove(&job)
+    } else {
+        jobs.stop_unstarted(&job)
+    }
+}

@@ -1,0 +1,152 @@
+//! The graph of the dependencies between apps, with those that they inherit from their groups.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::{Catalog, Definition, Error, Group, PathId};
+
+/// The dependencies that apps and groups declare: those of the catalog, overlaid by changes.
+pub(crate) struct Graph<'a> {
+    pub(crate) catalog: &'a Catalog,
+    /// `None` deletes, as in the draft.
+    pub(crate) apps: &'a BTreeMap<PathId, Option<Definition>>,
+    pub(crate) groups: &'a BTreeMap<PathId, Option<Group>>,
+}
+
+/// Groups and paths are vertices too, so that a dependency between two groups is not an edge for each pair of apps.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum Vertex<'a> {
+    App(&'a PathId),
+    /// The dependencies that a group passes on to its apps.
+    Group(PathId),
+    /// The apps at and below the path that a dependency names.
+    Target(&'a PathId),
+}
+
+impl<'a> Vertex<'a> {
+    fn app(&self) -> Option<&'a PathId> {
+        match self {
+            Self::App(id) => Some(id),
+            Self::Group(_) | Self::Target(_) => None,
+        }
+    }
+}
+
+impl<'a> Graph<'a> {
+    pub(crate) fn from_catalog(catalog: &'a Catalog) -> Self {
+        static NO_APPS: BTreeMap<PathId, Option<Definition>> = BTreeMap::new();
+        static NO_GROUPS: BTreeMap<PathId, Option<Group>> = BTreeMap::new();
+        Self {
+            catalog,
+            apps: &NO_APPS,
+            groups: &NO_GROUPS,
+        }
+    }
+
+    fn app(&self, id: &PathId) -> Option<&'a Definition> {
+        let stored = || self.catalog.definition(id).map(|it| &**it);
+        self.apps.get(id).map_or_else(stored, Option::as_ref)
+    }
+
+    fn group(&self, id: &PathId) -> Option<&'a Group> {
+        let stored = || self.catalog.groups.get(id);
+        self.groups.get(id).map_or_else(stored, Option::as_ref)
+    }
+
+    /// The apps at and below a path. A dependency on what does not exist has none, and holds nothing up.
+    pub(crate) fn within(&self, path: &'a PathId) -> BTreeSet<&'a PathId> {
+        let changed = self.apps.range::<PathId, _>(path..).map(|(id, _)| id);
+        let changed = changed
+            .take_while(|id| id.as_str().starts_with(path.as_str()))
+            .filter(|id| id.is_within(path));
+        let stored = self.catalog.within(path).map(|service| &service.id);
+        stored
+            .chain(changed)
+            .filter(|id| self.app(id).is_some())
+            .collect()
+    }
+
+    fn successors(&self, vertex: &Vertex<'a>) -> Vec<Vertex<'a>> {
+        match vertex {
+            Vertex::App(id) => {
+                let own = self.app(id).into_iter().flat_map(|it| &it.app.dependencies);
+                let groups = id.ancestors().filter(|it| self.group(it).is_some());
+                own.map(Vertex::Target)
+                    .chain(groups.map(Vertex::Group))
+                    .collect()
+            }
+            Vertex::Group(id) => self
+                .group(id)
+                .into_iter()
+                .flat_map(|it| &it.dependencies)
+                .map(Vertex::Target)
+                .collect(),
+            Vertex::Target(path) => self.within(path).into_iter().map(Vertex::App).collect(),
+        }
+    }
+
+    /// The length of the longest chain of dependencies from each of `roots`.
+    pub(crate) fn depths(
+        &self,
+        roots: impl Iterator<Item = &'a PathId>,
+    ) -> Result<BTreeMap<&'a PathId, usize>, Error> {
+        self.greatest(roots, |_, depth| depth + 1)
+    }
+
+    /// For each of `roots`, the greatest value that `through` makes of a dependency and that one's own value. Without
+    /// recursion: clients choose how long chains are.
+    pub(crate) fn greatest<T: Copy + Ord + Default>(
+        &self,
+        roots: impl Iterator<Item = &'a PathId>,
+        through: impl Fn(&'a PathId, T) -> T,
+    ) -> Result<BTreeMap<&'a PathId, T>, Error> {
+        // `None` while a vertex is on the path.
+        let mut values: BTreeMap<Vertex<'a>, Option<T>> = BTreeMap::new();
+        for root in roots.map(Vertex::App) {
+            if values.contains_key(&root) {
+                continue;
+            }
+            values.insert(root.clone(), None);
+            let mut path = vec![(root.clone(), self.successors(&root), T::default())];
+            while let Some((vertex, open, value)) = path.last_mut() {
+                let Some(next) = open.last().cloned() else {
+                    values.insert(vertex.clone(), Some(*value));
+                    path.pop();
+                    continue;
+                };
+                match values.get(&next) {
+                    Some(Some(below)) => {
+                        *value = next
+                            .app()
+                            .map_or(*below, |app| through(app, *below))
+                            .max(*value);
+                        open.pop();
+                    }
+                    Some(None) => {
+                        let cycle = path.iter().map(|(it, ..)| it).skip_while(|it| **it != next);
+                        return Err(cycle_error(cycle.filter_map(Vertex::app)));
+                    }
+                    None => {
+                        values.insert(next.clone(), None);
+                        path.push((next.clone(), self.successors(&next), T::default()));
+                    }
+                }
+            }
+        }
+        Ok(values
+            .into_iter()
+            .filter_map(|(vertex, value)| vertex.app().zip(value))
+            .collect())
+    }
+}
+
+fn cycle_error<'a>(apps: impl Iterator<Item = &'a PathId>) -> Error {
+    let mut ids: Vec<&str> = apps.map(PathId::as_str).collect();
+    ids.extend(ids.first().copied());
+    Error::invalid(
+        "/dependencies",
+        format!(
+            "Dependency graph has cyclic dependencies: {}",
+            ids.join(" -> ")
+        ),
+    )
+}

@@ -1,0 +1,164 @@
+//! Apps with `everyAgent`: the agents that should have an instance, and those that lack one.
+
+use std::collections::BTreeMap;
+
+use imbl::OrdSet;
+use regency_planner::Shape;
+use regency_resources::Resources;
+use regency_state::model::Agent;
+use regency_types::AgentId;
+use regency_workload::constraint::{ConstraintCounts, Host};
+use regency_workload::explain::nearest_miss;
+use regency_workload::fit::Mismatch;
+
+use crate::{AcceptedRoles, Catalog, Definition, Instance, Service, shape};
+
+/// Most agents that a message names.
+const NAMES_MAX: usize = 5;
+
+/// Whether an agent takes new instances.
+pub(crate) fn is_open(agent: &Agent) -> bool {
+    agent.is_active() && agent.evacuation.is_none()
+}
+
+impl Definition {
+    /// Whether its constraints select a host.
+    pub(crate) fn matches(&self, host: &Host) -> bool {
+        self.constraints().is_ok_and(|all| {
+            ConstraintCounts::new(all, std::iter::empty())
+                .violated(host, 1)
+                .is_none()
+        })
+    }
+}
+
+impl Catalog {
+    /// The open agents that match a definition.
+    pub(crate) fn target_agents(&self, definition: &Definition) -> OrdSet<AgentId> {
+        let open = self.state.agents().filter(|agent| is_open(agent));
+        open.filter(|agent| {
+            self.hosts
+                .get(&agent.id)
+                .is_some_and(|host| definition.matches(host))
+        })
+        .map(|agent| agent.id.clone())
+        .collect()
+    }
+
+    /// The shapes of the instances that a new agent gets if it matches.
+    #[must_use]
+    pub fn every_agent_shapes(&self, default_roles: AcceptedRoles) -> Vec<Shape<'_>> {
+        let definitions = self
+            .every_agent_apps
+            .iter()
+            .filter_map(|id| self.definition(id));
+        definitions
+            .map(|it| shape::alone(self, it, default_roles))
+            .collect()
+    }
+
+    /// What a task would take of an agent beside its present tasks, or in the place of one.
+    pub(crate) fn fit_on(
+        &self,
+        shape: &Shape<'_>,
+        id: &AgentId,
+        replaced: Option<&Instance>,
+    ) -> Result<Resources, Mismatch> {
+        let (agent, host) = self
+            .state
+            .agent(id)
+            .zip(self.hosts.get(id))
+            .ok_or(Mismatch::Covered)?;
+        let mut free = agent.total.less(&agent.allocated);
+        if let Some(instance) = replaced {
+            free += &instance.task.resources;
+        }
+        Ok(shape.fit(agent, host, &free, 0)?.total())
+    }
+}
+
+/// An agent on which the newest configuration does not serve alone.
+struct Gap<'a> {
+    agent: &'a AgentId,
+    /// Set if that configuration has no instance there, and no room for one.
+    mismatch: Option<Mismatch>,
+}
+
+impl Service {
+    pub(crate) fn is_on_every_agent(&self) -> bool {
+        self.definition().is_some_and(|it| it.app.every_agent)
+    }
+
+    /// Its instances that have not ended and are not unreachable.
+    pub(crate) fn instances_by_agent(&self) -> BTreeMap<&AgentId, Vec<&Instance>> {
+        let mut by_agent = BTreeMap::<_, Vec<_>>::new();
+        for instance in self.instances.values().filter(|it| it.is_present()) {
+            by_agent
+                .entry(&instance.task.agent)
+                .or_default()
+                .push(&**instance);
+        }
+        by_agent
+    }
+
+    /// Whether exactly its target agents have instances.
+    pub(crate) fn covers_its_agents(&self) -> bool {
+        *self.cache.covers_its_agents.get_or_init(|| {
+            self.instances_by_agent()
+                .into_keys()
+                .eq(&self.target_agents)
+        })
+    }
+
+    fn gaps(&self, catalog: &Catalog, definition: &Definition) -> Vec<Gap<'_>> {
+        let shape = shape::alone(catalog, definition, AcceptedRoles::Any);
+        let by_agent = self.instances_by_agent();
+        let gaps = self.target_agents.iter().filter_map(|agent| {
+            let mismatch = match by_agent.get(agent).map_or(&[][..], Vec::as_slice) {
+                [] => catalog.fit_on(&shape, agent, None).err(),
+                [old] if old.marks.config != definition.config => {
+                    catalog.fit_on(&shape, agent, Some(old)).err()
+                }
+                [current] if current.is_serving() => return None,
+                _ => None,
+            };
+            Some(Gap { agent, mismatch })
+        });
+        gaps.collect()
+    }
+
+    /// Whether the newest configuration serves wherever it has room, and on some agent if any matches.
+    pub(crate) fn serves_where_it_fits(&self, catalog: &Catalog, definition: &Definition) -> bool {
+        let gaps = self.gaps(catalog, definition);
+        gaps.is_empty()
+            || (gaps.len() < self.target_agents.len()
+                && gaps.iter().all(|gap| gap.mismatch.is_some()))
+    }
+
+    /// The agents that have no room for its newest configuration, in words.
+    pub(crate) fn agents_without_room(&self, catalog: &Catalog) -> Option<String> {
+        let definition = self
+            .definition()
+            .filter(|it| it.app.every_agent && !self.is_steady())?;
+        let gaps = self.gaps(catalog, definition).into_iter();
+        let mut misses: Vec<(Mismatch, &Host)> = gaps
+            .filter_map(|gap| Some((gap.mismatch?, &**catalog.hosts.get(gap.agent)?)))
+            .collect();
+        misses.sort_by(|left, right| right.0.cmp(&left.0));
+        let names: Vec<&str> = misses
+            .iter()
+            .take(NAMES_MAX)
+            .map(|(_, host)| host.name.as_str())
+            .collect();
+        let needs = shape::alone(catalog, definition, AcceptedRoles::Any).needs;
+        (!misses.is_empty()).then(|| {
+            format!(
+                "its newest version cannot start on {} of {} agents, such as {}; of these, {}",
+                misses.len(),
+                self.target_agents.len(),
+                names.join(", "),
+                nearest_miss(&needs.demand, needs.amounts(), &misses)
+            )
+        })
+    }
+}

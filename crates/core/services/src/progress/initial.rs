@@ -1,0 +1,135 @@
+//! The progress with which a request stores a version.
+
+use regency_state::FEATURE_LEVEL_APPLICATIONS;
+use regency_types::ClusterTime;
+
+use super::{BeforeDeployPhase, CanaryPhase, Fallback, Progress};
+use crate::app::App;
+use crate::revision::Revision;
+use crate::{Catalog, Definition, Service, Version};
+
+/// A version that a request is about to store.
+pub(crate) struct NewVersion<'a> {
+    pub(crate) app: &'a App,
+    pub(crate) version: Version,
+    pub(crate) config: Version,
+    /// Whether the request gives `beforeDeploy`, which retries a failure.
+    pub(crate) gives_before_deploy: bool,
+    pub(crate) now: ClusterTime,
+}
+
+impl NewVersion<'_> {
+    pub(crate) fn progress(&self, catalog: &Catalog) -> Progress {
+        if catalog.feature_level < FEATURE_LEVEL_APPLICATIONS {
+            return Progress::default();
+        }
+        let service = catalog.service(&self.app.id);
+        let is_new_config = self.config == self.version;
+        let mut progress = match service.and_then(Service::definition) {
+            Some(before)
+                if before.config == self.config
+                    || (is_new_config && before.app.has_config_of(self.app)) =>
+            {
+                self.continued(before)
+            }
+            _ if is_new_config => self.upgrade(catalog, service),
+            _ => service
+                .and_then(|it| self.rollback(catalog, it))
+                .unwrap_or_default(),
+        };
+        if self.gives_before_deploy && progress.failure().is_some() {
+            progress.before_deploy = Some(BeforeDeployPhase::Due { since: self.now });
+        }
+        progress
+    }
+
+    /// Scaling, restarts and changes of `canary` stay at the gate that the app has reached.
+    fn continued(&self, before: &Definition) -> Progress {
+        let mut progress = before.progress.clone();
+        if self.app.canary.is_none() {
+            progress.canary = None;
+        } else if self.config != before.config || self.app.n_canaries() != before.app.n_canaries() {
+            progress.canary = progress.canary.map(|_| CanaryPhase::Starting);
+        }
+        if let Some(fallback) = &mut progress.fallback
+            && self.app.instances != before.app.instances
+            && !self.app.every_agent
+        {
+            fallback.instances = self.app.instances;
+        }
+        Progress {
+            paused_ms: 0,
+            ..progress
+        }
+    }
+
+    fn upgrade(&self, catalog: &Catalog, service: Option<&Service>) -> Progress {
+        let fallback = service.and_then(|it| self.fallback(catalog, it));
+        let old = fallback.and_then(|it| service?.version(it.version));
+        let has_canary = self.app.canary.is_some()
+            && old.is_some_and(|it| !it.app.is_single_instance() && !it.app.every_agent);
+        let mut progress = Progress {
+            before_deploy: self
+                .app
+                .before_deploy
+                .as_ref()
+                .map(|_| BeforeDeployPhase::Due { since: self.now }),
+            canary: has_canary.then_some(CanaryPhase::Starting),
+            ..Progress::default()
+        };
+        progress.fallback = fallback.filter(|it| {
+            progress.is_gated() || old.is_some_and(|old| it.outlasts_gates(&old.app, self.app))
+        });
+        progress
+    }
+
+    /// A rollback passes no gates, and runs nothing. So a configuration whose `beforeDeploy` never succeeded stays blocked.
+    fn rollback(&self, catalog: &Catalog, service: &Service) -> Option<Progress> {
+        let mut newest_first = service
+            .history
+            .values()
+            .rev()
+            .filter_map(Revision::definition);
+        let earlier = newest_first.find(|it| it.config == self.config)?;
+        let phase = match earlier.progress.before_deploy.clone()? {
+            BeforeDeployPhase::Due { .. } => BeforeDeployPhase::Failed {
+                run: None,
+                cause: "it never ran for this version, and a rollback does not run it".to_owned(),
+            },
+            phase => phase,
+        };
+        Some(Progress {
+            before_deploy: Some(phase),
+            fallback: self.fallback(catalog, service),
+            ..Progress::default()
+        })
+    }
+
+    fn fallback(&self, catalog: &Catalog, service: &Service) -> Option<Fallback> {
+        // The version of a restored backup may be older than the app's data.
+        let is_in_doubt =
+            service.has_open_review() || regency_workload::restore::awaits_agents(&catalog.state);
+        let before = service
+            .definition()
+            .filter(|_| self.app.instances > 0 && !is_in_doubt)?;
+        let fallback = match before.progress.is_open() {
+            true => before.progress.fallback?,
+            false => Fallback {
+                version: before.version,
+                instances: before.app.instances,
+                has_served: service
+                    .instances()
+                    .any(|it| it.marks.config == before.config && it.may_serve()),
+                generation: catalog.state.counters().generation,
+            },
+        };
+        (fallback.instances > 0).then_some(fallback)
+    }
+}
+
+impl Fallback {
+    /// Whether it stays until an instance of the new version serves.
+    pub(super) fn outlasts_gates(&self, old: &App, new: &App) -> bool {
+        self.has_served && old.may_overlap() && new.may_overlap() && new.capacity().healthy_min > 0
+    }
+}

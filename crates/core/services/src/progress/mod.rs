@@ -1,0 +1,220 @@
+//! The progress of a rollout: the gates that a new configuration has yet to pass, and the old version that serves meanwhile.
+//!
+//! It is stored with the newest version, and is the only part of a version that is rewritten. A configuration passes
+//! `beforeDeploy`, then its canary, and then keeps its fallback until one of its instances serves.
+//!
+//! | file | job |
+//! |---|---|
+//! | `initial` | the progress with which a request stores a version |
+//! | `update` | the steps that follow from the instances and the time |
+
+mod initial;
+mod update;
+
+use std::sync::Arc;
+
+use regency_state::{DocumentWrite, State};
+use regency_types::{ClusterTime, DurationMs};
+use serde::{Deserialize, Serialize};
+
+pub(crate) use self::initial::NewVersion;
+pub(crate) use self::update::updated;
+use crate::document::Key;
+use crate::{Definition, Service, Version, before_deploy};
+
+/// What stands between a configuration and its plain rollout.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Progress {
+    /// `None` once it has succeeded.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) before_deploy: Option<BeforeDeployPhase>,
+    /// `None` once it is promoted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) canary: Option<CanaryPhase>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) fallback: Option<Fallback>,
+    /// The length of the runs and pauses that have ended, which no deadline counts.
+    pub(crate) paused_ms: u64,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum BeforeDeployPhase {
+    Due { since: ClusterTime },
+    Started { run: String, since: ClusterTime },
+    Failed { run: Option<String>, cause: String },
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum CanaryPhase {
+    Starting,
+    Serving { since: ClusterTime },
+}
+
+/// The version by which old instances are replaced.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Fallback {
+    pub(crate) version: Version,
+    /// Its count before the upgrade, or that to which the app was scaled since.
+    pub(crate) instances: u32,
+    /// Whether it served when the upgrade began. Otherwise it ends with the gates.
+    pub(crate) has_served: bool,
+    /// Launches after this one are replacements.
+    pub(crate) generation: u64,
+}
+
+impl Progress {
+    pub(crate) fn is_default(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// Whether all old instances stay.
+    pub(crate) fn is_gated(&self) -> bool {
+        self.before_deploy.is_some() || self.canary.is_some()
+    }
+
+    pub(crate) fn is_open(&self) -> bool {
+        self.is_gated() || self.fallback.is_some()
+    }
+
+    /// The cause of a failure of `beforeDeploy`.
+    pub(crate) fn failure(&self) -> Option<&str> {
+        match &self.before_deploy {
+            Some(BeforeDeployPhase::Failed { cause, .. }) => Some(cause),
+            _ => None,
+        }
+    }
+
+    /// Whether it stands still at a failure or at a canary.
+    pub(crate) fn awaits_decision(&self) -> bool {
+        self.failure().is_some() || matches!(self.canary, Some(CanaryPhase::Serving { .. }))
+    }
+
+    /// The time that it has spent in `beforeDeploy` and in pauses until `now`.
+    pub(crate) fn paused(&self, now: ClusterTime) -> DurationMs {
+        let since = match (&self.before_deploy, &self.canary) {
+            (Some(BeforeDeployPhase::Started { since, .. }), _)
+            | (_, Some(CanaryPhase::Serving { since })) => *since,
+            _ => now,
+        };
+        DurationMs(self.paused_ms + now.since(since).0)
+    }
+
+    pub(crate) fn with_before_deploy(
+        &self,
+        phase: Option<BeforeDeployPhase>,
+        now: ClusterTime,
+    ) -> Self {
+        Self {
+            before_deploy: phase,
+            paused_ms: self.paused(now).0,
+            ..self.clone()
+        }
+    }
+
+    pub(crate) fn with_canary(&self, phase: Option<CanaryPhase>, now: ClusterTime) -> Self {
+        Self {
+            canary: phase,
+            paused_ms: self.paused(now).0,
+            ..self.clone()
+        }
+    }
+}
+
+impl Definition {
+    /// Whether no instance of it may start, because its `beforeDeploy` has not succeeded.
+    pub(crate) fn is_blocked(&self) -> bool {
+        self.progress.before_deploy.is_some()
+    }
+
+    pub(crate) fn with_instances(self: &Arc<Self>, count: u32) -> Arc<Self> {
+        let mut definition = Arc::clone(self);
+        if self.app.instances != count {
+            // Before the copy, so that the patterns are compiled only once. A launch reports their error.
+            let _ = self.constraints();
+            Arc::make_mut(&mut definition).app.instances = count;
+        }
+        definition
+    }
+}
+
+impl Service {
+    /// The old version with the count at which it is kept.
+    pub(crate) fn fallback(&self) -> Option<Arc<Definition>> {
+        let newest = self.definition()?;
+        let fallback = newest.progress.fallback?;
+        let old = self.version(fallback.version)?;
+        let is_exclusive = newest.app.is_single_instance() || newest.app.is_resident();
+        Some(old.with_instances(if old.app.is_single_instance() {
+            fallback.instances.min(1)
+        } else if is_exclusive {
+            fallback.instances.min(newest.app.instances)
+        } else {
+            fallback.instances
+        }))
+    }
+
+    /// The version that serves while the newest is at a gate.
+    pub(crate) fn version_behind_gate(&self) -> Option<Version> {
+        let progress = &self.definition()?.progress;
+        Some(progress.fallback.filter(|_| progress.is_gated())?.version)
+    }
+
+    /// The write that stores another progress with the newest version.
+    pub(crate) fn progress_write(
+        &self,
+        state: &State,
+        progress: Progress,
+    ) -> Option<DocumentWrite> {
+        let stored = self.versions().next()?;
+        let definition = Definition {
+            progress,
+            ..Definition::clone(stored)
+        };
+        Some(Key::App(self.id.clone(), stored.version).put(
+            state,
+            &definition,
+            stored.author.as_deref(),
+        ))
+    }
+
+    /// The gate at which the app waits, and what passes it.
+    pub(crate) fn gate_message(&self) -> Option<String> {
+        let id = &self.id;
+        let newest = self.definition()?;
+        let job = || before_deploy::job_id(id);
+        Some(
+            match (&newest.progress.before_deploy, newest.progress.canary) {
+                (Some(BeforeDeployPhase::Due { .. }), _) => {
+                    "its beforeDeploy starts after its dependencies and any earlier run".to_owned()
+                }
+                (Some(BeforeDeployPhase::Started { .. }), _) => format!(
+                    "waits for its beforeDeploy; see 'regency job status {}'",
+                    job()
+                ),
+                (Some(BeforeDeployPhase::Failed { run, cause }), _) => {
+                    let logs = run
+                        .as_ref()
+                        .map(|_| format!("see 'regency job logs {}', then ", job()));
+                    format!(
+                        "its beforeDeploy failed: {cause}; {}apply the app again, or roll it back",
+                        logs.unwrap_or_default()
+                    )
+                }
+                (None, Some(CanaryPhase::Serving { .. })) => {
+                    let delay = newest.app.canary?.promote_after_seconds;
+                    format!(
+                        "{} canary instance(s) serve{}; go on with 'regency service promote {id}', or back with 'regency service rollback {id}'",
+                        newest.app.n_canaries(),
+                        delay
+                            .map(|seconds| format!(", and are promoted after {seconds} s"))
+                            .unwrap_or_default()
+                    )
+                }
+                (None, _) => return None,
+            },
+        )
+    }
+}

@@ -1,0 +1,36 @@
+//! The request that ends the pause of a canary.
+
+use super::Draft;
+use crate::progress::CanaryPhase;
+use crate::{Error, PathId};
+
+impl Draft<'_> {
+    pub(super) fn promote(&mut self, id: &PathId) -> Result<(), Error> {
+        let (service, definition) = self.catalog.app(id, self.cx.rights)?;
+        self.claim(id)?;
+        self.authorize(Some(&definition.app.run_as()))?;
+        let refuse =
+            |reason: String| Err(Error::Conflict(format!("{id} is not promoted: {reason}")));
+        let Some(phase) = definition.progress.canary else {
+            return refuse("no upgrade of it is at a canary".to_owned());
+        };
+        if let Some(reason) = service
+            .hold_reason()
+            .or_else(|| service.gate_message().filter(|_| definition.is_blocked()))
+        {
+            return refuse(reason);
+        }
+        let n_serving = service.counts().up_to_date;
+        let n_canaries = definition.app.n_canaries().max(1);
+        if n_serving < n_canaries as usize && !self.cx.force {
+            return refuse(format!(
+                "{n_serving} of its {n_canaries} canary instance(s) serve; wait for them, or use force"
+            ));
+        }
+        let mut progress = definition.progress.with_canary(None, self.cx.now);
+        progress.fallback = progress.fallback.filter(|_| phase == CanaryPhase::Starting);
+        self.record.listed = false;
+        self.promotion = service.progress_write(&self.catalog.state, progress);
+        Ok(())
+    }
+}

@@ -1,0 +1,85 @@
+//! The leader's rounds that [start the runs of `beforeDeploy`](regency_services::before_deploy) and record their ends.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use regency_jobs::request::{AppJobs, Context};
+use regency_jobs::spec::Defaults;
+use regency_services::before_deploy;
+use regency_state::{Command, DocumentWrite, WriteDocuments};
+use regency_types::ClusterTime;
+use regency_workload::Unrestricted;
+
+use super::{ServiceRounds, Services};
+use crate::jobs::Jobs;
+use crate::leader::Leader;
+use crate::workload::EngineError;
+use crate::workload::driver::{Pace, RoundContext, Rounds};
+
+const PAUSE: Duration = Duration::from_millis(250);
+
+#[derive(Clone)]
+pub(crate) struct BeforeDeployRounds {
+    pub(crate) services: Arc<Services>,
+    pub(crate) jobs: Arc<Jobs>,
+}
+
+impl Rounds for BeforeDeployRounds {
+    const NAME: &str = "runs of beforeDeploy";
+    const RESTARTS: &str = ServiceRounds::RESTARTS;
+    type Memory = ();
+
+    fn pace(&self) -> Pace<'_> {
+        Pace {
+            pause_max: PAUSE,
+            ..Pace::default()
+        }
+    }
+
+    async fn round(&self, cx: &RoundContext, (): &mut ()) -> Result<bool, EngineError> {
+        let decide = || {
+            let rounds = self.clone();
+            cx.decide(move |leader, now| rounds.next_writes(leader, now))
+        };
+        let (_, apps) = self.services.feed.newest();
+        if !apps.is_used() || decide().await?.is_none() {
+            return Ok(false);
+        }
+        // Both engines wait, or the writes of a busy one would outdate this entry each time.
+        let _services = self.services.engine.lock().await;
+        let _jobs = self.jobs.engine.lock().await;
+        let Some(writes) = decide().await? else {
+            return Ok(false);
+        };
+        cx.commit(Command::WriteDocuments(WriteDocuments { writes }))
+            .await?;
+        self.jobs.changed.notify_one();
+        Ok(true)
+    }
+}
+
+impl BeforeDeployRounds {
+    fn next_writes(&self, leader: &Leader, now: ClusterTime) -> Option<Vec<DocumentWrite>> {
+        let apps = self.services.catalog(&leader.consensus);
+        let (wall, is_wall_agreed) = self.jobs.wall();
+        let jobs = AppJobs {
+            catalog: &self.jobs.catalog(),
+            cx: Context {
+                state: apps.newest_state(),
+                rights: &Unrestricted,
+                idempotency_key: None,
+                defaults: Defaults {
+                    role: &self.jobs.flags.job_role,
+                    network: self.jobs.default_network.as_deref(),
+                },
+                role_of_app: &|app| apps.role_of(app),
+                stable_ports: self.services.flags.stable_ports,
+                limits: self.jobs.limits,
+                now,
+                wall,
+                is_wall_agreed,
+            },
+        };
+        before_deploy::next_writes(&apps, &jobs, now)
+    }
+}
