@@ -71,28 +71,41 @@ impl Fixture {
         cluster.commit(Command::RaiseFeatureLevel(RaiseFeatureLevel {
             level: FEATURE_LEVEL,
         }));
-        for (n, host) in (1..).zip(hosts) {
-            let spec = AgentSpec {
-                info: agent_info(&format!("rack:{}", &host[..1])).into(),
-                hostname: (*host).to_owned(),
-                address: format!("{host}:5051"),
-                total: parse::resources("cpus:4;mem:1000;disk:100;ports:[8000-8099]", "*").unwrap(),
-                version: String::new(),
-                abilities: Vec::new(),
-            };
-            cluster.commit(Command::RegisterAgent(RegisterAgent {
-                epoch: AgentEpoch(n),
-                boot: BootId(n),
-                spec,
-            }));
+        for host in hosts {
+            cluster.add_host(host);
         }
-        cluster.attached = cluster.state.agents().map(|it| it.id.clone()).collect();
         cluster.commit(builtin::subscribe(
             framework::SERVICES,
             &cluster.state,
             StreamId(1),
         ));
         cluster
+    }
+
+    /// A new agent registers and attaches.
+    pub fn add_host(&mut self, host: &str) -> AgentId {
+        let number = self.state.agents().count() as u128 + 1;
+        let spec = AgentSpec {
+            info: agent_info(&format!("rack:{}", &host[..1])).into(),
+            hostname: host.to_owned(),
+            address: format!("{host}:5051"),
+            total: parse::resources("cpus:4;mem:1000;disk:100;ports:[8000-8099]", "*").unwrap(),
+            version: String::new(),
+            abilities: Vec::new(),
+        };
+        self.commit(Command::RegisterAgent(RegisterAgent {
+            epoch: AgentEpoch(number),
+            boot: BootId(number),
+            spec,
+        }));
+        let agent = self
+            .state
+            .agent_of_epoch(AgentEpoch(number))
+            .unwrap()
+            .id
+            .clone();
+        self.attached.insert(agent.clone());
+        agent
     }
 
     /// A new leader begins.

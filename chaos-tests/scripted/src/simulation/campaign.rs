@@ -181,6 +181,11 @@ mod tests {
     }
 
     #[test]
+    fn migrations_canaries_and_apps_on_every_agent_keep_all_rules() {
+        assert_holds(Profile::Applications, 150);
+    }
+
+    #[test]
     fn a_late_agent_with_an_ended_instance_does_not_bring_older_data_in_silence() {
         let db = AppSpec {
             name: AppName::Db,
@@ -193,6 +198,7 @@ mod tests {
             has_check: true,
             is_unique_per_host: false,
             uses_discovery: false,
+            application: None,
             depends_on_db: false,
             rolls_back: false,
             replaces_unreachable: false,

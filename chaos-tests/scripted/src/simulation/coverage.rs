@@ -124,6 +124,14 @@ const fn floors(profile: Profile) -> Floors {
             ("a new leader finds a claim", 330),
         ],
         Profile::Discovery => &[("D2: an instance that has served gets its signal", 300)],
+        Profile::Applications => &[
+            ("A1: an instance starts after its migration", 100),
+            ("A2: a migration is repeated with a cause", 10),
+            ("A3: a canary is promoted", 30),
+            ("A4: an exporter is upgraded in place", 40),
+            ("A4: an exporter stops last", 10),
+            ("an old version replaces an instance", 20),
+        ],
         Profile::Workflows => &[
             ("W8: a job cannot run", 240),
             ("W8: a principal fills the store", 50),
@@ -146,7 +154,7 @@ const fn floors(profile: Profile) -> Floors {
 const fn histories_min(profile: Profile) -> u64 {
     match profile {
         Profile::Mixed | Profile::DamagedApps => 400,
-        Profile::Databases | Profile::Workflows => 100,
+        Profile::Databases | Profile::Workflows | Profile::Applications => 100,
         Profile::Contention | Profile::Discovery => 20,
         Profile::Preemption | Profile::Guarantees | Profile::Bids | Profile::Charges => 12,
     }

@@ -1,9 +1,12 @@
 //! The apps, jobs and pools that simulated users define. Checkers read these, not the product's reading of their JSON.
 
 use std::fmt;
+use std::sync::LazyLock;
 
+use regency_services::{PathId, before_deploy};
 use serde_json::{Value, json};
 
+use super::applications::ApplicationFields;
 use crate::planning::MISSING_SECRET;
 
 /// The principal that takes all it can get.
@@ -40,10 +43,26 @@ pub(super) enum AppName {
     Db,
     /// It has a single instance.
     Billing,
+    /// It runs on every agent.
+    Exporter,
 }
 
 impl AppName {
-    pub(super) const ALL: [Self; 4] = [Self::Web, Self::Api, Self::Db, Self::Billing];
+    pub(super) const ALL: [Self; 5] = [
+        Self::Web,
+        Self::Api,
+        Self::Db,
+        Self::Billing,
+        Self::Exporter,
+    ];
+    /// Those that have a number of instances.
+    pub(super) const COUNTED: [Self; 4] = [Self::Web, Self::Api, Self::Db, Self::Billing];
+
+    pub(super) fn id(self) -> &'static PathId {
+        static IDS: LazyLock<[PathId; 5]> =
+            LazyLock::new(|| AppName::ALL.map(|it| crate::cluster::id(it.path())));
+        &IDS[self as usize]
+    }
 
     pub(super) const fn path(self) -> &'static str {
         match self {
@@ -51,6 +70,7 @@ impl AppName {
             Self::Api => "/shop/api",
             Self::Db => "/shop/db",
             Self::Billing => "/shop/billing",
+            Self::Exporter => "/shop/exporter",
         }
     }
 }
@@ -86,6 +106,7 @@ pub(super) struct AppSpec {
     pub(super) rolls_back: bool,
     /// Whether it has a port with a VIP, an upstream, and a shutdown delay.
     pub(super) uses_discovery: bool,
+    pub(super) application: Option<ApplicationFields>,
     /// Whether its owner has set times in `unreachableStrategy`.
     pub(super) replaces_unreachable: bool,
 }
@@ -95,14 +116,16 @@ impl AppSpec {
     pub(super) fn serving_min(&self) -> usize {
         let minimum = (self.instances * self.minimum_percent).div_ceil(100);
         match self.name {
-            AppName::Db | AppName::Billing => minimum.min(self.instances.saturating_sub(1)),
+            AppName::Db | AppName::Billing | AppName::Exporter => {
+                minimum.min(self.instances.saturating_sub(1))
+            }
             AppName::Web | AppName::Api => minimum,
         }
     }
 
     /// The app that it calls, if it uses discovery.
     pub(super) fn upstream(&self) -> AppName {
-        AppName::ALL[self.release as usize % AppName::ALL.len()]
+        AppName::COUNTED[self.release as usize % AppName::COUNTED.len()]
     }
 
     /// The instances that may exist together, by the same section.
@@ -121,6 +144,10 @@ impl AppSpec {
         });
         match self.name {
             AppName::Web => {}
+            AppName::Exporter => {
+                app["everyAgent"] = json!(true);
+                app["instances"] = Value::Null;
+            }
             AppName::Api => {
                 app["autoscale"] = json!({"max": AUTOSCALE_MAX, "query": LOAD_QUERY, "target": 1, "scaleDownDelaySeconds": 20});
             }
@@ -153,6 +180,7 @@ impl AppSpec {
             app["unreachableStrategy"] =
                 json!({"inactiveAfterSeconds": 20, "expungeAfterSeconds": 60});
         }
+        self.add_application_fields(&mut app);
         app
     }
 }
@@ -168,6 +196,9 @@ impl fmt::Display for AppSpec {
             (self.name == AppName::Api, "autoscale"),
             (self.name == AppName::Db, "volume"),
             (self.name == AppName::Billing, "single instance"),
+            (self.fields().is_large, "a whole cpu"),
+            (self.fields().has_members, "sidecar"),
+            (self.fields().promotes_itself, "promotes itself"),
             (self.has_check, "health check"),
             (self.program == Program::Crashes, "crashes"),
             (self.program == Program::FailsChecks, "never healthy"),
@@ -178,6 +209,12 @@ impl fmt::Display for AppSpec {
         ];
         for (_, property) in properties.iter().filter(|it| it.0) {
             write!(f, ", {property}")?;
+        }
+        if let Some(migration) = self.fields().migration {
+            write!(f, ", {migration:?}")?;
+        }
+        if self.fields().n_canaries > 0 {
+            write!(f, ", {} canaries", self.fields().n_canaries)?;
         }
         if self.pool != APP_POOL {
             write!(f, ", in {}", self.pool)?;
@@ -197,6 +234,11 @@ pub(super) enum JobKind {
     Scheduled,
     /// Its secret does not exist, so it never runs.
     Broken,
+    /// The `beforeDeploy` of an app.
+    Migration {
+        app: AppName,
+        succeeds: bool,
+    },
 }
 
 pub(super) const WORKFLOW_CHILD: &str = "report";
@@ -212,6 +254,7 @@ impl JobKind {
             Self::Workflow => "extract",
             Self::Scheduled => "sync",
             Self::Broken => "export",
+            Self::Migration { .. } => "before-deploy",
         }
     }
 }
@@ -246,6 +289,9 @@ impl JobSpec {
     }
 
     pub(super) fn id(&self) -> String {
+        if let JobKind::Migration { app, .. } = self.kind {
+            return before_deploy::job_id(app.id());
+        }
         match self.has_own_id {
             true => format!("{}-{:02}", self.kind.id(), self.release),
             false => self.kind.id().to_owned(),
@@ -257,7 +303,9 @@ impl JobSpec {
             "args": [self.release.to_string()], "cpus": self.cpus, "mem": 32, "priority": self.priority,
             "retries": {"count": self.retries}, "preemptible": self.is_preemptible,
         }});
-        if let Some(pool) = self.pool {
+        if self.pool == Some(APP_POOL) {
+            job["run"]["role"] = json!(APP_POOL);
+        } else if let Some(pool) = self.pool {
             job["run"]["pools"] = [pool].into_iter().chain(self.second_pool).collect();
         }
         if let Some(bid) = self.bid {
@@ -268,7 +316,7 @@ impl JobSpec {
             job["run"]["retryLostAfterSeconds"] = json!(20);
         }
         match self.kind {
-            JobKind::Array => job["run"]["count"] = json!(self.n_tasks),
+            JobKind::Array | JobKind::Migration { .. } => job["run"]["count"] = json!(self.n_tasks),
             JobKind::Gang => job["run"]["gang"] = json!(self.n_tasks),
             JobKind::Broken => job["run"]["env"] = json!({"KEY": {"secret": MISSING_SECRET}}),
             JobKind::Scheduled => {

@@ -4,11 +4,13 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use regency_api::short_id;
 use regency_jobs::request::Request;
+use regency_services::view::bodies::RolloutGate;
 use regency_state::model::Evacuation;
 use regency_state::{Command, MarkAgentGone};
 use regency_types::TaskState;
 use regency_workload::restore::DrainRelease;
 
+use super::applications::ApplicationFields;
 use super::checkers::{Event, recovery, silence};
 use super::comparison;
 use super::definitions::{AppName, AppSpec, JobKind, PoolSpec, Program};
@@ -60,7 +62,8 @@ impl World {
             | Profile::Databases
             | Profile::Contention
             | Profile::Guarantees
-            | Profile::Discovery => {}
+            | Profile::Discovery
+            | Profile::Applications => {}
             Profile::Preemption => {
                 self.finish_work();
                 (0..6).for_each(|_| self.tick(20));
@@ -247,11 +250,21 @@ impl World {
         });
         self.commit_all(commands.collect());
         for name in AppName::ALL {
-            if let Some(app) = self.wanted(name).filter(|it| it.program != Program::Serves) {
+            if self.is_at_canary(name) {
+                self.change_app("ann", &AppStep::PassGate(name));
+            }
+            // A large exporter leaves no room for the largest jobs.
+            let is_broken = |it: &AppSpec| {
+                it.program != Program::Serves
+                    || it.fields().is_large
+                    || self.gate(name) == Some(RolloutGate::BeforeDeployFailed)
+            };
+            if let Some(app) = self.wanted(name).filter(is_broken) {
                 let repaired = AppSpec {
                     release: app.release + REPAIRED_RELEASE,
                     program: Program::Serves,
                     rolls_back: false,
+                    application: app.application.map(|_| ApplicationFields::default()),
                     ..app
                 };
                 self.change_app("ann", &AppStep::Apply(vec![repaired]));

@@ -12,10 +12,11 @@ use regency_resources::{Resources, parse};
 use regency_state::model::{AgentSpec, FrameworkSpec};
 use regency_state::{ReportedUpdate, TaskSpec};
 use regency_types::{AgentEpoch, BootId, TaskState, Term, UpdateUuid, WallTime};
+use regency_wire::abilities::{self, Ability};
 use regency_wire::v1::TaskStatus;
 use regency_wire::v1::task_status::Reason;
 
-use super::definitions::{AppName, AppSpec, JobSpec, Program};
+use super::definitions::{AppName, AppSpec, JobKind, JobSpec, Program};
 use crate::cluster::agent_info;
 
 pub(super) const RESOURCES: &str = "cpus:4.5;mem:1000;disk:1000;ports:[8000-8009]";
@@ -137,9 +138,12 @@ impl Process {
                     if passes { "is healthy" } else { "is unhealthy" },
                 )
             }
-            Workload::Job(job) if self.started.0 + job.seconds * 1000 <= wall.0 => {
-                (TaskState::Finished, "succeeds")
-            }
+            Workload::Job(job) if self.started.0 + job.seconds * 1000 <= wall.0 => match job.kind {
+                JobKind::Migration {
+                    succeeds: false, ..
+                } => (TaskState::Failed, "fails"),
+                _ => (TaskState::Finished, "succeeds"),
+            },
             _ => return None,
         };
         self.update(
@@ -194,7 +198,7 @@ impl Machine {
             address: format!("{name}:5051"),
             total: parse::resources(RESOURCES, "*").unwrap(),
             version: String::new(),
-            abilities: Vec::new(),
+            abilities: abilities::to_names(&Ability::ALL.into()),
         };
         spec.set_discovery(Some(&[]));
         Self {

@@ -12,6 +12,7 @@
 //! | `checkers`, `comparison`, `coverage`, `campaign` | the rules, the situations that must occur, and many histories |
 
 mod agent;
+mod applications;
 mod campaign;
 mod checkers;
 mod comparison;

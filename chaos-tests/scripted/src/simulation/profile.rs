@@ -29,6 +29,8 @@ pub enum Profile {
     Workflows,
     /// The histories of `mixed`, with upstreams, VIPs and shutdown delays.
     Discovery,
+    /// Upgrades with migrations, canaries and sidecars, and an app on every agent, under all faults.
+    Applications,
 }
 
 impl Profile {
@@ -37,14 +39,19 @@ impl Profile {
     pub(super) const fn has_faults(self) -> bool {
         matches!(
             self,
-            Self::Mixed | Self::Databases | Self::Contention | Self::Workflows | Self::Discovery
+            Self::Mixed
+                | Self::Databases
+                | Self::Contention
+                | Self::Workflows
+                | Self::Discovery
+                | Self::Applications
         )
     }
 
     /// The pools that its histories may set.
     pub(super) const fn pools(self) -> &'static [&'static str] {
         match self {
-            Self::Mixed | Self::Databases | Self::Discovery => &POOLS,
+            Self::Mixed | Self::Databases | Self::Discovery | Self::Applications => &POOLS,
             Self::Contention => &SHARED_POOLS,
             _ => &ALL_POOLS,
         }

@@ -33,7 +33,7 @@ impl World {
                 .unwrap_or_default();
             pending.extend(jobs.pending_tasks());
             scaler.round(ScalerInputs {
-                on_every_agent: &[],
+                on_every_agent: &masters.apps.every_agent_shapes(AcceptedRoles::Any),
                 state: &masters.state,
                 is_attached: &|it| masters.leader.attached.contains(it),
                 is_idle: &|it| !masters.leader.planner.paused_lenders().contains(it),

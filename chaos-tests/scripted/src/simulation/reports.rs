@@ -64,10 +64,12 @@ pub(super) struct PoolStatus {
 
 impl World {
     /// The reason in `/v2/queue`; `None` if the app is not listed.
-    pub(super) fn queue_reason(&self, name: AppName) -> Option<String> {
+    pub(super) fn queue_reason(&self, name: AppName, is_fallback: bool) -> Option<String> {
         let masters = &self.masters;
         let mut queue = masters.leader.services.waiting()?.queue();
-        let demand = queue.find(|it| it.definition.app.id.as_str() == name.path())?;
+        let demand = queue.find(|it| {
+            it.definition.app.id.as_str() == name.path() && it.is_fallback == is_fallback
+        })?;
         let mut view = QueueView {
             catalog: &masters.apps,
             cluster: self.survey(),

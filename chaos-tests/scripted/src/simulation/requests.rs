@@ -3,6 +3,7 @@
 use regency_api::jobs::{Run, RunState};
 use regency_jobs::request::Request as JobRequest;
 use regency_services::request::{Context, KillMode, Request, TaskSelection, UpdateMode};
+use regency_services::view::bodies::RolloutGate;
 use regency_state::model::Task;
 use regency_workload::Unrestricted;
 use serde_json::{Value, json};
@@ -80,6 +81,7 @@ impl World {
                 )?;
                 self.emit(Event::Ordered(Order::Adjust));
             }
+            AppStep::PassGate(name) => self.pass_gate(user, *name)?,
             AppStep::UndoDeployment(name) => {
                 let request = Request::RollBack(service(name)?.deployment.clone()?);
                 self.log(format_args!("{user} undoes the deployment of {name}"));
@@ -131,6 +133,22 @@ impl World {
         Some(())
     }
 
+    fn pass_gate(&mut self, user: &str, name: AppName) -> Option<()> {
+        let app = self.wanted(name)?;
+        if self.gate(name)? == RolloutGate::BeforeDeployFailed {
+            self.change_app(user, &AppStep::Apply(vec![app]))?;
+        } else {
+            self.log(format_args!("{user}: regency service promote {name}"));
+            self.request(
+                user,
+                &Request::Promote(name.id().clone()),
+                "a promotion is accepted",
+            )?;
+        }
+        self.emit(Event::Ordered(Order::PassGate(app.release)));
+        Some(())
+    }
+
     fn kill(&mut self, user: &str, name: AppName, n: usize, mode: KillMode) -> Option<Process> {
         let n = n.checked_rem(self.instances(name).count())?;
         let process = self.instances(name).nth(n)?.1.clone();
@@ -155,6 +173,9 @@ impl World {
             apps.iter()
                 .map(|it| (it.release.to_string(), Workload::App(*it))),
         );
+        let migrations = apps.iter().filter_map(AppSpec::migration_job);
+        self.releases
+            .extend(migrations.map(|it| (it.release.to_string(), Workload::Job(it))));
         apps.iter().map(AppSpec::json).collect()
     }
 

@@ -34,6 +34,8 @@ pub(super) enum AppStep {
     CreateDamaged(Value),
     Scale(AppName, usize),
     Restart(AppName),
+    /// Promotes its canary, or applies its file again after a failed migration.
+    PassGate(AppName),
     UndoDeployment(AppName),
     ReturnToVersion(AppName),
     Remove(AppName),

@@ -10,7 +10,7 @@ use regency_state::{
 };
 use regency_testkit::Rng;
 use regency_types::{DurationMs, WallTime};
-use regency_workload::{Call, Unrestricted};
+use regency_workload::Call;
 
 use super::checkers::{self, Checker, Event, Finding};
 use super::coverage::Coverage;
@@ -155,6 +155,9 @@ impl World {
         let before = self.n_entries;
         let is_urgent = self.run_allocator();
         self.run_outside();
+        if self.profile == Profile::Applications {
+            self.run_before_deploy();
+        }
         let has_news = self.run_services() | self.run_jobs();
         // What is urgent without an entry may last until time passes, so it gets one more round.
         let was_urgent = std::mem::replace(
@@ -369,11 +372,7 @@ impl World {
 
     /// The stored version and count of an app.
     pub(super) fn wanted(&self, name: AppName) -> Option<AppSpec> {
-        let (_, definition) = self
-            .masters
-            .apps
-            .apps(&Unrestricted)
-            .find(|(it, _)| it.id.as_str() == name.path())?;
+        let definition = self.service(name)?.definition()?;
         match self.releases[definition.app.cmd.as_ref()?] {
             Workload::App(spec) => Some(AppSpec {
                 instances: definition.app.instances as usize,

@@ -52,7 +52,7 @@ fn rollback<'a>(
     now: ClusterTime,
     wall: WallTime,
 ) -> Option<AutoRollback<'a>> {
-    let start = deployment.began + deployment.delays(catalog, now);
+    let start = deployment.began + deployment.delays(catalog, |it| it.progress.paused(now));
     let (service, before, cause) = deployment.own_changes().find_map(|change| {
         let service = catalog.services.get(&change.app)?;
         // A rollback has an earlier configuration, and so is never rolled back itself.

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::dependencies::Graph;
 use crate::instance::instance_of;
-use crate::{Catalog, Group, PathId, Rights, RunAs, Service, Version};
+use crate::{Catalog, Definition, Group, PathId, Rights, RunAs, Service, Version};
 
 /// How long a deployment is kept after its end, to answer a retry of its request.
 pub(crate) const DEPLOYMENT_RETENTION: DurationMs = DurationMs::from_secs(60);
@@ -103,13 +103,16 @@ pub struct Deployment {
 }
 
 impl Deployment {
-    /// The time that its steps may spend in shutdown delays, and have spent at gates. No deadline counts it.
-    pub(crate) fn delays(&self, catalog: &Catalog, now: ClusterTime) -> DurationMs {
+    /// The time that its steps may spend in shutdown delays, and in these pauses. No deadline counts it.
+    pub(crate) fn delays(
+        &self,
+        catalog: &Catalog,
+        pause: impl Fn(&Definition) -> DurationMs,
+    ) -> DurationMs {
         let mut by_step = BTreeMap::new();
         for change in self.own_changes() {
             let definition = catalog.definition(&change.app);
-            let delay =
-                definition.map_or(0, |it| it.app.upgrade_delay().0 + it.progress.paused(now).0);
+            let delay = definition.map_or(0, |it| it.app.upgrade_delay().0 + pause(it).0);
             let longest = by_step.entry(change.step).or_default();
             *longest = delay.max(*longest);
         }

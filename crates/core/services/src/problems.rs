@@ -190,23 +190,19 @@ fn stalled_deployment(
     let age = now.since(deployment.began);
     let open = deployment.changes.iter().find(|it| !it.is_done(catalog));
     let service = open.and_then(|it| catalog.service(&it.app));
-    // Only a pause that ends by itself is excused while it lasts: a canary may be forgotten.
-    let is_timed = service.and_then(Service::definition).is_some_and(|it| {
-        !it.is_blocked()
-            && it
-                .app
+    // Only a pause that ends by itself is excused: a canary may be forgotten.
+    let timed_pause = |it: &Definition| {
+        DurationMs::from_secs(
+            it.app
                 .canary
-                .is_some_and(|canary| canary.promote_after_seconds.is_some())
-    });
-    let delays = deployment.delays(
-        catalog,
-        if is_timed {
-            now
-        } else {
-            ClusterTime::default()
-        },
-    );
-    if now.since(deployment.began + delays) <= DEPLOYMENT_TIME_MAX || deployment.is_handed_over() {
+                .and_then(|canary| canary.promote_after_seconds)
+                .unwrap_or(0)
+                .into(),
+        )
+    };
+    if now.since(deployment.began + deployment.delays(catalog, timed_pause)) <= DEPLOYMENT_TIME_MAX
+        || deployment.is_handed_over()
+    {
         return None;
     }
     let age = humantime::format_duration(Duration::from_secs(age.0 / 60_000 * 60));

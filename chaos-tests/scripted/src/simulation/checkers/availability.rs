@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use super::{Checker, Event, Order, SignalCause, require};
 use crate::CheckResult;
+use crate::simulation::definitions::{AppName, AppSpec};
 use crate::simulation::machine::{Machine, Process};
 use crate::simulation::world::World;
 
@@ -52,7 +53,7 @@ impl Checker for AvailabilityChecker {
 impl AvailabilityChecker {
     fn check(&self, world: &World, victims: &[(&Machine, &Process)]) -> CheckResult {
         for (machine, victim) in victims {
-            let Some(wanted) = victim.app().and_then(|it| world.wanted(it.name)) else {
+            let Some(wanted) = victim.app().and_then(|it| world.version_in_force(it.name)) else {
                 continue;
             };
             if !victim.is_serving()
@@ -72,7 +73,7 @@ impl AvailabilityChecker {
                 .instances(wanted.name)
                 .filter(|(_, it)| remains(it))
                 .count();
-            let minimum = wanted.serving_min();
+            let minimum = serving_min(world, wanted, machine, victim);
             if n_left == minimum && minimum > 0 {
                 world.count("W2: a kill leaves exactly the minimum");
             }
@@ -87,5 +88,36 @@ impl AvailabilityChecker {
             })?;
         }
         Ok(())
+    }
+}
+
+/// The instances of an app that must serve after the kill of one.
+fn serving_min(world: &World, app: AppSpec, machine: &Machine, victim: &Process) -> usize {
+    if app.name == AppName::Exporter {
+        // An agent without room holds no upgrade.
+        let open = world
+            .masters
+            .state
+            .agents()
+            .filter(|it| it.is_active() && it.evacuation.is_none());
+        let full = open.filter(|agent| {
+            let free = agent.total.scalar("cpus") - agent.allocated.scalar("cpus");
+            free.0 < app.millicpus()
+                && world
+                    .stored_instances(app.name)
+                    .all(|it| it.agent != agent.id)
+        });
+        return if world.is_open(machine) {
+            app.serving_min().saturating_sub(full.count())
+        } else {
+            0
+        };
+    }
+    let newest = world
+        .wanted(app.name)
+        .filter(|_| world.is_at_canary(app.name));
+    match newest.filter(|it| victim.app().is_some_and(|own| own.release == it.release)) {
+        Some(newest) => newest.canaries().serving_min().min(app.serving_min()),
+        None => app.serving_min(),
     }
 }

@@ -83,7 +83,8 @@ impl Checker for BoundsChecker {
             Event::Repaired if !self.has_fault && !self.is_restored => {
                 for run in world.runs() {
                     require(
-                        run.state != RunState::Failed,
+                        run.state != RunState::Failed
+                            || regency_workload::before_deploy::is_job(&run.job),
                         "run fails without a fault",
                         || format!("{} of {}: {:?}", run.id, run.job, run.reason),
                     )?;
@@ -124,13 +125,27 @@ fn check_over_capacity(world: &World, calls: &[Call]) -> CheckResult {
     let apps = AppName::ALL
         .into_iter()
         .filter(|name| held.iter().all(|it| it.as_str() != name.path()));
-    for wanted in apps.filter_map(|it| world.wanted(it)) {
+    // A4 bounds the exporter.
+    for wanted in apps
+        .filter(|it| *it != AppName::Exporter)
+        .filter_map(|it| world.wanted(it))
+    {
+        let is_at_canary = world.is_at_canary(wanted.name);
+        let wanted = if is_at_canary {
+            wanted.canaries()
+        } else {
+            wanted
+        };
         let n_new = commands
             .iter()
             .filter(|it| it.value() == wanted.release.to_string())
             .count();
         let is_current = |it: &Process| {
-            let first = launches(calls).find(|task| task.name == it.spec.name);
+            let first = launches(calls).find(|task| {
+                task.command
+                    .as_ref()
+                    .is_some_and(|command| command.value() == wanted.release.to_string())
+            });
             first.is_some_and(|task| {
                 configuration(task)
                     == configuration(&TaskInfo::decode(it.spec.info.clone()).unwrap())
@@ -166,7 +181,7 @@ fn check_over_capacity(world: &World, calls: &[Call]) -> CheckResult {
             })
             .count();
         require(
-            n_new == 0 || n_existing + n_new <= wanted.existing_max(),
+            n_new == 0 || is_at_canary || n_existing + n_new <= wanted.existing_max(),
             "app above its capacity",
             || format!("{n_new} launches beside {n_existing} instances of {wanted}"),
         )?;

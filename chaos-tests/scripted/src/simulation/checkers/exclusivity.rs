@@ -48,6 +48,9 @@ impl ExclusivityChecker {
                 Workload::App(app) => {
                     app.replaces_unreachable
                         || world
+                            .old_version(app.name)
+                            .is_some_and(|it| it.replaces_unreachable)
+                        || world
                             .wanted(app.name)
                             .is_some_and(|it| it.replaces_unreachable)
                 }

@@ -87,7 +87,9 @@ fn check(
     if n_lost == 0 {
         return Ok(0);
     }
-    let Some(mut demand) = app_demand(world, name).filter(|it| it.is_missing_instance()) else {
+    let Some(mut demand) =
+        app_demand(world, name).filter(|it| it.is_missing_instance() && world.gate(name).is_none())
+    else {
         return Ok(0);
     };
     demand.n_tasks = n_lost as i64;

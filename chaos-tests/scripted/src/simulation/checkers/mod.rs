@@ -21,6 +21,7 @@ mod reasons;
 pub(super) mod recovery;
 mod rest;
 mod restore;
+mod rollouts;
 pub(super) mod silence;
 mod succession;
 mod validation;
@@ -66,6 +67,11 @@ pub(super) fn all(profile: Profile) -> Vec<Box<dyn Checker>> {
         Profile::Discovery => {
             let mut all = common();
             all.push(Box::<discovery::DiscoveryChecker>::default());
+            return all;
+        }
+        Profile::Applications => {
+            let mut all = common();
+            all.push(Box::<rollouts::RolloutChecker>::default());
             return all;
         }
         Profile::Workflows => {
@@ -148,6 +154,8 @@ pub(super) enum Order<'a> {
     Define(AppName),
     /// A scale or a restart.
     Adjust,
+    /// The promotion of this release, or the retry of its migration.
+    PassGate(u64),
     Remove(AppName),
     Kill(&'a Process),
     DestroyVolume(&'a String),

@@ -82,14 +82,21 @@ impl PlacementChecker {
     }
 
     fn fits_new_machines(&self, world: &World, cluster: &Cluster, demand: &Demand) -> bool {
-        let may_buy = demand.is_missing_instance() || matches!(demand.origin, Origin::Run { .. });
+        let exporter = world.wanted(AppName::Exporter);
+        let is_exporter =
+            matches!(demand.origin, Origin::App(app) if app.name == AppName::Exporter);
+        let may_buy = (demand.is_missing_instance() && !is_exporter)
+            || matches!(demand.origin, Origin::Run { .. });
         // A machine that is lost may count against the maximum.
         let is_group_intact = !world.is_restored()
             && world.rented().all(|it| world.is_attached(it))
             && world.masters.state.agents().all(|it| it.is_registered());
         let mut grown = cluster.clone();
         for n in world.rented().count()..self.machines_max {
-            grown.agents.insert(format!("new{n}"), TEMPLATE_CPUS);
+            grown.agents.insert(
+                format!("new{n}"),
+                TEMPLATE_CPUS - exporter.map_or(0, |it| it.millicpus()),
+            );
         }
         may_buy && is_group_intact && world.provider_fails_until <= world.wall && grown.fits(demand)
     }
@@ -99,7 +106,7 @@ impl PlacementChecker {
 fn may_need_room(world: &World, owner: &str) -> bool {
     let Some(name) = AppName::ALL
         .into_iter()
-        .find(|it| owner == format!("app {it}"))
+        .find(|it| owner.starts_with(&format!("app {it}")))
     else {
         let runs = world.runs();
         let mut waiting = runs

@@ -82,7 +82,7 @@ fn is_false(world: &World, cluster: &Cluster, demand: &Demand, text: &str) -> bo
 
 fn wrong_reason(world: &World, cluster: &Cluster, demand: &Demand) -> Option<String> {
     let reason = match &demand.origin {
-        Origin::App(app) => world.queue_reason(app.name),
+        Origin::App(app) => world.queue_reason(app.name, demand.is_for_old_version()),
         Origin::Run { job, id, .. } => world.run_reason(job, id),
         Origin::Outside => return None,
     };

@@ -37,7 +37,7 @@ pub(in crate::simulation) fn check(world: &World) -> CheckResult {
         ));
     }
     for machine in world.rented() {
-        let is_used = machine.alive().next().is_some()
+        let is_used = machine.alive().any(|it| !it.belongs_to(AppName::Exporter))
             || !machine.volumes.is_empty()
             || world
                 .agent(machine)

@@ -107,6 +107,10 @@ pub(super) fn app_deviation(world: &World, name: AppName) -> Option<Deviation> {
     let reachable: Vec<_> = world
         .instances(name)
         .filter(|(machine, _)| world.is_attached(machine))
+        // An exporter stays as it is on an agent that is out of use.
+        .filter(|(machine, _)| {
+            name != AppName::Exporter || world.is_open(machine) || world.wanted(name).is_none()
+        })
         .map(|(_, it)| it)
         .collect();
     let Some(wanted) = world.wanted(name) else {

@@ -69,7 +69,7 @@ impl SuccessionChecker {
             let owner = format!("app {}", process.app().unwrap().name);
             let is_claimed = claims
                 .iter()
-                .any(|it| matches!(it, ClaimChange::Put(it) if it.owner == owner && it.is_assured));
+                .any(|it| matches!(it, ClaimChange::Put(it) if it.owner.starts_with(&owner) && it.is_assured));
             let is_reserved =
                 process.volume.is_some() && world.agent(machine).is_some_and(|it| it.is_active());
             require(is_claimed || is_reserved, "W2 room not held", || {
@@ -87,8 +87,11 @@ fn needs_room(
     victims: &[(&Machine, &Process)],
 ) -> bool {
     let name = victim.app().map(|it| it.name);
-    let name = name.filter(|it| matches!(it, AppName::Db | AppName::Billing));
-    let Some(wanted) = name.and_then(|it| world.wanted(it)) else {
+    let name = name.filter(|it| {
+        matches!(it, AppName::Db | AppName::Billing)
+            || (*it == AppName::Exporter && world.is_open(machine))
+    });
+    let Some(wanted) = name.and_then(|it| world.version_in_force(it)) else {
         return false;
     };
     let survivors = world.stored_instances(wanted.name).filter(|task| {

@@ -120,7 +120,7 @@ impl Generator {
         self.n_releases += 1;
         let (minimum_percent, over_percent) = match name {
             AppName::Web | AppName::Api => self.choose(&[(0, 0), (50, 0), (100, 100)]),
-            AppName::Db | AppName::Billing => (0, 0),
+            AppName::Db | AppName::Billing | AppName::Exporter => (0, 0),
         };
         let app = AppSpec {
             name,
@@ -139,6 +139,7 @@ impl Generator {
             has_check: self.rng.chance(65),
             is_unique_per_host: name == AppName::Web && self.rng.chance(10),
             uses_discovery: false,
+            application: None,
             depends_on_db: false,
             rolls_back: false,
             replaces_unreachable: false,

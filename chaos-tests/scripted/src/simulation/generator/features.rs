@@ -4,6 +4,7 @@ use regency_testkit::Rng;
 use regency_workload::restore::DrainRelease;
 
 use super::SCHEDULE_STEPS;
+use crate::simulation::applications::{ApplicationFields, Migration};
 use crate::simulation::definitions::{
     AMPLE_CPUS, APP_POOL, AppName, AppSpec, JobKind, JobSpec, POOLS, PoolSpec, Program,
 };
@@ -67,7 +68,23 @@ const DATABASE_FEATURES: [Feature; 6] = [
     feature(30, 1, Generator::master_fault),
 ];
 
+const APPLICATION_FEATURES: [Feature; 12] = [
+    setup(30, 1, Generator::group),
+    setup(15, 1, Generator::pool),
+    setup(10, 1, Generator::outside),
+    setup(100, 6, Generator::app_file),
+    setup(20, 2, Generator::job_file),
+    feature(85, 4, Generator::app_change),
+    feature(70, 2, Generator::decision),
+    feature(60, 3, Generator::process_fault),
+    feature(50, 3, Generator::machine_fault),
+    feature(40, 3, Generator::drain),
+    feature(50, 3, Generator::master_fault),
+    feature(35, 4, Generator::disaster),
+];
+
 struct Generator {
+    has_application_fields: bool,
     rng: Rng,
     apps: Vec<AppName>,
     jobs: Vec<JobKind>,
@@ -78,7 +95,7 @@ struct Generator {
 }
 
 pub(super) fn mixed(rng: Rng) -> Vec<Step> {
-    draw_steps(rng, &FEATURES, &AppName::ALL)
+    draw_steps(rng, &FEATURES, &AppName::COUNTED)
 }
 
 #[cfg(test)]
@@ -96,11 +113,15 @@ pub(super) fn basic(rng: Rng) -> Vec<Step> {
         .into_iter()
         .chain(others)
         .collect();
-    draw_steps(rng, &features, &AppName::ALL)
+    draw_steps(rng, &features, &AppName::COUNTED)
 }
 
 pub(super) fn databases(rng: Rng) -> Vec<Step> {
     draw_steps(rng, &DATABASE_FEATURES, &[AppName::Db])
+}
+
+pub(super) fn applications(rng: Rng) -> Vec<Step> {
+    draw_steps(rng, &APPLICATION_FEATURES, &AppName::ALL)
 }
 
 fn draw_steps(mut rng: Rng, features: &[Feature], apps: &[AppName]) -> Vec<Step> {
@@ -111,6 +132,7 @@ fn draw_steps(mut rng: Rng, features: &[Feature], apps: &[AppName]) -> Vec<Step>
     let mut generator = Generator {
         apps: subset(&mut rng, apps, 30),
         jobs: subset(&mut rng, &JobKind::RUNNABLE, 30),
+        has_application_fields: apps.contains(&AppName::Exporter),
         has_pools: false,
         has_backup: false,
         has_schedule: false,
@@ -180,6 +202,7 @@ impl Generator {
             AppName::Db => self.choose(&[0, 1, 1, 1, 2, 3]),
             AppName::Web => self.choose(&[0, 1, 2, 2, 3, 4]),
             AppName::Api => self.choose(&[1, 2]),
+            AppName::Exporter => 1,
         }
     }
 
@@ -210,10 +233,36 @@ impl Generator {
             has_check,
             is_unique_per_host: is_stateless && self.rng.chance(15),
             uses_discovery: false,
+            application: self
+                .has_application_fields
+                .then(|| self.application_fields(name)),
             depends_on_db: name != AppName::Db && self.rng.chance(20),
             rolls_back: self.rng.chance(15),
             replaces_unreachable: self.rng.chance(25),
         }
+    }
+
+    fn application_fields(&mut self, name: AppName) -> ApplicationFields {
+        let n_canaries = match name {
+            AppName::Web | AppName::Api => self.choose(&[0, 0, 1, 1, 2]),
+            AppName::Db | AppName::Billing | AppName::Exporter => 0,
+        };
+        ApplicationFields {
+            migration: self.rng.chance(35).then(|| Migration {
+                seconds: self.choose(&[1, 5, 40]),
+                succeeds: self.rng.chance(75),
+            }),
+            n_canaries,
+            promotes_itself: n_canaries > 0 && self.rng.chance(40),
+            has_members: self.rng.chance(30),
+            is_large: name == AppName::Exporter && self.rng.chance(40),
+        }
+    }
+
+    /// A person's answer to a gate.
+    fn decision(&mut self) -> Step {
+        let name = self.choose(&self.apps.clone());
+        Step::App(self.principal(), AppStep::PassGate(name))
     }
 
     fn app_file(&mut self) -> Step {

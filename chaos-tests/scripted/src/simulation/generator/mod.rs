@@ -23,6 +23,10 @@ pub(super) fn steps(profile: Profile, seed: u64) -> Vec<Step> {
     match profile {
         Profile::Mixed => features::mixed(rng),
         Profile::Discovery => with_discovery(features::mixed(rng)),
+        Profile::Applications if seed.is_multiple_of(10) => {
+            with_discovery(features::applications(rng))
+        }
+        Profile::Applications => features::applications(rng),
         Profile::Databases => features::databases(rng),
         Profile::Contention => contention::steps(rng),
         Profile::Preemption => pools::preemption(&mut rng),

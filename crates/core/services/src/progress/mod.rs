@@ -142,7 +142,8 @@ impl Definition {
 
 impl Service {
     /// The old version with the count at which it is kept.
-    pub(crate) fn fallback(&self) -> Option<Arc<Definition>> {
+    #[must_use]
+    pub fn fallback(&self) -> Option<Arc<Definition>> {
         let newest = self.definition()?;
         let fallback = newest.progress.fallback?;
         let old = self.version(fallback.version)?;

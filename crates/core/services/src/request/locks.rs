@@ -16,7 +16,7 @@ enum Lock {
     Open,
     /// It stands at a failed `beforeDeploy` or at a canary, to which a further request is the answer.
     AtGate {
-        /// Whether it has unfinished apps that the request leaves alone.
+        /// Whether it has unfinished apps that the request leaves alone, or an earlier deployment waits for it.
         has_other_apps: bool,
     },
 }
@@ -87,10 +87,16 @@ impl Draft<'_> {
                     .get(app)
                     .is_some_and(|(_, awaited)| awaits_decision(awaited) && is_changed(awaited))
         };
+        let has_predecessor = || {
+            catalog
+                .running()
+                .flat_map(Deployment::successors)
+                .any(|id| *id == deployment.id)
+        };
         let has_gate = deployment.changes.iter().any(|it| awaits_decision(&it.app));
         match has_gate && open.iter().filter(|app| is_changed(app)).all(is_free) {
             true => Lock::AtGate {
-                has_other_apps: !open.iter().all(|app| is_changed(app)),
+                has_other_apps: !open.iter().all(|app| is_changed(app)) || has_predecessor(),
             },
             false => Lock::Held,
         }

@@ -18,6 +18,8 @@ use crate::simulation::world::World;
 /// Longer than the delay of any retry.
 const RETRY_DELAY_MS: u64 = 10_000;
 
+const OLD_VERSION: &str = " (old version)";
+
 /// The next task of an app, run or framework; of a gang all members.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Demand {
@@ -51,6 +53,10 @@ pub(crate) enum Origin {
 impl Demand {
     pub(crate) fn total(&self) -> Cpus {
         self.cpus * self.n_tasks
+    }
+
+    pub(crate) fn is_for_old_version(&self) -> bool {
+        self.owner.ends_with(OLD_VERSION)
     }
 
     /// Whether it is an instance that neither moves nor waits for a kill.
@@ -89,10 +95,14 @@ impl fmt::Display for Demand {
 pub(crate) fn demands(world: &World) -> Vec<Demand> {
     let runs = world.runs();
     let apps = AppName::ALL.into_iter();
-    apps.filter_map(|it| app_demand(world, it))
-        .chain(runs.iter().filter_map(|it| run_demand(world, it, &runs)))
-        .chain(outside_demand(world))
-        .collect()
+    apps.flat_map(|it| {
+        app_demand(world, it)
+            .into_iter()
+            .chain(old_version_demand(world, it))
+    })
+    .chain(runs.iter().filter_map(|it| run_demand(world, it, &runs)))
+    .chain(outside_demand(world))
+    .collect()
 }
 
 /// It may wait for a back-off of up to a minute.
@@ -107,11 +117,22 @@ pub(crate) fn app_demand(world: &World, name: AppName) -> Option<Demand> {
         let agent = world.agent(machine);
         agent.is_some_and(|it| it.evacuation == Some(Evacuation::Drain))
     };
+    if world.is_at_canary(name) {
+        return missing_instance(world, wanted.canaries(), is_current);
+    }
+    if world.gate(name).is_some() {
+        return None;
+    }
+    if name == AppName::Exporter {
+        return missing_instance(world, wanted, |_| true)
+            .filter(|_| instances.iter().all(|(_, it)| is_current(it)));
+    }
     let current: Vec<_> = instances.iter().filter(|(_, it)| is_current(it)).collect();
     let is_complete =
         instances.len() == wanted.instances && instances.iter().all(|(_, it)| it.is_serving());
     let displaced = instances.iter().find(|(machine, _)| is_displaced(machine));
-    let has_slot = instances.len() < wanted.existing_max();
+    let n_old_kept = world.old_version(name).map_or(0, |old| old.instances);
+    let has_slot = instances.len().max(current.len() + n_old_kept) < wanted.existing_max();
     let is_missing = current.len() < wanted.instances;
     let predecessor = match (is_missing, has_slot, displaced) {
         (true, true, _) => None,
@@ -133,6 +154,58 @@ pub(crate) fn app_demand(world: &World, name: AppName) -> Option<Demand> {
         may_preempt: is_missing && predecessor.is_none(),
         predecessor,
         taken_hosts: wanted.is_unique_per_host.then(|| taken_hosts.collect()),
+        progress: instances.iter().map(|(_, it)| it.pid).sum(),
+    })
+}
+
+/// The replacement of an old instance, while the new version has not proved itself.
+fn old_version_demand(world: &World, name: AppName) -> Option<Demand> {
+    let old = world
+        .old_version(name)
+        .filter(|it| name != AppName::Db && it.program == Program::Serves)?;
+    let wanted = world.wanted(name)?;
+    if world.gate(name).is_none() && world.instances(name).count() >= wanted.existing_max() {
+        return None;
+    }
+    let newest = world.service(name)?.definition()?;
+    let is_old = |it: &Process| {
+        world
+            .masters
+            .apps
+            .instance(&it.spec.task)
+            .is_none_or(|stored| stored.version() < newest.config)
+    };
+    Some(Demand {
+        owner: format!("app {name}{OLD_VERSION}"),
+        ..missing_instance(world, old, |it| {
+            (world.gate(name).is_some() && !world.is_at_canary(name)) || is_old(it)
+        })?
+    })
+}
+
+/// The demand of a version that has fewer of the instances that `counts` selects than it wants.
+fn missing_instance(
+    world: &World,
+    app: AppSpec,
+    counts: impl Fn(&Process) -> bool,
+) -> Option<Demand> {
+    let instances: Vec<_> = world
+        .instances(app.name)
+        .filter(|(_, it)| counts(it))
+        .collect();
+    let is_due =
+        instances.len() < app.instances && is_steady(world, app.name) && !is_held(world, app.name);
+    let hosts = instances.iter().map(|(machine, _)| machine.name.clone());
+    is_due.then(|| Demand {
+        owner: format!("app {}", app.name),
+        origin: Origin::App(app),
+        pool: app.pool,
+        cpus: app.millicpus(),
+        n_tasks: 1,
+        may_preempt: true,
+        predecessor: None,
+        taken_hosts: (app.is_unique_per_host || app.name == AppName::Exporter)
+            .then(|| hosts.collect()),
         progress: instances.iter().map(|(_, it)| it.pid).sum(),
     })
 }

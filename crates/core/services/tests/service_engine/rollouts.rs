@@ -1,0 +1,236 @@
+//! Scripted tests of `beforeDeploy`, canaries, the old version as a fallback, and waits for dependencies.
+
+use regency_jobs::request::AppJobs;
+use regency_scripted::job_engine;
+use regency_services::view::bodies::RolloutGate;
+use regency_services::{auto_rollback, before_deploy};
+use regency_wire::v1::TaskInfo;
+
+use super::*;
+
+/// The commands of the tasks of an app, sorted.
+fn commands(cluster: &Fixture, name: &str) -> Vec<String> {
+    let infos = cluster
+        .tasks(name)
+        .into_iter()
+        .map(|task| TaskInfo::decode(task.info.clone()).unwrap());
+    let mut all: Vec<_> = infos
+        .map(|info| info.command.unwrap().value.unwrap())
+        .collect();
+    all.sort();
+    all
+}
+
+fn gate(cluster: &Fixture) -> Option<RolloutGate> {
+    cluster.catalog.service(&id("web")).unwrap().gate()
+}
+
+/// Two instances of `old` serve, and `new` has just been applied.
+fn upgraded(mut fields: Value) -> Fixture {
+    let mut cluster = Fixture::new(&["a", "b"]);
+    cluster.put("web", app(json!({"cmd": "old", "instances": 2})));
+    cluster.settle();
+    fields["cmd"] = "new".into();
+    cluster.put("web", fields);
+    cluster.run();
+    cluster
+}
+
+fn patch(cluster: &mut Fixture, name: &str, body: Value) -> Result<Deployment, Error> {
+    cluster.submit(
+        &Request::UpdateApp(id(name), body, UpdateMode::Patch),
+        false,
+    )
+}
+
+fn crash_oldest(cluster: &mut Fixture) {
+    cluster.report(&cluster.tasks("web")[0], TaskState::Failed, None);
+    cluster.run();
+    cluster.pass(2_000);
+}
+
+/// Commits the next step of `beforeDeploy`, and returns the jobs.
+fn step_before_deploy(cluster: &mut Fixture) -> regency_jobs::Catalog {
+    let jobs = AppJobs {
+        catalog: &regency_jobs::Catalog::from_state(&cluster.state),
+        cx: job_engine::context(&cluster.state, cluster.now, WallTime(cluster.now.0)),
+    };
+    if let Some(writes) = before_deploy::next_writes(&cluster.catalog, &jobs, cluster.now) {
+        cluster.commit(Command::WriteDocuments(WriteDocuments { writes }));
+    }
+    regency_jobs::Catalog::from_state(&cluster.state)
+}
+
+#[test]
+fn an_old_instance_is_replaced_by_its_version_until_a_new_one_has_served() {
+    let mut cluster = upgraded(json!({}));
+    crash_oldest(&mut cluster);
+    assert_eq!(commands(&cluster, "web"), ["new", "new", "old", "old"]);
+    cluster.report(&cluster.tasks("web")[1], TaskState::Running, Some(true));
+    cluster.run();
+    crash_oldest(&mut cluster);
+    assert_eq!(commands(&cluster, "web"), ["new", "new"]);
+}
+
+#[test]
+fn in_a_full_cluster_the_room_of_a_dead_instance_goes_to_a_version_that_was_not_tried() {
+    let mut cluster = Fixture::new(&["a"]);
+    cluster.put("web", app(json!({"cmd": "old", "cpus": 4})));
+    cluster.settle();
+    cluster.put("web", json!({"cmd": "new"}));
+    cluster.run();
+    crash_oldest(&mut cluster);
+    assert_eq!(commands(&cluster, "web"), ["new"]);
+}
+
+#[test]
+fn a_canary_pauses_whatever_the_over_capacity_and_scaling_does_not_promote_it() {
+    let strategy = json!({"minimumHealthCapacity": 0, "maximumOverCapacity": 0});
+    let mut cluster = upgraded(json!({"canary": {"instances": 1}, "upgradeStrategy": strategy}));
+    let promotion = Request::Promote(id("web"));
+    assert!(
+        cluster
+            .submit(&promotion, false)
+            .unwrap_err()
+            .to_string()
+            .contains("0 of its 1 canary")
+    );
+    cluster.settle();
+    crash_oldest(&mut cluster);
+    assert_eq!(commands(&cluster, "web"), ["new", "old", "old"]);
+    patch(&mut cluster, "web", json!({"instances": 1})).unwrap();
+    cluster.settle();
+    assert_eq!(commands(&cluster, "web"), ["new", "old"]);
+    assert_eq!(gate(&cluster), Some(RolloutGate::CanaryServing));
+    cluster.submit(&promotion, false).unwrap();
+    cluster.settle();
+    assert_eq!(commands(&cluster, "web"), ["new"]);
+    assert!(!cluster.is_deploying());
+}
+
+#[test]
+fn a_pause_ends_by_its_time_and_stops_the_clock_of_the_automatic_rollback() {
+    let mut cluster = upgraded(
+        json!({"canary": {"promoteAfterSeconds": 100}, "labels": {"REGENCY_ROLLBACK_AFTER_SECONDS": "30"}}),
+    );
+    cluster.settle();
+    for (seconds, expected_gate, n_rollbacks) in [
+        (90, Some(RolloutGate::CanaryServing), 0),
+        (10, None, 0),
+        (30, None, 1),
+    ] {
+        cluster.pass(seconds * 1000);
+        assert_eq!(gate(&cluster), expected_gate);
+        assert_eq!(
+            auto_rollback::due(&cluster.catalog, cluster.now, WallTime(cluster.now.0)).count(),
+            n_rollbacks
+        );
+    }
+}
+
+#[test]
+fn the_job_of_before_deploy_has_the_identity_files_and_image_of_its_app_and_starts_once() {
+    let mut cluster = upgraded(json!({
+        "beforeDeploy": {"cmd": "migrate"}, "user": "ann", "env": {"MODE": "live"}, "upstreams": {"DB": "/db:pg"},
+        "files": [{"path": "web.conf", "text": "${HOST}:${PORT0} ${DB_PORT} ${REGENCY_SHARED}", "expand": true}],
+        "sidecars": [{"name": "shipper", "cmd": "ship"}],
+        "container": {"type": "MESOS", "docker": {"image": "shop"}, "volumes": [{"containerPath": "/logs", "hostPath": "/srv"}]},
+        "constraints": [["hostname", "UNIQUE"], ["rack", "CLUSTER", "a"]],
+    }));
+    step_before_deploy(&mut cluster);
+    cluster.put("web", json!({"instances": 3}));
+    let jobs = step_before_deploy(&mut cluster);
+    assert_eq!(
+        gate(&cluster),
+        Some(RolloutGate::BeforeDeployRunning),
+        "{:?}",
+        cluster.reason()
+    );
+    assert_eq!(jobs.counts().unfinished, [1, 0, 0, 0]);
+    let job = json!(jobs.visible_jobs(&Unrestricted).next().unwrap().job);
+    for (field, value) in [
+        ("user", "ann"),
+        ("env/MODE", "live"),
+        ("ucr/image/id", "shop"),
+        ("files/0/path", "web.conf"),
+        ("placement/constraints/0/operator", "IS"),
+    ] {
+        assert_eq!(job.pointer(&format!("/run/{field}")).unwrap(), value);
+    }
+    cluster.settle();
+    assert_eq!(commands(&cluster, "web"), ["old"; 3]);
+}
+
+#[test]
+fn only_dependents_wait_for_a_failed_before_deploy_and_also_through_its_retry() {
+    let mut cluster = Fixture::new(&["a"]);
+    // Its job is refused, since the pool has no price.
+    let step = json!({"cmd": "migrate", "bid": 1});
+    let apps = json!([
+        app(json!({"id": "web", "beforeDeploy": step})),
+        app(json!({"id": "worker", "dependencies": ["/web"]})),
+        app(json!({"id": "db"})),
+        app(json!({"id": "report", "dependencies": ["/db"]})),
+    ]);
+    cluster
+        .submit(&Request::UpdateApps(apps, UpdateMode::Replace), false)
+        .unwrap();
+    step_before_deploy(&mut cluster);
+    patch(&mut cluster, "web", json!({"instances": 2})).unwrap();
+    assert_eq!(gate(&cluster), Some(RolloutGate::BeforeDeployFailed));
+    assert!(matches!(
+        patch(&mut cluster, "worker", json!({"instances": 2})),
+        Err(Error::Locked(_))
+    ));
+    patch(&mut cluster, "web", json!({"beforeDeploy": step})).unwrap();
+    assert_eq!(gate(&cluster), Some(RolloutGate::BeforeDeployDue));
+    cluster.settle();
+    assert_eq!(
+        ["web", "worker", "report"].map(|name| cluster.tasks(name).len()),
+        [0, 0, 1]
+    );
+    cluster.put("web", json!({"beforeDeploy": null}));
+    cluster.settle();
+    assert_eq!(cluster.tasks("worker").len(), 1);
+    assert!(!cluster.is_deploying());
+}
+
+#[test]
+fn refused_combinations_name_their_field() {
+    let volume =
+        json!({"type": "MESOS", "volumes": [{"containerPath": "data", "persistent": {"size": 1}}]});
+    for (path, fields) in [
+        ("/canary", json!({"canary": {}, "everyAgent": true})),
+        (
+            "/canary",
+            json!({"canary": {}, "role": "db", "container": volume}),
+        ),
+        (
+            "/canary",
+            json!({"canary": {}, "labels": {"MARATHON_SINGLE_INSTANCE_APP": "true"}}),
+        ),
+        ("/canary/instances", json!({"canary": {"instances": 0}})),
+        ("/instances", json!({"everyAgent": true, "instances": 3})),
+        (
+            "/constraints(0)",
+            json!({"everyAgent": true, "constraints": [["rack", "UNIQUE"]]}),
+        ),
+        ("/beforeDeploy", json!({"beforeDeploy": {}})),
+    ] {
+        let request = Request::UpdateApp(id("web"), app(fields), UpdateMode::Replace);
+        let error = Fixture::new(&["a"]).submit(&request, false).unwrap_err();
+        assert_eq!(error.body()["details"][0]["path"], path);
+    }
+}
+
+#[test]
+fn a_missing_dependency_and_a_count_that_means_every_agent_are_warned_of() {
+    let mut cluster = Fixture::new(&["a"]);
+    let fields = json!({"dependencies": ["/db"], "instances": 1000, "constraints": [["hostname", "UNIQUE"]]});
+    let deployment = cluster.put("web", app(fields));
+    let warnings = cluster.catalog.request_warnings(&deployment, &Unrestricted);
+    assert!(
+        warnings[0].contains("depends on /db") && warnings[1].contains("everyAgent: true"),
+        "{warnings:?}"
+    );
+}
