@@ -21,7 +21,7 @@ const MESOS_FOLDER: &str = "mesos/v1";
 
 /// Optional fields that are large and seldom set, and so are held in a box. Without that an empty
 /// operation, two bytes on the wire, would take seven kilobytes of memory.
-const BOXED: [&str; 15] = [
+const BOXED: [&str; 16] = [
     "mesos.v1.ContainerInfo.docker",
     "mesos.v1.ContainerInfo.linux_info",
     "mesos.v1.ContainerInfo.mesos",
@@ -35,6 +35,7 @@ const BOXED: [&str; 15] = [
     "mesos.v1.TaskInfo.check",
     "mesos.v1.TaskInfo.discovery",
     "mesos.v1.TaskInfo.health_check",
+    "mesos.v1.TaskInfo.regency",
     "mesos.v1.Volume.image",
     "mesos.v1.Volume.source",
 ];

@@ -44,11 +44,15 @@ pub enum Ability {
     Ipc,
     /// Provides secrets as files.
     SecretFiles,
+    /// Writes config files.
+    ConfigFiles,
+    /// Runs init steps and sidecars.
+    Members,
 }
 
 impl Ability {
     /// All of them.
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 14] = [
         Self::Docker,
         Self::DockerExecutors,
         Self::Images,
@@ -61,6 +65,8 @@ impl Ability {
         Self::Seccomp,
         Self::Ipc,
         Self::SecretFiles,
+        Self::ConfigFiles,
+        Self::Members,
     ];
 
     /// Abilities whose fields an agent ignores, as Mesos does without the isolator, unless its isolators were chosen
@@ -83,6 +89,8 @@ impl Ability {
             Self::Seccomp => "seccomp",
             Self::Ipc => "ipc",
             Self::SecretFiles => "secret-files",
+            Self::ConfigFiles => "config-files",
+            Self::Members => "members",
         }
     }
 
@@ -113,6 +121,8 @@ impl Ability {
             ),
             Self::Seccomp => ("'linux_info.seccomp'", None),
             Self::SecretFiles => ("a secret as a file", Some("a newer release")),
+            Self::ConfigFiles => ("'files'", Some("a newer release")),
+            Self::Members => ("'init' or 'sidecars'", Some("a newer release")),
             Self::Ipc => (
                 "'ipc_mode' PRIVATE or 'shm_size' in 'linux_info'",
                 Some("'namespaces/ipc' in --isolation"),
@@ -168,6 +178,15 @@ pub fn needed_by_task(task: &TaskInfo) -> BTreeSet<Ability> {
     let by_docker = [Ability::Docker, Ability::DockerExecutors, Ability::Images];
     if !task.limits.is_empty() && !by_docker.iter().any(|it| needed.contains(it)) {
         needed.insert(Ability::Limits);
+    }
+    if !task.config_files().is_empty() {
+        needed.insert(Ability::ConfigFiles);
+    }
+    for member in task.members() {
+        needed.insert(Ability::Members);
+        if member.image.is_some() && !needed.contains(&Ability::Docker) {
+            needed.insert(Ability::Images);
+        }
     }
     needed
 }

@@ -15,9 +15,11 @@
 //! - [`path`]: normalization of paths.
 //! - [`legacy`]: JSON forms of the endpoints that are older than the v1 API.
 //! - [`abilities`]: the features that a task needs of its agent.
+//! - [`config_files`], [`members`]: the parts of a task that Mesos lacks.
 
 pub mod abilities;
 pub mod check_options;
+pub mod config_files;
 pub mod content;
 pub mod events;
 pub mod flags;
@@ -25,6 +27,7 @@ pub mod footprint;
 mod ids;
 pub mod json;
 pub mod legacy;
+pub mod members;
 mod message;
 pub mod path;
 pub mod proto;

@@ -72,8 +72,10 @@ impl<'a> SecretFields<'a> {
             .iter_mut()
             .flat_map(|it| &mut it.command)
             .map(|it| &mut it.command);
+        let members = task.regency.iter_mut().flat_map(|it| &mut it.members);
         task.command
             .iter_mut()
+            .chain(members.map(|it| &mut it.command))
             .chain(health_check)
             .chain(check)
             .for_each(|it| fields.add_command(it));

@@ -6,6 +6,7 @@
 pub mod agent;
 pub mod container;
 pub mod executor;
+pub mod extension;
 pub mod operator;
 pub mod scheduler;
 pub mod task;

@@ -40,7 +40,7 @@ pub fn command(command: &CommandInfo) -> Result<(), String> {
 }
 
 /// Checks the URIs and the environment, which do not depend on `shell`.
-fn uris_and_environment(command: &CommandInfo) -> Result<(), String> {
+pub(super) fn uris_and_environment(command: &CommandInfo) -> Result<(), String> {
     for uri in &command.uris {
         if uri.value.trim().is_empty() {
             return Err("A URI has no 'value'".to_owned());

@@ -1,0 +1,131 @@
+//! The config files of a task: their limits, their paths, and the `${NAME}` syntax of their texts.
+
+use std::path::{Component, Path, PathBuf};
+
+use crate::members;
+use crate::v1::TaskInfo;
+use crate::v1::task_extension::File;
+
+/// Most files of one task.
+pub const FILES_MAX: usize = 32;
+/// The path of the sandbox in a container with an image (Mesos).
+pub const IMAGE_SANDBOX: &str = "/mnt/mesos/sandbox";
+/// The variable with the path of the sandbox.
+pub const SANDBOX_VARIABLE: &str = "MESOS_SANDBOX";
+/// `NAME_MAX` of Linux, so that no part of a path is too long.
+const PATH_BYTES_MAX: usize = 255;
+
+impl TaskInfo {
+    /// Its config files.
+    #[must_use]
+    pub fn config_files(&self) -> &[File] {
+        self.regency.as_ref().map_or(&[], |it| &it.files)
+    }
+}
+
+/// The reason that a config file cannot have a path.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum PathError {
+    /// It names no file.
+    #[error("must name a file, in up to {PATH_BYTES_MAX} bytes without control characters")]
+    Malformed,
+    /// It has `..`.
+    #[error("could leave the sandbox; give a path without '..'")]
+    Escaping,
+    /// It is a path of the agent's machine.
+    #[error("is absolute, which needs an image; give a path in the sandbox")]
+    Absolute,
+    /// It is absolute, and lies in or above the sandbox.
+    #[error("overlaps the sandbox at {IMAGE_SANDBOX}; give a relative path")]
+    SandboxMount,
+    /// The agent writes there.
+    #[error("is used by the agent; choose another path")]
+    Reserved,
+}
+
+/// The normalized path of a config file.
+///
+/// # Errors
+/// If a task cannot have a file there.
+pub fn parse_path(text: &str, has_image: bool) -> Result<PathBuf, PathError> {
+    let path: PathBuf = Path::new(text)
+        .components()
+        .filter(|it| *it != Component::CurDir)
+        .collect();
+    if path.components().any(|it| it == Component::ParentDir) {
+        return Err(PathError::Escaping);
+    }
+    if path.file_name().is_none()
+        || text.ends_with('/')
+        || text.len() > PATH_BYTES_MAX
+        || text.contains(char::is_control)
+    {
+        return Err(PathError::Malformed);
+    }
+    match path.is_absolute() {
+        true if !has_image => Err(PathError::Absolute),
+        true if overlap(&path, Path::new(IMAGE_SANDBOX)) => Err(PathError::SandboxMount),
+        false if is_reserved(&path) => Err(PathError::Reserved),
+        _ => Ok(path),
+    }
+}
+
+/// Whether one of two normalized paths lies at or below the other.
+#[must_use]
+pub fn overlap(left: &Path, right: &Path) -> bool {
+    left.starts_with(right) || right.starts_with(left)
+}
+
+/// Outputs have rotated files and an index beside them.
+fn is_reserved(path: &Path) -> bool {
+    let name = path.iter().next().unwrap_or_default().to_string_lossy();
+    let stem = name.trim_start_matches('.').split('.').next();
+    matches!(
+        stem,
+        Some("stdout" | "stderr" | "regency-output" | members::OUTPUT_DIRECTORY)
+    ) || path == Path::new(members::SHARED_DIRECTORY)
+}
+
+/// A piece of a text that is expanded.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Token<'a> {
+    /// Text that is copied.
+    Literal(&'a str),
+    /// The name in `${NAME}`.
+    Variable(&'a str),
+}
+
+/// Splits a text at each `${NAME}`. `$${NAME}` is the literal `${NAME}`, and any other `$` has no meaning.
+pub fn tokens(mut text: &str) -> impl Iterator<Item = Token<'_>> {
+    std::iter::from_fn(move || {
+        let first = text.chars().next()?.len_utf8();
+        let (token, rest) = if let Some((name, rest)) = split_variable(text) {
+            (Token::Variable(name), rest)
+        } else if let Some((_, rest)) = text.strip_prefix('$').and_then(split_variable) {
+            (Token::Literal(&text[1..text.len() - rest.len()]), rest)
+        } else {
+            let end = text[first..].find('$').map_or(text.len(), |at| first + at);
+            (Token::Literal(&text[..end]), &text[end..])
+        };
+        text = rest;
+        Some(token)
+    })
+}
+
+/// The names of the variables in a text.
+pub fn variables(text: &str) -> impl Iterator<Item = &str> {
+    tokens(text).filter_map(|token| match token {
+        Token::Variable(name) => Some(name),
+        Token::Literal(_) => None,
+    })
+}
+
+/// The name in a leading `${NAME}`, and the text after it.
+fn split_variable(text: &str) -> Option<(&str, &str)> {
+    let inner = text.strip_prefix("${")?;
+    let end = inner.find(|it: char| !it.is_ascii_alphanumeric() && it != '_')?;
+    let name = &inner[..end];
+    let rest = inner[end..].strip_prefix('}')?;
+    name.starts_with(|it: char| !it.is_ascii_digit())
+        .then_some((name, rest))
+}

@@ -1,0 +1,109 @@
+//! Validation of a task's config files and members. Any framework can send them, so they must give it nothing that the
+//! task itself lacks.
+
+use std::collections::BTreeSet;
+
+use regency_resources::Milli;
+
+use crate::abilities::has_image;
+use crate::config_files::{self, FILES_MAX, PathError};
+use crate::members::{self, MEMBERS_MAX, NameError};
+use crate::v1::TaskInfo;
+use crate::v1::task_extension::Member;
+
+/// The reason that `TaskInfo.regency` is invalid.
+#[derive(Debug, thiserror::Error)]
+pub enum ExtensionError {
+    /// An executor would run the task.
+    #[error("a task of an executor or a group has no files and members")]
+    Executor,
+    /// A list is too long.
+    #[error("a task has at most {FILES_MAX} files and {MEMBERS_MAX} members")]
+    Count,
+    /// The path of a file is invalid.
+    #[error("the file '{0:.255}' {1}")]
+    Path(String, PathError),
+    /// The name of a member is invalid.
+    #[error("the name of a member is invalid: {0}")]
+    Name(#[from] NameError),
+    /// A name is repeated, or a step follows a sidecar.
+    #[error("members need different names, and steps come before sidecars")]
+    Order,
+    /// A member has what only its task may have.
+    #[error("the member '{0}' has a user or URIs of its own")]
+    Inherited(String),
+    /// The command of a member is invalid.
+    #[error("the command of the member '{0}' is invalid: {1}")]
+    Command(String, String),
+    /// The task has too little of a resource.
+    #[error("the {0} of the command and its members must be amounts within those of the task")]
+    Resources(&'static str),
+}
+
+/// Checks the files and members of a task.
+///
+/// # Errors
+/// The first defect.
+pub fn extension(task: &TaskInfo, is_in_group: bool) -> Result<(), ExtensionError> {
+    let Some(extension) = &task.regency else {
+        return Ok(());
+    };
+    if is_in_group || task.executor.is_some() {
+        return Err(ExtensionError::Executor);
+    }
+    if extension.files.len() > FILES_MAX || extension.members.len() > MEMBERS_MAX {
+        return Err(ExtensionError::Count);
+    }
+    let has_image = task.container.as_ref().is_some_and(has_image);
+    for file in &extension.files {
+        config_files::parse_path(&file.path, has_image)
+            .map_err(|error| ExtensionError::Path(file.path.clone(), error))?;
+    }
+    let names: BTreeSet<_> = extension.members.iter().map(|it| &it.name).collect();
+    if names.len() < extension.members.len() || !extension.members.is_sorted_by_key(Member::sidecar)
+    {
+        return Err(ExtensionError::Order);
+    }
+    extension
+        .members
+        .iter()
+        .try_for_each(|it| member(it, has_image))?;
+    amounts(task, "cpus", extension.cpus(), |it| it.cpus)?;
+    amounts(task, "mem", extension.mem(), |it| it.mem)
+}
+
+fn member(member: &Member, task_has_image: bool) -> Result<(), ExtensionError> {
+    let name = members::parse_name(&member.name)?;
+    let command = &member.command;
+    if command.user.is_some() || !command.uris.is_empty() {
+        return Err(ExtensionError::Inherited(name));
+    }
+    let result = match (task_has_image || member.image.is_some()) && !command.shell() {
+        true => super::task::uris_and_environment(command),
+        false => super::task::command(command),
+    };
+    result.map_err(|why| ExtensionError::Command(name, why))
+}
+
+fn amounts(
+    task: &TaskInfo,
+    name: &'static str,
+    main: f64,
+    amount: fn(&Member) -> f64,
+) -> Result<(), ExtensionError> {
+    let parse = |value| Milli::amount_from_f64(value).map_err(|_| ExtensionError::Resources(name));
+    let resources = task.resources.iter().filter(|it| it.name == name);
+    let total = parse(
+        resources
+            .filter_map(|it| Some(it.scalar.as_ref()?.value))
+            .sum(),
+    )?;
+    let sidecars = task.members().iter().filter(|it| it.sidecar());
+    let running = main + sidecars.map(amount).sum::<f64>();
+    for value in task.members().iter().map(amount).chain([main, running]) {
+        if parse(value)? > total {
+            return Err(ExtensionError::Resources(name));
+        }
+    }
+    Ok(())
+}
