@@ -26,7 +26,7 @@ use tokio::task::JoinSet;
 use crate::containerizer::abilities;
 use crate::containerizer::gpus::VisibleGpus;
 use crate::containerizer::isolation::Isolation;
-use crate::containerizer::tasks::{OutputFileError, TaskEvent};
+use crate::containerizer::tasks::{MemberRef, OutputFileError, TaskEvent};
 use crate::containerizer::volumes::VolumeError;
 use crate::flags::AgentFlags;
 use crate::run::{EVENTS_MAX, timing};
@@ -241,6 +241,10 @@ impl Host for SimulatedHost {
         });
     }
 
+    fn prepare_member(&mut self, _: AgentId, id: LaunchId, _: Launch, _: MemberRef, _: Bytes) {
+        self.fail_launch(id);
+    }
+
     fn prepare_built_in(&mut self, _: AgentId, id: InstanceId, _: Executor, _: Bytes) {
         self.fail_launch(id);
     }
@@ -307,7 +311,7 @@ impl Host for SimulatedHost {
         self.signal(id, KILLED);
     }
 
-    fn ended(&mut self, id: &LaunchId) {
+    fn ended(&mut self, id: &LaunchId, _: bool) {
         self.wanted().remove(id);
         self.containers.remove(id);
         while self.going_on.try_join_next().is_some() {}

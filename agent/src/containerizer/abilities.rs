@@ -20,7 +20,7 @@ pub(crate) fn supported(isolation: &Isolation, has_docker: bool) -> BTreeSet<Abi
     let isolated = ISOLATED.into_iter();
     let isolated = isolated.filter(|(isolator, _)| isolation.has(*isolator));
     let mut abilities: BTreeSet<_> = isolated.map(|(_, ability)| ability).collect();
-    abilities.insert(Ability::SecretFiles);
+    abilities.extend([Ability::SecretFiles, Ability::ConfigFiles, Ability::Members]);
     if isolation.has(Isolator::CgroupsCpu) && isolation.has(Isolator::CgroupsMem) {
         abilities.insert(Ability::Limits);
     }
@@ -44,7 +44,7 @@ mod tests {
             abilities,
             Ability::IGNORED
                 .into_iter()
-                .chain([Ability::SecretFiles])
+                .chain([Ability::SecretFiles, Ability::ConfigFiles, Ability::Members])
                 .collect()
         );
     }

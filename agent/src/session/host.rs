@@ -11,7 +11,7 @@ use regency_types::AgentId;
 use crate::containerizer::checks::Checks;
 use crate::containerizer::gpus::VisibleGpus;
 use crate::containerizer::launcher::PreparedShim;
-use crate::containerizer::tasks::{OutputFileError, Tasks};
+use crate::containerizer::tasks::{MemberRef, OutputFileError, Tasks};
 use crate::containerizer::volumes::VolumeError;
 
 /// A host that runs processes. Results of its operations arrive later, each as a
@@ -22,6 +22,16 @@ pub(crate) trait Host: Send {
 
     /// Prepares everything that a task needs, and a process that waits for [`Self::go`].
     fn prepare(&mut self, agent_id: AgentId, launch: Launch, framework_info: Bytes);
+
+    /// As [`Self::prepare`], for the member `id` of a launch.
+    fn prepare_member(
+        &mut self,
+        agent_id: AgentId,
+        id: LaunchId,
+        launch: Launch,
+        member: MemberRef,
+        framework_info: Bytes,
+    );
 
     /// Makes what the tasks of a built-in executor need.
     fn prepare_built_in(
@@ -79,7 +89,7 @@ pub(crate) trait Host: Send {
     ) -> Option<Result<Bytes, OutputFileError>>;
 
     /// A process is gone, or never came.
-    fn ended(&mut self, id: &LaunchId);
+    fn ended(&mut self, id: &LaunchId, are_secrets_in_use: bool);
 
     /// Nothing of a launch is needed any more.
     fn forget(&mut self, id: &LaunchId, container: ContainerId, agent: Option<&AgentId>);
@@ -106,6 +116,18 @@ impl Host for LocalHost {
 
     fn prepare(&mut self, agent_id: AgentId, launch: Launch, framework_info: Bytes) {
         self.tasks.prepare(agent_id, launch, framework_info);
+    }
+
+    fn prepare_member(
+        &mut self,
+        agent_id: AgentId,
+        id: LaunchId,
+        launch: Launch,
+        member: MemberRef,
+        framework_info: Bytes,
+    ) {
+        self.tasks
+            .prepare_member(agent_id, id, launch, member, framework_info);
     }
 
     fn prepare_built_in(
@@ -175,8 +197,8 @@ impl Host for LocalHost {
         self.tasks.read_output(agent, launch)
     }
 
-    fn ended(&mut self, id: &LaunchId) {
-        self.tasks.ended(id);
+    fn ended(&mut self, id: &LaunchId, are_secrets_in_use: bool) {
+        self.tasks.ended(id, are_secrets_in_use);
         self.checks.end(id);
     }
 

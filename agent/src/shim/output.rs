@@ -71,7 +71,11 @@ impl Outputs {
     /// # Errors
     /// As [`open_in_task`].
     pub(super) fn for_task(spec: &CommandSpec) -> io::Result<Self> {
-        Self::open(&File::open(&spec.sandbox)?, spec.owner, spec.output)
+        Self::open(
+            &task_directory(&spec.sandbox, spec.output_directory.as_deref())?,
+            spec.owner,
+            spec.output,
+        )
     }
 
     /// Opens the outputs of a Docker container.
@@ -79,7 +83,12 @@ impl Outputs {
     /// # Errors
     /// As [`open_in_task`].
     pub(super) fn for_docker(spec: &DockerSpec) -> io::Result<Self> {
-        Self::open(&File::open(&spec.sandbox)?, spec.owner, spec.output)?.copying()
+        Self::open(
+            &task_directory(&spec.sandbox, spec.output_directory.as_deref())?,
+            spec.owner,
+            spec.output,
+        )?
+        .copying()
     }
 
     /// Opens the outputs of a nested or standalone container.
@@ -161,7 +170,11 @@ pub(super) fn open_terminal_log(spec: &ContainerSpec) -> io::Result<Box<dyn Writ
 /// # Errors
 /// As [`append`], and when there is no such directory.
 pub(super) fn open_in_task(spec: &CommandSpec, name: &str) -> io::Result<File> {
-    append(File::open(&spec.sandbox)?, name, spec.owner)
+    append(
+        task_directory(&spec.sandbox, spec.output_directory.as_deref())?,
+        name,
+        spec.owner,
+    )
 }
 
 /// Opens a file of a container, without following a link out of what the agent made.
@@ -179,6 +192,15 @@ pub(super) fn count_dropped(cause: DropCause, bytes: u64) {
         && let Err(error) = dropped_file::add(Path::new(&file), cause, bytes)
     {
         LOGGED.call_once(|| log_line(&format!("cannot count dropped output: {error}")));
+    }
+}
+
+/// The directory of the outputs of a task or a member. No link is followed out of the sandbox.
+fn task_directory(sandbox: &Path, within: Option<&Path>) -> io::Result<Dir> {
+    let root = Dir::from_std_file(File::open(sandbox)?);
+    match within {
+        Some(path) => root.open_dir(path),
+        None => Ok(root),
     }
 }
 

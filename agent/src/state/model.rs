@@ -219,7 +219,9 @@ impl ModelBuilder<'_> {
         for (id, task) in &view.durable.tasks {
             let list = match task.phase {
                 TaskPhase::Intended => TaskList::Queued,
-                TaskPhase::Started(_) | TaskPhase::HandedOver => TaskList::Launched,
+                TaskPhase::Started(_) | TaskPhase::Waiting | TaskPhase::HandedOver => {
+                    TaskList::Launched
+                }
                 TaskPhase::Ended => TaskList::Terminated,
             };
             let told = view.history.updates(id).iter().chain(&task.updates);
@@ -249,7 +251,10 @@ impl ModelBuilder<'_> {
             true => {
                 let process = match task.phase {
                     TaskPhase::Started(process) => Some(process),
-                    TaskPhase::Intended | TaskPhase::HandedOver | TaskPhase::Ended => None,
+                    TaskPhase::Intended
+                    | TaskPhase::Waiting
+                    | TaskPhase::HandedOver
+                    | TaskPhase::Ended => None,
                 };
                 let mut shown = self.build_executor(
                     &instance,

@@ -13,6 +13,7 @@ mod fetch;
 mod gpus;
 mod limits;
 mod malformed;
+mod members;
 mod operator;
 mod output;
 mod output_file;

@@ -134,6 +134,7 @@ fn command(instruction: Instruction) -> agent::Command {
                 health: None,
                 check: None,
                 max_completion: info.max_completion_time.map(duration),
+                members: Vec::new(),
                 executor: executor.map(instance),
                 defect: None,
             }

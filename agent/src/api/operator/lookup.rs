@@ -1,6 +1,7 @@
 //! Lookup of a running task or executor by the container id in a call.
 
 use regency_agent_core::{ContainerId, ExecutorPhase, LaunchId, ProcessRef, TaskPhase};
+use regency_wire::members::nested_container_id;
 
 use crate::containerizer::operator_containers::name::ContainerName;
 use crate::state::view::View;
@@ -14,7 +15,7 @@ pub(super) struct RunningContainer {
     pub(super) process: ProcessRef,
 }
 
-/// The container of a running task or executor.
+/// The container of a running task, member or executor.
 pub(super) fn find_running(view: &View, wanted: &ContainerName) -> Option<RunningContainer> {
     let name = container_name;
     let tasks = view.durable.tasks.iter().filter_map(|(id, task)| {
@@ -35,9 +36,29 @@ pub(super) fn find_running(view: &View, wanted: &ContainerName) -> Option<Runnin
         let whole = parent.into_iter().chain([name(*container)]);
         wanted.parts().eq(whole)
     });
-    found.map(|(id, _, container, process)| RunningContainer {
-        id: id.clone(),
-        container,
-        process,
+    found
+        .map(|(id, _, container, process)| RunningContainer {
+            id: id.clone(),
+            container,
+            process,
+        })
+        .or_else(|| find_member(view, wanted))
+}
+
+fn find_member(view: &View, name: &ContainerName) -> Option<RunningContainer> {
+    let parent = name.parent().filter(|it| !it.is_nested())?;
+    let task = view
+        .durable
+        .tasks
+        .values()
+        .find(|it| container_name(it.launch.container) == parent.root())?;
+    let member = task
+        .members()
+        .iter()
+        .find(|it| nested_container_id(&it.spec.name) == name.own())?;
+    Some(RunningContainer {
+        id: member.id.clone(),
+        container: member.container,
+        process: member.process()?,
     })
 }

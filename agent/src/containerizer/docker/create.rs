@@ -39,6 +39,8 @@ pub(crate) struct DockerLaunch {
     pub(crate) name: String,
     pub(crate) arguments: Arguments,
     pub(crate) sandbox: PathBuf,
+    /// The place of its outputs in the sandbox, for a member of a task.
+    pub(crate) output_directory: Option<PathBuf>,
     pub(crate) volumes: VolumePlan,
     /// The owner of the sandbox; `None` for the agent's user.
     pub(crate) owner: Option<(u32, u32)>,
@@ -72,6 +74,7 @@ pub(crate) async fn create(
         client: docker.client.clone(),
         container,
         sandbox: order.sandbox,
+        output_directory: order.output_directory,
         owner: order.owner,
         output: context.output,
         is_interactive: order.arguments.is_interactive,

@@ -87,6 +87,25 @@ async fn find(docker: &DockerClient, network: &str) -> Result<Option<Gateway>, G
         .ok_or_else(unsupported)
 }
 
+/// The variables of upstreams that have other values on this network than on the host's.
+///
+/// # Errors
+/// When the network has no gateway.
+pub(crate) async fn upstream_hosts(
+    docker: &DockerClient,
+    network: &str,
+    upstreams: &BoundUpstreams,
+) -> anyhow::Result<Vec<(String, String)>> {
+    if upstreams.is_empty() {
+        return Ok(Vec::new());
+    }
+    let gateway = find(docker, network).await?;
+    Ok(upstreams
+        .keys()
+        .filter_map(|name| Some((format!("{name}_HOST"), gateway?.address().to_string())))
+        .collect())
+}
+
 /// Has the discovery serve a network that has a gateway. Returns false, with a warning, if that failed.
 pub(crate) async fn request(
     discovery: &DiscoveryClient,

@@ -146,7 +146,12 @@ fn needed(durable: &DurableState) -> BTreeSet<String> {
     let executors = durable.executors.values();
     let executors = executors.filter(|it| !matches!(it.phase, ExecutorPhase::Ended(_)));
     let containers = tasks
-        .map(|it| it.launch.container)
+        .flat_map(|it| {
+            it.members()
+                .iter()
+                .map(|member| member.container)
+                .chain([it.launch.container])
+        })
         .chain(executors.map(|it| it.container));
     containers.map(container_name).collect()
 }

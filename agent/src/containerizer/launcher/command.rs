@@ -32,6 +32,10 @@ pub(crate) enum SpecError {
     /// Its volumes are invalid.
     #[error("{0}")]
     Volumes(String),
+    #[error("the path of a config file is invalid")]
+    FilePath(#[from] regency_wire::config_files::PathError),
+    #[error("the volume '{}' shows a part of the sandbox or of a persistent volume; with an image and sidecars, --allowed-host-paths of this agent forbids that", .0.display())]
+    ReplaceableVolume(std::path::PathBuf),
     /// Docker cannot run it.
     #[error("{0}")]
     Docker(String),

@@ -7,6 +7,7 @@ use regency_agent_core::{ContainerId, Executor, InstanceId, Launch};
 use regency_types::AgentId;
 use regency_wire::{resources, upstreams, v1};
 
+use super::part::Part;
 use super::sandbox::{self, SandboxPlan};
 use super::spec::{Runnable, TaskSetup, confinement, owner_for};
 use super::{environment, grants, output_file};
@@ -34,6 +35,7 @@ struct Workload {
     grant: Grant,
     variables: Vec<(String, String)>,
     secrets: Vec<(String, String)>,
+    output_directory: Option<PathBuf>,
     output_variable: Option<(String, String)>,
 }
 
@@ -45,12 +47,13 @@ fn docker_of(context: &LaunchContext) -> Result<&Docker, SpecError> {
 pub(super) fn task_setup(
     context: &LaunchContext,
     agent_id: &AgentId,
-    launch: &Launch,
+    part: &Part,
     framework_info: &[u8],
-    task: v1::TaskInfo,
 ) -> Result<TaskSetup, SpecError> {
+    let launch = &part.launch;
+    let task = part.task.clone();
     let framework = v1::FrameworkInfo::decode(framework_info).map_err(SpecError::Unreadable)?;
-    let sandbox = context.paths.sandbox_of(agent_id, launch);
+    let sandbox = part.sandbox.clone();
     let occupant = Workload {
         container: launch.container,
         link: sandbox::link_of(launch, &sandbox),
@@ -59,6 +62,7 @@ pub(super) fn task_setup(
         grant: grants::for_task(launch, &task)?,
         variables: environment::for_docker_task(context, agent_id, launch, &framework, &task),
         secrets: Vec::new(),
+        output_directory: part.output_directory.clone(),
         output_variable: output_file::variable(&task, Path::new(arguments::SANDBOX))?,
     };
     setup(context, occupant, &framework, task)
@@ -79,6 +83,7 @@ pub(super) fn executor_setup(
         link: sandbox::latest(&sandbox),
         sandbox,
         asker: VolumeConsumer::Docker,
+        output_directory: None,
         output_variable: None,
         grant: grants::for_executor(executor, &info)?,
         variables: environment::for_docker_executor(context, agent_id, id, executor),
@@ -161,6 +166,7 @@ fn setup(
         name: given.name,
         arguments,
         sandbox: sandbox.clone(),
+        output_directory: occupant.output_directory,
         volumes: volumes.clone(),
         owner,
     };
@@ -176,6 +182,7 @@ fn setup(
         plan,
         creates_output_file,
         upstreams,
+        extension: None,
         uris: task.command.map(|command| command.uris).unwrap_or_default(),
     })
 }
@@ -217,5 +224,6 @@ pub(super) fn check_spec(
         owner: None,
         confinement: Confinement::default(),
         output: context.output,
+        output_directory: None,
     })
 }

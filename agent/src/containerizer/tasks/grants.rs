@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 
 use prost::Message;
-use regency_agent_core::{DurableState, Executor, Launch};
+use regency_agent_core::{DurableState, Executor, Launch, TaskPhase};
 use regency_wire::abilities::has_image;
 use regency_wire::{resources, v1};
 
+use super::part::{MemberRef, Part};
 use crate::containerizer::isolation::{CgroupName, Grant, ResourceLimits};
 use crate::containerizer::launcher::LaunchContext;
 use crate::containerizer::launcher::command::SpecError;
@@ -85,18 +86,27 @@ pub(crate) fn adopt(context: &LaunchContext, durable: &DurableState) {
         let is_docker = info.container.as_deref().is_some_and(has_image);
         Ok((for_executor(executor, &info)?, is_docker))
     });
-    let tasks = durable.tasks.values().map(|task| {
-        let launch = &task.launch;
-        let info = v1::TaskInfo::decode(&launch.task_info[..]).map_err(SpecError::Unreadable)?;
-        let is_docker = launch.has_command() && info.container.as_ref().is_some_and(has_image);
-        let executor = launch.executor.as_ref().filter(|_| !is_docker);
-        let grant = match executor.and_then(|executor| durable.executors.get(executor)) {
-            Some(executor) => within_executor(executor, launch),
-            None => for_task(launch, &info),
-        };
-        grant.map(|grant| (grant, is_docker))
+    let tasks = durable
+        .tasks
+        .values()
+        .filter(|task| task.progress.is_none())
+        .map(|task| {
+            let launch = &task.launch;
+            let info =
+                v1::TaskInfo::decode(&launch.task_info[..]).map_err(SpecError::Unreadable)?;
+            let is_docker = launch.has_command() && info.container.as_ref().is_some_and(has_image);
+            let executor = launch.executor.as_ref().filter(|_| !is_docker);
+            let grant = match executor.and_then(|executor| durable.executors.get(executor)) {
+                Some(executor) => within_executor(executor, launch),
+                None => for_task(launch, &info),
+            };
+            grant.map(|grant| (grant, is_docker))
+        });
+    let parts = started_parts(context, durable).into_iter().map(|part| {
+        let part = part?;
+        Ok((for_task(&part.launch, &part.task)?, part.has_image()))
     });
-    for grant in executors.chain(tasks) {
+    for grant in executors.chain(tasks).chain(parts) {
         match grant {
             Ok((grant, true)) => context.isolation.add_docker(&grant),
             Ok((grant, false)) => {
@@ -106,4 +116,32 @@ pub(crate) fn adopt(context: &LaunchContext, durable: &DurableState) {
             Err(error) => tracing::warn!(%error, "cannot tell what a container was given"),
         }
     }
+}
+
+/// The started processes of tasks with members. The others get their cgroups when they are prepared.
+fn started_parts(context: &LaunchContext, durable: &DurableState) -> Vec<Result<Part, SpecError>> {
+    let mut parts = Vec::new();
+    let Some(agent) = &durable.agent_id else {
+        return parts;
+    };
+    for task in durable.tasks.values().filter(|it| it.progress.is_some()) {
+        let members = task
+            .members()
+            .iter()
+            .enumerate()
+            .filter(|(_, it)| it.process().is_some());
+        let members = members.map(|(index, it)| {
+            Some(MemberRef {
+                index,
+                container: it.container,
+            })
+        });
+        let main = matches!(task.phase, TaskPhase::Started(_)).then_some(None);
+        parts.extend(
+            members
+                .chain(main)
+                .map(|it| Part::new(&context.paths, agent, &task.launch, it)),
+        );
+    }
+    parts
 }

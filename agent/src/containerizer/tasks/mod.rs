@@ -7,18 +7,24 @@
 //! * [`docker_setup`]: the same for Docker. [`docker_takeover`]: Docker containers whose shim is gone.
 //! * [`executor_volumes`]: persistent volumes of the tasks of custom executors.
 //! * [`output_file`]: the file in which a command leaves data for its framework.
+//! * [`part`]: members as tasks of their own. [`leftovers`]: their interrupted preparations.
+//! * [`config_files`]: the expansion of config files, which [`sandbox_content`] writes.
 //! * [`prepare`]: the steps from a spec to a ready shim. [`recover`]: the shims of an earlier run of the agent.
 
+mod config_files;
 mod docker_setup;
 mod docker_takeover;
 mod environment;
 mod event;
 mod executor_volumes;
 mod grants;
+mod leftovers;
 mod output_file;
+mod part;
 mod prepare;
 mod recover;
 mod sandbox;
+mod sandbox_content;
 mod spec;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -50,6 +56,7 @@ use spec::TaskSetup;
 pub(crate) use event::TaskEvent;
 pub(crate) use grants::adopt as adopt_grants;
 pub(crate) use output_file::OutputFileError;
+pub(crate) use part::MemberRef;
 #[cfg(test)]
 pub(crate) use recover::tests::started as started_for_test;
 pub(crate) use recover::{clean, find, running_containers};
@@ -105,7 +112,21 @@ impl Tasks {
     pub(crate) fn prepare(&mut self, agent_id: AgentId, launch: Launch, framework_info: Bytes) {
         let (id, container) = (launch.id.clone(), launch.container);
         self.make(id, container, move |context| {
-            spec::task_setup(context, &agent_id, &launch, &framework_info)
+            spec::task_setup(context, &agent_id, &launch, None, &framework_info)
+        });
+    }
+
+    /// As [`Self::prepare`], for the member `id` of a launch.
+    pub(crate) fn prepare_member(
+        &mut self,
+        agent_id: AgentId,
+        id: LaunchId,
+        launch: Launch,
+        member: MemberRef,
+        framework_info: Bytes,
+    ) {
+        self.make(id, member.container, move |context| {
+            spec::task_setup(context, &agent_id, &launch, Some(member), &framework_info)
         });
     }
 
@@ -231,8 +252,14 @@ impl Tasks {
     /// alone. Fetches into its sandbox are cancelled.
     pub(crate) fn abort(&mut self, id: &LaunchId) {
         self.wanted.remove(id);
-        if self.shims.get(id).is_some_and(|held| held.socket.is_some()) {
-            self.shims.remove(id);
+        if self.shims.get(id).is_some_and(|held| held.socket.is_some())
+            && let Some(held) = self.shims.remove(id)
+        {
+            // Its launch may have been forgotten before its cgroups were made.
+            let container = held.shim.container().to_owned();
+            let isolation = Arc::clone(&self.context.isolation);
+            self.waiting
+                .spawn_blocking(move || isolation.end(&container));
         }
     }
 
@@ -271,8 +298,8 @@ impl Tasks {
         output_file::read(&self.context.paths, agent, launch)
     }
 
-    /// Lets go of a process that ended, or never came to be.
-    pub(crate) fn ended(&mut self, id: &LaunchId) {
+    /// Lets go of a process that ended, or never came to be. Secret files that are in use stay until [`Self::forget`].
+    pub(crate) fn ended(&mut self, id: &LaunchId, are_secrets_in_use: bool) {
         self.wanted.remove(id);
         if let Some(held) = self.shims.remove(id) {
             // Whatever else joined the container, such as checks, ends with it.
@@ -280,7 +307,9 @@ impl Tasks {
             let secrets = self.context.paths.secrets(held.shim.container());
             let end = move || {
                 isolation.end(held.shim.container());
-                volumes::remove_secrets(&secrets);
+                if !are_secrets_in_use {
+                    volumes::remove_secrets(&secrets);
+                }
             };
             self.waiting.spawn_blocking(end);
         }

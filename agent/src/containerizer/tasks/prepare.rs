@@ -6,10 +6,12 @@ use std::time::Duration;
 
 use anyhow::Context;
 use regency_agent_core::ContainerId;
+use regency_wire::upstreams::BoundUpstreams;
 use tokio::sync::{Semaphore, oneshot};
 
-use super::output_file;
-use super::spec::{Runnable, TaskSetup};
+use super::sandbox::SandboxPlan;
+use super::spec::{ExtensionSetup, Runnable, TaskSetup};
+use super::{leftovers, output_file, sandbox_content};
 use crate::containerizer::docker;
 use crate::containerizer::fetch::{Destination, Fetcher};
 use crate::containerizer::isolation::restrict_capabilities;
@@ -71,6 +73,7 @@ impl Preparer {
             uris,
             creates_output_file,
             upstreams,
+            extension,
         } = setup.await??;
         if let Runnable::Command(spec, _) = &mut work
             && spec.owner.is_some()
@@ -79,28 +82,44 @@ impl Preparer {
                 restrict_capabilities(self.context.capabilities, &mut spec.confinement);
             restricted.map_err(SpecError::Container)?;
         }
-        let destination = Destination {
-            sandbox: SandboxPath::outermost(&plan.path),
-            owner: plan.owner,
-        };
-        let plan = Arc::new(plan);
-        let made = Arc::clone(&plan);
-        retry_on_full_disk(&self.context, move |context| {
-            made.make(context.paths.root())?;
-            if creates_output_file {
-                output_file::create_for_image(&made.path)
-                    .map_err(SetupError::file("make $REGENCY_OUTPUT in", &made.path))?;
-            }
-            Ok(())
-        })
-        .await?;
-        drop(permit);
-        tokio::select! {
-            fetched = self.fetcher.fetch(&uris, &destination) => fetched?,
-            _ = &mut wanted => anyhow::bail!("the task was killed while its files were fetched"),
+        if extension.is_some() {
+            leftovers::remove(
+                &self.context,
+                container,
+                matches!(work, Runnable::Docker(..)),
+            )
+            .await?;
         }
-        if !plan.volumes.volumes.is_empty() {
-            retry_on_full_disk(&self.context, move |_| plan.complete()).await?;
+        if extension.as_ref().is_none_or(|it| it.is_first) {
+            let destination = Destination {
+                sandbox: SandboxPath::outermost(&plan.path),
+                owner: plan.owner,
+            };
+            let plan = Arc::new(plan);
+            let made = Arc::clone(&plan);
+            retry_on_full_disk(&self.context, move |context| {
+                made.make(context.paths.root())?;
+                if creates_output_file {
+                    output_file::create_for_image(&made.path)
+                        .map_err(SetupError::file("make $REGENCY_OUTPUT in", &made.path))?;
+                }
+                Ok(())
+            })
+            .await?;
+            drop(permit);
+            tokio::select! {
+                fetched = self.fetcher.fetch(&uris, &destination) => fetched?,
+                _ = &mut wanted => anyhow::bail!("the task was killed while its files were fetched"),
+            }
+            self.complete_sandbox(plan, extension, &work, &upstreams)
+                .await?;
+        } else {
+            // Earlier members may have put links in the way.
+            retry_on_full_disk(&self.context, move |_| {
+                Ok(plan.volumes.check_sources(&plan.path)?)
+            })
+            .await?;
+            drop(permit);
         }
         let folder = ShimFolder::for_task(&self.context, container);
         match work {
@@ -130,6 +149,36 @@ impl Preparer {
                 self.start(folder, spec).await
             }
         }
+    }
+
+    /// Adds what must follow the fetch.
+    async fn complete_sandbox(
+        &self,
+        plan: Arc<SandboxPlan>,
+        extension: Option<ExtensionSetup>,
+        work: &Runnable,
+        upstreams: &BoundUpstreams,
+    ) -> anyhow::Result<()> {
+        let Some(mut extension) = extension else {
+            if !plan.volumes.volumes.is_empty() {
+                retry_on_full_disk(&self.context, move |_| plan.complete()).await?;
+            }
+            return Ok(());
+        };
+        if let (Runnable::Docker(order, _), Some(docker)) = (work, &self.context.docker) {
+            let hosts = docker::gateway::upstream_hosts(
+                &docker.client,
+                &order.arguments.network,
+                upstreams,
+            );
+            extension.files.variables.extend(hosts.await?);
+        }
+        let files = extension.files.expand()?;
+        let directories = extension.output_directories;
+        retry_on_full_disk(&self.context, move |_| {
+            sandbox_content::write(&plan, &files, &directories)
+        })
+        .await
     }
 
     /// Makes a shim, and returns when it waits for `go`.

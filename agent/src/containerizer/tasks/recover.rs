@@ -5,7 +5,8 @@ use std::io;
 use std::path::Path;
 
 use regency_agent_core::{
-    ContainerId, DurableState, ExecutorPhase, LaunchId, ProcessRef, RecoveredProcess, TaskPhase,
+    ContainerId, DurableState, ExecutorPhase, LaunchId, ProcessRef, RecoveredProcess, Task,
+    TaskPhase,
 };
 
 use crate::containerizer::launcher::{LaunchContext, RecoveredShim, Shim, ShimFolder};
@@ -51,15 +52,19 @@ pub(crate) fn running_containers(
         .collect()
 }
 
-/// The process of every started task and executor.
+/// The process of every started task, member and executor.
 fn started(durable: &DurableState) -> impl Iterator<Item = (&LaunchId, ProcessRef, ContainerId)> {
     let tasks = durable
         .tasks
         .iter()
         .filter_map(|(id, task)| match task.phase {
             TaskPhase::Started(process) => Some((id, process, task.launch.container)),
-            TaskPhase::Intended | TaskPhase::HandedOver | TaskPhase::Ended => None,
+            TaskPhase::Intended | TaskPhase::Waiting | TaskPhase::HandedOver | TaskPhase::Ended => {
+                None
+            }
         });
+    let members = durable.tasks.values().flat_map(Task::members);
+    let tasks = tasks.chain(members.filter_map(|it| Some((&it.id, it.process()?, it.container))));
     let executors = durable.executors.iter();
     tasks.chain(executors.filter_map(|(id, executor)| match executor.phase {
         ExecutorPhase::Started(process) => Some((id, process, executor.container)),
@@ -71,6 +76,8 @@ fn started(durable: &DurableState) -> impl Iterator<Item = (&LaunchId, ProcessRe
 pub(crate) fn clean(context: &LaunchContext, durable: &DurableState) {
     let executors = durable.executors.values();
     let tasks = durable.tasks.values().map(|task| task.launch.container);
+    let members = durable.tasks.values().flat_map(Task::members);
+    let tasks = tasks.chain(members.map(|it| it.container));
     let containers = tasks.chain(executors.map(|executor| executor.container));
     let known: BTreeSet<_> = containers
         .map(|container| context.paths.shim(container))

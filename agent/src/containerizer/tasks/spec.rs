@@ -7,8 +7,10 @@ use regency_agent_core::{DurableState, Executor, InstanceId, Launch, LaunchId};
 use regency_types::AgentId;
 use regency_wire::abilities::has_image;
 use regency_wire::upstreams::{self, BoundUpstreams};
-use regency_wire::{resources, v1};
+use regency_wire::{members, resources, v1};
 
+use super::config_files::ConfigFiles;
+use super::part::{MemberRef, Part};
 use super::sandbox::{self, SandboxPlan};
 use super::{docker_setup, environment, grants, output_file};
 use crate::containerizer::docker;
@@ -33,6 +35,16 @@ pub(super) struct TaskSetup {
     /// Whether the agent creates the output file, which a command otherwise does itself.
     pub(super) creates_output_file: bool,
     pub(super) upstreams: BoundUpstreams,
+    /// Set for a task with config files or members.
+    pub(super) extension: Option<ExtensionSetup>,
+}
+
+/// The additional setup of a task with config files or members.
+pub(super) struct ExtensionSetup {
+    /// Whether this is the task's first process, for which the sandbox is made.
+    pub(super) is_first: bool,
+    pub(super) files: ConfigFiles,
+    pub(super) output_directories: Vec<PathBuf>,
 }
 
 /// The thing that a shim runs: a command or a Docker container.
@@ -43,20 +55,51 @@ pub(super) enum Runnable {
     Docker(Box<docker::DockerLaunch>, Grant),
 }
 
-/// Returns the setup of `launch`.
+/// Returns the setup of `launch`, or of one of its members.
 pub(super) fn task_setup(
     context: &LaunchContext,
     agent_id: &AgentId,
     launch: &Launch,
+    member: Option<MemberRef>,
     framework_info: &[u8],
 ) -> Result<TaskSetup, SpecError> {
-    let task = v1::TaskInfo::decode(&launch.task_info[..]).map_err(SpecError::Unreadable)?;
-    if task.container.as_ref().is_some_and(has_image) {
-        return docker_setup::task_setup(context, agent_id, launch, framework_info, task);
+    let main = Part::new(&context.paths, agent_id, launch, None)?;
+    let mut setup = part_setup(context, agent_id, &main, framework_info)?;
+    let members = main.task.members();
+    if member.is_some() {
+        let part = Part::new(&context.paths, agent_id, launch, member)?;
+        setup.work = part_setup(context, agent_id, &part, framework_info)?.work;
     }
-    let mut spec = launch_spec(context, agent_id, launch, framework_info)?;
+    let earlier = &members[..member.map_or(members.len(), |it| it.index)];
+    if let Runnable::Docker(order, _) = &setup.work
+        && earlier.iter().any(|it| it.sidecar())
+    {
+        order.volumes.check_beside_sidecars()?;
+    }
+    setup.extension = main.task.regency.is_some().then(|| ExtensionSetup {
+        is_first: earlier.is_empty(),
+        files: main.files,
+        output_directories: members
+            .iter()
+            .map(|it| members::output_directory(&it.name).into())
+            .collect(),
+    });
+    Ok(setup)
+}
+
+fn part_setup(
+    context: &LaunchContext,
+    agent_id: &AgentId,
+    part: &Part,
+    framework_info: &[u8],
+) -> Result<TaskSetup, SpecError> {
+    if part.has_image() {
+        return docker_setup::task_setup(context, agent_id, part, framework_info);
+    }
+    let Part { launch, task, .. } = part;
+    let mut spec = launch_spec(context, agent_id, part, framework_info)?;
     let allocated = resources::from_wire(&task.resources).map_err(SpecError::Resources)?;
-    let grant = grants::for_task(launch, &task)?;
+    let grant = grants::for_task(launch, task)?;
     let container = task.container.as_ref();
     let asker = VolumeConsumer::for_task(container, launch.parent.is_some());
     let volumes = VolumePlan::new(context, container, &allocated.resources, asker)?;
@@ -69,8 +112,13 @@ pub(super) fn task_setup(
         link,
         volumes,
     };
-    let upstreams = upstreams::from_task(&task).map_err(SpecError::Upstreams)?;
-    let uris = task.command.ok_or(SpecError::NoCommand)?.uris;
+    let upstreams = upstreams::from_task(task).map_err(SpecError::Upstreams)?;
+    let uris = task
+        .command
+        .as_ref()
+        .ok_or(SpecError::NoCommand)?
+        .uris
+        .clone();
     let work = Runnable::Command(spec, grant);
     Ok(TaskSetup {
         work,
@@ -78,24 +126,25 @@ pub(super) fn task_setup(
         uris,
         upstreams,
         creates_output_file: false,
+        extension: None,
     })
 }
 
-/// Returns the command spec of `launch`.
+/// Returns the command spec of `part`.
 fn launch_spec(
     context: &LaunchContext,
     agent_id: &AgentId,
-    launch: &Launch,
+    part: &Part,
     framework_info: &[u8],
 ) -> Result<CommandSpec, SpecError> {
-    let task = v1::TaskInfo::decode(&launch.task_info[..]).map_err(SpecError::Unreadable)?;
+    let Part { launch, task, .. } = part;
     let framework = v1::FrameworkInfo::decode(framework_info).map_err(SpecError::Unreadable)?;
-    let sandbox: PathBuf = context.paths.sandbox_of(agent_id, launch);
+    let sandbox = part.sandbox.clone();
     let mut environment =
-        environment::for_command(context, agent_id, launch, &framework, &task, &sandbox);
-    environment.extend(output_file::variable(&task, &sandbox)?);
+        environment::for_command(context, agent_id, launch, &framework, task, &sandbox);
+    environment.extend(output_file::variable(task, &sandbox)?);
     let confinement = confinement(context, task.container.as_ref())?;
-    let command = task.command.ok_or(SpecError::NoCommand)?;
+    let command = task.command.clone().ok_or(SpecError::NoCommand)?;
     let owner = owner_for(context, command.user.as_deref(), &framework)?;
     Ok(CommandSpec {
         version: Version::default(),
@@ -105,6 +154,7 @@ fn launch_spec(
         owner,
         confinement,
         output: context.output,
+        output_directory: part.output_directory.clone(),
     })
 }
 
@@ -121,11 +171,11 @@ pub(crate) fn for_check(
     check: &v1::CommandInfo,
     mark: &str,
 ) -> anyhow::Result<CommandSpec> {
-    let info = v1::TaskInfo::decode(&launch.task_info[..])?;
-    if info.container.as_ref().is_some_and(has_image) {
+    let part = Part::new(&context.paths, agent_id, launch, None)?;
+    if part.has_image() {
         return docker_setup::check_spec(context, agent_id, launch, check, mark);
     }
-    let task = launch_spec(context, agent_id, launch, framework_info)?;
+    let task = launch_spec(context, agent_id, &part, framework_info)?;
     let mut environment = task.environment;
     environment.extend(command_variables(check));
     environment.extend(EnvMarkers::for_task(context, launch.container).variables());
@@ -151,17 +201,12 @@ pub(crate) fn running_spec(
     };
     let info = durable.frameworks.get(&id.key.framework);
     let info = info.map_or(&[][..], |info| &info[..]);
-    if let Some(task) = durable.tasks.get(id) {
-        let described = v1::TaskInfo::decode(&task.launch.task_info[..]);
-        if described
-            .map_err(SpecError::Unreadable)?
-            .container
-            .as_ref()
-            .is_some_and(has_image)
-        {
+    if let Some((task, member)) = MemberRef::resolve(durable, id) {
+        let part = Part::new(&context.paths, agent_id, &task.launch, member)?;
+        if part.has_image() {
             return Err(SpecError::InDocker);
         }
-        return launch_spec(context, agent_id, &task.launch, info).map(Some);
+        return launch_spec(context, agent_id, &part, info).map(Some);
     }
     let executor = durable.executors.get(id);
     let setup = executor.map(|it| executor_setup(context, agent_id, id, it, info, Vec::new()));
@@ -227,6 +272,7 @@ pub(super) fn executor_setup(
         owner,
         confinement,
         output: context.output,
+        output_directory: None,
     };
     let work = Runnable::Command(spec, grant);
     Ok(TaskSetup {
@@ -235,6 +281,7 @@ pub(super) fn executor_setup(
         uris,
         upstreams: BoundUpstreams::new(),
         creates_output_file: false,
+        extension: None,
     })
 }
 

@@ -146,6 +146,50 @@ impl VolumePlan {
         Ok(())
     }
 
+    /// Replaces the content of the secret file at `container_path`, before a container mounts it.
+    ///
+    /// # Errors
+    /// Any I/O error, or when there is no such volume.
+    pub(crate) fn fill_secret(
+        &self,
+        sandbox: &Path,
+        user: Option<(u32, u32)>,
+        container_path: &Path,
+        text: &str,
+        is_executable: bool,
+    ) -> io::Result<()> {
+        let volume = self
+            .volumes
+            .iter()
+            .rfind(|it| it.container_path == container_path);
+        let Some(Source::Secret(mut file)) = volume.map(|it| it.source.clone()) else {
+            return Err(io::ErrorKind::NotFound.into());
+        };
+        file.data = text.to_owned().into();
+        file.write(sandbox, user, self.way == MountMethod::Docker)?;
+        if is_executable {
+            file.make_executable(sandbox)?;
+        }
+        Ok(())
+    }
+
+    /// Checks the volumes of a container that starts while a sidecar runs. The sidecar could replace a source by a link
+    /// after [`Self::check_sources`], and so reach a host path that is not allowed.
+    ///
+    /// # Errors
+    /// When Docker would mount such a source.
+    pub(crate) fn check_beside_sidecars(&self) -> Result<(), SpecError> {
+        let is_restricted = self.way == MountMethod::Docker && self.rules.allowed.is_some();
+        for volume in self.volumes.iter().filter(|_| is_restricted) {
+            if let Source::Own(path) | Source::InPersistent(_, path) = &volume.source
+                && !path.as_os_str().is_empty()
+            {
+                return Err(SpecError::ReplaceableVolume(volume.container_path.clone()));
+            }
+        }
+        Ok(())
+    }
+
     /// Links its persistent volumes into the sandbox of an executor, in place of those of tasks that have ended.
     ///
     /// # Errors

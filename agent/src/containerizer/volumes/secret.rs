@@ -29,6 +29,13 @@ impl SecretFile {
         secrets_beside(sandbox).join(self.index.to_string())
     }
 
+    /// Lets those run it who can read it.
+    pub(super) fn make_executable(&self, sandbox: &Path) -> io::Result<()> {
+        let path = self.path(sandbox);
+        let mode = path.metadata()?.permissions().mode() & 0o444;
+        fs::set_permissions(path, Permissions::from_mode(mode | (mode >> 2)))
+    }
+
     /// The directory stays the agent's, so that no task can put a link in the file's place. An image may have any user,
     /// so with Docker it is the directory that keeps others out, and otherwise the file.
     pub(super) fn write(

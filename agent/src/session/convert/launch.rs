@@ -2,12 +2,13 @@
 
 use bytes::Bytes;
 use prost::Message;
-use regency_agent_core::{Command, GroupMember};
+use regency_agent_core::{Command, GroupMember, MemberSpec};
 use regency_rpc::proto::regency::agent::v1 as rpc;
 use regency_types::DurationMs;
 use regency_wire::abilities;
 use regency_wire::v1;
 use regency_wire::v1::framework_info::capability::Type as Capability;
+use regency_wire::validate::extension::extension;
 use regency_wire::validate::task as validate;
 
 use super::ids::{MessageError, instance, launch_id};
@@ -21,13 +22,18 @@ pub(super) fn launch(
     support: &ContainerSupport,
 ) -> Result<Command, MessageError> {
     let (killing_state, unreadable) = framework_of(&launch.framework_info);
-    let member = member(
+    let (member, task) = member(
         &launch.framework_id,
         launch.generation,
         launch.task_info,
         |task| defect(task, support),
     )?;
+    let members = task.members().iter().map(|it| MemberSpec {
+        name: it.name.clone(),
+        is_sidecar: it.sidecar(),
+    });
     Ok(Command::Launch {
+        members: members.collect(),
         id: member.id,
         kill_grace: member.kill_grace,
         framework_info: launch.framework_info,
@@ -47,7 +53,7 @@ pub(super) fn launch_group(
 ) -> Result<Command, MessageError> {
     let (killing_state, unreadable) = framework_of(&group.framework_info);
     let members = group.tasks.into_iter().map(|task| {
-        let member = member(
+        let (member, _) = member(
             &group.framework_id,
             task.generation,
             task.task_info,
@@ -90,14 +96,14 @@ fn member(
     generation: u64,
     task_info: Bytes,
     defect: impl Fn(&v1::TaskInfo) -> Option<String>,
-) -> Result<GroupMember, MessageError> {
+) -> Result<(GroupMember, v1::TaskInfo), MessageError> {
     // Without a task id, no status update could report that the rest is invalid.
     let task = v1::TaskInfo::decode(task_info.clone())
         .map_err(|_| MessageError::Missing("a readable task_info"))?;
     let plans = CheckPlans::for_task(&task);
     let defect = defect(&task).or_else(|| plans.as_ref().err().cloned());
     let plans = plans.unwrap_or_default();
-    Ok(GroupMember {
+    let member = GroupMember {
         id: launch_id(framework, &task.task_id.value, generation)?,
         kill_grace: kill_grace(&task),
         task_info,
@@ -110,7 +116,8 @@ fn member(
                 .filter(|time| time.nanoseconds > 0),
         ),
         defect,
-    })
+    };
+    Ok((member, task))
 }
 
 fn kill_grace(task: &v1::TaskInfo) -> Option<DurationMs> {
@@ -125,6 +132,9 @@ fn span(duration: Option<&v1::DurationInfo>) -> Option<DurationMs> {
 
 /// Returns the reason why an agent with these features cannot run a task, if any.
 fn defect(task: &v1::TaskInfo, support: &ContainerSupport) -> Option<String> {
+    if let Err(error) = extension(task, false) {
+        return Some(error.to_string());
+    }
     if task.executor.is_some() {
         // How it is run is for the executor to know.
         return None;
@@ -138,6 +148,9 @@ fn defect(task: &v1::TaskInfo, support: &ContainerSupport) -> Option<String> {
 
 /// Returns the reason why an agent with these features cannot run a task of a group, if any.
 fn defect_in_group(task: &v1::TaskInfo, support: &ContainerSupport) -> Option<String> {
+    if let Err(error) = extension(task, true) {
+        return Some(error.to_string());
+    }
     let own = v1::executor_info::Type::Default;
     if task.executor.as_ref().is_some_and(|e| e.r#type() != own) {
         return None;

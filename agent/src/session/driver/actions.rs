@@ -8,6 +8,7 @@ use regency_runtime::Clock;
 use regency_types::AgentId;
 
 use super::Driver;
+use crate::containerizer::tasks::MemberRef;
 use crate::session::executors;
 use crate::session::host::Host;
 
@@ -40,10 +41,22 @@ impl<H: Host> Driver<H> {
     }
 
     fn prepare(&mut self, id: &LaunchId) {
-        if let Some((agent_id, launch, info)) = self.launch(id) {
-            return self.host.prepare(agent_id, launch, info);
-        }
         let durable = self.core.durable();
+        if let Some((task, member)) = MemberRef::resolve(durable, id)
+            && let Some((agent_id, launch, info)) = self.launch(&task.launch.id)
+        {
+            if task.progress.is_some() {
+                // It may continue after a restart, in a step that writes no checkpoint.
+                self.host.assign_gpus(durable);
+            }
+            return match member {
+                Some(member) => {
+                    self.host
+                        .prepare_member(agent_id, id.clone(), launch, member, info)
+                }
+                None => self.host.prepare(agent_id, launch, info),
+            };
+        }
         if let Some(executor) = durable.executors.get(id).cloned()
             && let Some(agent_id) = durable.agent_id.clone()
         {

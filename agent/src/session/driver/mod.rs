@@ -268,7 +268,9 @@ impl<H: Host> Driver<H> {
                     counters::launch_failed();
                 }
                 if let Input::Ended(id, ..) | Input::LaunchFailed(id, _) = &input {
-                    self.host.ended(id);
+                    let task = self.core.durable().tasks.get(id);
+                    let has_members = task.is_some_and(|it| it.progress.is_some());
+                    self.host.ended(id, has_members);
                     self.executors.close(id);
                 }
                 batch.inputs.push(input);

@@ -42,8 +42,11 @@ impl ContainerOutput {
     /// # Errors
     /// When the files cannot be opened.
     pub(crate) fn resume(spec: &DockerSpec) -> io::Result<Self> {
+        let directory = spec
+            .sandbox
+            .join(spec.output_directory.clone().unwrap_or_default());
         let written = ["stdout", "stderr"].map(|name| {
-            let facts = spec.sandbox.join(name).symlink_metadata();
+            let facts = directory.join(name).symlink_metadata();
             facts.and_then(|facts| facts.modified())
         });
         let last = written.into_iter().flatten().max();

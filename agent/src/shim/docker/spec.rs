@@ -32,6 +32,9 @@ pub(crate) struct DockerSpec {
     pub(crate) container: String,
     /// The directory of the container's `stdout` and `stderr`.
     pub(crate) sandbox: PathBuf,
+    /// The place of its outputs in the sandbox, for a member of a task.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) output_directory: Option<PathBuf>,
     /// User and group that these files belong to; absent: those of the agent.
     pub(crate) owner: Option<(u32, u32)>,
     /// The size limits of the container's output.

@@ -53,6 +53,9 @@ pub(crate) struct CommandSpec {
     pub(crate) environment: Vec<(String, String)>,
     /// Its working directory, where its `stdout` and `stderr` go.
     pub(crate) sandbox: PathBuf,
+    /// The place of its outputs in the sandbox, for a member of a task.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) output_directory: Option<PathBuf>,
     /// User and group to run it as; absent: those of the agent.
     pub(crate) owner: Option<(u32, u32)>,
     #[serde(default)]

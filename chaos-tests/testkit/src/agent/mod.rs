@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use regency_agent_core::{
     Action, ContainerId, Core, Cx, DurableState, Exit, IdSource, Input, InstanceId, LaunchId,
-    ProcessRef, Record, RecoveredProcess, Step, Timing,
+    ProcessRef, Record, RecoveredProcess, Step, Task, TaskPhase, Timing,
 };
 use regency_mutants::{Mutant, on};
 use regency_types::{BootId, UpdateUuid, WallTime};
@@ -278,12 +278,18 @@ impl AgentHarness {
             }
         }
         let durable = self.synced.clone();
-        let tasks = durable.tasks.iter().filter(|(_, task)| task.is_started());
+        let tasks = durable
+            .tasks
+            .iter()
+            .filter(|(_, task)| matches!(task.phase, TaskPhase::Started(_)));
+        let members = durable.tasks.values().flat_map(Task::members);
+
         let executors = durable.executors.iter();
         let executors = executors.filter(|(_, executor)| executor.is_started());
         let facts = tasks
             .map(|(id, _)| id)
             .chain(executors.map(|(id, _)| id))
+            .chain(members.filter(|it| it.process().is_some()).map(|it| &it.id))
             .map(|id| {
                 let fact = match self.processes.get(id) {
                     Some(ProcessPhase::Running) => RecoveredProcess::Alive,
@@ -314,6 +320,14 @@ impl AgentHarness {
         match action {
             Action::Prepare(id) => {
                 let earlier = self.processes.insert(id.clone(), ProcessPhase::Preparing);
+                let durable = self.core.durable();
+                let may_continue = durable.find_member(&id).is_some()
+                    || durable
+                        .tasks
+                        .get(&id)
+                        .is_some_and(|it| it.progress.is_some());
+                let earlier = earlier
+                    .filter(|it| !may_continue || *it != ProcessPhase::Over(Exit::NotStarted));
                 assert_eq!(earlier, None, "I1: {id} is prepared a second time");
             }
             Action::Run(id) => {
@@ -422,6 +436,9 @@ impl AgentHarness {
             let noted = || {
                 durable.tasks.get(id).is_some_and(|task| task.is_started())
                     || durable.executors.get(id).is_some_and(|e| e.is_started())
+                    || durable
+                        .find_member(id)
+                        .is_some_and(|(task, index)| task.members()[index].process().is_some())
             };
             if *process == ProcessPhase::Running && !noted() {
                 return Err(format!("{id} runs unnoticed"));

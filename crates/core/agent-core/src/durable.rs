@@ -16,6 +16,7 @@ use crate::executor::{Executor, ExecutorPhase, InstanceId, SEEN_UPDATES_MAX};
 use crate::exit::Exit;
 use crate::launch::{Launch, LaunchId};
 use crate::limitation::Limitation;
+use crate::member::{Member, MemberProgress};
 use crate::message::Drain;
 use crate::process::ProcessRef;
 use crate::reason::Reason;
@@ -28,6 +29,8 @@ pub enum TaskPhase {
     Intended,
     /// Its shim process is checkpointed and may have been ordered to run the command.
     Started(ProcessRef),
+    /// Its command does not run: it waits for its members to start, or to end.
+    Waiting,
     /// Handed to its executor, or on its way there.
     HandedOver,
     /// Its terminal update exists.
@@ -41,6 +44,8 @@ pub struct Task {
     pub launch: Launch,
     /// The task's life-cycle phase.
     pub phase: TaskPhase,
+    /// Set if it has members.
+    pub progress: Option<Box<MemberProgress>>,
     /// Process that watched or watches it.
     pub executor_pid: Option<u32>,
     /// Grace of a kill that was decided.
@@ -94,6 +99,7 @@ impl Task {
         Self {
             launch,
             phase: TaskPhase::Intended,
+            progress: None,
             executor_pid: None,
             kill: None,
             kill_cause: KillCause::Requested,
@@ -132,10 +138,20 @@ impl Task {
         })
     }
 
-    /// Whether its command runs or may run.
+    /// Whether its command or a member runs or may run.
     #[must_use]
     pub fn is_started(&self) -> bool {
-        matches!(self.phase, TaskPhase::Started(_))
+        matches!(self.phase, TaskPhase::Started(_) | TaskPhase::Waiting)
+    }
+
+    /// Its init steps, then its sidecars.
+    #[must_use]
+    pub fn members(&self) -> &[Member] {
+        self.progress.as_ref().map_or(&[], |it| &it.members)
+    }
+
+    pub(crate) fn outcome(&self) -> Option<&Update> {
+        self.progress.as_ref()?.outcome.as_ref()
     }
 }
 
@@ -242,6 +258,10 @@ pub enum Record {
     LimitExceeded(LaunchId, Limitation),
     /// Details of the container of a launch, as in [`crate::Input::Described`].
     Described(LaunchId, Bytes),
+    /// The members of a launch have come this far.
+    Progressed(LaunchId, MemberProgress),
+    /// A launch enters [`TaskPhase::Waiting`].
+    Waiting(LaunchId),
 }
 
 /// The agent's state that survives a crash.
@@ -331,6 +351,16 @@ impl DurableState {
                     }
                 }
             }
+            Record::Progressed(id, progress) => {
+                if let Some(task) = self.tasks.get_mut(id) {
+                    task.progress = Some(Box::new(progress.clone()));
+                }
+            }
+            Record::Waiting(id) => {
+                if let Some(task) = self.tasks.get_mut(id) {
+                    task.phase = TaskPhase::Waiting;
+                }
+            }
             Record::DrainNoted(drain) => self.drain = *drain,
             Record::Described(id, description) => {
                 if let Some(task) = self.tasks.get_mut(id) {
@@ -418,6 +448,9 @@ impl DurableState {
             if update.state == TaskState::Starting {
                 task.started = Some(update.timestamp);
             }
+            if let Some(progress) = &mut task.progress {
+                progress.has_run |= update.state == TaskState::Running;
+            }
             if update.healthy.is_some() {
                 task.healthy = update.healthy;
                 task.was_healthy |= update.healthy == Some(true);
@@ -491,6 +524,17 @@ impl DurableState {
         if !left.any(|id| id.key.framework == *framework) {
             self.frameworks.remove(framework);
         }
+    }
+
+    /// The task that has the member with this id, and the member's index.
+    #[must_use]
+    pub fn find_member(&self, id: &LaunchId) -> Option<(&Task, usize)> {
+        if self.tasks.contains_key(id) {
+            return None;
+        }
+        self.tasks
+            .values()
+            .find_map(|task| Some((task, task.members().iter().position(|it| it.id == *id)?)))
     }
 
     /// The newest launch of a task in that executor.

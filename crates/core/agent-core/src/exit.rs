@@ -16,6 +16,14 @@ pub enum Exit {
 }
 
 impl Exit {
+    /// Whether the command is known to have run.
+    pub(crate) fn has_run(self) -> bool {
+        matches!(
+            self,
+            Self::Exited(_) | Self::Signaled(_) | Self::Container(_)
+        )
+    }
+
     /// The message of the terminal update, in the words frameworks know from Mesos.
     #[must_use]
     pub fn message(self) -> String {

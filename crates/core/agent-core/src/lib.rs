@@ -7,7 +7,8 @@
 //! Invariants:
 //!
 //! * A launch generation is started at most once, across any crashes: its intent is durable before anything is started,
-//!   and an intent found after a crash is never started.
+//!   and an intent found after a crash is never started. A task with members continues instead.
+//! * The members of a task start in order, each at most once, and have all ended before its terminal update.
 //! * Every checkpointed launch ends in exactly one terminal update.
 //! * An update is dropped only when it is acknowledged, or when its framework is removed.
 //! * The tasks of a group are started together or not at all. If one ends in a state other than TASK_FINISHED, the rest
@@ -31,6 +32,7 @@ pub mod exit;
 pub mod launch;
 pub mod limitation;
 pub mod machine;
+pub mod member;
 pub mod message;
 pub mod process;
 pub mod reason;
@@ -49,6 +51,7 @@ pub use limitation::{Limitation, LimitationKind};
 pub use machine::{
     CheckpointCursors, CheckpointOutage, Core, Input, RecoveredProcess, RestrictedStep, Timing,
 };
+pub use member::{Member, MemberPhase, MemberProgress, MemberSpec};
 pub use message::{
     Adoption, AgentMessage, Command, Drain, Fence, GroupMember, MasterMessage, NumberedCommand,
     Refusal,

@@ -11,6 +11,7 @@ use crate::check::{CheckStatus, HealthRule};
 use crate::executor::InstanceId;
 use crate::exit::Exit;
 use crate::launch::{ContainerId, LaunchId};
+use crate::member::MemberSpec;
 use crate::update::Update;
 
 /// The fencing token in every message of a master, by which stale masters and foreign clusters are detected.
@@ -157,6 +158,8 @@ pub enum Command {
         check: Option<CheckStatus>,
         /// The longest it may run.
         max_completion: Option<DurationMs>,
+        /// Its init steps, then its sidecars.
+        members: Vec<MemberSpec>,
         /// The executor that runs it; `None` for a task with a command.
         executor: Option<InstanceId>,
         /// The reason why this agent cannot run the task, found during decoding.

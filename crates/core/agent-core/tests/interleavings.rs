@@ -8,9 +8,9 @@ use proptest::prelude::*;
 
 use world::{Crash, Op, World};
 
-fn ops() -> impl Strategy<Value = Vec<Op>> {
+fn op() -> impl Strategy<Value = Op> {
     let index = any::<u8>();
-    let op = prop_oneof![
+    prop_oneof![
         4 => (0u8..3, 0u8..4, any::<bool>()).prop_map(|(f, t, defect)| Op::Launch {
             framework: f, task: t, defect: defect && t == 3,
         }),
@@ -47,12 +47,23 @@ fn ops() -> impl Strategy<Value = Vec<Op>> {
             Just(Crash::BeforeSync), Just(Crash::AfterSync), Just(Crash::Idle), Just(Crash::Reboot)
         ].prop_map(Op::Crash),
         1 => Just(Op::Resync),
+    ]
+}
+
+fn ops() -> impl Strategy<Value = Vec<Op>> {
+    let with_members = prop_oneof![
+        20 => op(),
+        1 => (0u8..3, 0u8..4).prop_map(|(f, t)| Op::LaunchWithMembers(f, t)),
+        10 => any::<u8>().prop_map(Op::MembersAdvance),
     ];
-    prop::collection::vec(op, 1..120)
+    prop_oneof![
+        prop::collection::vec(op(), 1..120),
+        prop::collection::vec(with_members, 1..160)
+    ]
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 300, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 600, ..ProptestConfig::default() })]
 
     #[test]
     fn every_launch_has_one_correct_terminal_state_and_no_update_is_lost(ops in ops()) {

@@ -20,6 +20,7 @@ mod error;
 mod executor;
 mod launch;
 mod limitation;
+mod member;
 mod proto;
 mod record;
 mod released;
@@ -32,7 +33,7 @@ use regency_stored_field::{StoredError, load_all, store_all};
 pub use error::CheckpointError;
 
 /// Version of what this program writes, and the highest that it reads.
-pub const VERSION: u32 = 6;
+pub const VERSION: u32 = 7;
 /// The first version in the form of the .proto file.
 const FIRST_VERSION: u32 = 6;
 

@@ -1,7 +1,8 @@
 //! Protobuf conversion of the records in the agent's checkpoint log.
 
 use regency_agent_core::{
-    Drain, DurableState, Exit, Launch, LaunchId, Limitation, ProcessRef, Record, Update,
+    Drain, DurableState, Exit, Launch, LaunchId, Limitation, MemberProgress, ProcessRef, Record,
+    Update,
 };
 use regency_stored_field::{
     Stored, StoredError, id, load_optional, load_u128, required, store_u128,
@@ -81,6 +82,11 @@ impl Stored<proto::Record> for Record {
                 framework_info: framework_info.clone(),
             }),
             Self::Started(id, process) => Kind::Started(started(id, process)),
+            Self::Progressed(id, progress) => Kind::Progressed(proto::Progressed {
+                id: Some(id.store()),
+                progress: Some(progress.store()),
+            }),
+            Self::Waiting(id) => Kind::Waiting(id.store()),
             Self::HandedOver(id) => Kind::HandedOver(id.store()),
             Self::KillRequested(id, grace) => Kind::KillRequested(proto::KillRequested {
                 id: Some(id.store()),
@@ -183,6 +189,11 @@ impl Stored<proto::Record> for Record {
                 let (id, process) = load_started(message)?;
                 Self::Started(id, process)
             }
+            Kind::Progressed(message) => Self::Progressed(
+                launch_id(message.id)?,
+                MemberProgress::load(required(message.progress, "Progressed.progress")?)?,
+            ),
+            Kind::Waiting(id) => Self::Waiting(LaunchId::load(id)?),
             Kind::HandedOver(id) => Self::HandedOver(LaunchId::load(id)?),
             Kind::KillRequested(kill) => {
                 Self::KillRequested(launch_id(kill.id)?, DurationMs(kill.grace_ms))

@@ -152,6 +152,7 @@ impl Stored<proto::Task> for Task {
         let Self {
             launch,
             phase,
+            progress,
             executor_pid,
             kill,
             kill_cause,
@@ -171,12 +172,14 @@ impl Stored<proto::Task> for Task {
         let phase = match phase {
             TaskPhase::Intended => Stage::Intended(proto::Nothing {}),
             TaskPhase::Started(process) => Stage::Started(process.store()),
+            TaskPhase::Waiting => Stage::Waiting(proto::Nothing {}),
             TaskPhase::HandedOver => Stage::HandedOver(proto::Nothing {}),
             TaskPhase::Ended => Stage::Ended(proto::Nothing {}),
         };
         proto::Task {
             launch: Some(launch.store()),
             phase: Some(phase),
+            progress: progress.as_deref().map(Stored::store),
             executor_pid: *executor_pid,
             kill_ms: kill.map(|grace| grace.0),
             kill_cause: store_kill_cause(*kill_cause),
@@ -201,6 +204,7 @@ impl Stored<proto::Task> for Task {
             Stage::Intended(proto::Nothing {}) => TaskPhase::Intended,
             Stage::Started(process) => TaskPhase::Started(ProcessRef::load(process)?),
             Stage::HandedOver(proto::Nothing {}) => TaskPhase::HandedOver,
+            Stage::Waiting(proto::Nothing {}) => TaskPhase::Waiting,
             Stage::Ended(proto::Nothing {}) => TaskPhase::Ended,
         };
         let seen = message.seen.iter();
@@ -208,6 +212,7 @@ impl Stored<proto::Task> for Task {
         Ok(Self {
             launch: Launch::load(required(message.launch, "Task.launch")?)?,
             phase,
+            progress: load_optional(message.progress)?.map(Box::new),
             executor_pid: message.executor_pid,
             kill: message.kill_ms.map(DurationMs),
             kill_cause: load_kill_cause(message.kill_cause, "Task.kill_cause")?,

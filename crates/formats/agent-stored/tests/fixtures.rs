@@ -12,6 +12,8 @@ use regency_agent_stored::{CheckpointError, VERSION, decode, encode};
 
 /// Samples that the first release could write; it had no others.
 const N_FIRST: usize = 14;
+/// The same for version 6.
+const N_VERSION_6: usize = 16;
 
 fn read(version: u32, name: &str) -> Vec<u8> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures");
@@ -23,6 +25,14 @@ fn read(version: u32, name: &str) -> Vec<u8> {
 fn checkpoints_of_the_first_release_are_read() {
     for (name, records) in samples::all().into_iter().take(N_FIRST) {
         assert_eq!(decode(5, &read(5, name)), Ok(records), "{name}");
+    }
+}
+
+#[test]
+fn checkpoints_of_version_6_are_read_and_keep_their_bytes() {
+    for (name, records) in samples::all().into_iter().take(N_VERSION_6) {
+        assert_eq!(encode(&records, samples::RELEASE), read(6, name), "{name}");
+        assert_eq!(decode(6, &read(6, name)), Ok(records), "{name}");
     }
 }
 

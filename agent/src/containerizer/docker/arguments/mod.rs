@@ -33,7 +33,7 @@ use crate::flags::ContainerDns;
 use crate::shim::protocol::confinement::Confinement;
 
 /// The path of the sandbox inside containers (Mesos).
-pub(crate) const SANDBOX: &str = "/mnt/mesos/sandbox";
+pub(crate) const SANDBOX: &str = regency_wire::config_files::IMAGE_SANDBOX;
 
 /// The settings of a container that come from the agent, not from its task.
 #[derive(Debug, Default)]

@@ -58,7 +58,7 @@ pub(super) fn begin(core: &mut Core, id: &LaunchId, cx: &mut Cx<'_>) {
 
 /// Whether checks apply: not to a task that is being killed, or whose framework is gone.
 fn is_checked(task: &Task) -> bool {
-    task.is_started() && task.kill.is_none() && !task.silent
+    task.is_started() && task.kill.is_none() && task.outcome().is_none() && !task.silent
 }
 
 pub(super) fn on_check_result(

@@ -4,11 +4,12 @@ use regency_types::{DurationMs, FrameworkId, TaskState, UpdateUuid};
 
 use super::state::Core;
 use super::update_draft::{self, UpdateDraft};
-use super::{executors, groups, kills, subscriptions};
+use super::{executors, groups, kills, members, subscriptions};
 use crate::check::KillCause;
 use crate::durable::{Record, TaskPhase};
 use crate::executor::{Executor, ExecutorPhase};
 use crate::launch::{KILL_GRACE_DEFAULT, Launch, LaunchId};
+use crate::member::MemberSpec;
 use crate::message::{Command, NumberedCommand};
 use crate::reason::Reason;
 use crate::step::{Action, Cx};
@@ -43,6 +44,7 @@ fn execute(core: &mut Core, command: Command, cx: &mut Cx<'_>) {
             max_completion,
             executor,
             defect,
+            members,
         } => {
             let launch = Launch {
                 id,
@@ -57,7 +59,7 @@ fn execute(core: &mut Core, command: Command, cx: &mut Cx<'_>) {
                 group: None,
                 parent: None,
             };
-            start(core, launch, framework_info, defect, cx);
+            start(core, launch, members, framework_info, defect, cx);
         }
         Command::LaunchGroup {
             executor,
@@ -115,6 +117,7 @@ fn execute(core: &mut Core, command: Command, cx: &mut Cx<'_>) {
 fn start(
     core: &mut Core,
     launch: Launch,
+    members: Vec<MemberSpec>,
     framework_info: bytes::Bytes,
     defect: Option<String>,
     cx: &mut Cx<'_>,
@@ -147,7 +150,8 @@ fn start(
         }
         None => match executor {
             Some(instance) => subscriptions::queue(core, &id, &instance, cx),
-            None => cx.act(Action::Prepare(id)),
+            None if members.is_empty() => cx.act(Action::Prepare(id)),
+            None => members::launch(core, &id, members, cx),
         },
     }
 }
@@ -174,7 +178,7 @@ fn kill(core: &mut Core, id: &LaunchId, grace: Option<DurationMs>, cx: &mut Cx<'
                 subscriptions::kill(core, id, &instance, grace, cx);
             }
         }
-        TaskPhase::Started(_) => {
+        TaskPhase::Started(_) | TaskPhase::Waiting => {
             let grace = grace.unwrap_or(task.launch.kill_grace);
             kills::kill_started(core, id, grace, KillCause::Requested, cx);
         }
@@ -212,7 +216,7 @@ fn drain(
         core.record(Record::KillDecided(id.clone(), grace, cause), cx);
     }
     match core.durable.tasks.get(id).map(|task| task.phase) {
-        Some(TaskPhase::Started(_)) if first => {
+        Some(TaskPhase::Started(_) | TaskPhase::Waiting) if first => {
             kills::kill_started(core, id, grace, cause, cx);
         }
         _ => kill(core, id, named, cx),
@@ -276,7 +280,7 @@ fn shutdown_framework(core: &mut Core, framework: &FrameworkId, cx: &mut Cx<'_>)
     for (id, phase, report_seq, container) in mine {
         core.reports.remove(&report_seq);
         match phase {
-            TaskPhase::Started(_) => {
+            TaskPhase::Started(_) | TaskPhase::Waiting => {
                 let kill = core.durable.tasks.get(&id).and_then(|task| task.kill);
                 kills::terminate(core, &id, kill.unwrap_or(grace), cx);
             }

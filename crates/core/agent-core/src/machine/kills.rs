@@ -5,6 +5,7 @@ use std::collections::btree_map::Entry;
 use bytes::Bytes;
 use regency_types::{DurationMs, TaskState};
 
+use super::members;
 use super::state::Core;
 use super::timing::KillTimer;
 use super::update_draft::UpdateDraft;
@@ -42,9 +43,22 @@ pub(super) fn kill_started(
     terminate(core, id, grace, cx);
 }
 
+/// Terminates an executor, or a task whose kill is recorded.
+pub(super) fn terminate(core: &mut Core, id: &LaunchId, grace: DurationMs, cx: &mut Cx<'_>) {
+    match core.durable.tasks.get(id).map(|task| task.phase) {
+        Some(TaskPhase::Waiting) => members::advance(core, id, cx),
+        _ => terminate_process(core, id, grace, cx),
+    }
+}
+
 /// SIGTERM now, SIGKILL after `grace`. There is one SIGTERM, however often a task is killed: many programs take
 /// a second one for an order to drop everything.
-pub(super) fn terminate(core: &mut Core, id: &LaunchId, grace: DurationMs, cx: &mut Cx<'_>) {
+pub(super) fn terminate_process(
+    core: &mut Core,
+    id: &LaunchId,
+    grace: DurationMs,
+    cx: &mut Cx<'_>,
+) {
     match core.kills.entry(id.clone()) {
         Entry::Occupied(mut timer) => timer.get_mut().shorten(grace),
         Entry::Vacant(place) => {
@@ -96,7 +110,7 @@ pub(super) fn stop(
         }
         // The kill in progress continues unchanged.
         TaskPhase::Started(_) if task.kill.is_some() && grace.is_none() => {}
-        TaskPhase::Started(_) => {
+        TaskPhase::Started(_) | TaskPhase::Waiting => {
             let own = task.launch.kill_grace;
             let grace = grace.map_or(own, |grace| own.min(grace));
             kill_started(core, id, grace, cause, cx);

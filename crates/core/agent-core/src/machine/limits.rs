@@ -2,6 +2,7 @@
 
 use regency_types::DurationMs;
 
+use super::members;
 use super::state::Core;
 use super::timing::KillTimer;
 use crate::durable::{Record, TaskPhase};
@@ -37,9 +38,13 @@ pub(super) fn on_limit_exceeded(
 
 fn on_task_limit_exceeded(core: &mut Core, id: &LaunchId, limitation: Limitation, cx: &mut Cx<'_>) {
     let task = core.durable.tasks.get(id);
-    let runs = |phase| matches!(phase, TaskPhase::Started(_));
-    if task.is_some_and(|task| runs(task.phase) && task.limitation.is_none()) {
-        kill(core, id, limitation, cx);
+    match task.filter(|it| it.limitation.is_none()).map(|it| it.phase) {
+        Some(TaskPhase::Started(_)) => kill(core, id, limitation, cx),
+        Some(TaskPhase::Waiting) => {
+            core.record(Record::LimitExceeded(id.clone(), limitation), cx);
+            members::advance(core, id, cx);
+        }
+        _ => {}
     }
 }
 

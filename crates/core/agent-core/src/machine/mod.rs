@@ -9,7 +9,7 @@
 //! * `executors`: the life cycle of executors. `subscriptions`: messages to and from them.
 //! * `groups`: task groups and built-in executors.
 //! * `checks`: check results and time limits.
-//! * `processes`: events of task processes.
+//! * `processes`: events of task processes. `members`: the order of init steps and sidecars.
 //! * `commands`: commands of the masters. `removal`: removal of the agent. `recovery`: recovery after a restart.
 //! * `attachment`: attaching to the leader. `reports`: reports sent to it.
 //! * `outage`: what is safe while checkpoints cannot be written.
@@ -23,6 +23,7 @@ mod groups;
 mod input;
 mod kills;
 mod limits;
+mod members;
 mod outage;
 mod processes;
 mod recovery;

@@ -170,7 +170,9 @@ impl CheckpointOutage {
     /// Whether a task has ended, and would not run after a crash either.
     fn is_end_final(&self, task: &Task) -> bool {
         let may_be_delivered = !task.launch.has_command() && task.seen.is_empty();
+        let may_continue = task.progress.as_ref().is_some_and(|it| !it.has_run);
         task.phase == TaskPhase::Ended
+            && !may_continue
             && !may_be_delivered
             && !self.unwritten_launches.contains(&task.launch.id)
     }

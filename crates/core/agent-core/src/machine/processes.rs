@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use regency_types::TaskState;
 
+use super::members::{self, Part};
 use super::state::Core;
 use super::update_draft::{self, UpdateDraft};
 use super::{checks, executors, groups};
@@ -17,6 +18,9 @@ use crate::step::{Action, Cx};
 pub(super) fn on_prepared(core: &mut Core, id: &LaunchId, process: ProcessRef, cx: &mut Cx<'_>) {
     if core.durable.executors.contains_key(id) {
         return executors::on_prepared(core, id, process, cx);
+    }
+    if let Some(part) = Part::find(core, id) {
+        return members::on_prepared(core, &part, process, cx);
     }
     let waits = core
         .durable
@@ -39,6 +43,9 @@ pub(super) fn on_launch_failed(core: &mut Core, id: &LaunchId, message: String, 
     if core.durable.executors.contains_key(id) {
         return executors::on_launch_failed(core, id, &message, cx);
     }
+    if let Some(part) = Part::find(core, id) {
+        return members::on_launch_failed(core, &part, message, cx);
+    }
     let task = core.durable.tasks.get(id);
     // One that was to be handed over never reached its executor.
     if task.is_some_and(|task| matches!(task.phase, TaskPhase::Intended | TaskPhase::HandedOver)) {
@@ -49,6 +56,9 @@ pub(super) fn on_launch_failed(core: &mut Core, id: &LaunchId, message: String, 
 }
 
 pub(super) fn on_running(core: &mut Core, id: &LaunchId, cx: &mut Cx<'_>) {
+    if let Some(part) = Part::find(core, id) {
+        members::on_running(core, &part, cx);
+    }
     report_running(core, id, cx);
     // Also of a command that an earlier run of the agent started.
     checks::begin(core, id, cx);
@@ -62,12 +72,10 @@ pub(super) fn on_described(core: &mut Core, id: &LaunchId, description: Bytes, c
     }
 }
 
-fn report_running(core: &mut Core, id: &LaunchId, cx: &mut Cx<'_>) {
-    let is_news = core
-        .durable
-        .tasks
-        .get(id)
-        .is_some_and(|task| task.is_started() && task.latest_state == TaskState::Starting);
+pub(super) fn report_running(core: &mut Core, id: &LaunchId, cx: &mut Cx<'_>) {
+    let is_news = core.durable.tasks.get(id).is_some_and(|task| {
+        task.is_started() && task.outcome().is_none() && task.latest_state == TaskState::Starting
+    });
     // TASK_RUNNING after TASK_KILLING would be a step back.
     if is_news {
         core.update(id, UpdateDraft::from_executor(TaskState::Running), cx);
@@ -84,13 +92,16 @@ pub(super) fn on_exit(
     if core.durable.executors.contains_key(id) {
         return executors::on_exit(core, id, exit, limitation, cx);
     }
+    if let Some(part) = Part::find(core, id) {
+        return members::on_exit(core, &part, exit, limitation, cx);
+    }
     core.kills.remove(id);
     core.end_checks(id);
     let Some(task) = core.durable.tasks.get(id) else {
         return;
     };
     match task.phase {
-        TaskPhase::HandedOver | TaskPhase::Ended => return,
+        TaskPhase::Waiting | TaskPhase::HandedOver | TaskPhase::Ended => return,
         // The process exited before it could be told to run the command.
         TaskPhase::Intended => {
             return on_launch_failed(
@@ -102,26 +113,23 @@ pub(super) fn on_exit(
         }
         TaskPhase::Started(_) => {}
     }
+    let update = update_draft::for_end(task, exit, limitation);
+    if exit.has_run() {
+        // Frameworks expect to see it run before it ends, however short it ran.
+        report_running(core, id, cx);
+    }
+    end(core, id, update, cx);
+}
+
+/// Ends a task in the table whose last process is gone.
+pub(super) fn end(core: &mut Core, id: &LaunchId, update: UpdateDraft, cx: &mut Cx<'_>) {
+    let task = &core.durable.tasks[id];
     if task.silent {
         let (report_seq, container) = (task.report_seq, task.launch.container);
         core.forget(id, cx);
         core.clean_up_forgotten(id, report_seq, container, cx);
     } else {
-        let killed = task.kill.map(|_| task.kill_cause);
-        let limitation = task.limitation.clone().or(limitation);
-        let ran = matches!(
-            exit,
-            Exit::Exited(_) | Exit::Signaled(_) | Exit::Container(_)
-        );
-        if ran {
-            // Frameworks expect to see it run before it ends, however short it ran.
-            report_running(core, id, cx);
-        }
-        let news = match limitation {
-            Some(limitation) => update_draft::for_limitation(limitation),
-            None => update_draft::for_exit(exit, killed),
-        };
-        core.update(id, news, cx);
+        core.update(id, update, cx);
     }
     core.stop_when_empty(cx);
 }

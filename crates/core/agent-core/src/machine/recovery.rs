@@ -7,7 +7,7 @@ use regency_types::{BootId, TaskState};
 use super::input::RecoveredProcess;
 use super::state::Core;
 use super::update_draft::{self, UpdateDraft};
-use super::{executors, kills, processes};
+use super::{executors, kills, members, processes};
 use crate::durable::{Record, TaskPhase};
 use crate::exit::Exit;
 use crate::launch::LaunchId;
@@ -45,6 +45,10 @@ pub(super) fn recover(
                 let news =
                     UpdateDraft::from_agent(TaskState::Dropped, Reason::AgentRestarted, message);
                 core.update(&id, news, cx);
+            }
+            TaskPhase::Waiting => members::recover(core, &id, facts, rebooted, cx),
+            TaskPhase::Started(_) if task.progress.is_some() => {
+                members::recover(core, &id, facts, rebooted, cx)
             }
             TaskPhase::Started(_) => {
                 let fact = facts.get(&id).cloned();

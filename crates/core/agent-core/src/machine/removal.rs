@@ -42,7 +42,7 @@ fn kill_everything(core: &mut Core, cx: &mut Cx<'_>) {
                 core.update(&id, news, cx);
                 cx.act(Action::Abort(id));
             }
-            TaskPhase::Started(_) => {
+            TaskPhase::Started(_) | TaskPhase::Waiting => {
                 core.record(Record::KillRequested(id.clone(), grace), cx);
                 terminate(core, &id, grace, cx);
             }

@@ -32,6 +32,10 @@ pub struct Core {
     pub(super) awaited: BTreeMap<InstanceId, (u64, Reason)>,
     /// Tasks of groups whose processes wait for the others of their group.
     pub(super) prepared: BTreeMap<LaunchId, ProcessRef>,
+    /// For tasks with members, the process that is being prepared.
+    pub(super) preparing: BTreeMap<LaunchId, LaunchId>,
+    /// The processes of such tasks that an earlier run of the agent prepared.
+    pub(super) recovered: BTreeSet<LaunchId>,
     /// Tasks of built-in executors that ended in this step.
     pub(super) ended: Vec<LaunchId>,
     /// The active health checks.
@@ -67,6 +71,8 @@ impl Core {
             subscribed: BTreeSet::new(),
             awaited: BTreeMap::new(),
             prepared: BTreeMap::new(),
+            preparing: BTreeMap::new(),
+            recovered: BTreeSet::new(),
             ended: Vec::new(),
             healths: BTreeMap::new(),
             time_limits: BTreeMap::new(),

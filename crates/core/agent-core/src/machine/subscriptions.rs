@@ -90,7 +90,7 @@ pub(super) fn on_subscribed(
                     send_to_executor(id, ExecutorEvent::Kill(task, named), cx);
                 }
             }
-            TaskPhase::Started(_) | TaskPhase::Ended => {}
+            TaskPhase::Started(_) | TaskPhase::Waiting | TaskPhase::Ended => {}
         }
     }
     let group = |task: &LaunchId| core.group_of(task);

@@ -1,13 +1,15 @@
 //! The content of status updates that the agent generates, with constructors for each way in which a task ends.
 
 use bytes::Bytes;
-use regency_types::TaskState;
+use regency_types::{TaskState, UpdateUuid, WallTime};
 
 use crate::check::{CheckStatus, KillCause};
+use crate::durable::Task;
 use crate::exit::Exit;
 use crate::limitation::Limitation;
+use crate::member::MemberSpec;
 use crate::reason::Reason;
-use crate::update::Source;
+use crate::update::{Source, Update};
 
 /// The content of a status update before it gets its uuid, sequence number and timestamp.
 pub(super) struct UpdateDraft {
@@ -52,6 +54,38 @@ impl UpdateDraft {
             healthy: None,
             check_status: None,
             limitation: Bytes::new(),
+        }
+    }
+}
+
+impl From<UpdateDraft> for Update {
+    fn from(draft: UpdateDraft) -> Self {
+        Self {
+            uuid: UpdateUuid(0),
+            task_seq: 0,
+            state: draft.state,
+            source: draft.source,
+            reason: draft.reason,
+            message: draft.message,
+            healthy: draft.healthy,
+            check_status: draft.check_status,
+            limitation: draft.limitation,
+            timestamp: WallTime(0),
+            status: Bytes::new(),
+        }
+    }
+}
+
+impl From<Update> for UpdateDraft {
+    fn from(update: Update) -> Self {
+        Self {
+            state: update.state,
+            source: update.source,
+            reason: update.reason,
+            message: update.message,
+            healthy: update.healthy,
+            check_status: update.check_status,
+            limitation: update.limitation,
         }
     }
 }
@@ -139,5 +173,30 @@ pub(super) fn for_exit(exit: Exit, killed: Option<KillCause>) -> UpdateDraft {
                 ..UpdateDraft::from_executor(state)
             }
         }
+    }
+}
+
+/// The terminal update of a task whose command ended, perhaps for a limit.
+pub(super) fn for_end(task: &Task, exit: Exit, limitation: Option<Limitation>) -> UpdateDraft {
+    match task.limitation.clone().or(limitation) {
+        Some(limitation) => for_limitation(limitation),
+        None => for_exit(exit, task.kill.map(|_| task.kill_cause)),
+    }
+}
+
+/// The terminal update of a task whose init step failed, or whose sidecar ended.
+pub(super) fn for_member(
+    member: &MemberSpec,
+    exit: Exit,
+    limitation: Option<Limitation>,
+) -> UpdateDraft {
+    let update = limitation.map_or_else(|| for_exit(exit, None), for_limitation);
+    let verb = if member.is_sidecar { "ended" } else { "failed" };
+    UpdateDraft {
+        state: TaskState::Failed,
+        message: update
+            .message
+            .map(|cause| format!("{member} {verb}: {cause}")),
+        ..update
     }
 }

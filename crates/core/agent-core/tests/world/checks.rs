@@ -15,6 +15,7 @@ impl World {
             panic!("{what}");
         }
         self.check_groups();
+        self.check_members();
     }
 
     /// No more faults: everything is delivered, every process ends, every update is acknowledged.
@@ -29,7 +30,7 @@ impl World {
                 self.with_machine(|machine| machine.prepared(id));
             }
             for id in self.processes_that(ProcessPhase::Running) {
-                if self.kill_was_noted(&id) {
+                if self.kill_was_noted(&id) && !self.has_outcome(&id) {
                     self.killed.insert(id.clone());
                 }
                 if self.machine.is_executor(&id) {
@@ -41,7 +42,8 @@ impl World {
                 self.end(id, Exit::Exited(0));
             }
             let heads: VecDeque<_> = self.heads().into();
-            if heads.is_empty() && self.delivered == self.log.len() {
+            let is_preparing = !self.processes_that(ProcessPhase::Preparing).is_empty();
+            if heads.is_empty() && !is_preparing && self.delivered == self.log.len() {
                 return;
             }
             for (id, uuid) in heads {

@@ -188,6 +188,7 @@ impl World {
             }),
             check: (task == "t0").then_some(CheckStatus::Tcp(None)),
             max_completion: (task == "t1").then_some(DurationMs(2_000)),
+            members: Vec::new(),
             executor,
             defect: defect.then(|| "cannot run".to_owned()),
         }

@@ -5,6 +5,7 @@ mod checks;
 mod executors;
 mod groups;
 mod masters;
+mod members;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,6 +26,10 @@ pub(crate) enum Op {
         task: u8,
         defect: bool,
     },
+    /// A task with two init steps and two sidecars.
+    LaunchWithMembers(u8, u8),
+    /// A task with members makes its next step without a fault.
+    MembersAdvance(u8),
     Kill(u8),
     KillUnseen(u8, u8),
     /// A task that an executor shall run.
@@ -184,7 +189,7 @@ impl World {
                 let gone = self.gone.contains(&id.key.framework);
                 let done = self.is_end_acknowledged(&id) || self.machine.is_executor(&id);
                 assert!(
-                    gone || done,
+                    gone || done || self.is_member(&id),
                     "{id} is forgotten before its end was acknowledged"
                 );
             }
@@ -217,6 +222,8 @@ impl World {
                     self.log.push(Self::launch(id, defect));
                 }
             }
+            Op::LaunchWithMembers(framework, task) => self.launch_with_members(framework, task),
+            Op::MembersAdvance(index) => self.advance_members(index),
             Op::Kill(index) => {
                 let launched: Vec<_> = self.launched.iter().cloned().collect();
                 if let Some(id) = Self::pick(&launched, index)

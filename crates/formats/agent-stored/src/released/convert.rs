@@ -35,6 +35,7 @@ impl From<Task> for live::Task {
         Self {
             launch: old.launch.into(),
             phase: old.phase.into(),
+            progress: None,
             executor_pid: old.executor_pid,
             kill: old.kill,
             kill_cause: old.kill_cause.into(),

@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 use regency_agent_core::{
     CheckStatus, ContainerId, Drain, DurableState, Executor, ExecutorPhase, Exit, HealthRule,
-    InstanceId, KillCause, Launch, LaunchId, Limitation, LimitationKind, ProcessRef, Reason,
-    Record, Source, Task, TaskPhase, Update,
+    InstanceId, KillCause, Launch, LaunchId, Limitation, LimitationKind, Member, MemberPhase,
+    MemberProgress, MemberSpec, ProcessRef, Reason, Record, Source, Task, TaskPhase, Update,
 };
 use regency_types::{
     AgentId, BootId, ClusterId, DurationMs, FrameworkId, Generation, TaskId, TaskKey, TaskState,
@@ -147,6 +147,7 @@ fn task(name: &str, phase: TaskPhase) -> Task {
         started: None,
         healthy: None,
         was_healthy: false,
+        progress: None,
         check_status: None,
         description: Bytes::new(),
         updates: VecDeque::new(),
@@ -169,6 +170,7 @@ fn snapshot() -> DurableState {
         started: Some(WallTime(1_700_000_000_500)),
         healthy: Some(false),
         was_healthy: true,
+        progress: None,
         check_status: Some(CheckStatus::Http(Some(503))),
         description: Bytes::new(),
         updates: VecDeque::from([
@@ -381,6 +383,7 @@ pub(crate) fn all() -> Vec<(&'static str, Vec<Record>)> {
             ],
         ),
         ("limits", limits()),
+        ("members", members()),
     ]
 }
 
@@ -429,4 +432,40 @@ fn limits() -> Vec<Record> {
     };
     let held = [launched, Record::Snapshot(Box::new(picture))];
     exceeded.into_iter().chain(told).chain(held).collect()
+}
+
+fn members() -> Vec<Record> {
+    let phases = [
+        MemberPhase::Ended,
+        MemberPhase::Running(PROCESS),
+        MemberPhase::Started(PROCESS),
+        MemberPhase::Pending,
+    ];
+    let members = phases.into_iter().zip(0..).map(|(phase, n)| Member {
+        id: id(&format!("member-{n}"), 12),
+        container: ContainerId(n),
+        spec: MemberSpec {
+            name: format!("m{n}"),
+            is_sidecar: n > 0,
+        },
+        phase,
+    });
+    let progress = MemberProgress {
+        members: members.collect(),
+        has_run: true,
+        outcome: Some(update(TaskState::Failed, 0)),
+    };
+    let task = Task {
+        progress: Some(Box::new(progress.clone())),
+        ..task("waiting", TaskPhase::Waiting)
+    };
+    let snapshot = DurableState {
+        tasks: BTreeMap::from([(task.launch.id.clone(), task)]),
+        ..DurableState::default()
+    };
+    vec![
+        Record::Progressed(id("plain", 12), progress),
+        Record::Waiting(id("plain", 12)),
+        Record::Snapshot(Box::new(snapshot)),
+    ]
 }

@@ -49,6 +49,7 @@ pub(super) fn launch_in(id: &LaunchId, executor: &InstanceId) -> Command {
             health,
             check,
             max_completion,
+            members: Vec::new(),
             executor: Some(executor.clone()),
             defect,
         },

@@ -214,6 +214,7 @@ fn launch(id: &LaunchId) -> Command {
         health: None,
         check: None,
         max_completion: None,
+        members: Vec::new(),
         executor: None,
         defect: None,
     }

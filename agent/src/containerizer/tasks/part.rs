@@ -1,0 +1,218 @@
+//! The description of one process of a task: its own command, or a member. Each gets a `TaskInfo` of its own, so it
+//! passes the same checks and limits as any task.
+
+use std::path::{Path, PathBuf};
+
+use prost::Message as _;
+use regency_agent_core::{ContainerId, DurableState, Launch, LaunchId, Task};
+use regency_types::AgentId;
+use regency_wire::abilities::has_image;
+use regency_wire::members::{self, SHARED_DIRECTORY, SHARED_VARIABLE};
+use regency_wire::v1::task_extension::Member;
+use regency_wire::v1::{self, container_info};
+
+use super::config_files::ConfigFiles;
+use crate::containerizer::docker::arguments::{SANDBOX, is_docker};
+use crate::containerizer::launcher::command::SpecError;
+use crate::store::work_dir::Paths;
+
+/// A member of a task.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct MemberRef {
+    /// Its position in the task's description.
+    pub(crate) index: usize,
+    pub(crate) container: ContainerId,
+}
+
+impl MemberRef {
+    /// The task that has the process `id`, and the member if it is that of one.
+    pub(crate) fn resolve<'a>(
+        durable: &'a DurableState,
+        id: &LaunchId,
+    ) -> Option<(&'a Task, Option<Self>)> {
+        let Some((task, index)) = durable.find_member(id) else {
+            return Some((durable.tasks.get(id)?, None));
+        };
+        let container = task.members()[index].container;
+        Some((task, Some(Self { index, container })))
+    }
+}
+
+/// One process of a task.
+pub(super) struct Part {
+    /// That of its task, with its own container.
+    pub(super) launch: Launch,
+    pub(super) task: v1::TaskInfo,
+    pub(super) sandbox: PathBuf,
+    /// The place of its outputs in the sandbox, for a member.
+    pub(super) output_directory: Option<PathBuf>,
+    pub(super) files: ConfigFiles,
+}
+
+impl Part {
+    /// Without a `member`, the task's own command.
+    pub(super) fn new(
+        paths: &Paths,
+        agent: &AgentId,
+        launch: &Launch,
+        member: Option<MemberRef>,
+    ) -> Result<Self, SpecError> {
+        let mut part = Self {
+            launch: launch.clone(),
+            task: v1::TaskInfo::decode(&launch.task_info[..]).map_err(SpecError::Unreadable)?,
+            sandbox: paths.sandbox_of(agent, launch),
+            output_directory: None,
+            files: ConfigFiles::default(),
+        };
+        let Some(extension) = part.task.regency.clone() else {
+            return Ok(part);
+        };
+        part.set_shared_variable();
+        part.add_files()?;
+        if let Some(member) = member {
+            part.launch.container = member.container;
+            part.apply_member(
+                extension
+                    .members
+                    .get(member.index)
+                    .ok_or(SpecError::NoCommand)?,
+            );
+        } else if !extension.members.is_empty() {
+            part.set_amount("cpus", extension.cpus());
+            part.set_amount("mem", extension.mem());
+        }
+        Ok(part)
+    }
+
+    pub(super) fn has_image(&self) -> bool {
+        self.task.container.as_ref().is_some_and(has_image)
+    }
+
+    /// The sandbox as the process sees it.
+    fn inner_sandbox(&self) -> &Path {
+        match self.has_image() {
+            true => Path::new(SANDBOX),
+            false => &self.sandbox,
+        }
+    }
+
+    fn container(&mut self) -> &mut v1::ContainerInfo {
+        self.task
+            .container
+            .get_or_insert_with(|| v1::ContainerInfo {
+                r#type: container_info::Type::Mesos as i32,
+                ..Default::default()
+            })
+    }
+
+    fn add_files(&mut self) -> Result<(), SpecError> {
+        self.files = ConfigFiles::new(&self.task, self.inner_sandbox())?;
+        for volume in self.files.volumes() {
+            self.container().volumes.push(volume);
+        }
+        Ok(())
+    }
+
+    fn set_shared_variable(&mut self) {
+        let path = self.inner_sandbox().join(SHARED_DIRECTORY);
+        self.set_variable(v1::environment::Variable {
+            name: SHARED_VARIABLE.to_owned(),
+            value: Some(path.to_string_lossy().into_owned()),
+            ..Default::default()
+        });
+    }
+
+    fn set_variable(&mut self, variable: v1::environment::Variable) {
+        let command = self.task.command.get_or_insert_default();
+        let variables = &mut command.environment.get_or_insert_default().variables;
+        variables.retain(|it| it.name != variable.name);
+        variables.push(variable);
+    }
+
+    fn set_amount(&mut self, name: &str, value: f64) {
+        let resources = &mut self.task.resources;
+        let first = resources.iter().find(|it| it.name == name).cloned();
+        resources.retain(|it| it.name != name);
+        let scalar = Some(v1::value::Scalar { value });
+        resources.extend(
+            first
+                .filter(|_| value > 0.0)
+                .map(|it| v1::Resource { scalar, ..it }),
+        );
+        // The task's limits include the requests of its sidecars.
+        let sidecars = self.task.members().iter().filter(|it| it.sidecar());
+        let reserved: f64 = sidecars
+            .map(|it| if name == "cpus" { it.cpus } else { it.mem })
+            .sum();
+        if let Some(limit) = self.task.limits.get_mut(name) {
+            limit.value = (limit.value - reserved).max(value);
+        }
+    }
+
+    fn apply_member(&mut self, member: &Member) {
+        self.output_directory = Some(members::output_directory(&member.name).into());
+        if member.sidecar() {
+            self.task.limits.clear();
+        }
+        self.set_amount("cpus", member.cpus);
+        self.set_amount("mem", member.mem);
+        self.set_amount("gpus", 0.0);
+        let command = self.task.command.get_or_insert_default();
+        command.shell = member.command.shell;
+        command.value.clone_from(&member.command.value);
+        command.arguments.clone_from(&member.command.arguments);
+        for variable in member
+            .command
+            .environment
+            .iter()
+            .flat_map(|it| &it.variables)
+        {
+            self.set_variable(variable.clone());
+        }
+        if let Some(docker) = self
+            .task
+            .container
+            .as_mut()
+            .and_then(|it| it.docker.as_mut())
+        {
+            docker.parameters.retain(|it| is_inherited(&it.key, member));
+        }
+        if let Some(image) = &member.image {
+            self.set_image(image.clone());
+        }
+    }
+
+    fn set_image(&mut self, name: String) {
+        if !self.has_image() {
+            // Variables and config files name the sandbox by its path on the machine.
+            let volume = v1::Volume {
+                mode: v1::volume::Mode::Rw as i32,
+                container_path: self.sandbox.to_string_lossy().into_owned(),
+                host_path: Some(".".to_owned()),
+                ..Default::default()
+            };
+            self.container().volumes.push(volume);
+        }
+        let container = self.container();
+        if is_docker(Some(container)) {
+            container.docker.get_or_insert_default().image = name;
+        } else {
+            let image = container
+                .mesos
+                .get_or_insert_default()
+                .image
+                .get_or_insert_default();
+            image.set_type(v1::image::Type::Docker);
+            image.docker.get_or_insert_default().name = name;
+        }
+    }
+}
+
+/// Whether a member gets this Docker parameter of its task: not those that describe another program or image.
+fn is_inherited(parameter: &str, member: &Member) -> bool {
+    match parameter {
+        "entrypoint" => member.image.is_none() && !member.command.shell(),
+        "workdir" => member.image.is_none(),
+        _ => !parameter.starts_with("health-"),
+    }
+}
