@@ -125,6 +125,7 @@ impl Launch<'_> {
                 .timeout_seconds
                 .map(|it| template::duration(it + spec.grace_seconds())),
             labels: template::labels(&labels),
+            regency: (!spec.files.is_empty()).then(|| template::file_extension(&spec.files).into()),
             ..TaskInfo::default()
         }
     }

@@ -2,6 +2,7 @@
 
 mod checks;
 mod command;
+mod extension;
 mod instance_labels;
 
 use regency_resources::Resources;
@@ -48,7 +49,7 @@ impl Launch<'_> {
         let limits = app.resource_limits.iter().map(|(name, limit)| {
             let value = match limit {
                 ResourceLimit::Unlimited => f64::INFINITY,
-                ResourceLimit::Amount(amount) => *amount,
+                ResourceLimit::Amount(amount) => extension::instance_limit(app, name, *amount),
             };
             (name.clone(), v1::value::Scalar { value })
         });
@@ -76,6 +77,7 @@ impl Launch<'_> {
             kill_policy: app.task_kill_grace_period_seconds.map(kill_policy),
             labels: labels(&all_labels),
             discovery: Some(Box::new(self.discovery())),
+            regency: extension::extension(app),
             ..TaskInfo::default()
         }
     }

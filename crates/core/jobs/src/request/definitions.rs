@@ -114,6 +114,13 @@ impl Planner<'_> {
                 self.cx.state.feature_level(),
             )?;
         }
+        if !job.run.files.is_empty() {
+            Error::require_level(
+                "'files'",
+                regency_state::FEATURE_LEVEL_APPLICATIONS,
+                self.cx.state.feature_level(),
+            )?;
+        }
         if job.run.remove_after_seconds.is_some() {
             Error::require_level(
                 "'removeAfterSeconds'",

@@ -11,7 +11,7 @@ mod tests;
 mod validate;
 
 use regency_workload::template::{
-    Artifact, CommandTemplate, Docker, Environment, Labels, Network, SecretReference,
+    Artifact, CommandTemplate, ConfigFile, Docker, Environment, Labels, Network, SecretReference,
     SecretSources, Upstreams, VolumeMode,
 };
 use regency_workload::{RunAs, framework};
@@ -248,6 +248,10 @@ pub(crate) struct RunSpec {
     #[serde(skip_serializing_if = "Upstreams::is_empty")]
     #[schemars(extend("x-metronome" = false))]
     pub(crate) upstreams: Upstreams,
+    /// Config files of each task.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schemars(extend("x-metronome" = false))]
+    pub(crate) files: Vec<ConfigFile>,
 }
 
 impl Default for RunSpec {
@@ -286,6 +290,7 @@ impl Default for RunSpec {
             bid: None,
             remove_after_seconds: None,
             upstreams: Upstreams::default(),
+            files: Vec::new(),
         }
     }
 }

@@ -131,3 +131,13 @@ fn metronomes_restart_policy_retries_until_its_deadline() {
         (Some(DurationMs::from_secs(16)), None)
     );
 }
+
+#[test]
+fn files_reach_the_task_and_may_use_only_its_variables() {
+    let body = |text| json!({"run": {"files": [{"path": "a", "text": text, "expand": true}]}});
+    let task = crate::task_info::sample(&job(body("${REGENCY_INDEX}")).unwrap());
+    assert_eq!(task.config_files()[0].text, "${REGENCY_INDEX}");
+    assert!(
+        refusal(body("${RANK}")).starts_with("/run/files(0)/text 'a' has the unknown variable")
+    );
+}

@@ -6,7 +6,7 @@ use regency_resources::{Milli, role};
 use regency_types::WallTime;
 use regency_wire::validate::container::container as validate_container;
 use regency_workload::constraint::Constraint;
-use regency_workload::template::{self, Network, NetworkMode, VolumePath};
+use regency_workload::template::{self, FileRules, Network, NetworkMode, VolumePath};
 use regency_workload::{Error, Violations};
 
 use super::{JobSpec, PARALLELISM_MAX, RunSpec, pools};
@@ -29,10 +29,7 @@ pub(crate) fn check(job: &JobSpec, before: Option<&JobSpec>, now: WallTime) -> R
     // The schedules of a job that an earlier release has stored can still be changed.
     if before.is_none_or(|it| it.run != job.run) {
         command_size(&job.run, &mut wrong);
-        let paths = job.run.volumes.iter().map(|it| VolumePath {
-            path: &it.container_path,
-            is_secret: it.secret.is_some(),
-        });
+        let paths = volume_paths(&job.run);
         template::validate_secret_paths(paths, job.run.command().has_image, "/volumes", &mut wrong);
     }
     wrong.into_result().map_err(|error| error.below("/run"))?;
@@ -61,7 +58,30 @@ pub(crate) fn check(job: &JobSpec, before: Option<&JobSpec>, now: WallTime) -> R
     if let Some(container) = &task.container {
         validate_container(container).map_err(|why| Error::invalid("/run", why))?;
     }
+    let gang_variables = [
+        &task_info::GANG_VARIABLES[..],
+        &task_info::LOCAL_GANG_VARIABLES,
+    ]
+    .concat();
+    let files = FileRules {
+        sample: &task,
+        volumes: volume_paths(&job.run).collect(),
+        upstreams: &job.run.upstreams,
+        variables: if job.run.gang.is_some() {
+            &gang_variables
+        } else {
+            &[]
+        },
+    };
+    files.validate().map_err(|error| error.below("/run"))?;
     template::validate_task(&task).map_err(|error| error.below("/run"))
+}
+
+fn volume_paths(run: &RunSpec) -> impl Iterator<Item = VolumePath<'_>> {
+    run.volumes.iter().map(|it| VolumePath {
+        path: &it.container_path,
+        is_secret: it.secret.is_some(),
+    })
 }
 
 fn schedules(job: &JobSpec, before: Option<&JobSpec>, now: WallTime, wrong: &mut Violations) {

@@ -81,7 +81,8 @@ impl App {
             .container
             .as_ref()
             .and_then(|it| it.docker.as_ref()?.pull_config.as_ref());
-        self.env.secret_uses().chain(files).chain(pull.map(|it| {
+        let variables = self.env.secret_uses().chain(self.member_secret_uses());
+        variables.chain(files).chain(pull.map(|it| {
             (
                 "/container/docker/pullConfig/secret".to_owned(),
                 &*it.secret,
@@ -105,12 +106,16 @@ impl App {
     }
 }
 
-pub(super) fn validate_secret_paths(app: &App, wrong: &mut Violations) {
+pub(super) fn volume_paths(app: &App) -> impl Iterator<Item = VolumePath<'_>> {
     let volumes = app.container.iter().flat_map(|it| &it.volumes);
-    let paths = volumes.map(|it| VolumePath {
+    volumes.map(|it| VolumePath {
         path: &it.container_path,
         is_secret: it.secret.is_some(),
-    });
+    })
+}
+
+pub(super) fn validate_secret_paths(app: &App, wrong: &mut Violations) {
+    let paths = volume_paths(app);
     template::validate_secret_paths(paths, app.image().is_some(), "/container/volumes", wrong);
 }
 

@@ -1,10 +1,16 @@
 //! The members of an instance beside its main task: `init` steps and sidecars.
 
-use regency_workload::template::Environment;
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use regency_resources::Milli;
+use regency_wire::members::{self, MEMBERS_MAX};
+use regency_workload::template::{CommandTemplate, Environment, NetworkMode};
+use regency_workload::{Error, Violations};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::App;
+use super::{App, container};
 
 const SIDECAR_CPUS: f64 = 0.1;
 const SIDECAR_MEM: f64 = 32.0;
@@ -37,7 +43,78 @@ pub struct Member {
     pub(crate) mem: Option<f64>,
 }
 
+impl Member {
+    /// Its cpus and mem as a sidecar.
+    pub(crate) fn sidecar_amounts(&self) -> [f64; 2] {
+        [
+            self.cpus.unwrap_or(SIDECAR_CPUS),
+            self.mem.unwrap_or(SIDECAR_MEM),
+        ]
+    }
+
+    /// The agent adds the user and the variables of the app.
+    pub(crate) fn command<'a>(&'a self, app: &'a App) -> CommandTemplate<'a> {
+        CommandTemplate {
+            cmd: self.cmd.as_ref(),
+            args: &self.args,
+            has_image: self.image.is_some() || app.image().is_some(),
+            user: None,
+            artifacts: &[],
+            secrets: &app.secrets,
+        }
+    }
+
+    fn validate(&self, app: &App, violations: &mut Violations) {
+        if let Err(error) = members::parse_name(&self.name) {
+            violations.add("/name", error);
+        }
+        if self.cmd.is_none() && self.args.is_empty() && self.image.is_none() {
+            violations.add("/", "needs 'cmd', 'args' or an 'image' of its own");
+        } else {
+            self.command(app).validate("/", violations);
+        }
+        if self.cmd.as_ref().is_some_and(|it| it.trim().is_empty()) {
+            violations.add("/cmd", "must not be empty");
+        }
+        if let Some(image) = &self.image
+            && (image.is_empty() || image.starts_with('-') || image.contains(char::is_whitespace))
+        {
+            violations.add(
+                "/image",
+                format!("got '{image:.200}', expected the name of an image"),
+            );
+        }
+        if let Some(env) = &self.env {
+            env.validate(violations);
+        }
+        let max = Milli::INPUT_MAX.to_f64();
+        for (path, amount, min) in [("/cpus", self.cpus, 0.001), ("/mem", self.mem, 1.0)] {
+            if let Some(amount) = amount.filter(|it| !(min..=max).contains(it)) {
+                violations.add(path, format!("got {amount}, expected {min} to {max}"));
+            }
+        }
+    }
+}
+
 impl App {
+    /// Each member, with the path of its field.
+    fn member_fields(&self) -> impl Iterator<Item = (String, &Member)> {
+        [("init", &self.init), ("sidecars", &self.sidecars)]
+            .into_iter()
+            .flat_map(|(field, list)| {
+                list.iter()
+                    .enumerate()
+                    .map(move |(index, it)| (format!("/{field}({index})"), it))
+            })
+    }
+
+    pub(super) fn member_secret_uses(&self) -> impl Iterator<Item = (String, &str)> {
+        self.member_fields().flat_map(|(path, member)| {
+            let uses = member.env.iter().flat_map(Environment::secret_uses);
+            uses.map(move |(field, key)| (format!("{path}{field}"), key))
+        })
+    }
+
     /// The cpus, mem, disk and gpus of one instance: of the main task with the sidecars, or of the largest step.
     #[must_use]
     pub fn instance_amounts(&self) -> [f64; 4] {
@@ -53,4 +130,63 @@ impl App {
             self.gpus.into(),
         ]
     }
+}
+
+pub(super) fn validate(app: &App) -> Result<(), Error> {
+    let mut names = BTreeSet::new();
+    for (path, member) in app.member_fields() {
+        let mut violations = Violations::default();
+        member.validate(app, &mut violations);
+        if !names.insert(&member.name) {
+            violations.add("/name", format!("'{}' is used twice", member.name));
+        }
+        if names.len() > MEMBERS_MAX {
+            violations.add(
+                "/",
+                format!("an app has at most {MEMBERS_MAX} steps and sidecars together"),
+            );
+        }
+        violations
+            .into_result()
+            .map_err(|error| error.below(&path))?;
+    }
+    match names.is_empty() {
+        true => Ok(()),
+        false => validate_container(app),
+    }
+}
+
+fn validate_container(app: &App) -> Result<(), Error> {
+    const HOST_ONLY: &str = "but 'init' and 'sidecars' need the network 'host'";
+    let mut violations = Violations::default();
+    if app.network_mode() != NetworkMode::Host {
+        violations.add(
+            "/networks(0)/mode",
+            format!("is {}, {HOST_ONLY}", serde_json::json!(app.network_mode())),
+        );
+    }
+    let docker = app.container.iter().flat_map(|it| &it.docker);
+    for (index, parameter) in docker.flat_map(|it| &it.parameters).enumerate() {
+        if matches!(parameter.key.as_str(), "net" | "network") && parameter.value != "host" {
+            violations.add(
+                format!("/container/docker/parameters({index})/value"),
+                format!("is '{:.200}', {HOST_ONLY}", parameter.value),
+            );
+        }
+    }
+    for (index, volume) in container::volume_paths(app).enumerate() {
+        let path = Path::new(volume.path.trim_start_matches("./"));
+        if path.starts_with(members::OUTPUT_DIRECTORY)
+            || path == Path::new(members::SHARED_DIRECTORY)
+        {
+            violations.add(
+                format!("/container/volumes({index})/containerPath"),
+                format!(
+                    "'{:.200}' is used by the agent; choose another path",
+                    volume.path
+                ),
+            );
+        }
+    }
+    violations.into_result()
 }

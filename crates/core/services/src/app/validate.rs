@@ -8,7 +8,7 @@ use regency_workload::template;
 
 use super::{
     App, MIN_UPTIME_LABEL, ROLLBACK_AFTER_LABEL, ResourceLimit, SINGLE_INSTANCE_LABEL,
-    UnreachableStrategy, autoscale, check, container, port,
+    UnreachableStrategy, autoscale, check, container, members, port,
 };
 use crate::{Error, task_info};
 
@@ -167,6 +167,7 @@ fn placement(app: &App, wrong: &mut Violations) {
 
 /// Refuses now what the masters would refuse at each launch.
 pub(super) fn task(app: &App) -> Result<(), Error> {
+    members::validate(app)?;
     let task = task_info::sample(app);
     if let Some(container) = task
         .container
@@ -176,5 +177,12 @@ pub(super) fn task(app: &App) -> Result<(), Error> {
         validate::container::container(container)
             .map_err(|why| Error::invalid("/container", why))?;
     }
+    let files = template::FileRules {
+        sample: &task,
+        volumes: container::volume_paths(app).collect(),
+        upstreams: &app.upstreams,
+        variables: &[],
+    };
+    files.validate()?;
     template::validate_task(&task)
 }

@@ -7,6 +7,7 @@ mod bad_versions;
 mod deployments;
 mod discovery;
 mod evacuation;
+mod members;
 mod partitions;
 mod placement;
 mod requests;

@@ -1,7 +1,21 @@
 //! Config files whose text is part of the definition of an app or job.
 
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+use regency_wire::abilities::has_image;
+use regency_wire::config_files::{self, FILES_MAX, SANDBOX_VARIABLE, overlap};
+use regency_wire::members::SHARED_VARIABLE;
+use regency_wire::v1::{TaskExtension, TaskInfo, task_extension};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+
+use super::secret_paths::normalized;
+use super::{Upstreams, VolumePath};
+use crate::{Error, Violations};
+
+/// Most bytes of all texts of a definition: half of what its document and each of its tasks may have.
+const TEXT_BYTES_MAX: usize = 128 * 1024;
 
 /// A file that the agent writes before a task starts.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -17,4 +31,131 @@ pub struct ConfigFile {
     /// Whether it may be run.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub executable: bool,
+}
+
+/// The part of a task that carries these files.
+#[must_use]
+pub fn file_extension(files: &[ConfigFile]) -> TaskExtension {
+    let files = files.iter().map(|file| task_extension::File {
+        path: file.path.clone(),
+        text: file.text.clone(),
+        expand: file.expand.then_some(true),
+        executable: file.executable.then_some(true),
+    });
+    TaskExtension {
+        files: files.collect(),
+        ..TaskExtension::default()
+    }
+}
+
+/// The parts of a definition that its config files must agree with.
+#[derive(Debug)]
+pub struct FileRules<'a> {
+    /// A task of the definition, with the files.
+    pub sample: &'a TaskInfo,
+    /// Its volumes and secret files.
+    pub volumes: Vec<VolumePath<'a>>,
+    /// Its upstreams, which the sample lacks.
+    pub upstreams: &'a Upstreams,
+    /// Further variables that each launch adds.
+    pub variables: &'a [&'a str],
+}
+
+impl FileRules<'_> {
+    /// Checks the files, which are the field `/files`.
+    ///
+    /// # Errors
+    /// All that is wrong with them.
+    pub fn validate(&self) -> Result<(), Error> {
+        let count = self.sample.config_files().len();
+        if count > FILES_MAX {
+            return Err(Error::invalid(
+                "/files",
+                format!("has {count}; the limit is {FILES_MAX}"),
+            ));
+        }
+        let mut violations = Violations::default();
+        self.validate_paths(&mut violations);
+        self.validate_texts(&mut violations);
+        violations.into_result()
+    }
+
+    fn validate_paths(&self, violations: &mut Violations) {
+        let has_image = self.sample.container.as_ref().is_some_and(has_image);
+        let mut paths: Vec<PathBuf> = Vec::new();
+        for (index, file) in self.sample.config_files().iter().enumerate() {
+            let mut add = |why: String| {
+                violations.add(
+                    format!("/files({index})/path"),
+                    format!("'{:.255}' {why}", file.path),
+                )
+            };
+            match config_files::parse_path(&file.path, has_image) {
+                Err(error) => add(error.to_string()),
+                Ok(path) => {
+                    if let Some(other) = paths.iter().find(|it| overlap(it, &path)) {
+                        add(format!("clashes with the file '{}'", other.display()));
+                    }
+                    if let Some(volume) = self.volumes.iter().find(|it| clashes(&path, it)) {
+                        add(format!("clashes with the volume '{:.255}'", volume.path));
+                    }
+                    paths.push(path);
+                }
+            }
+        }
+    }
+
+    fn validate_texts(&self, violations: &mut Violations) {
+        let mut total = 0;
+        for (index, file) in self.sample.config_files().iter().enumerate() {
+            let mut add = |why: String| {
+                violations.add(
+                    format!("/files({index})/text"),
+                    format!("'{:.255}' {why}", file.path),
+                )
+            };
+            total += file.text.len();
+            if total > TEXT_BYTES_MAX {
+                return add(format!(
+                    "has {} bytes, and all files together may have {TEXT_BYTES_MAX}; fetch large files instead",
+                    file.text.len()
+                ));
+            }
+            let mut names = self.variable_names();
+            for (line, number) in file.text.lines().zip(1..).filter(|_| file.expand()) {
+                for name in
+                    config_files::variables(line).filter(|it| names.insert((*it).to_owned()))
+                {
+                    add(format!(
+                        "has the unknown variable ${{{name:.100}}} in its line {number}; set it in 'env', or write $${{{name:.100}}} to keep the text"
+                    ));
+                }
+            }
+        }
+    }
+
+    fn variable_names(&self) -> BTreeSet<String> {
+        let environment = self.sample.command.iter().flat_map(|it| &it.environment);
+        environment
+            .flat_map(|it| &it.variables)
+            .map(|it| it.name.as_str())
+            .chain([SANDBOX_VARIABLE, SHARED_VARIABLE])
+            .chain(self.variables.iter().copied())
+            .map(str::to_owned)
+            .chain(self.upstreams.variables())
+            .collect()
+    }
+}
+
+/// A file with an absolute path is a mount, so it may lie within a mounted directory.
+fn clashes(file: &Path, volume: &VolumePath<'_>) -> bool {
+    let path = normalized(volume.path);
+    match file.is_absolute() && !volume.is_secret {
+        true => path.starts_with(file),
+        false => overlap(
+            file,
+            path.strip_prefix(config_files::IMAGE_SANDBOX)
+                .unwrap_or(&path),
+        ),
+    }
 }

@@ -17,7 +17,7 @@ pub use self::command::{Artifact, CommandTemplate};
 pub use self::container::{
     ContainerTemplate, Containerizer, Docker, Network, NetworkMode, Parameter, VolumeMode,
 };
-pub use self::files::ConfigFile;
+pub use self::files::{ConfigFile, FileRules, file_extension};
 pub use self::secret::{EnvValue, Environment, SecretReference, SecretSources};
 pub use self::secret_paths::{VolumePath, validate_secret_paths};
 pub use self::upstreams::{Upstreams, upstream_label, upstream_variables};

@@ -46,7 +46,7 @@ pub fn validate_secret_paths<'a>(
     }
 }
 
-fn normalized(path: &str) -> PathBuf {
+pub(super) fn normalized(path: &str) -> PathBuf {
     Path::new(path)
         .components()
         .filter(|it| *it != Component::CurDir)

@@ -33,6 +33,10 @@ impl Upstreams {
             .filter_map(|(name, text)| Some((name, parse_target(text)?)))
     }
 
+    pub(super) fn variables(&self) -> impl Iterator<Item = String> {
+        self.0.keys().flat_map(|name| variable_names(name))
+    }
+
     /// Records those that are malformed, or whose variables `env` has too.
     pub fn validate(&self, env: &Environment, violations: &mut Violations) {
         if self.0.len() > UPSTREAMS_MAX {
