@@ -13,13 +13,14 @@ use prost::Message as _;
 use regency_api::exec::{ExecExit, ExecInput, ExecRequest, Session};
 use regency_auth::{Action, Caller};
 use regency_types::{TaskKey, TaskState};
-use regency_wire::recordio;
-use regency_wire::v1::TaskStatus;
+use regency_wire::v1::{TaskInfo, TaskStatus};
+use regency_wire::{members, recordio};
 use regency_workload::{Error, Rights as _, RunAs};
 use serde_json::{Value, json};
 
 use super::responses::redirect;
 use super::workload::{RequestContext, WorkloadError, commit_audit_record};
+use crate::query::task::info;
 use crate::workload::{WorkloadRights, run_as};
 
 const JSON: &str = "application/json";
@@ -93,9 +94,10 @@ impl<'a> SessionContainer<'a> {
         let parent = TaskStatus::decode(task.status.clone())
             .ok()
             .and_then(|it| it.container_status?.container_id);
-        let running = parent
-            .zip(state.agent(&task.agent))
-            .filter(|_| matches!(task.state, TaskState::Running | TaskState::Killing));
+        let is_in_init = session.member.is_some() && task.state == TaskState::Starting;
+        let running = parent.zip(state.agent(&task.agent)).filter(|_| {
+            is_in_init || matches!(task.state, TaskState::Running | TaskState::Killing)
+        });
         let (parent, agent) = running.ok_or_else(|| {
             Error::Conflict(format!(
                 "task {} has no running container; it is {}",
@@ -103,6 +105,11 @@ impl<'a> SessionContainer<'a> {
                 task.state.name()
             ))
         })?;
+        let mut parent = json!(parent);
+        if let Some(name) = &session.member {
+            check_member(&info(task), name)?;
+            parent = json!({"value": members::nested_container_id(name), "parent": parent});
+        }
         Ok(Self {
             request,
             agent_address: agent.spec.address.clone(),
@@ -158,6 +165,20 @@ impl<'a> SessionContainer<'a> {
             _ => Err(bad_gateway(read_text(body).await?)),
         }
     }
+}
+
+fn check_member(task: &TaskInfo, name: &str) -> Result<(), Error> {
+    let names: Vec<&str> = task.members().iter().map(|it| it.name.as_str()).collect();
+    if names.contains(&name) {
+        return Ok(());
+    }
+    let list = match names.is_empty() {
+        true => "none".to_owned(),
+        false => names.join(", "),
+    };
+    Err(Error::NotFound(format!(
+        "the task has no init step or sidecar '{name:.80}'; it has {list}"
+    )))
 }
 
 fn bad_gateway(why: impl std::fmt::Display) -> WorkloadError {

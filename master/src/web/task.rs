@@ -3,6 +3,7 @@
 use maud::{Markup, html};
 use regency_api::short_id;
 use regency_types::TaskState;
+use regency_wire::members::{MEMBERS_MAX, output_directory};
 use regency_wire::v1::TaskInfo;
 
 use super::action::PageAction;
@@ -67,12 +68,29 @@ pub(super) fn page(look: &PageContext, framework: &str, id: &str) -> Option<Mark
                 ("Full id", html! { @if short_id != id { code { (clipped(id)) } } }),
                 ("Labels", html! { (paragraph(&labels(&info))) }),
                 ("Command", html! { @if let Some(command) = command(&info) { code { (paragraph(&command)) } } }),
+                ("Members", member_logs(&info, &SandboxPath::for_task(task))),
             ]))
             ol.history aria-label="States" {
                 @for record in &task.statuses { li { (task_state(record.state)) " " span.dim { (time_element(record.wall)) } } }
             }
         }
     })
+}
+
+fn member_logs(info: &TaskInfo, sandbox: &SandboxPath) -> Markup {
+    let viewer = |member: &str, file: &str| {
+        let path = format!("{}/{}/{file}", sandbox.path, output_directory(member));
+        sandbox.with_path(path).viewer()
+    };
+    html! {
+        @for member in info.members().iter().take(MEMBERS_MAX) {
+            div {
+                (clipped(&member.name)) " "
+                span.dim { @if member.sidecar() { "sidecar" } @else { "init step" } }
+                @for file in ["stdout", "stderr"] { " " a href=(viewer(&member.name, file)) { (file) } }
+            }
+        }
+    }
 }
 
 fn command(info: &TaskInfo) -> Option<String> {

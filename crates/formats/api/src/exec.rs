@@ -11,6 +11,9 @@ pub struct Session {
     pub framework: String,
     /// The id of the task.
     pub task: String,
+    /// The name of an init step or a sidecar of the task, to run the command there.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub member: Option<String>,
     /// Random letters and digits that the client chooses. A repeated request does not run the command again.
     pub id: String,
 }

@@ -46,6 +46,10 @@ pub(crate) struct Flags {
     #[arg(short = 't', long = "tty", conflicts_with = "no_tty")]
     _tty: bool,
 
+    /// Run the command in this sidecar or running init step.
+    #[arg(long, value_name = "NAME", value_parser = regency_wire::members::parse_name)]
+    member: Option<String>,
+
     /// Look only among the tasks of the framework with this id or name.
     #[arg(long, value_name = "FRAMEWORK")]
     framework: Option<String>,
@@ -69,7 +73,7 @@ pub(crate) fn run(flags: Flags) -> anyhow::Result<ExitCode> {
         let (name, kind) = tokio::select! {
             // Ending by the signal itself would leave the terminal in raw mode.
             Some(()) = async { hangups.as_mut()?.recv().await } => ("SIGHUP", SignalKind::hangup()),
-            status = session::run(&client, &task.framework_id.value, &task.task_id.value, flags.command, mode) => {
+            status = session::run_in_member(&client, &task.framework_id.value, &task.task_id.value, flags.member, flags.command, mode) => {
                 if matches!(status, Ok(KILLED)) {
                     writeln!(io::stderr(), "regency: the command was killed, as it is when its task ends or runs out of memory")?;
                 }
@@ -103,9 +107,14 @@ async fn find_target(client: &OperatorClient, flags: &Flags) -> anyhow::Result<T
     if !found.iter().any(is_instance) {
         return choose(found, &flags.target);
     }
-    found
-        .into_iter()
-        .find(|it| is_instance(it) && it.state == "TASK_RUNNING")
+    let instance = |state: &str| {
+        found
+            .iter()
+            .find(|it| is_instance(it) && it.state == state)
+            .cloned()
+    };
+    instance("TASK_RUNNING")
+        .or_else(|| instance("TASK_STARTING").filter(|_| flags.member.is_some()))
         .with_context(|| {
             format!(
                 "no instance of {0} is running; see 'regency service status {0}'",

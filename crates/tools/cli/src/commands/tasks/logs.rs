@@ -34,6 +34,10 @@ pub(crate) struct Flags {
     #[arg(short = 'n', long, value_name = "N")]
     pub(crate) tail: Option<usize>,
 
+    /// Print the output of this init step or sidecar.
+    #[arg(long, value_name = "NAME", value_parser = regency_wire::members::parse_name)]
+    pub(crate) member: Option<String>,
+
     /// Id or name of the task's framework; needed if several frameworks have a task with this id.
     #[arg(long, value_name = "FRAMEWORK")]
     pub(crate) framework: Option<String>,
@@ -58,12 +62,23 @@ pub(crate) async fn show(flags: Flags) -> anyhow::Result<()> {
     .await?;
     let task = choose(found, &flags.task)?;
     let (ended, watched) = watch::channel(!flags.follow);
-    let copied = copy_output(&operator, task.sandbox(), flags.tail, watched);
+    let mut sandbox = task.sandbox();
+    if let Some(name) = &flags.member {
+        sandbox.path = format!(
+            "{}/{}",
+            sandbox.path,
+            regency_wire::members::output_directory(name)
+        );
+    }
+    let copied = copy_output(&operator, sandbox, flags.tail, watched);
     tokio::select! {
         copied = copied => match copied {
             // The reader closed the pipe.
             Ok(()) | Err(CopyError::Closed(_)) => Ok(()),
-            Err(error) => Err(error.into()),
+            Err(error) => Err(match &flags.member {
+                Some(name) => anyhow::Error::from(error).context(format!("no output of '{name}'; is it an init step or sidecar that has started?")),
+                None => error.into(),
+            }),
         },
         error = watch_for_end(&operator, &task, &ended) => Err(error),
     }

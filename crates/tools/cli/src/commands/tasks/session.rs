@@ -44,6 +44,18 @@ pub(crate) async fn run(
     command: Vec<String>,
     mode: InputMode,
 ) -> anyhow::Result<u8> {
+    run_in_member(client, framework, task, None, command, mode).await
+}
+
+/// As [`run`], in an init step or a sidecar if one is named.
+pub(super) async fn run_in_member(
+    client: &OperatorClient,
+    framework: &str,
+    task: &str,
+    member: Option<String>,
+    command: Vec<String>,
+    mode: InputMode,
+) -> anyhow::Result<u8> {
     let (has_terminal, resizes) = (
         mode == InputMode::Terminal,
         signal(SignalKind::window_change())?,
@@ -52,6 +64,7 @@ pub(crate) async fn run(
         session: Session {
             framework: framework.to_owned(),
             task: task.to_owned(),
+            member,
             id: format!("{:032x}", rand::random::<u128>()),
         },
         command,
