@@ -8,6 +8,7 @@ mod deployments;
 mod discovery;
 mod evacuation;
 mod every_agent;
+mod members;
 mod partitions;
 mod placement;
 mod requests;
