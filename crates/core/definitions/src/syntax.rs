@@ -141,7 +141,13 @@ impl Node {
     pub fn line_of<'a>(&self, mut path: impl Iterator<Item = &'a str>) -> Option<u64> {
         let line = match (self, path.next()?) {
             (Self::Scalar(..), _) => return None,
-            (Self::List(items), index) => items.get(index.parse::<usize>().ok()?)?.line_of(path)?,
+            (Self::List(items), index) => {
+                let item = items.get(index.parse::<usize>().ok()?)?;
+                item.line_of(path).or_else(|| match item {
+                    Self::Object(members) => members.first().map(|it| it.line),
+                    _ => None,
+                })?
+            }
             (Self::Object(members), key) => match members.iter().find(|it| it.key == key) {
                 Some(member) => member.value.line_of(path).unwrap_or(member.line),
                 None => members.first()?.line,
@@ -308,5 +314,15 @@ mod tests {
             let error = parse(text).unwrap_err().to_string();
             assert!(error.contains(remedy), "{error}");
         }
+    }
+
+    #[test]
+    fn an_element_of_a_list_has_its_own_line() {
+        let documents = parse("init:\n- name: a\n- name: b\n  cmd: c").unwrap();
+        assert_eq!(documents[0].line_of(["init", "1"].into_iter()), Some(3));
+        assert_eq!(
+            documents[0].line_of(["init", "1", "cmd"].into_iter()),
+            Some(4)
+        );
     }
 }

@@ -34,15 +34,15 @@ impl FileFlags {
         let advice = (!self.ignore_unknown_fields).then_some("add --ignore-unknown-fields");
         let mut services = ServiceDefinitions::default();
         let mut jobs = JobDefinitions::default();
-        for file in self.files()? {
-            let documents = definitions::read(&file)?;
+        for (file, documents) in self.definition_files()? {
             ensure!(
                 !documents.is_empty(),
                 "{} defines no app or job",
                 file.display()
             );
             let mut warnings = Vec::new();
-            for document in documents.into_iter().flat_map(Document::into_elements) {
+            for mut document in documents.into_iter().flat_map(Document::into_elements) {
+                document.embed_config_files()?;
                 if JobDefinitions::is_job(&document) {
                     jobs.add(document, &mut warnings);
                 } else {
@@ -58,59 +58,107 @@ impl FileFlags {
         })
     }
 
-    /// Each once, however often it is named.
-    fn files(&self) -> anyhow::Result<Vec<PathBuf>> {
+    /// Each once, however often it is named. The config files in a folder are no definitions.
+    fn definition_files(&self) -> anyhow::Result<Vec<(PathBuf, Vec<Document>)>> {
         let mut files = Vec::new();
+        let mut folders = Vec::new();
         for path in &self.paths {
             if path.is_dir() {
-                files.extend(files_in(path).with_context(|| path.display().to_string())?);
+                let folder = Folder::list(path).with_context(|| path.display().to_string())?;
+                files.extend(folder.candidates.iter().cloned());
+                folders.push(folder);
             } else {
                 files.push(path.clone());
             }
         }
         let mut canonical_paths = BTreeSet::new();
-        // A missing file is reported when it is read.
-        files.retain(|file| {
-            canonical_paths.insert(file.canonicalize().unwrap_or_else(|_| file.clone()))
+        files.retain(|file| canonical_paths.insert(canonical(file)));
+
+        let mut config_files = BTreeSet::new();
+        let mut results = Vec::new();
+        for file in files {
+            let documents = definitions::parse(&file);
+            let sources = documents
+                .iter()
+                .flatten()
+                .flat_map(Document::config_sources);
+            config_files.extend(
+                sources
+                    .map(|it| canonical(&it))
+                    .filter(|it| *it != canonical(&file)),
+            );
+            results.push((file, documents));
+        }
+        for folder in folders {
+            folder.report_unread(&config_files)?;
+        }
+        results.retain(|(file, _)| {
+            self.paths.contains(file) || !config_files.contains(&canonical(file))
         });
-        Ok(files)
+        results
+            .into_iter()
+            .map(|(file, documents)| Ok((file, documents?)))
+            .collect()
     }
 }
 
-/// The definitions in a folder, by name. Prints what else it has, except for hidden files.
-fn files_in(folder: &Path) -> anyhow::Result<BTreeSet<PathBuf>> {
-    let mut files = BTreeSet::new();
-    let mut skipped = BTreeSet::new();
-    for entry in folder.read_dir()? {
-        let entry = entry?;
-        let name = entry.file_name().to_string_lossy().into_owned();
-        if name.starts_with('.') {
-            continue;
+/// A missing file is reported when it is read.
+fn canonical(path: &Path) -> PathBuf {
+    path.canonicalize().unwrap_or_else(|_| path.to_owned())
+}
+
+/// The entries of a folder that are not hidden.
+struct Folder<'a> {
+    path: &'a Path,
+    /// The files with the extension of a definition.
+    candidates: BTreeSet<PathBuf>,
+    other_names: BTreeSet<String>,
+}
+
+impl<'a> Folder<'a> {
+    fn list(path: &'a Path) -> anyhow::Result<Self> {
+        let mut candidates = BTreeSet::new();
+        let mut other_names = BTreeSet::new();
+        for entry in path.read_dir()? {
+            let entry = entry?;
+            let name = entry.file_name().to_string_lossy().into_owned();
+            if name.starts_with('.') {
+                continue;
+            }
+            let file = entry.path();
+            let extension = file.extension().unwrap_or_default();
+            if file.is_dir() {
+                other_names.insert(name + "/");
+            } else if EXTENSIONS
+                .iter()
+                .any(|it| extension.eq_ignore_ascii_case(it))
+            {
+                candidates.insert(file);
+            } else {
+                other_names.insert(name);
+            }
         }
-        let path = entry.path();
-        let extension = path.extension().unwrap_or_default();
-        if path.is_dir() {
-            skipped.insert(name + "/");
-        } else if EXTENSIONS
-            .iter()
-            .any(|it| extension.eq_ignore_ascii_case(it))
-        {
-            files.insert(path);
-        } else {
-            skipped.insert(name);
-        }
-    }
-    ensure!(
-        !files.is_empty(),
-        "it has no .yaml, .yml or .json file; subfolders are read only if they are named"
-    );
-    if !skipped.is_empty() {
-        let note = format!(
-            "not read in {}: {}",
-            folder.display(),
-            Vec::from_iter(skipped).join(", ")
+        ensure!(
+            !candidates.is_empty(),
+            "it has no .yaml, .yml or .json file; subfolders are read only if they are named"
         );
-        writeln!(io::stderr(), "{}", printable(&note))?;
+        Ok(Self {
+            path,
+            candidates,
+            other_names,
+        })
     }
-    Ok(files)
+
+    fn report_unread(self, config_files: &BTreeSet<PathBuf>) -> io::Result<()> {
+        let mut names = Vec::from_iter(self.other_names);
+        names.retain(|name| {
+            let entry = canonical(&self.path.join(name));
+            !config_files.iter().any(|file| file.starts_with(&entry))
+        });
+        if names.is_empty() {
+            return Ok(());
+        }
+        let note = format!("not read in {}: {}", self.path.display(), names.join(", "));
+        writeln!(io::stderr(), "{}", printable(&note))
+    }
 }

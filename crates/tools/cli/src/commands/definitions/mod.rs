@@ -1,5 +1,6 @@
 //! Definition files of apps and jobs, in JSON or YAML.
 
+mod config_files;
 mod document;
 mod refusal;
 
@@ -16,8 +17,17 @@ pub(crate) use self::refusal::{ApiRefusal, RequestSource, readable_error};
 /// Maximum number of warnings that are printed; the others are counted.
 const WARNINGS_MAX: usize = 50;
 
-/// Reads the documents of a file, or of standard input for `-`.
+/// The documents of [`parse`], with the texts of their config files.
 pub(crate) fn read(file: &Path) -> anyhow::Result<Vec<Document>> {
+    let mut documents = parse(file)?;
+    documents
+        .iter_mut()
+        .try_for_each(Document::embed_config_files)?;
+    Ok(documents)
+}
+
+/// Reads the documents of a file, or of standard input for `-`.
+pub(crate) fn parse(file: &Path) -> anyhow::Result<Vec<Document>> {
     let source = if file == Path::new("-") {
         Path::new("/dev/stdin")
     } else {
