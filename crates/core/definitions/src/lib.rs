@@ -3,4 +3,5 @@
 //! [`syntax`] parses the text, and [`fields`] converts it to the JSON of the API.
 
 pub mod fields;
+pub mod pod;
 pub mod syntax;

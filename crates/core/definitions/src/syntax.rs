@@ -108,7 +108,7 @@ fn yaml(text: &str) -> Result<Vec<Node>, serde_saphyr::Error> {
 }
 
 impl Node {
-    fn from_json(value: Value) -> Self {
+    pub(crate) fn from_json(value: Value) -> Self {
         let member = |(key, value)| Member {
             key,
             line: 0,

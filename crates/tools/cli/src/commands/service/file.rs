@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use anyhow::{bail, ensure};
 use http::Method;
 use regency_definitions::fields::FieldWarning;
+use regency_definitions::pod;
 use regency_definitions::syntax::Node;
 use regency_services::app::schema::{APP, GROUP};
 use serde_json::Value;
@@ -72,6 +73,11 @@ impl ServiceDefinitions {
         {
             document.node = members.remove(0).value;
         }
+        let mut node = document.node.clone();
+        if let Err(error) = pod::translate_all(&mut node, warnings) {
+            bail!("{}: {error}", document.location(error.path.split('.')));
+        }
+        document.node = node;
         if is_group(&document) {
             self.groups.push(document, &GROUP, warnings);
             return Ok(());
@@ -81,11 +87,6 @@ impl ServiceDefinitions {
         }
         self.has_list |= matches!(document.node, Node::List(_));
         for app in document.into_elements() {
-            ensure!(
-                !is_pod(&app),
-                "{}: this is a pod, and its \"containers\" are not supported; define an app for each",
-                app.location(["containers"])
-            );
             self.apps.push(app, &APP, warnings);
         }
         Ok(())
@@ -162,11 +163,6 @@ fn is_group(document: &Document) -> bool {
         .all(|it| GROUP_SETTINGS.contains(&it.key.as_str()));
     document.has_any(&["apps", "groups"])
         || (has_only_settings && document.has_any(&["enforceRole"]))
-}
-
-fn is_pod(document: &Document) -> bool {
-    matches!(document.node.get("containers"), Some(Node::List(_)))
-        && !document.has_any(&["cmd", "args", "container"])
 }
 
 /// A group without an id is not the root group, which would delete all other apps.
@@ -280,7 +276,7 @@ mod tests {
 
     #[test]
     fn a_pod_is_refused_as_one() {
-        let error = parse("id: shop\ncontainers: [{name: web}]").unwrap_err();
+        let error = parse("id: shop\ncontainers: [{name: web, tty: true}]").unwrap_err();
         assert!(
             error.to_string().starts_with("f:2: this is a pod"),
             "{error}"

@@ -1,0 +1,399 @@
+//! Translation of a pod of Marathon into an app: the first container is the main task, and the others are sidecars.
+//!
+//! Each field that an app can express is moved out of the pod, with its line. Any value that is left refuses the pod.
+
+use std::fmt;
+
+use serde_json::{Value, json};
+
+use crate::fields::FieldWarning;
+use crate::syntax::{Member, Node};
+
+/// Paths in a pod, and in an app.
+const POD_FIELDS: [(&str, &str); 14] = [
+    ("id", "id"),
+    ("labels", "labels"),
+    ("user", "user"),
+    ("role", "role"),
+    ("secrets", "secrets"),
+    ("environment", "env"),
+    ("scaling.instances", "instances"),
+    ("scheduling.backoff.backoff", "backoffSeconds"),
+    ("scheduling.backoff.backoffFactor", "backoffFactor"),
+    ("scheduling.backoff.maxLaunchDelay", "maxLaunchDelaySeconds"),
+    ("scheduling.upgrade", "upgradeStrategy"),
+    ("scheduling.killSelection", "killSelection"),
+    ("scheduling.unreachableStrategy", "unreachableStrategy"),
+    (
+        "scheduling.placement.acceptedResourceRoles",
+        "acceptedResourceRoles",
+    ),
+];
+const CHECK_FIELDS: [&str; 5] = [
+    "gracePeriodSeconds",
+    "intervalSeconds",
+    "maxConsecutiveFailures",
+    "timeoutSeconds",
+    "delaySeconds",
+];
+
+/// A field of a pod that an app cannot express.
+#[derive(Debug, PartialEq, Eq)]
+pub struct PodError {
+    /// Keys and indexes from the root of the document, with dots between them.
+    pub path: String,
+}
+
+impl std::error::Error for PodError {}
+
+impl fmt::Display for PodError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "this is a pod, and its '{}' cannot be translated; write it as an app with sidecars",
+            self.path
+        )
+    }
+}
+
+impl PodError {
+    fn below(self, parent: impl fmt::Display) -> Self {
+        Self {
+            path: format!("{parent}.{}", self.path),
+        }
+    }
+}
+
+/// Replaces the pods in a document, and those of its groups, by apps.
+///
+/// # Errors
+/// The first field that cannot be translated.
+pub fn translate_all(node: &mut Node, warnings: &mut Vec<FieldWarning>) -> Result<(), PodError> {
+    if let Node::List(items) = node {
+        for (index, item) in items.iter_mut().enumerate() {
+            translate_all(item, warnings).map_err(|error| error.below(index))?;
+        }
+    } else if matches!(node.get("containers"), Some(Node::List(_)))
+        && ["cmd", "args", "container"]
+            .iter()
+            .all(|key| node.get(key).is_none())
+    {
+        warnings.push(FieldWarning {
+            line: node.line_of(["containers"].into_iter()).unwrap_or(0),
+            text: "this pod becomes an app, with its further containers as sidecars; they share one sandbox, and an instance ends with any of them".to_owned(),
+            is_unknown_field: false,
+        });
+        *node = translate(node)?;
+    } else {
+        for key in ["groups", "pods"] {
+            if let Some(members) = descendant(node, key) {
+                translate_all(members, warnings).map_err(|error| error.below(key))?;
+            }
+        }
+        let pods = elements(node, "pods").to_vec();
+        if !pods.is_empty() && matches!(node.get("apps"), None | Some(Node::List(_))) {
+            let apps = [elements(node, "apps").to_vec(), pods].concat();
+            take(node, "pods");
+            set(node, "apps", Node::List(apps), 0);
+        }
+    }
+    Ok(())
+}
+
+fn translate(pod: &mut Node) -> Result<Node, PodError> {
+    let mut app = Node::Object(Vec::new());
+    transfer(pod, &mut app, &POD_FIELDS);
+    take(pod, "version");
+    take(pod, "executorResources");
+    take_default(pod, "scaling.kind", &json!("fixed"));
+    take_default(pod, "networks.0.mode", &json!("host"));
+    let constraints = elements(pod, "scheduling.placement.constraints")
+        .iter_mut()
+        .map(|constraint| {
+            let words = ["fieldName", "operator", "value"].map(|key| take(constraint, key));
+            Node::List(words.into_iter().flatten().map(|it| it.value).collect())
+        });
+    set(
+        &mut app,
+        "constraints",
+        Node::List(constraints.collect()),
+        0,
+    );
+
+    let containers = elements(pod, "containers");
+    let ports = ports(containers);
+    let exports = exports(&ports);
+    let Some((main, others)) = containers.split_first_mut() else {
+        return Err(PodError {
+            path: "containers".to_owned(),
+        });
+    };
+    // Sidecars would inherit the image and the variables of the main task.
+    if others.iter().all(|it| it.get("image").is_some()) {
+        transfer(main, &mut app, &[("image.id", "container.docker.image")]);
+    }
+    if others.is_empty() && app.get("env").is_none() {
+        transfer(main, &mut app, &[("environment", "env")]);
+    }
+    if app.get("container").is_some() {
+        set(
+            &mut app,
+            "container.type",
+            Node::from_json(json!("MESOS")),
+            0,
+        );
+    }
+    transfer(
+        main,
+        &mut app,
+        &[("resources.disk", "disk"), ("resources.gpus", "gpus")],
+    );
+    if let Some(check) = descendant(main, "healthCheck").and_then(|it| health_check(it, &ports)) {
+        set(&mut app, "healthChecks", Node::List(vec![check]), 0);
+    }
+    transfer_process(main, &mut app, &exports);
+    take(main, "name");
+    let sidecars = others.iter_mut().map(|container| {
+        let mut sidecar = Node::Object(Vec::new());
+        transfer(
+            container,
+            &mut sidecar,
+            &[("image.id", "image"), ("environment", "env")],
+        );
+        transfer_process(container, &mut sidecar, &exports);
+        transfer(container, &mut sidecar, &[("name", "name")]);
+        sidecar
+    });
+    set(&mut app, "sidecars", Node::List(sidecars.collect()), 0);
+    set(&mut app, "portDefinitions", Node::List(ports), 0);
+    match first_value(pod) {
+        Some(path) => Err(PodError {
+            path: path.trim_end_matches('.').to_owned(),
+        }),
+        None => Ok(app),
+    }
+}
+
+fn ports(containers: &mut [Node]) -> Vec<Node> {
+    let mut ports = Vec::new();
+    for endpoint in containers
+        .iter_mut()
+        .flat_map(|it| elements(it, "endpoints"))
+    {
+        let mut port = Node::Object(Vec::new());
+        transfer(
+            endpoint,
+            &mut port,
+            &[("name", "name"), ("labels", "labels")],
+        );
+        if let [protocol] = elements(endpoint, "protocol") {
+            set(&mut port, "protocol", protocol.clone(), 0);
+            take(endpoint, "protocol");
+        }
+        take_default(endpoint, "hostPort", &json!(0));
+        ports.push(port);
+    }
+    ports
+}
+
+/// Shell commands that set the variables by which the containers of a pod know its ports.
+fn exports(ports: &[Node]) -> String {
+    let commands = ports.iter().enumerate().filter_map(|(index, port)| {
+        let Node::Scalar(Value::String(name), _) = port.get("name")? else {
+            return None;
+        };
+        let name = name
+            .to_uppercase()
+            .replace(|it: char| !it.is_ascii_alphanumeric(), "_");
+        Some(format!(
+            "export ENDPOINT_{name}=$PORT{index} EP_HOST_{name}=$PORT{index}; "
+        ))
+    });
+    commands.collect()
+}
+
+fn transfer_process(container: &mut Node, target: &mut Node, exports: &str) {
+    if let Some(Node::Scalar(Value::String(command), _)) =
+        descendant(container, "exec.command.shell")
+    {
+        command.insert_str(0, exports);
+    } else if !exports.is_empty() {
+        // Only a shell can set those variables, so the field is left to refuse the pod.
+        *container = Node::from_json(json!({"exec": "no shell"}));
+    }
+    let fields = [
+        ("exec.command.shell", "cmd"),
+        ("exec.command.argv", "args"),
+        ("resources.cpus", "cpus"),
+        ("resources.mem", "mem"),
+    ];
+    transfer(container, target, &fields);
+    if let Some(name) = container.get("name") {
+        set(target, "env.MARATHON_CONTAINER_ID", name.clone(), 0);
+    }
+    take_default(container, "image.kind", &json!("DOCKER"));
+    take_default(container, "image.forcePull", &json!(false));
+    take_default(container, "resources.disk", &json!(0));
+    take_default(container, "resources.gpus", &json!(0));
+}
+
+fn health_check(source: &mut Node, ports: &[Node]) -> Option<Node> {
+    let kind = ["http", "tcp"]
+        .into_iter()
+        .find(|it| source.get(it).is_some())?;
+    let endpoint = source.get(kind)?.get("endpoint")?;
+    let index = ports
+        .iter()
+        .position(|it| it.get("name") == Some(endpoint))?;
+    let protocol = format!("MESOS_{}", kind.to_uppercase());
+    let mut check = Node::from_json(json!({"protocol": protocol, "portIndex": index}));
+    take(source, &format!("{kind}.endpoint"));
+    take_default(source, "http.scheme", &json!("HTTP"));
+    transfer(source, &mut check, &[("http.path", "path")]);
+    transfer(source, &mut check, &CHECK_FIELDS.map(|it| (it, it)));
+    Some(check)
+}
+
+fn descendant<'a>(node: &'a mut Node, path: &str) -> Option<&'a mut Node> {
+    path.split_terminator('.')
+        .try_fold(node, |parent, key| match parent {
+            Node::Object(fields) => fields
+                .iter_mut()
+                .find(|it| it.key == key)
+                .map(|it| &mut it.value),
+            Node::List(items) => items.get_mut(key.parse::<usize>().ok()?),
+            Node::Scalar(..) => None,
+        })
+}
+
+fn elements<'a>(node: &'a mut Node, path: &str) -> &'a mut [Node] {
+    match descendant(node, path) {
+        Some(Node::List(items)) => items,
+        _ => &mut [],
+    }
+}
+
+fn take(node: &mut Node, path: &str) -> Option<Member> {
+    let (parent, key) = path.rsplit_once('.').unwrap_or(("", path));
+    let Node::Object(fields) = descendant(node, parent)? else {
+        return None;
+    };
+    let index = fields.iter().position(|it| it.key == key)?;
+    Some(fields.remove(index))
+}
+
+fn take_default(node: &mut Node, path: &str, default: &Value) {
+    if let Some(Node::Scalar(value, _)) = descendant(node, path)
+        && (*value == *default || (value.is_number() && value.as_f64() == default.as_f64()))
+    {
+        take(node, path);
+    }
+}
+
+/// A parent of the wrong type stays, for the masters to refuse.
+fn set(node: &mut Node, path: &str, value: Node, line: u64) {
+    if path.is_empty() {
+        *node = value;
+    } else if let Node::Object(fields) = node {
+        let (key, rest) = path.split_once('.').unwrap_or((path, ""));
+        let index = fields
+            .iter()
+            .position(|it| it.key == key)
+            .unwrap_or(fields.len());
+        if index == fields.len() {
+            fields.push(Member {
+                key: key.to_owned(),
+                line,
+                value: Node::Object(Vec::new()),
+            });
+        }
+        set(&mut fields[index].value, rest, value, line);
+    }
+}
+
+fn transfer(source: &mut Node, target: &mut Node, paths: &[(&str, &str)]) {
+    for (from, to) in paths {
+        if let Some(field) = take(source, from) {
+            set(target, to, field.value, field.line);
+        }
+    }
+}
+
+/// Its path, with a dot after each part.
+fn first_value(node: &Node) -> Option<String> {
+    match node {
+        Node::Scalar(value, _) => (!value.is_null()).then(String::new),
+        Node::List(items) => items
+            .iter()
+            .enumerate()
+            .find_map(|(index, it)| Some(format!("{index}.{}", first_value(it)?))),
+        Node::Object(fields) => fields
+            .iter()
+            .find_map(|it| Some(format!("{}.{}", it.key, first_value(&it.value)?))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use regency_services::{PathId, app};
+
+    use super::*;
+    use crate::{fields, syntax};
+
+    const GROUP: &str = "
+pods:
+- id: shop
+  scaling: {kind: fixed, instances: 2}
+  networks: [{mode: host}]
+  containers:
+  - name: web
+    exec: {command: {shell: ./web}}
+    endpoints: [{name: http, hostPort: 0, protocol: [tcp]}]
+    healthCheck: {http: {endpoint: http, path: /}}
+  - {name: helper, resources: {cpus: 0.5, mem: 64, disk: 0}, exec: {command: {shell: ./help}}}
+";
+
+    fn translated(text: &str) -> Result<Value, PodError> {
+        let mut node = syntax::parse(text).unwrap().remove(0);
+        let mut warnings = Vec::new();
+        translate_all(&mut node, &mut warnings)?;
+        let group = fields::convert(&node, &app::schema::GROUP, "", &mut warnings);
+        assert_eq!(warnings.len(), 1, "{warnings:?}");
+        Ok(group["apps"][0].clone())
+    }
+
+    #[test]
+    fn a_pod_becomes_a_valid_app_whose_members_know_its_endpoints() {
+        let body = translated(GROUP).unwrap();
+        assert_eq!(
+            body["sidecars"][0]["cmd"],
+            "export ENDPOINT_HTTP=$PORT0 EP_HOST_HTTP=$PORT0; ./help"
+        );
+        assert_eq!(body["healthChecks"][0]["protocol"], "MESOS_HTTP");
+        let defaults = app::Defaults {
+            role: "*",
+            network: None,
+        };
+        let app = app::with_defaults(&PathId::new("shop").unwrap(), &body, defaults).unwrap();
+        assert_eq!(app.instances, 2);
+        assert_eq!(app.instance_amounts(), [1.5, 192.0, 0.0, 0.0]);
+    }
+
+    #[test]
+    fn the_field_that_cannot_be_translated_is_named() {
+        for (from, to, path) in [
+            ("mode: host", "mode: container", "networks.0.mode"),
+            (
+                "hostPort: 0",
+                "hostPort: 80",
+                "containers.0.endpoints.0.hostPort",
+            ),
+            ("name: web", "image: {id: web}", "containers.0.image.id"),
+            ("shell: ./help", "argv: [help]", "containers.1.exec"),
+            ("disk: 0", "disk: 5", "containers.1.resources.disk"),
+        ] {
+            let error = translated(&GROUP.replace(from, to)).unwrap_err();
+            assert_eq!(error.path, format!("pods.0.{path}"));
+        }
+    }
+}
