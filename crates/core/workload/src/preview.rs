@@ -12,6 +12,10 @@ use crate::Error;
 /// The size of the changed fields in one plan, after which no further definitions are compared.
 const FIELDS_BYTES_MAX: usize = 4 << 20;
 
+/// Most lines of a [`text_diff`], and characters of each.
+const DIFF_LINES_MAX: usize = 20;
+const DIFF_WIDTH_MAX: usize = 200;
+
 /// The size of the changed fields that one plan lists. A small request can replace many large definitions.
 #[derive(Debug, Default)]
 pub struct FieldBudget {
@@ -69,6 +73,25 @@ pub fn author_change(before: Option<&str>, after: Option<&str>) -> Option<FieldC
 #[must_use]
 pub fn field_changes(before: &Value, after: &Value) -> Vec<FieldChange> {
     fn compare(path: &str, before: &Value, after: &Value, all: &mut Vec<FieldChange>) {
+        if matches!(path, ".files" | ".run.files") {
+            let n_earlier = all.len();
+            let files = [before, after]
+                .into_iter()
+                .filter_map(Value::as_array)
+                .flatten();
+            for name in BTreeSet::from_iter(files.filter_map(|it| it["path"].as_str())) {
+                compare(
+                    &format!("{path}[{name}]"),
+                    &file_fields(before, name),
+                    &file_fields(after, name),
+                    all,
+                );
+            }
+            // Otherwise only their order can differ.
+            if all.len() > n_earlier {
+                return;
+            }
+        }
         match (before, after) {
             (Value::Object(old), Value::Object(new)) => {
                 for key in old.keys().chain(new.keys()).collect::<BTreeSet<_>>() {
@@ -94,6 +117,66 @@ pub fn field_changes(before: &Value, after: &Value) -> Vec<FieldChange> {
     all
 }
 
+/// The fields of a config file beside its path; none if the list lacks it.
+fn file_fields(files: &Value, path: &str) -> Value {
+    let file = files
+        .as_array()
+        .into_iter()
+        .flatten()
+        .find(|it| it["path"] == path);
+    let mut fields = file.and_then(Value::as_object).cloned().unwrap_or_default();
+    fields.remove("path");
+    Value::Object(fields)
+}
+
+/// For the text of a config file, the first lines that are removed and added, with their numbers.
+#[must_use]
+pub fn text_diff(change: &FieldChange) -> Option<Vec<String>> {
+    fn lines(text: &Value) -> Vec<(&str, usize)> {
+        text.as_str()
+            .unwrap_or_default()
+            .split_inclusive('\n')
+            .zip(1..)
+            .collect()
+    }
+    if !(change.path.trim_start_matches("run.").starts_with("files[")
+        && change.path.ends_with("].text"))
+    {
+        return None;
+    }
+    let old_lines = lines(&change.before);
+    let new_lines = lines(&change.after);
+    let mut old = old_lines.as_slice();
+    let mut new = new_lines.as_slice();
+    let mut diff = Vec::new();
+    while diff.len() <= DIFF_LINES_MAX && !(old.is_empty() && new.is_empty()) {
+        // The nearest line that both have.
+        let mut offsets =
+            (0..10 * DIFF_LINES_MAX).flat_map(|sum| (0..=sum).map(move |n| (n, sum - n)));
+        let common = offsets.find(|(left, right)| {
+            old.get(*left)
+                .zip(new.get(*right))
+                .is_some_and(|(a, b)| a.0 == b.0)
+        });
+        let (n_removed, n_added) = common.unwrap_or((old.len(), new.len()));
+        for (sign, part) in [('-', &old[..n_removed]), ('+', &new[..n_added])] {
+            diff.extend(part.iter().take(DIFF_LINES_MAX + 1).map(|(line, number)| {
+                format!(
+                    "{sign}{number:>4} {:.DIFF_WIDTH_MAX$}",
+                    line.trim_end_matches('\n').replace('\t', "    ")
+                )
+            }));
+        }
+        old = old.get(n_removed + 1..).unwrap_or_default();
+        new = new.get(n_added + 1..).unwrap_or_default();
+    }
+    if diff.len() > DIFF_LINES_MAX {
+        diff.truncate(DIFF_LINES_MAX);
+        diff.push("and more".to_owned());
+    }
+    Some(diff)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -104,5 +187,18 @@ mod tests {
         let large = json!({"cmd": "x".repeat(FIELDS_BYTES_MAX)});
         assert_eq!(budget.compare(&large, &json!({}))[0].path, "cmd");
         assert_eq!(budget.compare(&large, &json!({}))[0].path, "(fields)");
+    }
+
+    #[test]
+    fn files_are_compared_by_path_and_line() {
+        let before = json!({"files": [{"path": "b", "text": "1\n2\n3\n4\n"}]});
+        let after = json!({"files": [{"path": "a", "text": "x\n".repeat(50)}, {"path": "b", "text": "0\n1\n2\nc\n4\n"}]});
+        let changes = field_changes(&before, &after);
+        assert_eq!(text_diff(&changes[0]).unwrap()[DIFF_LINES_MAX], "and more");
+        assert_eq!(changes[1].path, "files[b].text");
+        assert_eq!(
+            text_diff(&changes[1]).unwrap(),
+            ["+   1 0", "-   3 3", "+   4 c"]
+        );
     }
 }

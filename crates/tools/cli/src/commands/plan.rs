@@ -3,6 +3,7 @@
 use anyhow::ensure;
 use regency_api::plan::{ChangePlan, FieldChange, VersionList};
 use regency_telemetry::printable;
+use regency_workload::preview::text_diff;
 use serde_json::{Value, json};
 
 use super::QueryFlags;
@@ -49,7 +50,9 @@ fn describe(plan: &ChangePlan) -> String {
         .warnings
         .iter()
         .map(|it| format!("warning: {}", printable(it)));
-    let remarks: String = volume_effects(plan)
+    let gates = plan.gates.iter().map(|it| printable(it).into_owned());
+    let remarks: String = gates
+        .chain(volume_effects(plan))
         .chain(warnings)
         .map(|it| format!("\n  {it}"))
         .collect();
@@ -77,12 +80,24 @@ pub(super) fn volume_effects(plan: &ChangePlan) -> impl Iterator<Item = String> 
 }
 
 fn fields(changes: &[FieldChange]) -> String {
-    let line = |it: &FieldChange| match (printable(&it.path), &it.before, &it.after) {
-        (path, Value::Null, after) => format!("\n  + {path}: {after}"),
-        (path, before, Value::Null) => format!("\n  - {path}: {before}"),
-        (path, before, after) => format!("\n  ~ {path}: {before} -> {after}"),
+    changes.iter().map(field).collect()
+}
+
+fn field(change: &FieldChange) -> String {
+    let path = printable(&change.path);
+    let (sign, values) = match (&change.before, &change.after) {
+        (Value::Null, after) => ('+', after.to_string()),
+        (before, Value::Null) => ('-', before.to_string()),
+        (before, after) => ('~', format!("{before} -> {after}")),
     };
-    changes.iter().map(line).collect()
+    let Some(diff) = text_diff(change) else {
+        return format!("\n  {sign} {path}: {values}");
+    };
+    let lines: String = diff
+        .iter()
+        .map(|it| format!("\n    {}", printable(it)))
+        .collect();
+    format!("\n  {sign} {path}:{lines}")
 }
 
 pub(super) fn history(list: &VersionList) -> String {

@@ -11,6 +11,7 @@ use http::Method;
 use regency_api::jobs::{JobList, JobStatus};
 use regency_api::routes;
 use regency_operator::OperatorClient;
+use regency_workload::before_deploy;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -77,7 +78,11 @@ impl ExportFlags {
         self.add_group(root, is_unreserved("service_role"), &mut definitions)?;
 
         let list: JobList = request::send(client, Method::GET, routes::JOBS, None).await?;
-        for job in list.jobs.iter().filter(|job| self.selects(&job.id)) {
+        for job in list
+            .jobs
+            .iter()
+            .filter(|job| self.selects(&job.id) && !before_deploy::is_job(&job.id))
+        {
             let path = request::below(routes::JOBS, &job.id)?;
             let status: JobStatus = request::send(client, Method::GET, &path, None).await?;
             definitions.push(short_form::job(

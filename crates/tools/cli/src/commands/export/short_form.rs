@@ -36,9 +36,16 @@ pub(super) fn app(mut status: Value, may_omit_role: bool) -> serde_json::Result<
         role: default_role(may_omit_role),
         network: None,
     };
+    let mut short = status.clone();
+    if status["everyAgent"] == true
+        && let Some(fields) = short.as_object_mut()
+    {
+        // It is the number of agents, and is refused in a definition.
+        fields.remove("instances");
+        status["instances"] = json!(app::App::default().instances);
+    }
     let is_same =
         |body: &Value| app::with_defaults(&id, body, defaults).is_ok_and(|it| json!(it) == status);
-    let mut short = status.clone();
     remove_defaults(&mut short, "", &app::schema::APP, &is_same);
     Ok(short)
 }
@@ -134,5 +141,13 @@ mod tests {
         let mut later = stored(&json!({"cmd": "true"}));
         later["upgradeStrategy"]["pauseSeconds"] = json!(5);
         assert_eq!(app(later.clone(), true).unwrap(), later);
+    }
+
+    #[test]
+    fn an_app_on_every_agent_has_no_count() {
+        let body = json!({"id": "/web", "cmd": "true", "everyAgent": true, "beforeDeploy": {"cmd": "true"}});
+        let mut status = stored(&body);
+        status["instances"] = json!(7);
+        assert_eq!(app(status, true).unwrap(), body);
     }
 }

@@ -9,9 +9,10 @@ use serde::{Serialize, Serializer};
 use serde_json::{Value, json};
 
 /// The other fields follow in alphabetical order.
-const LEADING_FIELDS: [&str; 10] = [
+const LEADING_FIELDS: [&str; 11] = [
     "id",
     "name",
+    "path",
     "description",
     "cmd",
     "args",
@@ -35,8 +36,13 @@ pub(super) fn document(definition: &Value) -> anyhow::Result<String> {
     let expected = json!(ordered);
     let mut styles = styles.into_iter();
     styles
-        .find(|text| printable_lines(text) == *text && reads_as(text, &expected))
+        .find(|text| is_printable(text) && reads_as(text, &expected))
         .with_context(|| format!("cannot write {} as YAML; use --json", definition["id"]))
+}
+
+/// Tabs are harmless, and common in config files.
+fn is_printable(text: &str) -> bool {
+    text.split('\t').all(|part| printable_lines(part) == part)
 }
 
 /// JSON with the escapes of YAML (1.2.2, 5.7) for all but printable ASCII.
@@ -135,7 +141,7 @@ mod tests {
             for text in parts.map(|second| format!("{first}{second}")) {
                 let app = json!({"id": text, "labels": {&text: text}});
                 let written = document(&app).unwrap();
-                assert_eq!(printable_lines(&written), written);
+                assert!(is_printable(&written), "{written:?}");
                 let documents = syntax::parse(&format!("{written}---\nid: next")).unwrap();
                 assert_eq!(
                     convert(&documents[0], &Kind::Any, "", &mut Vec::new()),
