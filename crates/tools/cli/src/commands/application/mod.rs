@@ -65,7 +65,7 @@ pub(crate) fn apply(flags: &ApplyFlags) -> anyhow::Result<ExitCode> {
 
         let mut deployments = Vec::new();
         deploy::await_all(&started, &flags.deploy, "deployed", |deployment| {
-            deployments.push(json!(deployment));
+            deployments.push(deployment);
             Ok(())
         })
         .await?;

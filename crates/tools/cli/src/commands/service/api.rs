@@ -2,7 +2,7 @@
 //!
 //! Masters answer a repeated write as they answered the first, so every request may be retried.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, anyhow, bail};
 use http::Method;
@@ -17,6 +17,7 @@ use regency_services::view::bodies::{
     AppCondition, AppTask, DeploymentAction, DeploymentId, DeploymentResult, DeploymentStatus,
     DeploymentStep, TaskFailure,
 };
+use regency_state::{FEATURE_LEVEL_APPLICATIONS, FEATURE_LEVEL_DISCOVERY};
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::Value;
@@ -39,8 +40,8 @@ pub(crate) struct DeploymentRequest {
     pub(super) if_version: Option<u32>,
     /// Whether its purpose is to end a deployment in progress, so that it needs no `--force`.
     pub(super) replaces_deployment: bool,
-    /// Whether an app sets one of the [`KEPT_FIELDS`].
-    has_kept_fields: bool,
+    /// The [`KEPT_FIELDS`] that its apps set.
+    kept_fields: BTreeSet<&'static str>,
 }
 
 impl DeploymentRequest {
@@ -52,7 +53,7 @@ impl DeploymentRequest {
             source: None,
             if_version: None,
             replaces_deployment: false,
-            has_kept_fields: false,
+            kept_fields: BTreeSet::new(),
         }
     }
 
@@ -70,10 +71,15 @@ impl DeploymentRequest {
                         .filter(|(key, _)| ["apps", "groups"].contains(&key.as_str()));
                     pending.extend(members.map(|(key, list)| (list, key == "groups")));
                 }
-                // The output of `/v2/apps` hides them.
-                (Value::Object(app), false) if !app.contains_key("versionInfo") => {
+                (Value::Object(app), false) => {
+                    // The output of `/v2/apps` hides them.
+                    let is_whole = !app.contains_key("versionInfo");
                     for field in KEPT_FIELDS {
-                        self.has_kept_fields |= !app.entry(field).or_insert(Value::Null).is_null();
+                        if app.get(field).is_some_and(is_set) {
+                            self.kept_fields.insert(field);
+                        } else if is_whole {
+                            app.entry(field).or_insert(Value::Null);
+                        }
                     }
                 }
                 _ => {}
@@ -115,6 +121,18 @@ impl DeploymentRequest {
     }
 }
 
+fn is_set(field: &Value) -> bool {
+    !matches!(field, Value::Null | Value::Bool(false))
+        && !field.as_array().is_some_and(Vec::is_empty)
+}
+
+fn feature_level(kept_field: &str) -> u32 {
+    match kept_field {
+        "upstreams" | "shutdownDelaySeconds" => FEATURE_LEVEL_DISCOVERY,
+        _ => FEATURE_LEVEL_APPLICATIONS,
+    }
+}
+
 /// Whether an app has this id, or lies in a group that has it.
 pub(crate) fn is_within(app: &str, id: &str) -> bool {
     let mut parts = app.split('/').filter(|part| !part.is_empty());
@@ -132,6 +150,11 @@ pub(super) struct App {
     pub(super) instances: usize,
     #[serde(default)]
     pub(super) labels: BTreeMap<String, String>,
+    pub(super) canary: Option<CanaryPolicy>,
+    #[serde(default)]
+    pub(super) every_agent: bool,
+    #[serde(default)]
+    pub(super) tasks_staged: u32,
     pub(super) tasks_running: u32,
     pub(super) tasks_healthy: u32,
     #[serde(default)]
@@ -146,6 +169,12 @@ pub(super) struct App {
     /// Empty from masters of earlier releases.
     #[serde(default)]
     pub(super) condition: AppCondition<'static>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct CanaryPolicy {
+    pub(super) promote_after_seconds: Option<u32>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -254,18 +283,6 @@ impl MarathonClient {
         {
             bail!("the leader does not know --if-version; upgrade the masters");
         }
-        if change.has_kept_fields
-            && self
-                .send(change, "force=true&dryRun=true&warnings=true")
-                .await?
-                .get("warnings")
-                .is_none()
-        {
-            bail!(
-                "the leader would ignore {}; upgrade the masters",
-                KEPT_FIELDS.join(" and ")
-            );
-        }
         let parameters = format!(
             "{}&warnings={}",
             change.force_parameter(force),
@@ -334,7 +351,35 @@ impl MarathonClient {
         self.send(&change, "wipe=true").await.map(drop)
     }
 
+    /// An earlier master ignores the fields that it does not know, and any master may be the next leader.
+    async fn check_kept_fields(&self, change: &DeploymentRequest) -> anyhow::Result<()> {
+        let Some(field) = change.kept_fields.iter().max_by_key(|it| feature_level(it)) else {
+            return Ok(());
+        };
+        let needed = feature_level(field);
+        let level = self.0.status().await?.body.feature_level;
+        if level < needed {
+            bail!(
+                "'{field}' needs feature level {needed}, and the cluster has {level}; upgrade the masters"
+            );
+        }
+        Ok(())
+    }
+
+    /// Ends the canary of the version that was read.
+    pub(super) async fn promote(&self, app: &App, force: bool) -> anyhow::Result<()> {
+        let mut path = format!("/regency/promote{}?force={force}", app.id);
+        path.extend(
+            app.condition
+                .version_number
+                .map(|it| format!("&ifVersion={it}")),
+        );
+        request::send::<IgnoredAny>(&self.0, Method::POST, &path, None).await?;
+        Ok(())
+    }
+
     async fn send(&self, change: &DeploymentRequest, parameters: &str) -> anyhow::Result<Value> {
+        self.check_kept_fields(change).await?;
         let is_partial = change.method == Method::PATCH;
         let mut path = format!("{}?partialUpdate={is_partial}&{parameters}", change.path);
         path.extend(change.if_version.map(|it| format!("&ifVersion={it}")));
@@ -442,10 +487,17 @@ impl MarathonClient {
     /// The reason why each app in the launch queue waits, by app id.
     pub(super) async fn wait_reasons(&self) -> anyhow::Result<BTreeMap<String, String>> {
         let queue: Vec<QueuedApp> = self.get("/v2/queue", "/queue").await?;
-        let reasons = queue
-            .into_iter()
-            .filter_map(|it| Some((it.app.id, it.processed_offers_summary.reason?)));
-        Ok(reasons.collect())
+        let mut reasons = BTreeMap::<String, String>::new();
+        // The old version of an app has an item of its own.
+        for item in queue {
+            if let Some(reason) = item.processed_offers_summary.reason {
+                reasons
+                    .entry(item.app.id)
+                    .and_modify(|first| *first = format!("{first}; {reason}"))
+                    .or_insert(reason);
+            }
+        }
+        Ok(reasons)
     }
 }
 
@@ -453,4 +505,21 @@ impl MarathonClient {
 fn locking_deployment(failure: &CallError) -> Option<String> {
     let body: ApiRefusal = serde_json::from_str(&failure.to_string()).ok()?;
     body.deployments.first().map(|it| it.id.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_a_whole_definition_loses_the_kept_fields_that_it_lacks() {
+        let apps = json!([{"init": []}, {"versionInfo": {}, "canary": {}}]);
+        let mut request = DeploymentRequest::new(Method::PUT, "/v2/apps".to_owned(), apps.clone());
+        request.replace_kept_fields();
+        assert_eq!(request.body[0].get("files"), Some(&Value::Null));
+        assert_eq!(request.body[1], apps[1]);
+        assert_eq!(request.kept_fields, BTreeSet::from(["canary"]));
+    }
 }

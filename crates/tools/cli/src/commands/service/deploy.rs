@@ -1,5 +1,6 @@
 //! Deployments of `regency service`: starting them, waiting for their end, and undoing them.
 
+use std::collections::BTreeSet;
 use std::io::Write as _;
 use std::time::Duration;
 
@@ -11,6 +12,7 @@ use regency_telemetry::printable;
 use serde_json::{Value, json};
 
 use super::api::{DeploymentRequest, MarathonClient, app_path};
+use super::gate::BeforeDeployFailure;
 use super::progress::{self, FailingVersion};
 use crate::commands::QueryFlags;
 use crate::commands::execute::print;
@@ -40,7 +42,7 @@ pub(crate) struct DeployFlags {
 pub(super) async fn rollback(
     api: &MarathonClient,
     app: &str,
-    to: Option<String>,
+    mut to: Option<String>,
 ) -> anyhow::Result<DeploymentRequest> {
     // Not from the app, which is gone while its removal is in progress.
     let id = format!("/{}", app.trim_matches('/'));
@@ -51,6 +53,23 @@ pub(super) async fn rollback(
         .find(|it| it.affected_apps.contains(&id.as_str().into()));
     let is_guess = to.is_none() && running.is_none();
     let replaces_deployment = to.is_none() && running.is_some();
+    if let Some(running) = running.as_ref().filter(|_| replaces_deployment)
+        && !running
+            .steps
+            .iter()
+            .flat_map(|it| &it.actions)
+            .any(|it| it.app == id && it.is_stop())
+    {
+        // At a gate only this app returns, and the rest of its deployment goes on.
+        let condition = api.app(app).await?.condition;
+        if condition.gate.is_some() {
+            to = condition.rollback_version.map(String::from);
+            ensure!(
+                to.is_some(),
+                "{app} has no earlier version; apply it again, or remove it"
+            );
+        }
+    }
     let version = match (to, running) {
         (Some(version), _) => version,
         (None, Some(running)) => {
@@ -127,10 +146,40 @@ pub(super) async fn deploy(
     outcome: &str,
 ) -> anyhow::Result<()> {
     let started = start_all(changes, flags).await?;
-    await_all(&started, flags, outcome, |deployment| {
-        print(serde_json::to_string(deployment)?)
-    })
-    .await
+    await_all(&started, flags, outcome, print).await
+}
+
+/// Ends the canary of an app, and waits for the rest of its deployment.
+pub(super) async fn promote(id: &str, flags: &DeployFlags) -> anyhow::Result<()> {
+    let api = MarathonClient::connect(&flags.common.masters).await?;
+    let app = api.app(id).await?;
+    ensure!(
+        app.condition.gate.is_some(),
+        "{} is not promoted: no upgrade of it is at a canary",
+        app.id
+    );
+    api.promote(&app, flags.force).await?;
+    let Some(deployment) = app.deployments.first() else {
+        return print(match flags.common.json {
+            true => json!({"version": app.version}).to_string(),
+            false => format!(
+                "promoted; its deployment was canceled, so see 'regency service status {}'",
+                app.id
+            ),
+        });
+    };
+    let result = DeploymentResult {
+        deployment_id: deployment.id.clone(),
+        version: app.version,
+        warnings: None,
+    };
+    // It is not sent, and only selects the deployments to wait for.
+    let scope = DeploymentRequest::new(Method::GET, app_path(id), Value::Null);
+    let started = StartedDeployments {
+        api,
+        started: vec![(&scope, result)],
+    };
+    await_all(&started, flags, "deployed", print).await
 }
 
 /// Deployments with the requests that started them.
@@ -170,10 +219,11 @@ pub(crate) async fn await_all(
     StartedDeployments { api, started }: &StartedDeployments<'_>,
     flags: &DeployFlags,
     outcome: &str,
-    mut report: impl FnMut(&DeploymentResult<'_>) -> anyhow::Result<()>,
+    mut report: impl FnMut(Value) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
     let deadline = tokio::time::Instant::now().checked_add(flags.timeout);
     for (change, begun) in started {
+        let mut paused = BTreeSet::new();
         if !flags.detach {
             let left = deadline.map_or(flags.timeout, |it| {
                 it.duration_since(tokio::time::Instant::now())
@@ -189,8 +239,16 @@ pub(crate) async fn await_all(
             {
                 logs::show_end_of_stderr(&flags.common.masters, task).await?;
             }
-            followed?;
+            if let Some(failure) = followed
+                .as_ref()
+                .err()
+                .and_then(|it| it.downcast_ref::<BeforeDeployFailure>())
+            {
+                failure.show_stderr(api, &flags.common.masters).await?;
+            }
+            paused = followed?;
             if outcome == "deployed"
+                && paused.is_empty()
                 && let Some(remark) = api.remark(&begun.deployment_id).await
             {
                 writeln!(std::io::stderr(), "{remark}")?;
@@ -205,7 +263,12 @@ pub(crate) async fn await_all(
             .map(|it| format!(", version {it}"))
             .unwrap_or_default();
         match (flags.common.json, flags.detach) {
-            (true, _) => report(begun),
+            (true, _) => {
+let mut result = json!(begun);
+if !paused.is_empty() { result["paused"] = json!(paused); }
+report(result)
+}
+(false, _) if !paused.is_empty() => paused.iter().try_for_each(|app| print(format!("paused at the canary of {app}, not deployed; run 'regency service promote {app}' or 'regency service rollback {app}'"))),
             (false, true) => print(format!("deployment {id} started{version}")),
             (false, false) => print(format!("{outcome}{version}")),
         }?;

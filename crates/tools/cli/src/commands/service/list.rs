@@ -1,5 +1,6 @@
 //! The `regency service list` command: one row per app, with instance counts, version and status.
 
+use regency_services::view::bodies::RolloutGate;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 
@@ -22,6 +23,9 @@ pub(super) async fn show(common: &QueryFlags) -> anyhow::Result<()> {
             _ if app.condition.status == "held" => {
                 app.condition.obstacle.clone().unwrap_or_default()
             }
+            _ if app.condition.gate == Some(RolloutGate::BeforeDeployFailed) => {
+                "failing: beforeDeploy failed".to_owned()
+            }
             _ if app.is_failing() => {
                 let last = app.condition.failures.first().map(|it| it.cause());
                 format!(
@@ -30,12 +34,16 @@ pub(super) async fn show(common: &QueryFlags) -> anyhow::Result<()> {
                     last.unwrap_or_default()
                 )
             }
+            reason if app.gate_name().is_some() && reason == app.condition.obstacle => {
+                format!("deploying: {}", app.gate_name().unwrap_or_default())
+            }
             Some(reason) => format!("waiting: {reason}"),
             None if !app.deployments.is_empty() => "deploying".to_owned(),
             None if app.instances == 0 => "suspended".to_owned(),
             None if !matches!(&*app.condition.status, "" | "running") => {
                 app.condition.status.to_string()
             }
+            None if app.every_agent => "deployed on every agent".to_owned(),
             None => "deployed".to_owned(),
         };
         let version = app.version_name();

@@ -7,7 +7,9 @@ pub(super) mod deploy;
 mod endpoints;
 mod explain;
 mod file;
+mod gate;
 mod list;
+mod parts;
 mod progress;
 mod status;
 mod task_stats;
@@ -101,7 +103,17 @@ pub(crate) enum ServiceCommand {
         #[command(flatten)]
         flags: DeployFlags,
     },
+    /// Let an upgrade that is paused at its canary replace the other instances.
+    #[command(mut_arg("force", |it| it.help("Promote even if the canary instances do not serve")))]
+    Promote {
+        /// Id of the app.
+        app: String,
+        #[command(flatten)]
+        flags: DeployFlags,
+    },
     /// Undo the deployment in progress, or, if there is none, return to the last version that differs, a stable one first.
+    ///
+    /// During `beforeDeploy` or a canary, only this app returns to its old version.
     #[command(mut_arg("force", |it| it.help(
         "With --to, cancel a deployment of the app that is in progress. Without --to, that deployment is always undone"
     )))]
@@ -259,6 +271,7 @@ pub(crate) fn run(command: ServiceCommand) -> anyhow::Result<ExitCode> {
                 ),
                 flags,
             ),
+            ServiceCommand::Promote { app, flags } => return deploy::promote(&app, &flags).await,
             ServiceCommand::Restart { app, flags } => (
                 DeploymentRequest::new(Method::POST, app_path(&app) + "/restart", Value::Null),
                 flags,

@@ -1,10 +1,11 @@
 //! Progress of a deployment: polling until it ends, with a line on standard error whenever an app advances.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write as _;
 use std::time::Duration;
 
 use anyhow::bail;
+use regency_services::Action;
 use regency_services::view::bodies::{DeploymentAction, DeploymentResult};
 
 use super::api::{App, DeploymentRequest, MarathonClient};
@@ -24,37 +25,68 @@ pub(super) struct FailingVersion {
 }
 
 /// Waits until the apps of a change are as it defines them. One that was defined so before is no part of its
-/// deployment, and may still be in an earlier one.
+/// deployment, and may still be in an earlier one. Returns the apps that wait for a promotion instead.
 pub(super) async fn wait_for_completion(
     api: &MarathonClient,
     change: &DeploymentRequest,
     begun: &DeploymentResult<'_>,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<BTreeSet<String>> {
+    let mut paused = BTreeSet::new();
     if api.has_deployment(&begun.deployment_id).await? {
-        follow(api, &begun.deployment_id, begun).await?;
+        paused = follow(api, &begun.deployment_id, begun).await?;
     }
+    let mut followed = vec![begun.deployment_id.to_string()];
     loop {
         let earlier = api.deployments().await?.into_iter().find(|it| {
-            it.version < begun.version && it.affected_apps.iter().any(|app| change.covers_app(app))
+            it.version < begun.version
+                && !followed.contains(&it.id.to_string())
+                && it.affected_apps.iter().any(|app| change.covers_app(app))
         });
-        match earlier {
-            Some(earlier) => follow(api, &earlier.id, begun).await?,
-            None => return Ok(()),
+        let Some(earlier) = earlier else {
+            return Ok(paused);
+        };
+        paused.extend(follow(api, &earlier.id, begun).await?);
+        followed.push(earlier.id.into_owned());
+    }
+}
+
+/// The apps that wait for a promotion, if the others have nothing left to do. Apps that wait for them have no action.
+fn paused_apps(
+    actions: &[DeploymentAction<'_>],
+    apps: &BTreeMap<&str, &App>,
+    reasons: &BTreeMap<String, String>,
+) -> Option<BTreeSet<String>> {
+    let mut paused = BTreeSet::new();
+    for action in actions {
+        let app = apps.get(&*action.app)?;
+        let n_serving = app.condition.up_to_date;
+        // An agent without room holds no deployment.
+        let is_complete =
+            n_serving >= app.instances || (app.every_agent && reasons.contains_key(&app.id));
+        let is_done = is_complete
+            && app.condition.gate.is_none()
+            && (app.tasks_running + app.tasks_staged) as usize <= n_serving;
+        if app.awaits_promotion() {
+            paused.insert(app.id.clone());
+        } else if !is_done {
+            return None;
         }
     }
+    (!paused.is_empty()).then_some(paused)
 }
 
 async fn follow(
     api: &MarathonClient,
     id: &str,
     begun: &DeploymentResult<'_>,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<BTreeSet<String>> {
+    let mut was_paused = false;
     let mut shown = BTreeMap::new();
     let mut total = String::new();
     loop {
         let deployment = api.deployment(id).await?;
         match deployment.result.as_deref() {
-            Some("succeeded") => return Ok(()),
+            Some("succeeded") => return Ok(BTreeSet::new()),
             Some(why) => bail!(
                 "deployment {} did not finish: {why}",
                 regency_api::short_id::deployment(id)
@@ -73,10 +105,19 @@ async fn follow(
             .await?;
         let apps: BTreeMap<&str, &App> = apps.iter().map(|app| (&*app.id, app)).collect();
         let reasons = api.wait_reasons().await?;
+        // Twice, since an app that has just finished may have released another.
+        match paused_apps(&deployment.current_actions, &apps, &reasons) {
+            Some(paused) if was_paused => return Ok(paused),
+            paused => was_paused = paused.is_some(),
+        }
         let n_apps = deployment.current_actions.len();
         let mut n_done = 0;
-        for DeploymentAction { app, .. } in deployment.current_actions {
+        for DeploymentAction { app, action, .. } in deployment.current_actions {
             if let Some(app) = apps.get(&*app) {
+                // A suspension ends at any gate.
+                if app.instances > 0 || action != Action::Scale.to_string() {
+                    app.check_before_deploy()?;
+                }
                 check_not_failing(app, begun)?;
                 n_done += usize::from(app.condition.up_to_date == app.instances);
             }
@@ -147,7 +188,7 @@ fn check_not_failing(app: &App, begun: &DeploymentResult<'_>) -> anyhow::Result<
                     )
                 }
                 n => format!(
-                    "{n} old instance(s) still serve, but are not replaced if they end; correct it and apply it with --force, or undo it with 'regency service rollback {}'",
+                    "{n} old instance(s) still serve; correct it and apply it with --force, or undo it with 'regency service rollback {}'",
                     app.id
                 ),
             };

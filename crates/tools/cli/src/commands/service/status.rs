@@ -84,7 +84,7 @@ pub(super) async fn show(common: &QueryFlags, id: &str) -> anyhow::Result<()> {
     };
     let versions: Vec<VersionSummary> = serde_json::from_value(versions.into())?;
     let sections = [
-        Some(summary(&app, waiting)),
+        Some(summary(&app, &json, waiting)),
         (!app.tasks.is_empty()).then(|| instances(&app, &numbered)),
         autoscale.as_ref().map(super::autoscale::report),
         (!app.condition.warnings.is_empty()).then(|| {
@@ -122,9 +122,12 @@ fn deployment(status: &DeploymentStatus<'_>) -> String {
     )
 }
 
-fn summary(app: &App, waiting: Option<String>) -> String {
+fn summary(app: &App, definition: &Value, waiting: Option<String>) -> String {
     let condition = &app.condition;
     let mut serving = format!("{} of {}", condition.serving, app.instances);
+    if app.every_agent {
+        serving += ", one on every agent";
+    }
     if condition.up_to_date < condition.serving {
         serving += &format!(", {} of the newest version", condition.up_to_date);
     }
@@ -144,12 +147,15 @@ fn summary(app: &App, waiting: Option<String>) -> String {
                 .map(|it| deployment_name(&it.id).to_owned()),
         ),
         ("last upgrade", condition.rollback_reason.clone()),
+        ("gate", app.gate_name().map(str::to_owned)),
         ("waiting", waiting),
         ("failures", failures),
     ];
     let rows = rows
         .into_iter()
-        .filter_map(|(name, text)| Some([name.to_owned(), text?]));
+        .filter_map(|(name, text)| Some((name, text?)))
+        .chain(super::parts::rows(definition))
+        .map(|(name, text)| [name.to_owned(), text]);
     table(["app", &app.id], rows)
 }
 

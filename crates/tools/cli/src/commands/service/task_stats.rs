@@ -1,5 +1,6 @@
 //! The `taskStats` of an app, and their summary in the progress of a deployment.
 
+use regency_services::view::bodies::RolloutGate;
 use serde::Deserialize;
 
 use super::api::App;
@@ -34,6 +35,12 @@ pub(super) fn counts(app: &App) -> String {
         true => format!("{} of {} running", latest.running, app.instances),
         false => format!("{} of {} healthy", latest.healthy, app.instances),
     };
+    if app.condition.gate == Some(RolloutGate::CanaryStarting) {
+        return format!(
+            "its canary starts beside {} old instance(s)",
+            app.task_stats.with_outdated_config.stats.counts.running
+        );
+    }
     match app.task_stats.with_outdated_config.stats.counts.running {
         0 => new,
         old => format!("{new}, {old} old left"),

@@ -1,0 +1,87 @@
+//! The gates of a rollout, `beforeDeploy` and the canary, as commands report them.
+
+use std::io::Write as _;
+
+use regency_api::jobs::Run;
+use regency_api::routes;
+use regency_services::app::ROLLBACK_AFTER_LABEL;
+use regency_services::view::bodies::RolloutGate;
+use regency_telemetry::printable;
+
+use super::api::{App, MarathonClient};
+use crate::commands::tasks::logs;
+use crate::commands::{ClusterFlags, request};
+
+/// The error for a version whose `beforeDeploy` has failed.
+#[derive(Debug, thiserror::Error)]
+#[error("{app} is not deployed: {cause}")]
+pub(super) struct BeforeDeployFailure {
+    app: String,
+    cause: String,
+    job: Option<String>,
+    run: Option<String>,
+}
+
+impl BeforeDeployFailure {
+    pub(super) async fn show_stderr(
+        &self,
+        api: &MarathonClient,
+        masters: &ClusterFlags,
+    ) -> anyhow::Result<()> {
+        let (Some(job), Some(run)) = (&self.job, &self.run) else {
+            return Ok(());
+        };
+        let runs = request::below(routes::JOBS, job)? + "/runs";
+        match api.get::<Run>(&request::below(&runs, run)?, "").await {
+            Ok(run) => {
+                if let Some(attempt) = run.attempts.last() {
+                    logs::show_end_of_stderr(masters, &attempt.task_id).await?;
+                }
+            }
+            Err(error) => writeln!(
+                std::io::stderr(),
+                "cannot show its stderr: {}",
+                printable(&error.to_string())
+            )?,
+        }
+        Ok(())
+    }
+}
+
+impl App {
+    pub(super) fn gate_name(&self) -> Option<&'static str> {
+        Some(match self.condition.gate? {
+            RolloutGate::BeforeDeployDue => "beforeDeploy is due",
+            RolloutGate::BeforeDeployRunning => "beforeDeploy runs",
+            RolloutGate::BeforeDeployFailed => "beforeDeploy failed",
+            RolloutGate::CanaryStarting => "canary starts",
+            RolloutGate::CanaryServing => "paused at its canary",
+            RolloutGate::Unknown => return None,
+        })
+    }
+
+    pub(super) fn awaits_promotion(&self) -> bool {
+        self.condition.gate == Some(RolloutGate::CanaryServing)
+            && self
+                .canary
+                .as_ref()
+                .is_some_and(|it| it.promote_after_seconds.is_none())
+    }
+
+    pub(super) fn check_before_deploy(&self) -> Result<(), BeforeDeployFailure> {
+        let condition = &self.condition;
+        if condition.gate != Some(RolloutGate::BeforeDeployFailed) {
+            return Ok(());
+        }
+        let mut cause = condition.obstacle.clone().unwrap_or_default();
+        if condition.rollback_version.is_some() && self.labels.contains_key(ROLLBACK_AFTER_LABEL) {
+            cause += "; its label asks the masters for a rollback";
+        }
+        Err(BeforeDeployFailure {
+            app: self.id.clone(),
+            cause,
+            job: condition.before_deploy_job.clone(),
+            run: condition.before_deploy_run.as_deref().map(str::to_owned),
+        })
+    }
+}

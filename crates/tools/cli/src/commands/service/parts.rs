@@ -1,0 +1,46 @@
+//! The rows of `regency service status` on what an instance consists of.
+
+use regency_services::app::{App, Member};
+use serde::Deserialize as _;
+use serde_json::Value;
+
+pub(super) fn rows(definition: &Value) -> Vec<(&'static str, String)> {
+    let app = match App::deserialize(definition) {
+        Ok(app) => app,
+        Err(error) => return vec![("each instance", format!("unknown to this release: {error}"))],
+    };
+    let names =
+        |members: &[Member]| Vec::from_iter(members.iter().map(|it| it.name.as_str())).join(", ");
+    let amounts = app
+        .instance_amounts()
+        .into_iter()
+        .zip(["cpus", "MiB mem", "MiB disk", "gpus"]);
+    let resources = amounts
+        .filter(|(amount, _)| *amount > 0.0)
+        .map(|(amount, unit)| format!("{} {unit}", (amount * 1e3).round() / 1e3));
+    let mut rows = vec![
+        ("each instance", Vec::from_iter(resources).join(", ")),
+        (
+            "files",
+            Vec::from_iter(app.files.iter().map(|it| it.path.as_str())).join(", "),
+        ),
+        ("init steps", names(&app.init)),
+        ("sidecars", names(&app.sidecars)),
+    ];
+    rows.retain(|(_, text)| !text.is_empty());
+    rows
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn sidecars_count_in_the_resources() {
+        let rows = rows(&json!({"cpus": 0.2, "mem": 64, "sidecars": [{"name": "log"}]}));
+        assert_eq!(rows[0].1, "0.3 cpus, 96 MiB mem");
+        assert_eq!(rows[1], ("sidecars", "log".to_owned()));
+    }
+}
