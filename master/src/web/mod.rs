@@ -51,6 +51,7 @@ mod page_context;
 mod pools;
 mod roles;
 mod sandbox;
+mod service_parts;
 mod services;
 mod table;
 mod task;

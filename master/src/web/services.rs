@@ -5,6 +5,7 @@ use maud::{Markup, html};
 use regency_api::plan::{AppVersion, VersionOutcome};
 use regency_api::short_id;
 use regency_services::view;
+use regency_services::view::bodies::RolloutGate;
 use regency_services::{
     Catalog, Definition, Deployment, Instance, PathId, Service, Status, Version,
 };
@@ -19,6 +20,7 @@ use super::fragments::{
 use super::listing::TableQuery;
 use super::page::Page;
 use super::page_context::PageContext;
+use super::service_parts;
 use super::table::{paginated, short_table};
 use super::workload_action::{WorkloadVerb, change_list};
 
@@ -72,6 +74,17 @@ fn command(definition: &Definition) -> String {
         .unwrap_or_else(|| definition.app.args.join(" "))
 }
 
+/// Rounded, since it is a sum.
+fn instance_cpus(definition: &Definition) -> f64 {
+    let [cpus, ..] = definition.app.instance_amounts();
+    (cpus * 1e3).round() / 1e3
+}
+
+fn instance_mem(definition: &Definition) -> f64 {
+    let [_, mem, ..] = definition.app.instance_amounts();
+    mem
+}
+
 fn labels(definition: &Definition) -> String {
     let labels = definition
         .app
@@ -90,9 +103,9 @@ pub(super) fn list_page(look: &PageContext, listing: &TableQuery) -> Markup {
         Column::number("Serving", |row: &AppRow<'_>| row.0.counts().serving as f64)
             .rendered_by(serving),
         Column::text("Role", |row: &AppRow<'_>| row.1.app.role.clone()),
-        Column::number("CPUs each", |row: &AppRow<'_>| row.1.app.cpus),
-        Column::number("Mem each", |row: &AppRow<'_>| row.1.app.mem)
-            .rendered_by(|row| html! { (bytes(row.1.app.mem * MIB)) }),
+        Column::number("CPUs each", |row: &AppRow<'_>| instance_cpus(row.1)),
+        Column::number("Mem each", |row: &AppRow<'_>| instance_mem(row.1))
+            .rendered_by(|row| html! { (bytes(instance_mem(row.1) * MIB)) }),
         Column::time("Changed", |row: &AppRow<'_>| Some(row.1.version.0)),
         Column::time("Last failure", |row: &AppRow<'_>| {
             row.0
@@ -157,7 +170,8 @@ pub(super) fn detail_page(look: &PageContext, id: &str, listing: &TableQuery) ->
         .map(|words| words.join(":"))
         .collect();
     let buttons = html! {
-        @if app.autoscale.is_none() { (WorkloadVerb::Scale.button(look, id)) }
+        @if service.gate() == Some(RolloutGate::CanaryServing) { (WorkloadVerb::Promote.button(look, id)) }
+        @if app.autoscale.is_none() && !app.every_agent { (WorkloadVerb::Scale.button(look, id)) }
         (WorkloadVerb::Edit.button(look, id))
         (WorkloadVerb::Restart.button(look, id))
         (WorkloadVerb::Remove.button(look, id))
@@ -179,9 +193,11 @@ pub(super) fn detail_page(look: &PageContext, id: &str, listing: &TableQuery) ->
             (definition_list(vec![
                 ("Serving", serving(&row)),
                 ("Version", html! { (version_name(service, definition.version)) }),
+                ("Gate", service_parts::gate(service)),
+                ("Placement", html! { @if app.every_agent { "one instance on every agent" } }),
                 ("Role", html! { (app.role) }),
                 ("User", html! { (clipped(app.user.as_deref().unwrap_or_default())) }),
-                ("Each instance", html! { (app.cpus) " cpus, " (bytes(app.mem * MIB)) " mem" }),
+                ("Each instance", html! { (instance_cpus(definition)) " cpus, " (bytes(instance_mem(definition) * MIB)) " mem" }),
                 ("Constraints", html! { (paragraph(&constraints.join(", "))) }),
                 ("Depends on", html! { @for other in &app.dependencies { (other) " " } }),
                 ("Labels", html! { (paragraph(&labels(definition))) }),
@@ -192,6 +208,8 @@ pub(super) fn detail_page(look: &PageContext, id: &str, listing: &TableQuery) ->
         h2 { "Instances" }
         (instances(service, listing))
         (failures(service))
+        (service_parts::members(app))
+        (service_parts::files(app))
         section #versions { (versions(look, service)) }
     })
 }

@@ -1,4 +1,4 @@
-//! Actions of the web UI on apps and jobs: create, edit, scale, restart, roll back, remove and run now. Each is one
+//! Actions of the web UI on apps and jobs: create, edit, scale, restart, promote, roll back, remove and run now. Each is one
 //! request of their APIs, after a confirmation page.
 
 use axum::http::Method;
@@ -7,6 +7,7 @@ use regency_api::plan::{ChangePlan, FieldChange, VersionOutcome};
 use regency_api::routes;
 use regency_definitions::{fields, syntax};
 use regency_services::app::schema::APP;
+use regency_services::app::{App, KEPT_FIELDS};
 use regency_services::{PathId, view};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -24,6 +25,7 @@ pub(super) enum WorkloadVerb {
     Edit,
     Scale,
     Restart,
+    Promote,
     RollBack,
     Run,
     Remove,
@@ -39,6 +41,7 @@ impl WorkloadVerb {
             Self::Scale => ("scale", "Scale"),
             Self::Restart => ("restart", "Restart"),
             Self::RollBack => ("roll-back", "Roll back"),
+            Self::Promote => ("promote", "Promote"),
             Self::Run => ("run", "Run now"),
             Self::Remove => ("remove", "Remove"),
             Self::Create => ("create", "Create"),
@@ -59,7 +62,7 @@ impl WorkloadVerb {
 #[derive(Debug, Clone, Default, Deserialize)]
 pub(super) struct ActionForm {
     instances: Option<u32>,
-    /// The target of a rollback, or the version that an edit began with.
+    /// The target of a rollback, or the version that an edit or a promotion began with.
     version: Option<String>,
     definition: Option<String>,
     /// Whether only the effect of the definition is to be shown.
@@ -90,7 +93,16 @@ impl ActionForm {
         };
         // The page after a success has no place for warnings, so each is an error.
         let mut warnings = Vec::new();
-        let app = fields::convert(document, &APP, "", &mut warnings);
+        let mut app = fields::convert(document, &APP, "", &mut warnings);
+        // The editor shows these, so one that is absent was deleted. The output of `/v2/apps` hides them.
+        if let Some(fields) = app
+            .as_object_mut()
+            .filter(|it| !it.contains_key("versionInfo"))
+        {
+            for field in KEPT_FIELDS {
+                fields.entry(field).or_insert(Value::Null);
+            }
+        }
         match warnings.first() {
             Some(it) => Err(format!("Line {}: {}", it.line, it.text)),
             None => Ok(app),
@@ -108,9 +120,9 @@ pub(super) struct WorkloadAction {
 
 impl WorkloadAction {
     pub(super) fn from_path(path: &str) -> Option<Self> {
-        use WorkloadVerb::{Create, Edit, Remove, Restart, RollBack, Run, Scale};
+        use WorkloadVerb::{Create, Edit, Promote, Remove, Restart, RollBack, Run, Scale};
         let (word, id) = path.strip_prefix(PREFIX)?.split_once('/')?;
-        let verb = [Edit, Scale, Restart, RollBack, Run, Remove, Create]
+        let verb = [Edit, Scale, Restart, Promote, RollBack, Run, Remove, Create]
             .into_iter()
             .find(|it| it.names().0 == word)?;
         let id = match verb {
@@ -158,6 +170,18 @@ impl WorkloadAction {
                 json!({"instances": form.instances.ok_or("The form has no number of instances.")?}),
             ),
             WorkloadVerb::Restart => (Method::POST, app + "/restart", json!({})),
+            WorkloadVerb::Promote => {
+                let number = form.version.ok_or("The form has no version.")?;
+                (
+                    Method::POST,
+                    format!(
+                        "/regency/promote/{}?ifVersion={}",
+                        self.id,
+                        percent_encoded(&number)
+                    ),
+                    Value::Null,
+                )
+            }
             WorkloadVerb::RollBack => (
                 Method::PUT,
                 app + "?force=true",
@@ -229,7 +253,7 @@ impl WorkloadAction {
             WorkloadVerb::Edit => html! {
                 @if let Some((_, newest)) = app() { input type="hidden" name="version" value=(newest.version); }
                 p { label { "Definition" textarea name="definition" rows="24" spellcheck="false" required {
-                    @if let Some(text) = &form.definition { (text) } @else { (format!("{:#}", json!(app()?.1.app))) }
+                    @if let Some(text) = &form.definition { (text) } @else { (editor_text(&app()?.1.app)) }
                 } } }
                 p { "This ends a deployment in progress. A change of more than the number of instances replaces them." }
             },
@@ -242,6 +266,14 @@ impl WorkloadAction {
             WorkloadVerb::Scale => html! {
                 p { label { "Instances " input type="number" name="instances" min="0" required value=(app()?.1.app.instances); } }
             },
+            WorkloadVerb::Promote => {
+                let (service, newest) = app()?;
+                let number = service.version_number(newest.version)?;
+                html! {
+                    input type="hidden" name="version" value=(number);
+                    p { "This ends the canary, and replaces all old instances by v" (number) "." }
+                }
+            }
             WorkloadVerb::RollBack => {
                 let (service, newest) = app()?;
                 let version = match &form.version {
@@ -283,8 +315,24 @@ impl WorkloadAction {
     }
 }
 
+fn editor_text(app: &App) -> String {
+    let mut definition = json!(app);
+    if let Some(fields) = definition.as_object_mut().filter(|_| app.every_agent) {
+        fields.remove("instances");
+    }
+    format!("{definition:#}")
+}
+
 pub(super) fn change_list(changes: &[FieldChange]) -> Markup {
-    html! { @for it in changes { div { code { (paragraph(&format!("{}: {} → {}", it.path, it.before, it.after))) } } } }
+    html! {
+        @for it in changes {
+            @if let Some(lines) = regency_workload::preview::text_diff(it) {
+                div { code { (paragraph(&it.path)) } pre { (lines.join("\n")) } }
+            } @else {
+                div { code { (paragraph(&format!("{}: {} → {}", it.path, it.before, it.after))) } }
+            }
+        }
+    }
 }
 
 /// The response to the request of a preview.
@@ -299,6 +347,7 @@ impl DeploymentPreview {
             @if self.plan.is_empty() { p.note { "This changes nothing." } }
             @for it in &self.plan {
                 div.note { "This starts " (it.starts) " and stops " (it.stops) " instance(s)." (change_list(&it.fields)) }
+                @for gate in &it.gates { p.note { "It " (gate) "." } }
                 @for name in &it.volumes.adopted { p.note { "It takes over the volume " (name) ", with its data." } }
                 @for name in &it.volumes.orphaned { p.note { "The volume " (name) " stays an orphan." } }
                 @if let Some(why) = &it.obstacle { p.note.bad { "It would wait: " (paragraph(why)) } }
