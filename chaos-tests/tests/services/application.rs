@@ -6,7 +6,16 @@ use regency_chaos_tests::cluster::Cluster;
 use regency_chaos_tests::operator::{Operator, text};
 use serde_json::{Value, json};
 
-const MANUAL: &str = include_str!("../../../docs/applications.md");
+/// Its `beforeDeploy` is the file `step.yaml`, which is no definition.
+const GATED_APP: &str = "
+id: web
+cmd: exec sleep 1000
+cpus: 0.1
+labels: {REGENCY_MIN_UPTIME_SECONDS: 0}
+files: [{path: step, from: step.yaml}]
+beforeDeploy: {cmd: sh step}
+canary: {instances: 1}
+";
 
 /// Fields that Marathon's routes hide, defaults that depend on other fields, and the settings of a group.
 const UNUSUAL_DEFINITIONS: &str = r#"
@@ -25,6 +34,14 @@ cpus: 0.1
 autoscale: {min: 1, max: 4, cpuPercent: 60}
 shutdownDelaySeconds: 0
 env: {VERSION: 1.10, DEBUG: no}
+---
+id: exporter
+cmd: exec sleep 1000
+cpus: 0.1
+everyAgent: true
+files: [{path: conf, text: " a\n\tb \n\n"}]
+init: [{name: step, cmd: 'true'}]
+sidecars: [{name: log, cmd: exec sleep 1000}]
 ---
 - {id: first, run: {cmd: 'true', retries: {count: 2}}, schedules: [{id: s, cron: 0 0 1 1 *, timezone: Asia/Tokyo}]}
 - {id: second, run: {cmd: 'true'}, dependencies: [first]}
@@ -61,24 +78,44 @@ impl Project {
 }
 
 #[tokio::test]
-async fn the_example_of_the_manual_has_its_output() {
-    let blocks = MANUAL.split("```yaml\n").skip(1);
-    let blocks = Vec::from_iter(blocks.map(|it| it.split_once("```").unwrap().0));
+async fn commands_end_at_a_gate_and_lead_past_it() {
     let project = Project::start().await;
-    project.write("shop.yaml", blocks[0]);
-    let plan = project.run("plan", &[&project.folder]).await.unwrap();
+    let folder = project.folder.as_str();
+    project.write("web.yaml", GATED_APP);
+    project.write("step.yaml", "true");
+    project.run("apply", &[folder]).await.unwrap();
+
+    project.write("step.yaml", "echo no table >&2; false");
+    project.write("other.yaml", "{id: other, cmd: x, instances: 0}");
+    let plan = project.run("plan", &[folder]).await.unwrap();
     assert!(
-        plan.contains("/shop/web") && plan.contains("shop.report"),
+        plan.contains("-   1 true") && plan.contains("runs beforeDeploy"),
         "{plan}"
     );
-    project.run("apply", &[&project.folder]).await.unwrap();
-    assert_eq!(project.run("export", &["shop"]).await.unwrap(), blocks[1]);
+    let error = project.run("apply", &[folder]).await.unwrap_err();
+    assert!(
+        error.contains("no table") && error.contains("beforeDeploy failed"),
+        "{error}"
+    );
+    project.run("service", &["rollback", "web"]).await.unwrap();
+    let export = project.run("export", &[]).await.unwrap();
+    assert!(export.contains("/other"), "{export}");
+    assert!(
+        !export.contains("no table") && !export.contains("before-deploy."),
+        "{export}"
+    );
+
+    project.write("step.yaml", "exit 0");
+    let output = project.run("apply", &[folder, "--json"]).await.unwrap();
+    assert!(output.contains(r#""paused":["/web"]"#), "{output}");
+    let output = project.run("service", &["promote", "web"]).await.unwrap();
+    assert!(output.starts_with("deployed"), "{output}");
     assert!(
         project
-            .run("export", &["shop", "sho"])
+            .run("export", &["web", "we"])
             .await
             .unwrap_err()
-            .contains("'sho'")
+            .contains("'we'")
     );
 }
 
@@ -122,6 +159,10 @@ async fn a_mistake_in_any_file_is_located_and_nothing_is_stored() {
         "cmd: x\nid: base",
         "cmd: x\nid: team/web",
         "id: group\napps: [{id: web}]",
+        "id: web\nfiles: [{path: ../a, text: b}]\ncmd: x",
+        "id: web\ncanary: {}\neveryAgent: true\ncmd: x",
+        "init: [{name: a, cmd: x},\n  {name: b}]\nid: web\ncmd: x",
+        "id: job\nrun: {cmd: x, files: [{path: a, from: missing}]}",
         "id: pod\ncontainers: []",
         "id: job\nrun: {cmd: x, cpus: -1}",
         "run: {cmd: x}\nid: first",
