@@ -357,7 +357,11 @@ impl MarathonClient {
             return Ok(());
         };
         let needed = feature_level(field);
-        let level = self.0.status().await?.body.feature_level;
+        if self.0.status().await?.body.feature_level >= needed {
+            return Ok(());
+        }
+        // That master may lag behind the leader.
+        let level = self.0.members().await?.body.feature_level.unwrap_or(0);
         if level < needed {
             bail!(
                 "'{field}' needs feature level {needed}, and the cluster has {level}; upgrade the masters"
