@@ -18,12 +18,12 @@ use crate::endpoints::{EndpointFeed, PortRounds};
 use crate::files::AgentFileLimits;
 use crate::files::attached::AttachedFiles;
 use crate::flags::{CredentialFlags, UiFlags};
-use crate::jobs::{JobRounds, Jobs};
+use crate::jobs::{BeforeDeployRounds, JobRounds, Jobs};
 use crate::leader::{Duty, Leader, LeaderWatch};
 use crate::metrics::cluster::StatsCache;
 use crate::query::{LocalState, MasterIdentity};
 use crate::scaling::{AutoscaleRounds, GroupRounds, Scaling};
-use crate::services::{BeforeDeployRounds, RollbackRounds, ServiceRounds, Services};
+use crate::services::{RollbackRounds, ServiceRounds, Services};
 use crate::workload::driver;
 use crate::write_queue::WriteQueues;
 

@@ -4,8 +4,10 @@
 //! |---|---|---|
 //! | `rounds` | the leader | the rounds of the engine |
 //! | `planning` | the leader | the demands of both engines for the planner, and the commit of its claims and kills |
+//! | `before_deploy` | the leader | the runs that the deployments of apps wait for |
 //! | `clock` | the leader | whether the masters agree on the time of day |
 
+mod before_deploy;
 mod clock;
 mod planning;
 mod rounds;
@@ -26,6 +28,7 @@ use regency_workload::fit::AcceptedRoles;
 use regency_workload::store::StoreSize;
 use tokio::sync::{Notify, mpsc, watch};
 
+pub(crate) use self::before_deploy::BeforeDeployRounds;
 pub(crate) use self::planning::BuiltinEngines;
 pub(crate) use self::rounds::JobRounds;
 use crate::flags::{JobFlags, MasterFlags};

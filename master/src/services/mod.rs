@@ -4,10 +4,9 @@
 //! |---|---|---|
 //! | `feed` | every master | the catalog, and the events of each applied entry |
 //! | `rounds` | the leader | the rounds of the engine |
-//! | `auto_rollback`, `before_deploy` | the leader | automatic rollbacks; the runs of `beforeDeploy` |
+//! | `auto_rollback` | the leader | automatic rollbacks |
 
 mod auto_rollback;
-mod before_deploy;
 mod feed;
 mod rounds;
 
@@ -21,7 +20,6 @@ use regency_types::ClusterTime;
 use tokio::sync::{Mutex, Notify, watch};
 
 pub(crate) use self::auto_rollback::RollbackRounds;
-pub(crate) use self::before_deploy::BeforeDeployRounds;
 use self::feed::ServiceFeed;
 pub(crate) use self::rounds::ServiceRounds;
 use crate::flags::ServiceFlags;

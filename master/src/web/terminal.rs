@@ -114,6 +114,7 @@ pub(super) async fn start(
             framework,
             task,
             id,
+            member: None,
         },
         command: SHELL.map(str::to_owned).into(),
         window: Some(size),

@@ -42,6 +42,7 @@ const CHECK_FIELDS: [&str; 5] = [
 pub struct PodError {
     /// Keys and indexes from the root of the document, with dots between them.
     pub path: String,
+    remedy: &'static str,
 }
 
 impl std::error::Error for PodError {}
@@ -50,8 +51,8 @@ impl fmt::Display for PodError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "this is a pod, and its '{}' cannot be translated; write it as an app with sidecars",
-            self.path
+            "this is a pod, and its '{}' cannot be translated; {}",
+            self.path, self.remedy
         )
     }
 }
@@ -60,6 +61,7 @@ impl PodError {
     fn below(self, parent: impl fmt::Display) -> Self {
         Self {
             path: format!("{parent}.{}", self.path),
+            ..self
         }
     }
 }
@@ -121,11 +123,19 @@ fn translate(pod: &mut Node) -> Result<Node, PodError> {
     );
 
     let containers = elements(pod, "containers");
+    let first_serves = containers.first_mut().is_some_and(|first| {
+        first.get("healthCheck").is_some() || !elements(first, "endpoints").is_empty()
+    });
     let ports = ports(containers);
     let exports = exports(&ports);
-    let Some((main, others)) = containers.split_first_mut() else {
+    // A pod has no order, but sidecars start first and stop last. So the main task is not guessed.
+    let Some((main, others)) = containers
+        .split_first_mut()
+        .filter(|(_, others)| others.is_empty() || first_serves)
+    else {
         return Err(PodError {
             path: "containers".to_owned(),
+            remedy: "the first becomes the main task, and needs an endpoint or a health check to show that; reorder them, or write it as an app with sidecars",
         });
     };
     // Sidecars would inherit the image and the variables of the main task.
@@ -168,6 +178,7 @@ fn translate(pod: &mut Node) -> Result<Node, PodError> {
     set(&mut app, "portDefinitions", Node::List(ports), 0);
     match first_value(pod) {
         Some(path) => Err(PodError {
+            remedy: "write it as an app with sidecars",
             path: path.trim_end_matches('.').to_owned(),
         }),
         None => Ok(app),
@@ -390,6 +401,11 @@ pods:
             ),
             ("name: web", "image: {id: web}", "containers.0.image.id"),
             ("shell: ./help", "argv: [help]", "containers.1.exec"),
+            (
+                "containers:",
+                "containers:\n  - {name: logger}",
+                "containers",
+            ),
             ("disk: 0", "disk: 5", "containers.1.resources.disk"),
         ] {
             let error = translated(&GROUP.replace(from, to)).unwrap_err();

@@ -1,4 +1,4 @@
-//! What the author of an app is told about a definition that is valid, but may not do what was meant.
+//! The warnings about a definition that is valid, but may not do what was meant.
 
 use regency_workload::constraint::Constraint;
 

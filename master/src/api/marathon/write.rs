@@ -168,7 +168,7 @@ fn response(
                 json!({"tasks": killed().collect::<Value>()}),
             );
         }
-        Request::Cancel(_) | Request::Promote(_) => return StatusCode::ACCEPTED.into_response(),
+        Request::Cancel(_) => return StatusCode::ACCEPTED.into_response(),
         _ => (None, result()),
     };
     if let Some(warnings) = warnings {

@@ -223,8 +223,8 @@ fn apps(api: &mut RouteTable) {
     .writes(|it| Ok(Request::Promote(it.app()?)))
     .query::<bool>("force", "Also if the canaries do not serve.")
     .query::<u32>("ifVersion", "Only if the newest version has this number.")
-    .previews()
-    .returns_nothing(202);
+    .returns::<DeploymentResult<'_>>(200)
+    .previews();
     api.add(
         "GET /regency/autoscale/{*app} get_autoscale",
         "Get load and scaling decisions",

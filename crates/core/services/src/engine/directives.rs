@@ -1,4 +1,4 @@
-//! What running deployments order beyond the newest definitions.
+//! The orders of running deployments beyond the newest definitions.
 
 use std::collections::{BTreeMap, BTreeSet};
 

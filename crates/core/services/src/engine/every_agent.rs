@@ -34,10 +34,12 @@ struct Coverage<'a> {
 }
 
 impl<'a> Reconciler<'_, 'a> {
+    /// Without `may_replace`, it only fills agents that lack an instance, and follows drains.
     pub(super) fn cover_agents(
         &self,
         definition: &Arc<Definition>,
         active: &[&'a Instance],
+        may_replace: bool,
     ) -> Decision<'a> {
         let targets = match self.service.definition() {
             Some(newest)
@@ -52,7 +54,7 @@ impl<'a> Reconciler<'_, 'a> {
         let coverage = self.coverage(definition, &targets, active);
         let hold = self.refusal(definition);
         let mut kills = coverage.drained;
-        if hold.is_none() {
+        if may_replace && hold.is_none() {
             kills.extend(coverage.broken);
             let is_covered = coverage.n_unavailable == 0
                 && (targets.is_empty() || coverage.lacking.len() < targets.len());
@@ -64,7 +66,10 @@ impl<'a> Reconciler<'_, 'a> {
             );
         }
         let batch = targets.len() - definition.app.capacity().healthy_min;
-        let may_stop = !coverage.can_launch && coverage.n_unavailable < batch && kills.is_empty();
+        let may_stop = may_replace
+            && !coverage.can_launch
+            && coverage.n_unavailable < batch
+            && kills.is_empty();
         let demand = match coverage.outdated.first().filter(|_| may_stop) {
             Some(instance) => Some(Demand {
                 agents: Some(OrdSet::unit(instance.task.agent.clone())),

@@ -114,7 +114,7 @@ impl<'a> Reconciler<'_, 'a> {
         scope: InstanceScope,
     ) -> Decision<'a> {
         if definition.app.every_agent {
-            return self.cover_agents(definition, active);
+            return self.cover_agents(definition, active, true);
         }
         let mut counted = self.counted(definition, active);
         counted.retain(|it| scope.contains(it));
@@ -208,7 +208,7 @@ impl<'a> Reconciler<'_, 'a> {
             .and_then(|version| self.service.version(version));
         let mut decision = match before.filter(|it| !is_full && !it.is_blocked()) {
             None => Decision::default(),
-            Some(before) if before.app.every_agent => self.cover_agents(before, active),
+            Some(before) if before.app.every_agent => self.cover_agents(before, active, false),
             Some(before) => {
                 let wanted = before.app.instances.min(newest.app.instances);
                 // With the earlier count, an instance could start on an older or empty volume and be the one that stays.

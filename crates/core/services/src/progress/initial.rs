@@ -1,5 +1,7 @@
 //! The progress with which a request stores a version.
 
+use std::collections::BTreeSet;
+
 use regency_state::FEATURE_LEVEL_APPLICATIONS;
 use regency_types::ClusterTime;
 
@@ -114,17 +116,39 @@ impl NewVersion<'_> {
             .filter(|_| self.app.instances > 0 && !is_in_doubt)?;
         let fallback = match before.progress.is_open() {
             true => before.progress.fallback?,
-            false => Fallback {
-                version: before.version,
-                instances: before.app.instances,
-                has_served: service
-                    .instances()
-                    .any(|it| it.marks.config == before.config && it.may_serve()),
-                generation: catalog.state.counters().generation,
-            },
+            false => {
+                let running = running_version(service, before)?;
+                Fallback {
+                    version: running.version,
+                    instances: running.app.instances,
+                    has_served: service
+                        .instances()
+                        .any(|it| it.marks.config == running.config && it.may_serve()),
+                    generation: catalog.state.counters().generation,
+                }
+            }
         };
         (fallback.instances > 0).then_some(fallback)
     }
+}
+
+/// The newest version that has an instance, or `newest` if none has. One that never started must not replace those that run.
+fn running_version<'a>(service: &'a Service, newest: &'a Definition) -> Option<&'a Definition> {
+    let configs: BTreeSet<Version> = service
+        .instances()
+        .filter(|it| it.is_active())
+        .map(|it| it.marks.config)
+        .collect();
+    if configs.is_empty() || configs.contains(&newest.config) {
+        return Some(newest);
+    }
+    // An instance of `newest` may have changed its volume before it ended.
+    let mut versions = service
+        .versions()
+        .filter(|it| !it.app.is_resident() && !it.is_blocked());
+    versions
+        .find(|it| configs.contains(&it.config))
+        .map(AsRef::as_ref)
 }
 
 impl Fallback {

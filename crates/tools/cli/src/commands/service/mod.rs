@@ -160,6 +160,9 @@ pub(crate) enum ServiceCommand {
         /// Begin with the last N lines of each stream, out of its last MiB.
         #[arg(short = 'n', long, value_name = "N")]
         tail: Option<usize>,
+        /// Read this init step or sidecar instead of the main task.
+        #[arg(long, value_name = "NAME")]
+        member: Option<String>,
         #[command(flatten)]
         masters: ClusterFlags,
     },
@@ -198,6 +201,7 @@ pub(crate) fn run(command: ServiceCommand) -> anyhow::Result<ExitCode> {
                 instance,
                 follow,
                 tail,
+                member,
                 masters,
             } => {
                 let app = MarathonClient::connect(&masters).await?.app(&app).await?;
@@ -216,6 +220,7 @@ pub(crate) fn run(command: ServiceCommand) -> anyhow::Result<ExitCode> {
                     follow,
                     tail,
                     framework: None,
+                    member,
                     masters,
                 })
                 .await;

@@ -10,9 +10,9 @@ use regency_state::{Command, DocumentWrite, WriteDocuments};
 use regency_types::ClusterTime;
 use regency_workload::Unrestricted;
 
-use super::{ServiceRounds, Services};
-use crate::jobs::Jobs;
+use super::Jobs;
 use crate::leader::Leader;
+use crate::services::{ServiceRounds, Services};
 use crate::workload::EngineError;
 use crate::workload::driver::{Pace, RoundContext, Rounds};
 
