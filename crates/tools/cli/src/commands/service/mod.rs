@@ -161,7 +161,7 @@ pub(crate) enum ServiceCommand {
         #[arg(short = 'n', long, value_name = "N")]
         tail: Option<usize>,
         /// Read this init step or sidecar instead of the main task.
-        #[arg(long, value_name = "NAME")]
+        #[arg(long, value_name = "NAME", value_parser = regency_wire::members::parse_name)]
         member: Option<String>,
         #[command(flatten)]
         masters: ClusterFlags,
