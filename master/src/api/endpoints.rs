@@ -88,6 +88,9 @@ async fn follow(request: RequestContext, index: u64) -> Result<Response, Workloa
             "the restored cluster waits for the reports of its agents",
         ));
     }
+    if cx.consensus.state().get().state.cluster().is_none() {
+        return Err(WorkloadError::unavailable("this cluster has had no leader yet"));
+    }
     let (start, follower) = timeout(JOIN_TIMEOUT, cx.endpoints.join(rights.principal(), index))
         .await
         .map_err(|_| WorkloadError::unavailable("this master hears no leader"))?
