@@ -1,12 +1,8 @@
 """Runs the phases on one cluster under one load; see `run`."""
 
 import os
-import shutil
-import signal
 import sys
-import tempfile
 import time
-from contextlib import ExitStack
 from pathlib import Path
 
 from load import Load
@@ -14,6 +10,7 @@ from machines import TRAEFIK_PORT, Machines
 from phases import PHASES
 from shop import WEB_APPS, Shop
 from wait import eventually
+from workspace import workspace
 
 CLIENTS = [("web.example", 0.02)] * 3 + [(f"{app}.example", 0.3) for app in WEB_APPS]
 
@@ -24,11 +21,8 @@ def main(program: str) -> None:
     for name in chosen:
         if name not in known:
             sys.exit(f"PHASES has '{name}'; the phases are {', '.join(known)}")
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
     began = time.monotonic()
-    directory = Path(tempfile.mkdtemp(prefix="discovery-"))
-    print(f"logs are in {directory}, and stay there after a failure")
-    with ExitStack() as stack:
+    with workspace("discovery") as (directory, stack):
         cluster = Machines(Path(program), directory, stack)
         cluster.start()
         cluster.start_prometheus()
@@ -46,7 +40,6 @@ def main(program: str) -> None:
             load.begin("names and targets again")
             shop.is_reachable(*shop.addresses())
             eventually(shop.is_scraped, 60)
-    shutil.rmtree(directory)
     print(f"{len(chosen)} phases passed, in {time.monotonic() - began:.0f} s")
 
 

@@ -31,6 +31,11 @@ def tls_flags(name: str) -> list[str]:
 
 
 class Machines(Cluster):
+    running_agents: tuple[str, ...] = AGENTS
+    agent_flags: tuple[str, ...] = ()
+    has_docker = True
+    has_vips = True
+
     def __init__(self, program: Path, directory: Path, stack: ExitStack) -> None:
         # Only methods that are replaced here use the folder of tools.
         super().__init__(program, directory, directory, stack)
@@ -49,8 +54,9 @@ class Machines(Cluster):
             self.start_master(node)
         for name in MACHINES:
             self.start_discovery(name)
-        self.start_docker()
-        for name in AGENTS:
+        if self.has_docker:
+            self.start_docker()
+        for name in self.running_agents:
             self.stack.callback(self.stop_tasks, name)
             self.start_agent(name)
         eventually(self.is_healthy, 60)
@@ -125,8 +131,9 @@ class Machines(Cluster):
             f"--work-dir={self.directory / name}",
             "--resources=cpus:4;mem:4096;disk:1024;ports:[31000-32000]",
             "--isolation=process",
+            *self.agent_flags,
         ]
-        if name == "a2":
+        if name == "a2" and self.has_docker:
             flags += ["--containerizers=docker,mesos", f"--docker-socket={self.docker}/docker.sock"]
         self.spawn(name, *self.enter(name), "regency", "agent", *flags, *self.listener(name))
 
@@ -138,8 +145,8 @@ class Machines(Cluster):
         flags = [
             f"--masters={self.operator['REGENCY_MASTERS']}",
             f"--work-dir=discovery-{machine}",
-            f"--ip=127.0.0.1,{GATEWAY}" if machine == "a2" else "--ip=127.0.0.1",
-            f"--vip-range={VIP_RANGE}",
+            f"--ip=127.0.0.1,{GATEWAY}" if machine == "a2" and self.has_docker else "--ip=127.0.0.1",
+            *([f"--vip-range={VIP_RANGE}"] if self.has_vips else []),
             *tls_flags(machine),
         ]
         self.spawn(f"discovery-{machine}", *self.enter(machine), "regency", "discovery", *flags)
@@ -195,7 +202,8 @@ class Machines(Cluster):
 
     def is_healthy(self) -> None:
         status = self.status()
-        for line in ("writes +committed", "masters +3 of 3 voters alive.*", "agents +3 attached"):
+        agents = f"agents +{len(self.running_agents)} attached"
+        for line in ("writes +committed", "masters +3 of 3 voters alive.*", agents):
             assert re.search(rf"^ *{line} *$", status, re.M), status
         # The test itself changes the leader often.
         problems = re.findall(r"^ *(?:problem|warning) .*", status, re.M)

@@ -3,13 +3,10 @@
 import json
 import os
 import re
-import shutil
-import signal
 import socket
 import struct
 import subprocess
 import sys
-import tempfile
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
@@ -17,14 +14,15 @@ from typing import Any
 from load import Load
 from traefik import default_certificate
 from wait import eventually
+from workspace import workspace
 
 PAGE = Path(__file__).resolve().parents[2] / "docs/discovery.md"
 # Above the ports of other local clusters and their tasks, and below the ephemeral ones.
-STABLE_PORTS = "32100-32699"
+STABLE_PORTS = "32100-32399"
 
 
-def blocks(language: str) -> list[str]:
-    example = PAGE.read_text().partition("\n## ")[0]
+def blocks(language: str, page: Path = PAGE) -> list[str]:
+    example = page.read_text().partition("\n## ")[0]
     return re.findall(rf"^```{language}\n(.*?)^```$", example, re.M | re.S)
 
 
@@ -93,17 +91,23 @@ def resolve(server: str, name: str) -> str:
     return socket.inet_ntoa(response[-4:])
 
 
-def follow_page(terminal: Terminal) -> None:
-    servers, deployment, visit, upgrade = blocks("sh")
-    deployed, visited, upgraded = blocks("text")
+def start_servers(terminal: Terminal, servers: str, stable_ports: str) -> tuple[dict[str, Any], int]:
+    """Returns the description of the cluster, and Traefik's port."""
     local, traefik = servers.replace("\\\n", "").splitlines()
-    output = terminal.spawn(f"{local} --port-base 0 --json --master-flag=--stable-ports={STABLE_PORTS}")
+    output = terminal.spawn(f"{local} --port-base 0 --json --master-flag=--stable-ports={stable_ports}")
     cluster = eventually(lambda: first_object(output), 60)
     port = reserve_port(terminal.stack)
     terminal.environment["REGENCY_MASTERS"] = cluster["masters"][0]["http"]
     terminal.addresses = {"127.0.0.1:8000": f"127.0.0.1:{port}", "127.0.0.1:5059": cluster["discovery"]["http"]}
     certificate = default_certificate(terminal.directory / "regency", terminal.directory)
     terminal.spawn(f"{traefik} {certificate}")
+    return cluster, port
+
+
+def follow_page(terminal: Terminal) -> None:
+    servers, deployment, visit, upgrade = blocks("sh")
+    deployed, visited, upgraded = blocks("text")
+    cluster, port = start_servers(terminal, servers, STABLE_PORTS)
 
     (terminal.directory / "shop.yaml").write_text(blocks("yaml")[0])
     terminal.check(deployment, deployed)
@@ -119,12 +123,8 @@ def follow_page(terminal: Terminal) -> None:
 
 
 def main(program: str) -> None:
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
-    directory = Path(tempfile.mkdtemp(prefix="discovery-"))
-    print(f"logs are in {directory}, and stay there after a failure")
-    with ExitStack() as stack:
+    with workspace("discovery") as (directory, stack):
         follow_page(Terminal(program, directory, stack))
-    shutil.rmtree(directory)
     print("the example works as the page shows")
 
 
