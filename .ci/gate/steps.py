@@ -125,6 +125,12 @@ def _downloads() -> list[Step]:
             (),
         ),
         download("discovery", "Traefik 3", "chaos-tests/discovery/run --install", has.programs("micromamba")),
+        download(
+            "applications",
+            "the programs of the shop",
+            "chaos-tests/applications/run --install",
+            has.programs("micromamba") + apt + has.installed_or(has.root(), "pg_ctlcluster"),
+        ),
         download("openapi", "schemathesis and a generator", "chaos-tests/environment chaos-tests/clients/openapi", ()),
         download("terminal", "tmux", terminal, has.installed_or(apt + has.root(), "tmux")),
         download("browser", "Chromium and Playwright", "chaos-tests/browser/run --install", browser),
@@ -272,6 +278,7 @@ def _black_box_tests() -> list[Step]:
             ]
         ),
         test("discovery", "the example of its page", f"chaos-tests/discovery/run {SHIPPED}", 60, "get-discovery"),
+        late(test("applications", "the shop", f"chaos-tests/applications/run {SHIPPED}", 180, "get-applications")),
         test("browser", "the web pages in Chromium", f"chaos-tests/browser/run {SHIPPED}", 240, "get-browser"),
         test(
             "marathon",
