@@ -63,7 +63,9 @@ fn paused_apps(
         // An agent without room holds no deployment.
         let is_complete =
             n_serving >= app.instances || (app.every_agent && reasons.contains_key(&app.id));
+        let is_stopping = app.tasks.iter().any(|it| it.state == "TASK_KILLING");
         let is_done = is_complete
+            && !is_stopping
             && app.condition.gate.is_none()
             && (app.tasks_running + app.tasks_staged) as usize <= n_serving;
         if app.awaits_promotion() {
@@ -97,9 +99,11 @@ async fn follow(
             [one] => &*one.app,
             _ => "/",
         };
+        // Only the tasks show instances that are being killed.
+        let tasks = if was_paused { "&embed=apps.tasks" } else { "" };
         let apps: Vec<App> = api
             .get(
-                &format!("/v2/apps?embed=apps.taskStats&embed=apps.condition&id={only}"),
+                &format!("/v2/apps?embed=apps.taskStats&embed=apps.condition{tasks}&id={only}"),
                 "/apps",
             )
             .await?;
