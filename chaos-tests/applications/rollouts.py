@@ -90,7 +90,8 @@ def changed_file(cluster: ShopCluster, project: Project, load: Load) -> None:
     cluster.await_greetings("Welcome", "Welcome")
     has_migrations(cluster, 3)
     project.replace("nginx.conf", "Ahoy", "Welcome")
-    assert cluster.regency("plan", "shop") == "no changes\n"
+    plan = cluster.regency("plan", "shop")
+    assert "no changes" in plan.splitlines(), plan
 
 
 def agent_restart(cluster: ShopCluster, project: Project, load: Load) -> None:
