@@ -89,7 +89,9 @@ async fn follow(request: RequestContext, index: u64) -> Result<Response, Workloa
         ));
     }
     if cx.consensus.state().get().state.cluster().is_none() {
-        return Err(WorkloadError::unavailable("this cluster has had no leader yet"));
+        return Err(WorkloadError::unavailable(
+            "this cluster has had no leader yet",
+        ));
     }
     let (start, follower) = timeout(JOIN_TIMEOUT, cx.endpoints.join(rights.principal(), index))
         .await

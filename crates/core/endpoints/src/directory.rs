@@ -16,7 +16,8 @@ pub(crate) struct Directory {
 
 impl Directory {
     pub(crate) fn read(catalog: &Catalog, has_acls: bool) -> Self {
-        let apps = catalog.apps(&Unrestricted).map(|(service, definition)| {
+        let apps = catalog.apps(&Unrestricted).map(|(service, newest)| {
+            let definition = service.published_version().map_or(newest, AsRef::as_ref);
             let publication = catalog.publication(definition, has_acls);
             let app = PublishedApp {
                 id: service.id.to_string(),
@@ -37,7 +38,10 @@ impl Directory {
             .filter(|change| change.before.map(|it| &it.value) != change.after.map(|it| &it.value))
             .filter_map(|change| change.after.or(change.before));
         before.revision() != after.revision()
-            || documents.any(|it| it.key.starts_with(stable_ports::KIND.prefix))
+            || documents.any(|it| {
+                it.key.starts_with(stable_ports::KIND.prefix)
+                    || it.key.starts_with(regency_services::VERSIONS_PREFIX)
+            })
     }
 }
 

@@ -39,7 +39,8 @@ impl VipKey {
 
 pub(crate) fn declared(catalog: &Catalog) -> BTreeMap<VipKey, DeclaredVip> {
     let mut vips: BTreeMap<VipKey, DeclaredVip> = BTreeMap::new();
-    for (service, definition) in catalog.apps(&Unrestricted) {
+    for (service, newest) in catalog.apps(&Unrestricted) {
+        let definition = service.published_version().map_or(newest, AsRef::as_ref);
         // ACLs restrict only routes.
         for label in catalog.publication(definition, false).vips {
             let key = VipKey {

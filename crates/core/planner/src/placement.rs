@@ -13,6 +13,9 @@ use crate::cluster::{Cluster, Horizon, PoolName, WaitingClaim};
 use crate::ranking::{NodeQueue, NodeRank};
 use crate::shape::{Shape, quantities};
 
+/// The distance between the first ports of consecutive tasks. Agents on one machine may offer the same ports.
+pub(crate) const PORT_STRIDE: u64 = 17;
+
 /// The resources of each task, with the index of its node.
 pub(crate) type Placement = Vec<(usize, Resources)>;
 
@@ -196,7 +199,9 @@ impl<'a> Cluster<'a> {
             let try_node = |at: usize| {
                 let mut room = self.room(at, request.pool(), access);
                 taken.get(&at).inspect(|(_, it)| room = room.less(it));
-                let seed = request.seed.wrapping_add(placement.len() as u64);
+                let seed = request
+                    .seed
+                    .wrapping_add(placement.len() as u64 * PORT_STRIDE);
                 let mut resources = self.fit(at, &shape, &room, seed)?;
                 let mut sum = total.clone();
                 sum.add_all(&charged(&resources));

@@ -52,7 +52,7 @@ fn rollback<'a>(
     now: ClusterTime,
     wall: WallTime,
 ) -> Option<AutoRollback<'a>> {
-    let start = deployment.began + deployment.delays(catalog, |it| it.progress.paused(now));
+    let start = deployment.began + deployment.delays(catalog, |_| DurationMs(0));
     let (service, before, cause) = deployment.own_changes().find_map(|change| {
         let service = catalog.services.get(&change.app)?;
         // A rollback has an earlier configuration, and so is never rolled back itself.
@@ -63,7 +63,7 @@ fn rollback<'a>(
         })?;
         let seconds = newest.app.rollback_after_seconds()?;
         let deadline = DurationMs::from_secs(seconds.into());
-        let is_late = now.since(start) >= deadline
+        let is_late = now.since(start + newest.progress.paused(now)) >= deadline
             && !change.is_done(catalog)
             && !newest.progress.awaits_decision();
         let is_failing =

@@ -75,7 +75,7 @@ pub struct Catalog {
     pub(crate) expunging: OrdSet<(ClusterTime, TaskId)>,
     /// Withdrawn instances, by the time of their signal.
     pub(crate) withdrawn: OrdSet<(ClusterTime, TaskId)>,
-    /// The apps whose `beforeDeploy` has not succeeded.
+    /// The apps whose newest version may not start yet.
     pub(crate) blocked_apps: OrdSet<PathId>,
     pub(crate) every_agent_apps: OrdSet<PathId>,
     /// The names that the newest definitions claim.

@@ -92,9 +92,20 @@ impl<'a> Graph<'a> {
         self.greatest(roots, |_, depth| depth + 1)
     }
 
+    /// For each of `roots`, a direct or indirect dependency that `is_wanted` selects, the deepest first.
+    pub(crate) fn find_dependencies(
+        &self,
+        roots: impl Iterator<Item = &'a PathId>,
+        is_wanted: impl Fn(&PathId) -> bool,
+    ) -> Result<BTreeMap<&'a PathId, Option<&'a PathId>>, Error> {
+        self.greatest(roots, |app, below: Option<&PathId>| {
+            below.or_else(|| is_wanted(app).then_some(app))
+        })
+    }
+
     /// For each of `roots`, the greatest value that `through` makes of a dependency and that one's own value. Without
     /// recursion: clients choose how long chains are.
-    pub(crate) fn greatest<T: Copy + Ord + Default>(
+    fn greatest<T: Copy + Ord + Default>(
         &self,
         roots: impl Iterator<Item = &'a PathId>,
         through: impl Fn(&'a PathId, T) -> T,

@@ -141,9 +141,7 @@ impl Deployment {
         if self.follows_dependencies && first.action != Action::Stop {
             let open: BTreeSet<&PathId> = open.map(|it| &it.app).collect();
             let awaited = Graph::from_catalog(catalog)
-                .greatest(later().map(|it| &it.app), |app, below: Option<&PathId>| {
-                    below.or(open.contains(app).then_some(app))
-                });
+                .find_dependencies(later().map(|it| &it.app), |app| open.contains(app));
             // Requests refuse cycles. Should damaged documents have one, the steps still give an order.
             if let Ok(awaited) = awaited {
                 return later()

@@ -24,11 +24,14 @@ use crate::service::ScaledCount;
 use crate::volume::VolumeLedger;
 use crate::{Deployment, Group, PathId, Version};
 
+/// The beginning of the keys of the versions of apps.
+pub const VERSIONS_PREFIX: &str = "services/app/";
+
 /// The kinds of documents of services.
 pub const DOCUMENT_KINDS: &[DocumentKind] = &[
     DocumentKind::new::<Version>("services/head", Store::Services, 6),
     DocumentKind {
-        prefix: "services/app/",
+        prefix: VERSIONS_PREFIX,
         store: Store::Services,
         feature_level: 6,
         check: |it| Revision::decode(it).map(drop),

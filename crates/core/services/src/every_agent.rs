@@ -1,15 +1,16 @@
 //! Apps with `everyAgent`: the agents that should have an instance, and those that lack one.
 
+use std::cell::LazyCell;
 use std::collections::BTreeMap;
 
 use imbl::OrdSet;
 use regency_planner::Shape;
-use regency_resources::Resources;
+use regency_resources::{Resources, role};
 use regency_state::model::Agent;
 use regency_types::AgentId;
 use regency_workload::constraint::{ConstraintCounts, Host};
 use regency_workload::explain::nearest_miss;
-use regency_workload::fit::Mismatch;
+use regency_workload::fit::{Mismatch, SCALARS};
 
 use crate::{AcceptedRoles, Catalog, Definition, Instance, Service, shape};
 
@@ -57,6 +58,19 @@ impl Catalog {
             .collect()
     }
 
+    /// Whether the limit of its pool allows no further task of a shape.
+    pub(crate) fn is_at_limit(&self, shape: &Shape<'_>) -> bool {
+        let pool = role::top(shape.role());
+        let limits = self.state.quota_of(pool).limits;
+        let used = LazyCell::new(|| self.state.consumed_quota(pool).without_offers());
+        let mut amounts = SCALARS.into_iter().zip(shape.needs.amounts());
+        amounts.any(|(name, amount)| {
+            limits
+                .get(name)
+                .is_some_and(|limit| !amount.is_zero() && used.get(name) + amount > *limit)
+        })
+    }
+
     /// What a task would take of an agent beside its present tasks, or in the place of one.
     pub(crate) fn fit_on(
         &self,
@@ -80,7 +94,7 @@ impl Catalog {
 /// An agent on which the newest configuration does not serve alone.
 struct Gap<'a> {
     agent: &'a AgentId,
-    /// Set if that configuration has no instance there, and no room for one.
+    /// Set if that configuration has no instance there, and no room for one; `Covered` at the limit of its pool.
     mismatch: Option<Mismatch>,
 }
 
@@ -113,8 +127,10 @@ impl Service {
     fn gaps(&self, catalog: &Catalog, definition: &Definition) -> Vec<Gap<'_>> {
         let shape = shape::alone(catalog, definition, AcceptedRoles::Any);
         let by_agent = self.instances_by_agent();
+        let is_at_limit = LazyCell::new(|| catalog.is_at_limit(&shape));
         let gaps = self.target_agents.iter().filter_map(|agent| {
             let mismatch = match by_agent.get(agent).map_or(&[][..], Vec::as_slice) {
+                [] if *is_at_limit => Some(Mismatch::Covered),
                 [] => catalog.fit_on(&shape, agent, None).err(),
                 [old] if old.marks.config != definition.config => {
                     catalog.fit_on(&shape, agent, Some(old)).err()
@@ -151,14 +167,21 @@ impl Service {
             .map(|(_, host)| host.name.as_str())
             .collect();
         let needs = shape::alone(catalog, definition, AcceptedRoles::Any).needs;
-        (!misses.is_empty()).then(|| {
-            format!(
-                "its newest version cannot start on {} of {} agents, such as {}; of these, {}",
-                misses.len(),
-                self.target_agents.len(),
-                names.join(", "),
+        let cause = match misses.first()? {
+            (Mismatch::Covered, _) => format!(
+                "it is at the limit of pool '{}'",
+                role::top(&definition.app.role)
+            ),
+            _ => format!(
+                "of these, {}",
                 nearest_miss(&needs.demand, needs.amounts(), &misses)
-            )
-        })
+            ),
+        };
+        Some(format!(
+            "its newest version cannot start on {} of {} agents, such as {}; {cause}",
+            misses.len(),
+            self.target_agents.len(),
+            names.join(", ")
+        ))
     }
 }

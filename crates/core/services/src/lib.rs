@@ -50,7 +50,7 @@ mod warnings;
 
 pub use catalog::{Catalog, Group};
 pub use deployment::{Action, Change, Deployment, DeploymentEnd};
-pub use document::DOCUMENT_KINDS;
+pub use document::{DOCUMENT_KINDS, VERSIONS_PREFIX};
 pub use failures::Failures;
 pub use id::PathId;
 pub use instance::Instance;

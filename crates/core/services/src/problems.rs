@@ -15,6 +15,8 @@ use crate::{Catalog, Definition, Deployment, PathId, Rights, Service, Status, ev
 /// Maximum time that a new deployment may leave its app without a serving instance.
 const START_TIME: DurationMs = DurationMs::from_secs(60);
 const DEPLOYMENT_TIME_MAX: DurationMs = DurationMs::from_secs(3600);
+/// Gates that the problem of a deployment names.
+const GATES_MAX: usize = 5;
 /// Characters of a task's message that are shown.
 const CAUSE_MAX: usize = 200;
 
@@ -189,7 +191,6 @@ fn stalled_deployment(
 ) -> Option<Problem> {
     let age = now.since(deployment.began);
     let open = deployment.changes.iter().find(|it| !it.is_done(catalog));
-    let service = open.and_then(|it| catalog.service(&it.app));
     // Only a pause that ends by itself is excused: a canary may be forgotten.
     let timed_pause = |it: &Definition| {
         DurationMs::from_secs(
@@ -208,11 +209,14 @@ fn stalled_deployment(
     let age = humantime::format_duration(Duration::from_secs(age.0 / 60_000 * 60));
     let mut message = format!("deployment {} has been running for {age}", deployment.id);
     message.extend(open.map(|it| format!(", and waits for {}", it.app)));
-    message.extend(
-        service
-            .and_then(Service::gate_message)
-            .map(|it| format!(": {it}")),
-    );
+    let gates = deployment.own_changes().filter_map(|it| {
+        Some(format!(
+            "; {}: {}",
+            it.app,
+            catalog.service(&it.app)?.gate_message()?
+        ))
+    });
+    message.extend(gates.take(GATES_MAX));
     Some(problem("deployment-stalled", &deployment.id, message))
 }
 

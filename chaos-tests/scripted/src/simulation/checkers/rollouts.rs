@@ -14,7 +14,7 @@ use regency_state::Command;
 use regency_types::TaskState;
 use regency_workload::Call;
 
-use super::{Checker, Event, Order, SignalCause, require};
+use super::{Checker, Event, Order, require};
 use crate::CheckResult;
 use crate::simulation::applications::MIGRATION_RELEASE;
 use crate::simulation::definitions::{AppName, AppSpec, JobKind};
@@ -26,7 +26,7 @@ pub(super) struct RolloutChecker {
     /// The releases whose migration has started, and those whose migration has succeeded.
     started: BTreeSet<u64>,
     migrated: BTreeSet<u64>,
-    /// The releases that a person has promoted or retried, or whose migration a drain has interrupted.
+    /// The releases that a person has promoted or retried.
     permitted: BTreeSet<u64>,
     /// The configuration of each app that was at a canary in the last tick.
     canaries: BTreeMap<AppName, Version>,
@@ -61,9 +61,6 @@ impl Checker for RolloutChecker {
             Event::Ordered(Order::Define(name)) => drop(self.canaries.remove(&name)),
             // It lets the runs of the backup go on.
             Event::Ordered(Order::Release) => self.permitted.extend(&self.started),
-            Event::Signalling(_, process, SignalCause::Drain) => self
-                .permitted
-                .extend(migration(process).map(|(_, release)| release)),
             Event::Starting(process) => match process.app() {
                 Some(app) => self.check_instance(world, process, app)?,
                 None => self.check_migration(world, process)?,

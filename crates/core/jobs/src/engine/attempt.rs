@@ -215,8 +215,11 @@ impl Observation<'_> {
                 ended(Outcome::Preempted, "preempted")
             }
             TaskState::Killed if self.run.stop.is_some() => ended(Outcome::Stopped, message),
+            // Half a migration is not repeated without a person.
             TaskState::Killed | TaskState::GoneByOperator
-                if has_reason(Reason::AgentDraining) && self.run.is_drain_free() =>
+                if has_reason(Reason::AgentDraining)
+                    && self.run.is_drain_free()
+                    && !regency_workload::before_deploy::is_job(self.run.key.job.as_str()) =>
             {
                 ended(Outcome::Preempted, DRAINED)
             }

@@ -101,7 +101,8 @@ impl JobRunner for AppJobs<'_> {
             rights: &Author(order.author),
             ..self.cx
         };
-        let job = spec::read(&order.body, cx.defaults)?;
+        // It has no defaults to fill in, and may have fields that only apps accept.
+        let job: spec::JobSpec = regency_workload::json::deserialize_with_path(&order.body)?;
         spec::validate(&job, None, cx.wall)?;
         spec::validate_pools(&job, cx.state)?;
         let mut planner = Planner::new(self.catalog, cx, None);

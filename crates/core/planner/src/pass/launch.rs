@@ -8,7 +8,7 @@ use super::{OFFER_PATIENCE, Pass, confirm};
 use crate::allowance::Allowance;
 use crate::cluster::{Cluster, PoolName};
 use crate::demand::VolumeDemand;
-use crate::placement::Access;
+use crate::placement::{Access, PORT_STRIDE};
 use crate::ranking::{NodeQueue, NodeRank};
 use crate::shape::{Shape, quantities};
 
@@ -44,7 +44,7 @@ impl<'a> Pass<'_, 'a> {
             seed: self
                 .seed
                 .wrapping_mul(7919)
-                .wrapping_add(self.decisions.n_launches as u64),
+                .wrapping_add(self.decisions.n_launches as u64 * PORT_STRIDE),
         };
         let Some((node, resources)) = search.best(choice) else {
             return LaunchResult::NoRoom;

@@ -84,7 +84,10 @@ fn advance(
             ))
         }
         BeforeDeployPhase::Due { .. }
-            if is_waiting || service.hold_reason().is_some() || jobs.is_busy(&job) =>
+            if is_waiting
+                || definition.progress.waiting_since.is_some()
+                || service.hold_reason().is_some()
+                || jobs.is_busy(&job) =>
         {
             return None;
         }

@@ -1,5 +1,6 @@
 //! The names that an app claims by its id and labels, and those that are published.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -73,11 +74,24 @@ impl Definition {
 }
 
 impl Catalog {
-    /// The names, VIPs and routes of the newest version of an app.
+    /// The names, VIPs and routes of a version of an app. An older one keeps those that no other app has taken.
     #[must_use]
     pub fn publication(&self, definition: &Definition, has_acls: bool) -> Publication {
         let may_route_all = definition.names.as_ref().is_some_and(|it| it.may_route_all);
-        self.names
-            .publish(definition.app.id.as_str(), may_route_all || !has_acls)
+        let app = &definition.app;
+        let id = app.id.as_str();
+        let mut names = Cow::Borrowed(&self.names);
+        if self
+            .definition(&app.id)
+            .is_some_and(|newest| newest.version != definition.version)
+        {
+            let routing = Arc::new(app.routing());
+            let mut withheld = self.names.contested(id, &app.name_owner(), &routing);
+            withheld.extend(definition.names.clone().unwrap_or_default().withheld);
+            names
+                .to_mut()
+                .insert(id, app.name_owner(), routing, withheld);
+        }
+        names.publish(id, may_route_all || !has_acls)
     }
 }

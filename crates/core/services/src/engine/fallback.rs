@@ -1,4 +1,4 @@
-//! The old version beside a new one that has not proved itself: during `beforeDeploy`, during a canary, and until the
+//! The old version beside a new one that has not proved itself: at its gates, and until the
 //! first new instance serves.
 
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use crate::{Definition, Instance};
 
 impl<'a> Reconciler<'_, 'a> {
     /// The old version goes on as if there were no new one.
-    pub(super) fn during_before_deploy(
+    pub(super) fn while_blocked(
         &self,
         newest: &Arc<Definition>,
         active: &[&'a Instance],

@@ -85,10 +85,14 @@ impl<'a> Reconciler<'_, 'a> {
             return self.during_hold(newest, &counted, reason).into();
         }
         if newest.is_blocked() {
-            let hold = waiting.map_or(LaunchHold::BeforeDeploy, |(_, app)| {
-                LaunchHold::Dependency((*app).clone())
+            let awaited = waiting.map(|(_, app)| *app).or_else(|| {
+                newest.progress.waiting_since?;
+                crate::progress::awaited_dependency(self.inputs.catalog, &service.id)
             });
-            return self.during_before_deploy(newest, active, hold);
+            let hold = awaited
+                .cloned()
+                .map_or(LaunchHold::BeforeDeploy, LaunchHold::Dependency);
+            return self.while_blocked(newest, active, hold);
         }
         // A change that has begun continues, even if an app before it loses an instance.
         let has_begun = |change: &Change| {

@@ -33,7 +33,7 @@ pub(super) fn due_writes(
         });
     }
     if !orders.awaits_agents
-        && let Some(progress) = progress::updated(service, inputs.is_attached, inputs.now)
+        && let Some(progress) = progress::updated(catalog, service, inputs.is_attached, inputs.now)
     {
         writes.extend(service.progress_write(state, progress));
     }

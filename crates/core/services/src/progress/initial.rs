@@ -45,12 +45,12 @@ impl NewVersion<'_> {
         progress
     }
 
-    /// Scaling, restarts and changes of `canary` stay at the gate that the app has reached.
+    /// Scaling and changes of `canary` stay at the gate that the app has reached. A restart has no gates.
     fn continued(&self, before: &Definition) -> Progress {
         let mut progress = before.progress.clone();
         if self.app.canary.is_none() {
             progress.canary = None;
-        } else if self.config != before.config || self.app.n_canaries() != before.app.n_canaries() {
+        } else if self.app.n_canaries() != before.app.n_canaries() {
             progress.canary = progress.canary.map(|_| CanaryPhase::Starting);
         }
         if let Some(fallback) = &mut progress.fallback
@@ -66,7 +66,7 @@ impl NewVersion<'_> {
     }
 
     fn upgrade(&self, catalog: &Catalog, service: Option<&Service>) -> Progress {
-        let fallback = service.and_then(|it| self.fallback(catalog, it));
+        let fallback = service.and_then(|it| fallback(self.app, catalog, it));
         let old = fallback.and_then(|it| service?.version(it.version));
         let has_canary = self.app.canary.is_some()
             && old.is_some_and(|it| !it.app.is_single_instance() && !it.app.every_agent);
@@ -77,6 +77,9 @@ impl NewVersion<'_> {
                 .as_ref()
                 .map(|_| BeforeDeployPhase::Due { since: self.now }),
             canary: has_canary.then_some(CanaryPhase::Starting),
+            waiting_since: service
+                .and_then(|it| it.definition()?.progress.waiting_since)
+                .map(|_| self.now),
             ..Progress::default()
         };
         progress.fallback = fallback.filter(|it| {
@@ -102,34 +105,35 @@ impl NewVersion<'_> {
         };
         Some(Progress {
             before_deploy: Some(phase),
-            fallback: self.fallback(catalog, service),
+            fallback: fallback(self.app, catalog, service),
             ..Progress::default()
         })
     }
+}
 
-    fn fallback(&self, catalog: &Catalog, service: &Service) -> Option<Fallback> {
-        // The version of a restored backup may be older than the app's data.
-        let is_in_doubt =
-            service.has_open_review() || regency_workload::restore::awaits_agents(&catalog.state);
-        let before = service
-            .definition()
-            .filter(|_| self.app.instances > 0 && !is_in_doubt)?;
-        let fallback = match before.progress.is_open() {
-            true => before.progress.fallback?,
-            false => {
-                let running = running_version(service, before)?;
-                Fallback {
-                    version: running.version,
-                    instances: running.app.instances,
-                    has_served: service
-                        .instances()
-                        .any(|it| it.marks.config == running.config && it.may_serve()),
-                    generation: catalog.state.counters().generation,
-                }
+/// The old version for an upgrade to `app`.
+pub(crate) fn fallback(app: &App, catalog: &Catalog, service: &Service) -> Option<Fallback> {
+    // The version of a restored backup may be older than the app's data.
+    let is_in_doubt =
+        service.has_open_review() || regency_workload::restore::awaits_agents(&catalog.state);
+    let before = service
+        .definition()
+        .filter(|_| app.instances > 0 && !is_in_doubt)?;
+    let fallback = match before.progress.is_open() {
+        true => before.progress.fallback?,
+        false => {
+            let running = running_version(service, before)?;
+            Fallback {
+                version: running.version,
+                instances: running.app.instances,
+                has_served: service
+                    .instances()
+                    .any(|it| it.marks.config == running.config && it.may_serve()),
+                generation: catalog.state.counters().generation,
             }
-        };
-        (fallback.instances > 0).then_some(fallback)
-    }
+        }
+    };
+    (fallback.instances > 0).then_some(fallback)
 }
 
 /// The newest version that has an instance, or `newest` if none has. One that never started must not replace those that run.

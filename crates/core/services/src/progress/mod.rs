@@ -1,7 +1,7 @@
 //! The progress of a rollout: the gates that a new configuration has yet to pass, and the old version that serves meanwhile.
 //!
-//! It is stored with the newest version, and is the only part of a version that is rewritten. A configuration passes
-//! `beforeDeploy`, then its canary, and then keeps its fallback until one of its instances serves.
+//! It is stored with the newest version, and is the only part of a version that is rewritten. A configuration waits
+//! for the gates of its dependencies, passes `beforeDeploy` and its canary, and then keeps its fallback until one of its instances serves.
 //!
 //! | file | job |
 //! |---|---|
@@ -17,8 +17,8 @@ use regency_state::{DocumentWrite, State};
 use regency_types::{ClusterTime, DurationMs};
 use serde::{Deserialize, Serialize};
 
-pub(crate) use self::initial::NewVersion;
-pub(crate) use self::update::updated;
+pub(crate) use self::initial::{NewVersion, fallback};
+pub(crate) use self::update::{awaited_dependency, updated};
 use crate::document::Key;
 use crate::{Definition, Service, Version, before_deploy};
 
@@ -26,6 +26,9 @@ use crate::{Definition, Service, Version, before_deploy};
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Progress {
+    /// Set while it waits for the gates of its dependencies.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) waiting_since: Option<ClusterTime>,
     /// `None` once it has succeeded.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) before_deploy: Option<BeforeDeployPhase>,
@@ -34,7 +37,7 @@ pub(crate) struct Progress {
     pub(crate) canary: Option<CanaryPhase>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) fallback: Option<Fallback>,
-    /// The length of the runs and pauses that have ended, which no deadline counts.
+    /// The length of the waits, runs and pauses that have ended, which no deadline counts.
     pub(crate) paused_ms: u64,
 }
 
@@ -72,7 +75,7 @@ impl Progress {
 
     /// Whether all old instances stay.
     pub(crate) fn is_gated(&self) -> bool {
-        self.before_deploy.is_some() || self.canary.is_some()
+        self.waiting_since.is_some() || self.before_deploy.is_some() || self.canary.is_some()
     }
 
     pub(crate) fn is_open(&self) -> bool {
@@ -92,12 +95,12 @@ impl Progress {
         self.failure().is_some() || matches!(self.canary, Some(CanaryPhase::Serving { .. }))
     }
 
-    /// The time that it has spent in `beforeDeploy` and in pauses until `now`.
+    /// The time that it has spent at gates until `now`.
     pub(crate) fn paused(&self, now: ClusterTime) -> DurationMs {
         let since = match (&self.before_deploy, &self.canary) {
             (Some(BeforeDeployPhase::Started { since, .. }), _)
             | (_, Some(CanaryPhase::Serving { since })) => *since,
-            _ => now,
+            _ => self.waiting_since.unwrap_or(now),
         };
         DurationMs(self.paused_ms + now.since(since).0)
     }
@@ -124,9 +127,9 @@ impl Progress {
 }
 
 impl Definition {
-    /// Whether no instance of it may start, because its `beforeDeploy` has not succeeded.
+    /// Whether no instance of it may start, because of its dependencies or its `beforeDeploy`.
     pub(crate) fn is_blocked(&self) -> bool {
-        self.progress.before_deploy.is_some()
+        self.progress.waiting_since.is_some() || self.progress.before_deploy.is_some()
     }
 
     pub(crate) fn with_instances(self: &Arc<Self>, count: u32) -> Arc<Self> {
@@ -163,6 +166,15 @@ impl Service {
         Some(progress.fallback.filter(|_| progress.is_gated())?.version)
     }
 
+    /// The version whose names and routes are in force.
+    #[must_use]
+    pub fn published_version(&self) -> Option<&Arc<Definition>> {
+        let old = self
+            .version_behind_gate()
+            .and_then(|version| self.version(version));
+        old.or_else(|| self.definition())
+    }
+
     /// The write that stores another progress with the newest version.
     pub(crate) fn progress_write(
         &self,
@@ -185,6 +197,12 @@ impl Service {
     pub(crate) fn gate_message(&self) -> Option<String> {
         let id = &self.id;
         let newest = self.definition()?;
+        if newest.progress.waiting_since.is_some() && newest.progress.failure().is_none() {
+            return Some(
+                "its new version waits for a dependency that has a beforeDeploy or a canary"
+                    .to_owned(),
+            );
+        }
         let job = || before_deploy::job_id(id);
         Some(
             match (&newest.progress.before_deploy, newest.progress.canary) {

@@ -3,12 +3,33 @@
 use regency_types::{AgentId, ClusterTime, DurationMs};
 
 use super::{CanaryPhase, Progress};
-use crate::{Instance, Service};
+use crate::dependencies::Graph;
+use crate::{Catalog, Instance, PathId, Service};
+
+/// A dependency of an app that is at a gate, or is still being deployed.
+pub(crate) fn awaited_dependency<'a>(catalog: &'a Catalog, id: &'a PathId) -> Option<&'a PathId> {
+    let is_unfinished = |app: &PathId| {
+        let Some((service, definition)) = catalog.service(app).zip(catalog.definition(app)) else {
+            return false;
+        };
+        let lacks_instances = match definition.app.every_agent {
+            true => !service.serves_where_it_fits(catalog, definition),
+            false => service.counts().up_to_date < definition.app.instances as usize,
+        };
+        definition.progress.is_gated() || (service.deployment.is_some() && lacks_instances)
+    };
+    // Requests refuse cycles, and no wait within one could end.
+    let awaited = Graph::from_catalog(catalog)
+        .find_dependencies([id].into_iter(), is_unfinished)
+        .ok()?;
+    awaited[id]
+}
 
 /// The next progress of an app, if one is due.
 ///
 /// After a restore, adopted instances show that the former cluster had come further than its backup.
 pub(crate) fn updated(
+    catalog: &Catalog,
     service: &Service,
     is_attached: &dyn Fn(&AgentId) -> bool,
     now: ClusterTime,
@@ -21,6 +42,14 @@ pub(crate) fn updated(
         .collect();
     let has_adopted = new.iter().any(|it| it.task.is_adopted());
     let n_serving = service.counts().up_to_date;
+    if progress.waiting_since.is_some() {
+        let has_turn = !new.is_empty() || awaited_dependency(catalog, &service.id).is_none();
+        return has_turn.then(|| Progress {
+            waiting_since: None,
+            paused_ms: progress.paused(now).0,
+            ..progress.clone()
+        });
+    }
     if newest.is_blocked() {
         return (!new.is_empty()).then(|| progress.with_before_deploy(None, now));
     }

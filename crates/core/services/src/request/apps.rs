@@ -178,6 +178,11 @@ impl Draft<'_> {
                 "{id} is not restarted while it is {reason}"
             )));
         }
+        if definition.progress.is_gated() {
+            return Err(Error::Conflict(format!(
+                "{id} is not restarted while its upgrade is at a gate, which keeps the old instances; finish the upgrade, roll it back, or kill single instances"
+            )));
+        }
         self.define(definition.app.clone(), Some(self.record.version))
     }
 

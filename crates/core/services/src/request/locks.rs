@@ -69,7 +69,11 @@ impl Draft<'_> {
         };
         let awaits_decision = |app: &PathId| {
             let progress = catalog.definition(app).map(|it| &it.progress);
-            progress.is_some_and(|it| it.awaits_decision() || (self.cx.force && it.is_gated()))
+            progress.is_some_and(|it| {
+                it.awaits_decision()
+                    || it.waiting_since.is_some()
+                    || (self.cx.force && it.is_gated())
+            })
         };
         let open: Vec<&PathId> = deployment
             .own_changes()

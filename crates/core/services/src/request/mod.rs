@@ -2,6 +2,7 @@
 
 mod apps;
 mod dependencies;
+mod dependents;
 mod discovery;
 mod draft;
 mod group_rights;

@@ -20,6 +20,8 @@ const ENTRY_ADVICE: &str = "split the request, or raise --max-proposal-bytes on 
 impl Draft<'_> {
     pub(super) fn seal(mut self) -> Result<Plan, Error> {
         self.check_paths()?;
+        self.roll_back_dependents()?;
+        self.hold_dependents()?;
         self.record.changes = dependencies::changes(&self)?;
         self.record.follows_dependencies =
             self.record.n_steps() > 1 && self.catalog.feature_level >= FEATURE_LEVEL_APPLICATIONS;

@@ -76,6 +76,7 @@ pub(crate) struct ReadinessResult<'a> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub enum RolloutGate {
+    Dependencies,
     BeforeDeployDue,
     BeforeDeployRunning,
     BeforeDeployFailed,
@@ -141,6 +142,15 @@ pub struct TaskFailure<'a> {
 }
 
 impl TaskFailure<'_> {
+    /// The init step or sidecar that its agent names as the cause.
+    #[must_use]
+    pub fn member(&self) -> Option<&str> {
+        let rest = ["Init step '", "Sidecar '"]
+            .iter()
+            .find_map(|kind| self.message.strip_prefix(kind))?;
+        Some(rest.split_once('\'')?.0)
+    }
+
     /// The cause in one line.
     #[must_use]
     pub fn cause(&self) -> &str {

@@ -13,6 +13,9 @@ impl Service {
     pub fn gate(&self) -> Option<RolloutGate> {
         let progress = &self.definition()?.progress;
         Some(match &progress.before_deploy {
+            _ if progress.waiting_since.is_some() && progress.failure().is_none() => {
+                RolloutGate::Dependencies
+            }
             Some(BeforeDeployPhase::Due { .. }) => RolloutGate::BeforeDeployDue,
             Some(BeforeDeployPhase::Started { .. }) => RolloutGate::BeforeDeployRunning,
             Some(BeforeDeployPhase::Failed { .. }) => RolloutGate::BeforeDeployFailed,
@@ -54,7 +57,9 @@ pub(super) fn condition<'a>(
         obstacle: service.obstacle(),
         gate: service.gate(),
         before_deploy_job: newest
-            .is_blocked()
+            .progress
+            .before_deploy
+            .is_some()
             .then(|| before_deploy::job_id(&service.id)),
         before_deploy_run: service.before_deploy_run().map(Into::into),
         version_number: service.version_number(newest.version),

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use regency_api::plan::{AppVersion, ChangePlan, FieldChange, VersionList};
-use regency_planner::{ActiveRun, Cluster, Conditions, Owner, Rival, Trial};
+use regency_planner::{ActiveRun, Cluster, Conditions, Owner, PendingTasks, Rival, Shape, Trial};
+use regency_workload::fit::Requirements;
 use regency_workload::framework::SERVICES;
 use regency_workload::pattern::PatternBudget;
 use regency_workload::preview::{FieldBudget, author_change, field_changes};
@@ -44,6 +45,31 @@ fn gates(definition: &Definition) -> Vec<String> {
         .into_iter()
         .chain(canary)
         .collect()
+}
+
+/// The task of a `beforeDeploy` that is due.
+fn before_deploy_task<'a>(
+    catalog: &'a Catalog,
+    definition: &'a Definition,
+    surroundings: Surroundings<'a>,
+) -> Option<PendingTasks<'a>> {
+    let app = &definition.app;
+    let is_due = matches!(
+        definition.progress.before_deploy,
+        Some(BeforeDeployPhase::Due { .. })
+    );
+    let step = app.before_deploy.as_ref().filter(|_| is_due)?;
+    let mut demand = shape::alone(catalog, definition, surroundings.default_roles)
+        .needs
+        .demand;
+    demand.amounts = [
+        step.cpus.unwrap_or(app.cpus),
+        step.mem.unwrap_or(app.mem),
+        app.disk,
+        0.0,
+    ];
+    let needs = Requirements::new(demand, std::iter::empty(), surroundings.region);
+    Some(shape::pending(&app.id, Shape::for_run(needs), 1))
 }
 
 /// The versions of an app that the reader may see.
@@ -198,6 +224,9 @@ pub fn changes(
         let first_step = pending(1)
             .filter(|_| plan.starts > 0 && plan.stops > 0 && stops_none_first)
             .and_then(|it| trial.probe(&it, &may_see));
+        let run = new
+            .and_then(|it| before_deploy_task(after, it, surroundings))
+            .and_then(|it| trial.probe(&it, &may_see));
         let canaries = new
             .filter(|it| it.progress.canary.is_some())
             .and_then(|it| pending((it.app.n_canaries() as usize).saturating_sub(kept.len())))
@@ -207,7 +236,7 @@ pub fn changes(
         let unsupported = new.and_then(|it| it.app.unsupported()).map(str::to_owned);
         let refusal = unsupported
             .or_else(|| check_launch(&new.filter(|_| plan.starts > 0)?.app.run_as()).err());
-        plan.obstacle = refusal.or_else(|| trial.preview(&pending(plan.starts)?, &may_see)).or(canaries).or_else(|| {
+        plan.obstacle = refusal.or_else(|| trial.preview(&pending(plan.starts)?, &may_see)).or(run.map(|cause| format!("its beforeDeploy has no room: {cause}"))).or(canaries).or_else(|| {
             Some(format!("no new instance fits beside the old ones, which minimumHealthCapacity keeps: {}", first_step?))
         });
         all.push(plan);

@@ -133,6 +133,7 @@ fn the_job_of_before_deploy_has_the_identity_files_and_image_of_its_app_and_star
     let mut cluster = upgraded(json!({
         "beforeDeploy": {"cmd": "migrate"}, "user": "ann", "env": {"MODE": "live"}, "upstreams": {"DB": "/db:pg"},
         "files": [{"path": "web.conf", "text": "${HOST}:${PORT0} ${DB_PORT} ${REGENCY_SHARED}", "expand": true}],
+        "fetch": [{"uri": "/srv/web", "destPath": "program"}],
         "sidecars": [{"name": "shipper", "cmd": "ship"}],
         "container": {"type": "MESOS", "docker": {"image": "shop"}, "volumes": [{"containerPath": "/logs", "hostPath": "/srv"}]},
         "constraints": [["hostname", "UNIQUE"], ["rack", "CLUSTER", "a"]],
@@ -178,10 +179,7 @@ fn only_dependents_wait_for_a_failed_before_deploy_and_also_through_its_retry() 
     step_before_deploy(&mut cluster);
     patch(&mut cluster, "web", json!({"instances": 2})).unwrap();
     assert_eq!(gate(&cluster), Some(RolloutGate::BeforeDeployFailed));
-    assert!(matches!(
-        patch(&mut cluster, "worker", json!({"instances": 2})),
-        Err(Error::Locked(_))
-    ));
+    patch(&mut cluster, "worker", json!({"cmd": "changed"})).unwrap();
     patch(&mut cluster, "web", json!({"beforeDeploy": step})).unwrap();
     assert_eq!(gate(&cluster), Some(RolloutGate::BeforeDeployDue));
     cluster.settle();
@@ -233,4 +231,44 @@ fn a_missing_dependency_and_a_count_that_means_every_agent_are_warned_of() {
         warnings[0].contains("depends on /db") && warnings[1].contains("everyAgent: true"),
         "{warnings:?}"
     );
+}
+
+#[test]
+fn the_old_versions_keep_routes_and_counts_through_two_blocked_upgrades_and_return_together() {
+    let mut cluster = Fixture::new(&["a"]);
+    for cmd in ["old", "new", "newer"] {
+        let step = (cmd != "old").then(|| json!({"cmd": "migrate"}));
+        let labels = json!({"traefik.http.routers.web.rule": format!("Host(`{cmd}.example`)")});
+        let apps = json!([
+            app(json!({"id": "web", "cmd": cmd, "beforeDeploy": step, "labels": labels})),
+            app(
+                json!({"id": "worker", "cmd": cmd, "dependencies": ["/web"], "labels": {"REGENCY_ROLLBACK_AFTER_SECONDS": "20"}})
+            ),
+        ]);
+        cluster
+            .submit(&Request::UpdateApps(apps, UpdateMode::Replace), true)
+            .unwrap();
+        cluster.settle();
+    }
+    patch(&mut cluster, "worker", json!({"instances": 2})).unwrap();
+    cluster.pass(60_000);
+    assert_eq!(commands(&cluster, "worker"), ["old", "old"]);
+    assert_eq!(
+        auto_rollback::due(&cluster.catalog, cluster.now, WallTime(cluster.now.0)).count(),
+        0
+    );
+    let old = cluster
+        .catalog
+        .service(&id("web"))
+        .unwrap()
+        .published_version()
+        .unwrap()
+        .clone();
+    assert!(
+        format!("{:?}", cluster.catalog.publication(&old, false).routes).contains("old.example")
+    );
+    cluster.put("web", json!({"version": old.version}));
+    cluster.settle();
+    assert_eq!(commands(&cluster, "worker"), ["old", "old"]);
+    assert!(!cluster.is_deploying());
 }

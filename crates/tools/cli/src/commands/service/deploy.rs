@@ -234,10 +234,10 @@ pub(crate) async fn await_all(
                 let waited = humantime::format_duration(flags.timeout);
                 format!("the deployment is still in progress after {waited}; 'regency service status APP' says why, and 'regency service rollback APP' undoes it")
             })?;
-            if let Some(FailingVersion { task, .. }) =
+            if let Some(FailingVersion { task, member, .. }) =
                 followed.as_ref().err().and_then(|it| it.downcast_ref())
             {
-                logs::show_end_of_stderr(&flags.common.masters, task).await?;
+                logs::show_end_of_stderr(&flags.common.masters, task, member.as_deref()).await?;
             }
             if let Some(failure) = followed
                 .as_ref()

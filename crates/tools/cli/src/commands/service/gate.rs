@@ -35,7 +35,7 @@ impl BeforeDeployFailure {
         match api.get::<Run>(&request::below(&runs, run)?, "").await {
             Ok(run) => {
                 if let Some(attempt) = run.attempts.last() {
-                    logs::show_end_of_stderr(masters, &attempt.task_id).await?;
+                    logs::show_end_of_stderr(masters, &attempt.task_id, None).await?;
                 }
             }
             Err(error) => writeln!(
@@ -51,6 +51,7 @@ impl BeforeDeployFailure {
 impl App {
     pub(super) fn gate_name(&self) -> Option<&'static str> {
         Some(match self.condition.gate? {
+            RolloutGate::Dependencies => "waits for a dependency",
             RolloutGate::BeforeDeployDue => "beforeDeploy is due",
             RolloutGate::BeforeDeployRunning => "beforeDeploy runs",
             RolloutGate::BeforeDeployFailed => "beforeDeploy failed",

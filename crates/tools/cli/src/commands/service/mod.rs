@@ -215,6 +215,9 @@ pub(crate) fn run(command: ServiceCommand) -> anyhow::Result<ExitCode> {
                         app.id
                     )
                 })?;
+                let mut failures = app.condition.failures.iter().chain(&app.last_task_failure);
+                let member = member
+                    .or_else(|| Some(failures.find(|it| it.task_id == task)?.member()?.to_owned()));
                 return logs::show(logs::Flags {
                     task,
                     follow,

@@ -22,6 +22,7 @@ pub(super) struct FailingVersion {
     text: String,
     /// The failed task whose output shows the cause.
     pub(super) task: String,
+    pub(super) member: Option<String>,
 }
 
 /// Waits until the apps of a change are as it defines them. One that was defined so before is no part of its
@@ -198,7 +199,12 @@ fn check_not_failing(app: &App, begun: &DeploymentResult<'_>) -> anyhow::Result<
             };
             let text = format!("{} keeps failing: {}; {next}", app.id, last.cause());
             let task = last.task_id.to_string();
-            Err(FailingVersion { text, task }.into())
+            Err(FailingVersion {
+                member: last.member().map(str::to_owned),
+                text,
+                task,
+            }
+            .into())
         }
         _ => Ok(()),
     }

@@ -62,14 +62,7 @@ pub(crate) async fn show(flags: Flags) -> anyhow::Result<()> {
     .await?;
     let task = choose(found, &flags.task)?;
     let (ended, watched) = watch::channel(!flags.follow);
-    let mut sandbox = task.sandbox();
-    if let Some(name) = &flags.member {
-        sandbox.path = format!(
-            "{}/{}",
-            sandbox.path,
-            regency_wire::members::output_directory(name)
-        );
-    }
+    let sandbox = output_of(task.sandbox(), flags.member.as_deref());
     let copied = copy_output(&operator, sandbox, flags.tail, watched);
     tokio::select! {
         copied = copied => match copied {
@@ -82,6 +75,18 @@ pub(crate) async fn show(flags: Flags) -> anyhow::Result<()> {
         },
         error = watch_for_end(&operator, &task, &ended) => Err(error),
     }
+}
+
+/// The directory with the output of a member, or of the main task.
+fn output_of(mut sandbox: Sandbox, member: Option<&str>) -> Sandbox {
+    if let Some(name) = member {
+        sandbox.path = format!(
+            "{}/{}",
+            sandbox.path,
+            regency_wire::members::output_directory(name)
+        );
+    }
+    sandbox
 }
 
 /// Copies stdout and stderr of a sandbox to those of this process, until there is nothing new after `ended` is true.
@@ -106,10 +111,14 @@ pub(crate) async fn copy_output(
 }
 
 /// Writes the last lines of what an ended task wrote to standard error, or why they cannot be read.
-pub(crate) async fn show_end_of_stderr(masters: &ClusterFlags, task: &str) -> std::io::Result<()> {
+pub(crate) async fn show_end_of_stderr(
+    masters: &ClusterFlags,
+    task: &str,
+    member: Option<&str>,
+) -> std::io::Result<()> {
     let read = async {
         let operator = masters.client()?.with_all_members().await?;
-        let sandbox = find(&operator, task, None).await?.sandbox();
+        let sandbox = output_of(find(&operator, task, None).await?.sandbox(), member);
         let reader = SandboxReader::new(&operator, &sandbox, "stderr");
         anyhow::Ok(reader.tail(END_BYTES).await?)
     };

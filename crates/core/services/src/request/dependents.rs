@@ -1,0 +1,79 @@
+//! The effect of an app's gates on the apps that depend on it: their new versions wait with it, and go back with it.
+
+use super::Draft;
+use crate::dependencies::Graph;
+use crate::{Error, PathId, progress};
+
+impl Draft<'_> {
+    /// Stores the wait with each version, so that it outlasts scaling, further changes and its deployment.
+    pub(super) fn hold_dependents(&mut self) -> Result<(), Error> {
+        let is_gated =
+            |id: &PathId| matches!(self.apps.get(id), Some(Some(it)) if it.progress.is_gated());
+        if !self.apps.keys().any(is_gated) {
+            return Ok(());
+        }
+        let graph = Graph {
+            catalog: self.catalog,
+            apps: &self.apps,
+            groups: &self.groups,
+        };
+        let upgraded = self
+            .apps
+            .values()
+            .flatten()
+            .filter(|it| it.config == it.version)
+            .map(|it| &it.app.id);
+        let awaited = graph.find_dependencies(upgraded.clone(), is_gated)?;
+        let dependents: Vec<PathId> = upgraded
+            .filter(|id| awaited[id].is_some())
+            .cloned()
+            .collect();
+        for id in dependents {
+            if let Some(Some(definition)) = self.apps.get_mut(&id) {
+                let service = self.catalog.service(&id);
+                definition.progress.waiting_since = Some(self.cx.now);
+                definition.progress.fallback =
+                    service.and_then(|it| progress::fallback(&definition.app, self.catalog, it));
+            }
+        }
+        Ok(())
+    }
+
+    /// A version that waits for a migration must not start because that migration is given up. It never ran, so going
+    /// back restarts nothing.
+    pub(super) fn roll_back_dependents(&mut self) -> Result<(), Error> {
+        let catalog = self.catalog;
+        let is_rolled_back = |id: &PathId| {
+            let before = catalog.definition(id).filter(|it| it.progress.is_gated());
+            let after = self.apps.get(id).and_then(Option::as_ref);
+            before
+                .zip(after)
+                .is_some_and(|(before, after)| after.config < before.config)
+        };
+        if !self.apps.keys().any(is_rolled_back) {
+            return Ok(());
+        }
+        let is_waiting = |id: &&PathId| {
+            !self.apps.contains_key(*id)
+                && catalog
+                    .definition(id)
+                    .is_some_and(|it| it.progress.waiting_since.is_some())
+        };
+        let waiting: Vec<&PathId> = catalog.blocked_apps.iter().filter(is_waiting).collect();
+        let awaited = Graph::from_catalog(catalog)
+            .find_dependencies(waiting.iter().copied(), is_rolled_back)?;
+        let rights = self.cx.rights;
+        for id in waiting.into_iter().filter(|id| awaited[id].is_some()) {
+            let service = &catalog.services[id];
+            // The app of another team cannot stand in the way of a rollback.
+            if let Some((old, newest)) = service.fallback().zip(service.definition())
+                && [&old, newest]
+                    .iter()
+                    .all(|it| rights.is_allowed_to(rights.principal(), &it.app.run_as()))
+            {
+                self.restore(&old)?;
+            }
+        }
+        Ok(())
+    }
+}
