@@ -261,6 +261,16 @@ mod tests {
     }
 
     #[test]
+    fn the_rules_hold_in_rare_histories_of_applications() {
+        for seed in [350, 514, 5_568, 6_850, 7_991] {
+            assert_eq!(
+                Campaign::run(Profile::Applications, seed..seed + 1).failures(0),
+                [""; 0]
+            );
+        }
+    }
+
+    #[test]
     fn the_same_seed_gives_the_same_history() {
         let profile = Profile::Mixed;
         (0..5).for_each(|seed| assert_eq!(trace(profile, seed), trace(profile, seed)));

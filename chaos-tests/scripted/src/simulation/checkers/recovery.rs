@@ -37,8 +37,9 @@ pub(in crate::simulation) fn check(world: &World) -> CheckResult {
         ));
     }
     for machine in world.rented() {
-        let is_used = machine.alive().any(|it| !it.belongs_to(AppName::Exporter))
-            || !machine.volumes.is_empty()
+        let is_used = machine.alive().any(|it| {
+            !it.belongs_to(AppName::Exporter) || world.wanted(AppName::Exporter).is_none()
+        }) || !machine.volumes.is_empty()
             || world
                 .agent(machine)
                 .is_some_and(|it| !it.checkpointed.is_empty());

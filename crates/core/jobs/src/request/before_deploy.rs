@@ -119,7 +119,12 @@ impl JobRunner for AppJobs<'_> {
         let runs = self
             .catalog
             .unfinished_runs(&id)
-            .filter(|run| run.active.is_empty() && run.stop.is_none());
+            // After a restore, a run may have a task that it does not know yet.
+            .filter(|run| {
+                run.active.is_empty()
+                    && run.stop.is_none()
+                    && !self.catalog.tasks.contains_key(&run.key)
+            });
         draft.stop_runs(runs, "its app no longer waits for it");
         draft.into_writes()
     }

@@ -174,6 +174,7 @@ fn old_version_demand(world: &World, name: AppName) -> Option<Demand> {
             .apps
             .instance(&it.spec.task)
             .is_none_or(|stored| stored.version() < newest.config)
+            || it.app().is_some_and(|app| app.release != wanted.release)
     };
     Some(Demand {
         owner: format!("app {name}{OLD_VERSION}"),
