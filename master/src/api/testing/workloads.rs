@@ -193,6 +193,10 @@ impl WorkloadMaster {
         let second = self
             .ok("PUT /v2/apps/site/web?force=true", json!({"cmd": "second"}))
             .await;
+        for cmd in ["first", "second"] {
+            let body = json!({"cmd": cmd, "cpus": 99, "canary": {}});
+            self.ok("PUT /v2/apps/site/canary?force=true", body).await;
+        }
         let run = json!({"cmd": "true", "cpus": 99});
         let jobs = json!([
             {"id": "dump", "run": run},
@@ -220,6 +224,7 @@ impl WorkloadMaster {
         .await;
         let fixed = [
             ("{volume}", "site_web.1a2b3c4d"),
+            ("promote/{app}", "promote/site/canary"),
             ("{app}", "site/web"),
             ("{group}", "site"),
             ("jobs/{job}/resume", "jobs/paused/resume"),

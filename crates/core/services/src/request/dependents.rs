@@ -7,9 +7,13 @@ use crate::{Error, PathId, progress};
 impl Draft<'_> {
     /// Stores the wait with each version, so that it outlasts scaling, further changes and its deployment.
     pub(super) fn hold_dependents(&mut self) -> Result<(), Error> {
-        let is_gated =
-            |id: &PathId| matches!(self.apps.get(id), Some(Some(it)) if it.progress.is_gated());
-        if !self.apps.keys().any(is_gated) {
+        // A file may name an app at its gate without changing it.
+        let is_gated = |id: &PathId| {
+            let stored = || self.catalog.definition(id).map(AsRef::as_ref);
+            let definition = self.apps.get(id).map_or_else(stored, Option::as_ref);
+            self.record.scope.contains(id) && definition.is_some_and(|it| it.progress.is_gated())
+        };
+        if !self.record.scope.iter().any(is_gated) {
             return Ok(());
         }
         let graph = Graph {
@@ -54,7 +58,7 @@ impl Draft<'_> {
             return Ok(());
         }
         let is_waiting = |id: &&PathId| {
-            !self.apps.contains_key(*id)
+            !self.record.scope.contains(*id)
                 && catalog
                     .definition(id)
                     .is_some_and(|it| it.progress.waiting_since.is_some())
