@@ -24,9 +24,16 @@ fn users(
     rights: &dyn Rights,
 ) -> BTreeMap<String, BTreeSet<String>> {
     let mut all = BTreeMap::<_, BTreeSet<_>>::new();
-    let apps = apps
-        .apps(rights)
-        .map(|(_, it)| (it.app.id.as_str(), it.app.run_as()));
+    let apps = apps.apps(rights).flat_map(|(service, newest)| {
+        // The old version needs its secrets for as long as it replaces instances.
+        let old = service
+            .fallback()
+            .map(|it| it.app.run_as())
+            .filter(|it| rights.may_view(Some(it)));
+        old.into_iter()
+            .chain([newest.app.run_as()])
+            .map(|run_as| (service.id.as_str(), run_as))
+    });
     for (id, run_as) in apps.chain(
         jobs.visible_jobs(rights)
             .map(|it| (it.job.id.as_str(), it.run_as())),

@@ -161,7 +161,17 @@ impl<'a> Draft<'a> {
                     }
         };
         if app.instances > 0 || !before.is_some_and(|it| is_suspended(&it.app)) {
-            for version in before.map(|it| &it.app).into_iter().chain([&app]) {
+            // At a gate, a change may start instances of the old version.
+            let serving = catalog
+                .service(&app.id)
+                .and_then(Service::published_version);
+            let old = serving.filter(|old| before.is_some_and(|it| it.version != old.version));
+            for version in before
+                .into_iter()
+                .chain(old)
+                .map(|it| &it.app)
+                .chain([&app])
+            {
                 self.authorize(Some(&version.run_as()))?;
             }
         }
