@@ -151,7 +151,14 @@ impl Rules {
                 Call::Accept(accept) => &accept.tasks[..],
                 _ => &[],
             });
-            let n_new = launched.filter(|it| it.name == name).count();
+            let is_desired = |task: &&TaskInfo| {
+                task.command
+                    .as_ref()
+                    .is_some_and(|it| it.value() == wanted.release.to_string())
+            };
+            let (desired, replacements): (Vec<_>, Vec<_>) =
+                launched.filter(|it| it.name == name).partition(is_desired);
+            let n_new = desired.len() + replacements.len();
             let n_current = alive
                 .iter()
                 .filter(|it| has_desired_release(it, wanted))
@@ -165,7 +172,21 @@ impl Rules {
                 .tasks()
                 .filter(|it| it.name == name && exists(it))
                 .count();
-            if n_new > 0 && (n_existing + n_new > maximum || n_current + n_new > wanted.instances) {
+            // Until a new instance has served, the old version is kept at the minimum.
+            let n_old = alive
+                .iter()
+                .filter(|it| {
+                    !has_desired_release(it, wanted)
+                        && !round.calls.contains(&Call::Kill(it.key.task.clone()))
+                })
+                .count();
+            let exceeds = |n_launches: usize, n_before: usize, limit: usize| {
+                n_launches > 0 && n_before + n_launches > limit
+            };
+            if exceeds(n_new, n_existing, maximum)
+                || exceeds(desired.len(), n_current, wanted.instances)
+                || exceeds(replacements.len(), n_old, minimum)
+            {
                 let what =
                     format!("{n_new} launches beside {n_existing} instances of {name}: {wanted:?}");
                 return Err(Violation::new("no instance twice", what));
