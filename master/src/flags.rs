@@ -25,6 +25,7 @@ use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 
+use anyhow::{anyhow, bail};
 use regency_raft_store::{EngineKind, PeerSpec};
 use regency_runtime::{address, text};
 use regency_types::NodeId;
@@ -283,7 +284,7 @@ pub struct MasterFlags {
 
 fn domain(value: &str) -> anyhow::Result<regency_wire::v1::DomainInfo> {
     let json = text::value_or_file(value)?;
-    regency_wire::flags::domain(&json).map_err(anyhow::Error::msg)
+    Ok(regency_wire::flags::domain(&json)?)
 }
 
 /// One master in `--peers`.
@@ -321,17 +322,17 @@ impl Peer {
 }
 
 impl FromStr for Peer {
-    type Err = String;
+    type Err = anyhow::Error;
 
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> anyhow::Result<Self> {
         let invalid = || {
-            format!(
+            anyhow!(
                 "'{text}' is not of the form ID=HOST:RAFT_PORT:HTTP_PORT:AGENT_PORT, \
                  such as 1=master1:5060:5050:5061"
             )
         };
         if text.trim().is_empty() {
-            return Err("an empty entry; is there a comma too many?".to_owned());
+            bail!("an empty entry; is there a comma too many?");
         }
         let (id, rest) = text.trim().split_once('=').ok_or_else(invalid)?;
         // Split from the right, because an IPv6 host contains colons.
@@ -371,12 +372,12 @@ pub struct RoleWeight {
 }
 
 impl FromStr for RoleWeight {
-    type Err = String;
+    type Err = anyhow::Error;
 
-    fn from_str(text: &str) -> Result<Self, String> {
-        let invalid = || format!("'{text}' is not of the form ROLE=WEIGHT with a weight above 0");
+    fn from_str(text: &str) -> anyhow::Result<Self> {
+        let invalid = || anyhow!("'{text}' is not of the form ROLE=WEIGHT with a weight above 0");
         let (role, weight) = text.trim().split_once('=').ok_or_else(invalid)?;
-        regency_resources::role::validate(role).map_err(|error| error.to_string())?;
+        regency_resources::role::validate(role)?;
         let weight: f64 = weight.parse().map_err(|_| invalid())?;
         let milli = (weight * 1000.0).round();
         if !(1.0..=1e12).contains(&milli) {
@@ -408,7 +409,7 @@ mod tests {
             "1=http://h:1:2:3",
             "\"1=h:1:2:3\"",
         ] {
-            let error = bad.parse::<Peer>().expect_err(bad);
+            let error = bad.parse::<Peer>().expect_err(bad).to_string();
             assert!(error.contains(&format!("'{bad}'")), "{error}");
         }
     }

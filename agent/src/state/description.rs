@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 
 use regency_resources::{Resources, parse, role};
 use regency_runtime::text;
+use regency_wire::flags::InvalidFlag;
 use regency_wire::resources::{ResourceFormat, attributes_to_wire, to_wire};
 use regency_wire::v1;
 
@@ -51,7 +52,7 @@ pub(crate) enum DescriptionError {
         /// Its value.
         text: String,
         /// The reason that the value is invalid.
-        reason: String,
+        reason: InvalidFlag,
     },
     /// A flag names a file that cannot be read.
     #[error("cannot read the file that {flag} '{text}' names")]

@@ -11,7 +11,7 @@ use regency_types::{ClusterTime, WallTime};
 use regency_workload::fit::AcceptedRoles;
 use regency_workload::framework::JOBS;
 use regency_workload::store::Store;
-use regency_workload::{Rights, RunAs, Unrestricted};
+use regency_workload::{Denial, Rights, RunAs, Unrestricted};
 
 use crate::builtin;
 use crate::planning::{NO_ASSIGNMENTS, check_launch};
@@ -37,7 +37,7 @@ impl Rights for Principal<'_> {
         true
     }
 
-    fn authorize(&self, _: Option<&RunAs>) -> Result<(), String> {
+    fn authorize(&self, _: Option<&RunAs>) -> Result<(), Denial> {
         Ok(())
     }
 }

@@ -11,6 +11,7 @@ use regency_services::AcceptedRoles;
 use regency_services::engine::{Engine, WaitingApps};
 use regency_state::{Command, State};
 use regency_types::{AgentId, DurationMs, WallTime};
+use regency_workload::Denial;
 
 /// For an engine that is to answer no offer.
 pub static NO_ASSIGNMENTS: LazyLock<Assignments> = LazyLock::new(Assignments::default);
@@ -19,10 +20,10 @@ pub static NO_ASSIGNMENTS: LazyLock<Assignments> = LazyLock::new(Assignments::de
 pub(crate) const MISSING_SECRET: &str = "missing";
 
 /// The check of a master before each launch.
-pub(crate) fn check_launch(definition: &Definition) -> Result<(), String> {
+pub(crate) fn check_launch(definition: &Definition) -> Result<(), Denial> {
     let secrets = definition.run_as().secrets;
     match secrets.iter().any(|it| it == MISSING_SECRET) {
-        true => Err(format!("secret '{MISSING_SECRET}' does not exist")),
+        true => Err(Denial(format!("secret '{MISSING_SECRET}' does not exist"))),
         false => Ok(()),
     }
 }

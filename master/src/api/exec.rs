@@ -41,7 +41,7 @@ const RESPONSE_BYTES_MAX: usize = 64 << 10;
 fn authorize(caller: &Caller, task: &RunAs) -> Result<(), WorkloadError> {
     WorkloadRights(caller.clone())
         .authorize(Some(task))
-        .map_err(Error::Forbidden)?;
+        .map_err(Error::from)?;
     // If the masters learned of a task only from its agent, they lack the names of its secrets. The caller then needs
     // the right to use all secrets.
     let has_unknown_secrets = task

@@ -88,7 +88,7 @@ fn explanation_response(input: &ExplainInput, query: &ExplainQuery) -> Response<
 fn parse_query(uri: &Uri) -> anyhow::Result<ExplainQuery> {
     let Query(parameters) = Query::<BTreeMap<String, String>>::try_from_uri(uri)
         .map_err(|error| anyhow::anyhow!(error.body_text()))?;
-    ExplainQuery::from_parameters(parameters).map_err(anyhow::Error::msg)
+    Ok(ExplainQuery::from_parameters(parameters)?)
 }
 
 #[cfg(test)]

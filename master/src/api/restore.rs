@@ -25,7 +25,7 @@ use crate::write_queue::{Change, PlanBase};
 type Reply = Result<Json<RestoreChanges>, WorkloadError>;
 
 pub(super) async fn release(request: RequestContext) -> Reply {
-    request.rights.authorize(None).map_err(Error::Forbidden)?;
+    request.rights.authorize(None).map_err(Error::from)?;
     let body: ReleaseRequest = request.typed_body()?;
     let apps: Vec<PathId> = body
         .apps

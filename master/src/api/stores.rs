@@ -68,7 +68,7 @@ pub(super) async fn reset(request: RequestContext) -> Reply {
 
 /// Sets the capacity of the store in the path. Without `settings`, the leader's flags apply again.
 async fn resize(request: RequestContext, settings: Option<StoreSettings>) -> Reply {
-    request.rights.authorize(None).map_err(Error::Forbidden)?;
+    request.rights.authorize(None).map_err(Error::from)?;
     let name = request.path("store");
     let unknown = || {
         Error::NotFound(format!(
@@ -103,7 +103,7 @@ async fn resize(request: RequestContext, settings: Option<StoreSettings>) -> Rep
 }
 
 pub(super) async fn remove_document(request: RequestContext) -> Result<StatusCode, WorkloadError> {
-    request.rights.authorize(None).map_err(Error::Forbidden)?;
+    request.rights.authorize(None).map_err(Error::from)?;
     let key = request.path("key").to_owned();
     let kind = kind_of(&key).ok_or_else(|| Error::unknown("Document", &key))?;
     let write = request.write(kind.store, move |_, base| {

@@ -13,7 +13,7 @@ use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use http::Method;
 use regency_api::routes;
-use regency_jobs::federation::{Dispatcher, Exchange, PeerResponse};
+use regency_jobs::federation::{Dispatcher, Exchange, ExchangeError, PeerResponse};
 use regency_state::{Command, WriteDocuments};
 use regency_workload::{Rights, Unrestricted};
 use tokio::time::{Instant, sleep};
@@ -136,7 +136,7 @@ impl PeerLoop {
         let result = self
             .send(&exchange)
             .await
-            .map_err(|error| error.to_string());
+            .map_err(|error| ExchangeError::Request(error.to_string()));
         let jobs = &self.rounds.jobs;
         // Keeps the rounds of the job engine from writing between this decision and its commit.
         let _engine = jobs.engine.lock().await;

@@ -26,9 +26,9 @@ use regency_jobs::{Catalog, Definition, JobId, Limits};
 use regency_raft_store::Consensus;
 use regency_runtime::Clock;
 use regency_types::ClusterTime;
-use regency_workload::Rights;
 use regency_workload::fit::AcceptedRoles;
 use regency_workload::store::StoreSize;
+use regency_workload::{Denial, Rights};
 use tokio::sync::{Notify, mpsc, watch};
 
 pub(crate) use self::before_deploy::BeforeDeployRounds;
@@ -163,7 +163,7 @@ impl Jobs {
     }
 
     /// Whether the author of a definition may still run it, or why not.
-    fn authorize(&self, definition: &Definition) -> Result<(), String> {
+    fn authorize(&self, definition: &Definition) -> Result<(), Denial> {
         WorkloadRights(self.access.caller(definition.author.as_deref())).check_launch(
             &definition.run_as(),
             &self.consensus.state().get().state,

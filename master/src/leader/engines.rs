@@ -14,6 +14,7 @@ use regency_planner::{Assignments, Conditions, Inputs, Plan, Planner};
 use regency_services::engine::WaitingApps;
 use regency_state::State;
 use regency_types::{AgentId, ClusterTime};
+use regency_workload::Denial;
 use regency_workload::fit::AcceptedRoles;
 
 use super::Leader;
@@ -31,7 +32,7 @@ pub(crate) trait Engines: fmt::Debug + Send + Sync {
 }
 
 /// Whether the author of a job may still run it, or why not.
-type JobAuthorizer = dyn Fn(&Definition) -> Result<(), String> + Send;
+type JobAuthorizer = dyn Fn(&Definition) -> Result<(), Denial> + Send;
 
 /// The input of one round of the planner.
 pub(crate) struct EngineSnapshot {

@@ -7,7 +7,9 @@ use std::sync::Arc;
 
 use futures::{StreamExt as _, stream};
 use regency_http::Http;
-use regency_services::autoscaler::{Autoscaler, CpuReading, Measurements, sources};
+use regency_services::autoscaler::{
+    Autoscaler, CpuReading, Measurements, QueryError, StatisticsError, sources,
+};
 use regency_state::{Command, WriteDocuments};
 use regency_types::{BatchLimit, split_into_batches};
 use regency_workload::document;
@@ -75,7 +77,7 @@ impl AutoscaleRounds {
         let answer = |query: String| async move {
             let result = match &self.scaling.prometheus {
                 Some(prometheus) => prometheus.query(&query).await,
-                None => Err("the leader was started without --prometheus-url".to_owned()),
+                None => Err(QueryError::NotConfigured),
             };
             (query, result)
         };
@@ -93,7 +95,10 @@ impl AutoscaleRounds {
                 .into_iter()
                 .map(|(id, containers)| {
                     let readings = containers.map(cpu_readings);
-                    (id, readings.map_err(|error| error.to_string()))
+                    (
+                        id,
+                        readings.map_err(|error| StatisticsError(error.to_string())),
+                    )
                 })
                 .collect(),
         }

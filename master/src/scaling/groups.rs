@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use futures::future::join_all;
 use regency_runtime::IdGenerator;
-use regency_scaling::program::{Operation, ProgramCall};
+use regency_scaling::program::{Operation, ProgramCall, ProgramError};
 use regency_scaling::{Scaler, ScalerInputs, ScalerRound};
 use regency_services::evacuation;
 use regency_state::{Refusal, State};
@@ -26,7 +26,7 @@ use crate::workload::driver::{Pace, RoundContext, Rounds};
 use crate::workload::{self, EngineError};
 
 /// The operation of a finished call, with the program's output or an error message.
-type CallResult = (Operation, Result<String, String>);
+type CallResult = (Operation, Result<String, ProgramError>);
 
 #[derive(Debug, Clone)]
 pub(crate) struct GroupRounds {

@@ -8,7 +8,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, ensure};
-use regency_scaling::program::{Operation, ProgramCall, ProgramSettings};
+use regency_scaling::program::{Operation, ProgramCall, ProgramError, ProgramSettings};
 use regency_types::DurationMs;
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
@@ -60,7 +60,7 @@ impl MachineProgram {
     }
 
     /// Returns the standard output of a call, or the reason why it failed.
-    pub(super) async fn call(&self, call: &ProgramCall) -> Result<String, String> {
+    pub(super) async fn call(&self, call: &ProgramCall) -> Result<String, ProgramError> {
         let result = self.run(call).await.map_err(|error| format!("{error:#}"));
         let operation = &call.operation;
         match &result {
@@ -71,7 +71,7 @@ impl MachineProgram {
         let outcome = if result.is_ok() { "ok" } else { "failed" };
         ::metrics::counter!(PROGRAM_CALLS, "call" => operation.verb(), "result" => outcome)
             .increment(1);
-        result
+        result.map_err(ProgramError)
     }
 
     async fn run(

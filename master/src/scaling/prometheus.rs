@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, ensure};
-use regency_services::autoscaler::{QueryLoad, query_result};
+use regency_services::autoscaler::{QueryError, QueryLoad, query_result};
 use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderName, HeaderValue};
 use reqwest::{Client, StatusCode, Url};
 
@@ -67,11 +67,11 @@ impl Prometheus {
     }
 
     /// The number that a query yields now.
-    pub(super) async fn query(&self, query: &str) -> Result<QueryLoad, String> {
+    pub(super) async fn query(&self, query: &str) -> Result<QueryLoad, QueryError> {
         let (status, body) = self
             .fetch(query)
             .await
-            .map_err(|error| format!("{error:#}"))?;
+            .map_err(|error| QueryError::Request(format!("{error:#}")))?;
         query_result(status.as_u16(), &body)
     }
 

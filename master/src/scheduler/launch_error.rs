@@ -2,15 +2,18 @@
 
 use regency_types::{FrameworkId, IdError};
 use regency_wire::resources::InvalidValue;
+use regency_wire::validate::InvalidTask;
 
 /// A defect in a `TaskInfo`, an `ExecutorInfo` or a task group.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum LaunchError {
     #[error("'{field}' is invalid: {error}")]
     Id { field: &'static str, error: IdError },
-    /// The message of a check in `regency_wire`, which agents share.
-    #[error("{0}")]
-    Validation(String),
+    /// A failed check of `regency_wire`, which agents share.
+    #[error(transparent)]
+    Validation(InvalidTask),
+    #[error("{missing}")]
+    MissingAbility { missing: String },
     #[error(
         "{missing}. Agent {hostname} runs version {version}, which may have to be upgraded first"
     )]

@@ -68,7 +68,7 @@ impl LaunchTarget<'_> {
                 hostname: agent.hostname.clone(),
                 version: agent.version.clone(),
             },
-            false => LaunchError::Validation(missing),
+            false => LaunchError::MissingAbility { missing },
         })
     }
 }

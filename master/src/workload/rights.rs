@@ -2,7 +2,7 @@
 
 use regency_auth::{AccessDenied, Action, Caller, operation};
 use regency_state::State;
-use regency_workload::{Rights, RunAs};
+use regency_workload::{Denial, Rights, RunAs};
 
 use crate::secrets::{KeyFile, delivery};
 
@@ -33,21 +33,21 @@ impl WorkloadRights {
         app: &RunAs,
         state: &State,
         keys: &KeyFile,
-    ) -> Result<(), String> {
+    ) -> Result<(), Denial> {
         let first_denied =
             required_actions(app).find(|(action, object)| !self.0.may(*action, Some(object)));
         let Some((action, object)) = first_denied else {
             return delivery::values(state, &keys.keyring(), &app.secrets)
                 .map(drop)
-                .map_err(|error| error.to_string());
+                .map_err(|error| Denial(error.to_string()));
         };
         let principal = self.principal().map(str::to_owned);
-        Err(AccessDenied::Unauthorized {
+        let denied = AccessDenied::Unauthorized {
             principal,
             action,
             object: Some(object.to_owned()),
-        }
-        .to_string())
+        };
+        Err(Denial(denied.to_string()))
     }
 }
 
@@ -94,12 +94,12 @@ impl Rights for WorkloadRights {
         })
     }
 
-    fn authorize(&self, app: Option<&RunAs>) -> Result<(), String> {
+    fn authorize(&self, app: Option<&RunAs>) -> Result<(), Denial> {
         let verdict = match app {
             Some(app) => required_actions(app)
                 .try_for_each(|(action, object)| self.0.authorize(action, Some(object))),
             None => self.0.authorize_all(Action::AdministerCluster),
         };
-        verdict.map_err(|denied| denied.to_string())
+        verdict.map_err(|denied| Denial(denied.to_string()))
     }
 }

@@ -121,8 +121,7 @@ pub(super) async fn launch(
     let command = call
         .command
         .ok_or_else(|| HttpError::bad_request(format!("'{field}.command' is missing")))?;
-    let invalid =
-        |error: String| HttpError::bad_request(format!("'{field}.command' is invalid: {error}"));
+    let invalid = |error| HttpError::bad_request(format!("'{field}.command' is invalid: {error}"));
     validate::task::command(&command).map_err(invalid)?;
     let terminal = terminal(field, call.container.as_ref())?;
     let is_session = call.output.is_some();

@@ -65,7 +65,7 @@ impl CheckPlans {
     /// # Errors
     /// The defect of an invalid check, for the message of a TASK_ERROR.
     pub(crate) fn for_task(task: &TaskInfo) -> anyhow::Result<Self> {
-        let options = CheckOptions::from_task(task).map_err(anyhow::Error::msg)?;
+        let options = CheckOptions::from_task(task)?;
         // The task's own `health_check` counts towards the limit too.
         if options.more_health_checks.len() >= HEALTH_CHECKS_MAX {
             return Err(anyhow!(
@@ -101,7 +101,7 @@ impl CheckPlans {
 
 fn health(health: &HealthCheck, is_external: bool) -> anyhow::Result<(CheckPlan, HealthRule)> {
     let missing = || anyhow!("the health check is not complete");
-    let probe = match validate::health_check(health).map_err(anyhow::Error::msg)? {
+    let probe = match validate::health_check(health)? {
         health_check::Type::Unknown => return Err(missing()),
         health_check::Type::Command => {
             Probe::Command(Box::new(health.command.clone().ok_or_else(missing)?))
@@ -137,7 +137,7 @@ fn health(health: &HealthCheck, is_external: bool) -> anyhow::Result<(CheckPlan,
 
 fn check(check: &CheckInfo, options: &CheckOptions) -> anyhow::Result<(CheckPlan, CheckStatus)> {
     let missing = || anyhow!("the check is not complete");
-    let (probe, status) = match validate::check(check).map_err(anyhow::Error::msg)? {
+    let (probe, status) = match validate::check(check)? {
         check_info::Type::Unknown => return Err(missing()),
         check_info::Type::Command => {
             let command = check.command.clone().ok_or_else(missing)?.command;

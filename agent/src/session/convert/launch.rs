@@ -204,7 +204,11 @@ fn command_defect(
     };
     let group_defect = (consumer == VolumeConsumer::DockerInGroup && is_docker(container))
         .then(|| "Tasks of a group cannot run in Docker containers".to_owned());
-    let defect = validation.err().or(group_defect).or_else(ability_defect);
+    let defect = validation
+        .err()
+        .map(|error| error.to_string())
+        .or(group_defect)
+        .or_else(ability_defect);
     defect.or_else(volume_defect).or_else(docker_defect)
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use regency_allocator::Cycle;
 use regency_leader_core::{allocation, expiry, liveness, maintenance};
 use regency_scaling::Scaler;
-use regency_services::autoscaler::Measurements;
+use regency_services::autoscaler::{Measurements, QueryError};
 use regency_services::engine::{Engine, Inputs};
 use regency_services::restore::review_writes;
 use regency_services::{AcceptedRoles, Catalog, auto_rollback};
@@ -263,7 +263,7 @@ impl World {
         let load = self
             .load
             .map(|total| f64::from(total).into())
-            .ok_or_else(|| "Prometheus is down".to_owned());
+            .ok_or_else(|| QueryError::Request("Prometheus is down".to_owned()));
         let measured = Measurements {
             queries: [(LOAD_QUERY.to_owned(), load)].into(),
             ..Measurements::default()

@@ -1,7 +1,7 @@
 //! The rounds of the scaler of agent groups, and the machine program that they call.
 
 use regency_scaling::ScalerInputs;
-use regency_scaling::program::{Operation, ProgramCall, ProgramSettings};
+use regency_scaling::program::{Operation, ProgramCall, ProgramError, ProgramSettings};
 use regency_services::{AcceptedRoles, evacuation};
 use regency_types::{AgentEpoch, DurationMs, WallTime};
 
@@ -54,9 +54,9 @@ impl World {
         self.propose(Proposer::Scaler, round.commands);
     }
 
-    fn call_program(&mut self, call: &ProgramCall) -> Result<String, String> {
+    fn call_program(&mut self, call: &ProgramCall) -> Result<String, ProgramError> {
         if self.wall < self.provider_fails_until || (self.is_leader_dying && self.rng.chance(50)) {
-            return Err("the provider is unavailable".to_owned());
+            return Err(ProgramError("the provider is unavailable".to_owned()));
         }
         let position = |name: String| self.machines.iter().position(|it| it.name == name);
         match &call.operation {

@@ -12,7 +12,7 @@ use regency_types::{ClusterTime, WallTime};
 use regency_wire::abilities;
 use regency_wire::upstreams::BoundUpstreams;
 use regency_workload::RunAs;
-use regency_workload::constraint::Constraint;
+use regency_workload::constraint::{Constraint, ConstraintError};
 use regency_workload::fit::{AcceptedRoles, Requirements, TaskDemand};
 use serde::{Deserialize, Serialize};
 
@@ -41,7 +41,7 @@ pub struct Definition {
     pub(crate) version: u64,
     /// Its compiled constraints. This field and the next two are caches.
     #[serde(skip)]
-    pub(crate) compiled: OnceLock<Result<Vec<Constraint>, String>>,
+    pub(crate) compiled: OnceLock<Result<Vec<Constraint>, ConstraintError>>,
     #[serde(skip)]
     pub(crate) abilities: OnceLock<BTreeSet<abilities::Ability>>,
     /// A digest of the parts of the job that decide whether a peer cluster can take its runs.
@@ -75,7 +75,7 @@ impl Definition {
         role: &'a str,
         default_roles: AcceptedRoles,
         region: Option<&'a str>,
-    ) -> Result<Requirements<'a>, String> {
+    ) -> Result<Requirements<'a>, ConstraintError> {
         let run = &self.job.run;
         let compile = || {
             run.placement

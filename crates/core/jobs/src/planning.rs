@@ -17,6 +17,7 @@ use regency_resources::Milli;
 use regency_state::model::Claim;
 use regency_state::{KillTask, Transaction};
 use regency_types::{ClusterTime, DurationMs, TaskKey, WallTime};
+use regency_workload::Denial;
 use regency_workload::fit::AcceptedRoles;
 use regency_workload::framework::JOBS;
 use regency_workload::template::{Labels, TASK_BYTES_MAX};
@@ -44,7 +45,7 @@ pub struct Inputs<'a> {
     /// The newest state.
     pub catalog: &'a Catalog,
     /// Whether the author of a definition may still run it, or why not.
-    pub authorize: &'a dyn Fn(&Definition) -> Result<(), String>,
+    pub authorize: &'a dyn Fn(&Definition) -> Result<(), Denial>,
     /// The region of the masters.
     pub region: Option<&'a str>,
     /// The resources that jobs take.

@@ -165,12 +165,12 @@ impl CallLog {
 
     /// Records the output or failure of a call. A successful `list` stays running: its output is kept in `listing`, and
     /// the round that checks it calls `end`.
-    pub(crate) fn record(&mut self, operation: &Operation, result: Result<String, String>) {
+    pub(crate) fn record(&mut self, operation: &Operation, result: Result<String, ProgramError>) {
         match (result, self.calls.get(operation)) {
             (Ok(output), Some(&CallRecord { began, .. })) if *operation == Operation::List => {
                 self.listing = Some(MachineListing { began, output })
             }
-            (result, _) => self.end(operation, result.err()),
+            (result, _) => self.end(operation, result.err().map(|error| error.0)),
         }
     }
 
@@ -208,6 +208,11 @@ impl CallLog {
             .filter_map(|(operation, it)| Some((operation, it.failure.as_ref()?)))
     }
 }
+
+/// A failed call of the machine program. All failures are retried alike; the text is shown to operators.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct ProgramError(pub String);
 
 /// The settings of the machine program.
 #[derive(Debug, Clone, Copy)]

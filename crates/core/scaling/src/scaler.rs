@@ -15,6 +15,7 @@ use regency_planner::{ActiveRun, PendingTasks};
 use regency_state::model::{Agent, Evacuation};
 use regency_state::{AgentDrained, Command, SetEvacuation, State, WriteDocuments};
 use regency_types::{AgentId, ClusterTime};
+use regency_workload::MoveObstacle;
 use regency_workload::constraint::Hosts;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -22,12 +23,12 @@ use crate::document::{Group, Machine, MachinePhase, ScalingDocument as _};
 use crate::host_samples::HostSamples;
 use crate::lifecycle::{Inventory, has_partial_inventory, needed_calls};
 use crate::name::GroupName;
-use crate::program::{Operation, ProgramCall, ProgramSettings, machine_name};
+use crate::program::{Operation, ProgramCall, ProgramError, ProgramSettings, machine_name};
 use crate::sizing::{GroupSizer, SizingPlan, is_underused};
 use crate::snapshot::{GroupSnapshot, Member};
 
 /// The instances that need room if an agent leaves, or the reason why it must stay.
-pub type Replacements<'a> = Result<Vec<PendingTasks<'a>>, String>;
+pub type Replacements<'a> = Result<Vec<PendingTasks<'a>>, MoveObstacle>;
 
 /// The inputs of one round.
 #[derive(Clone, Copy)]
@@ -93,7 +94,7 @@ impl Scaler {
     }
 
     /// Takes the standard output of a call, or the reason why it failed.
-    pub fn record(&mut self, operation: &Operation, result: Result<String, String>) {
+    pub fn record(&mut self, operation: &Operation, result: Result<String, ProgramError>) {
         self.inventory.calls.record(operation, result);
     }
 

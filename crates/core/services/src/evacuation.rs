@@ -11,8 +11,8 @@ use std::collections::BTreeMap;
 use regency_planner::PendingTasks;
 use regency_state::State;
 use regency_state::model::{Agent, Evacuation};
-use regency_workload::every_agent;
 use regency_workload::framework::{JOBS, SERVICES};
+use regency_workload::{MoveObstacle, every_agent};
 
 use crate::{AcceptedRoles, Catalog, Instance, PathId, Rights, shape};
 
@@ -52,19 +52,21 @@ pub fn replacements<'a>(
     agent: &Agent,
     default_roles: AcceptedRoles,
     region: Option<&'a str>,
-) -> Result<Vec<PendingTasks<'a>>, String> {
+) -> Result<Vec<PendingTasks<'a>>, MoveObstacle> {
     let mut all = Vec::new();
     for (id, count) in apps_on(catalog, agent) {
         let Some(definition) = catalog
             .definition(id)
             .filter(|_| catalog.services[id].is_steady())
         else {
-            return Err(format!("app {id} is changing, or lacks serving instances"));
+            return Err(MoveObstacle::Unsteady {
+                app: id.to_string(),
+            });
         };
         if !definition.app.may_overlap() {
-            return Err(format!(
-                "app {id} allows no additional instance, so moving it would interrupt it"
-            ));
+            return Err(MoveObstacle::NoOverlap {
+                app: id.to_string(),
+            });
         }
         let (on_agent, others): (Vec<_>, Vec<_>) = catalog.services[id]
             .instances()
@@ -75,10 +77,10 @@ pub fn replacements<'a>(
             let value = on_agent.first().and_then(|it| it.host.value(&rule.field));
             let is_last_with_value = others.iter().all(|it| it.host.value(&rule.field) != value);
             if !others.is_empty() && is_last_with_value {
-                return Err(format!(
-                    "app {id} would be spread over fewer values of {}",
-                    rule.text
-                ));
+                return Err(MoveObstacle::ReducedSpread {
+                    app: id.to_string(),
+                    constraint: rule.text.clone(),
+                });
             }
         }
         let is_elsewhere = |instance: &Instance| instance.task.agent != agent.id;

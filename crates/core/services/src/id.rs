@@ -15,6 +15,32 @@ const BYTES_MAX: usize = 180;
 #[serde(try_from = "String")]
 pub struct PathId(Arc<str>);
 
+/// The reason why a text is not a [`PathId`].
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum PathIdError {
+    /// It has more `..` than there are groups above it.
+    #[error("'{text}' leads out of the root group")]
+    OutsideRoot {
+        /// The text.
+        text: String,
+    },
+    /// A part between slashes is not a DNS name.
+    #[error(
+        "'{part}' must consist of lowercase letters, digits, hyphens and dots, and begin and \
+         end with a letter or digit"
+    )]
+    InvalidPart {
+        /// That part.
+        part: String,
+    },
+    /// The absolute path is too long.
+    #[error("has {length} characters; the limit is {BYTES_MAX}")]
+    TooLong {
+        /// Its length in bytes.
+        length: usize,
+    },
+}
+
 impl PathId {
     /// The group that contains everything.
     #[must_use]
@@ -26,32 +52,35 @@ impl PathId {
     ///
     /// # Errors
     /// What is wrong with it.
-    pub fn new(text: &str) -> Result<Self, String> {
+    pub fn new(text: &str) -> Result<Self, PathIdError> {
         Self::root().join(text)
     }
 
     /// Reads an id that may be relative to this group.
-    pub(crate) fn join(&self, text: &str) -> Result<Self, String> {
+    pub(crate) fn join(&self, text: &str) -> Result<Self, PathIdError> {
         let base = if text.starts_with('/') { "" } else { &*self.0 };
         let mut parts = Vec::new();
         for part in base.split('/').chain(text.split('/')) {
             match part {
                 "" | "." => {}
                 ".." if parts.pop().is_some() => {}
-                ".." => return Err(format!("'{text}' leads out of the root group")),
+                ".." => {
+                    return Err(PathIdError::OutsideRoot {
+                        text: text.to_owned(),
+                    });
+                }
                 _ if part.split('.').all(is_dns_label) => parts.push(part),
                 _ => {
-                    return Err(format!(
-                        "'{part}' must consist of lowercase letters, digits, hyphens and dots, and begin and \
-                         end with a letter or digit"
-                    ));
+                    return Err(PathIdError::InvalidPart {
+                        part: part.to_owned(),
+                    });
                 }
             }
         }
         let path = format!("/{}", parts.join("/"));
         match path.len() {
             ..=BYTES_MAX => Ok(Self(path.into())),
-            n => Err(format!("has {n} characters; the limit is {BYTES_MAX}")),
+            length => Err(PathIdError::TooLong { length }),
         }
     }
 
@@ -103,9 +132,9 @@ pub(crate) fn is_dns_label(text: &str) -> bool {
 }
 
 impl TryFrom<String> for PathId {
-    type Error = String;
+    type Error = PathIdError;
 
-    fn try_from(text: String) -> Result<Self, String> {
+    fn try_from(text: String) -> Result<Self, PathIdError> {
         Self::new(&text)
     }
 }

@@ -18,7 +18,7 @@ use regency_api::plan::VersionOutcome;
 use regency_api::scaling::ScalingDecision;
 use regency_types::{AgentId, DurationMs, TaskId, TaskState, WallTime};
 use regency_wire::upstreams::BoundUpstreams;
-use regency_workload::constraint::Constraint;
+use regency_workload::constraint::{Constraint, ConstraintError};
 use serde::{Deserialize, Serialize};
 
 use crate::app::App;
@@ -72,7 +72,7 @@ pub struct Definition {
     pub(crate) bytes: usize,
     /// Its compiled constraints. This field and the next three are computed at their first use.
     #[serde(skip)]
-    pub(crate) compiled: OnceLock<Result<Vec<Constraint>, String>>,
+    pub(crate) compiled: OnceLock<Result<Vec<Constraint>, ConstraintError>>,
     #[serde(skip)]
     pub(crate) selectors: OnceLock<Vec<Constraint>>,
     #[serde(skip)]
@@ -87,7 +87,7 @@ impl Definition {
     }
 
     /// Its constraints, compiled at the first use.
-    pub(crate) fn constraints(&self) -> Result<&[Constraint], &String> {
+    pub(crate) fn constraints(&self) -> Result<&[Constraint], &ConstraintError> {
         let compile = || {
             self.app
                 .constraints

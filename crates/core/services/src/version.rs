@@ -30,22 +30,31 @@ impl fmt::Display for Version {
     }
 }
 
-impl FromStr for Version {
-    type Err = String;
+/// A text that is not a [`Version`].
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("'{text}' is not a version such as 2026-12-24T07:01:02.345Z")]
+pub struct InvalidVersion {
+    text: String,
+}
 
-    fn from_str(text: &str) -> Result<Self, String> {
+impl FromStr for Version {
+    type Err = InvalidVersion;
+
+    fn from_str(text: &str) -> Result<Self, InvalidVersion> {
         let time = humantime::parse_rfc3339(text).ok();
         time.and_then(|time| time.duration_since(UNIX_EPOCH).ok())
             .and_then(|since| u64::try_from(since.as_millis()).ok())
             .map(|ms| Self(WallTime(ms)))
-            .ok_or_else(|| format!("'{text}' is not a version such as 2026-12-24T07:01:02.345Z"))
+            .ok_or_else(|| InvalidVersion {
+                text: text.to_owned(),
+            })
     }
 }
 
 impl TryFrom<String> for Version {
-    type Error = String;
+    type Error = InvalidVersion;
 
-    fn try_from(text: String) -> Result<Self, String> {
+    fn try_from(text: String) -> Result<Self, InvalidVersion> {
         text.parse()
     }
 }

@@ -16,7 +16,7 @@ pub use id::{
     Incarnation, NodeId, OfferId, OperationId, OperationKey, StreamId, TaskId, TaskKey, UpdateUuid,
     validate_id,
 };
-pub use secret_name::secret_name;
+pub use secret_name::{InvalidSecretName, secret_name};
 pub use task_state::TaskState;
 pub use time::{ClusterTime, DurationMs, WallTime};
 

@@ -17,7 +17,7 @@ use regency_wire::resources::attributes_from_wire;
 use regency_wire::v1::AgentInfo;
 
 use crate::Violations;
-use crate::pattern::Pattern;
+use crate::pattern::{InvalidPattern, Pattern};
 
 /// Most constraints of one app or job. Each is evaluated on each agent, and may hold a compiled pattern.
 const CONSTRAINTS_MAX: usize = 32;
@@ -137,6 +137,43 @@ pub struct Constraint {
     pub text: String,
 }
 
+/// The reason why a constraint cannot be parsed.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum ConstraintError {
+    /// It has no field, or not two or three words.
+    #[error("must be [field, operator] or [field, operator, value]")]
+    Malformed,
+    /// The value is not the number that the operator needs.
+    #[error("{name} needs a whole number, 1 or more, and got '{value}'")]
+    InvalidNumber {
+        /// The operator.
+        name: String,
+        /// The given value.
+        value: String,
+    },
+    /// UNIQUE has a value.
+    #[error("UNIQUE takes no value, and got '{value}'")]
+    UnexpectedValue {
+        /// The given value.
+        value: String,
+    },
+    /// The operator lacks its value.
+    #[error("{name} needs a value")]
+    MissingValue {
+        /// The operator.
+        name: String,
+    },
+    /// There is no such operator.
+    #[error("'{name}' is not one of UNIQUE, CLUSTER, GROUP_BY, LIKE, UNLIKE, MAX_PER and IS")]
+    UnknownOperator {
+        /// The operator.
+        name: String,
+    },
+    /// The value of LIKE or UNLIKE does not compile.
+    #[error(transparent)]
+    Pattern(#[from] InvalidPattern),
+}
+
 impl Constraint {
     /// Whether its pattern may take thousands of steps on one agent.
     #[must_use]
@@ -189,32 +226,38 @@ impl Constraint {
     ///
     /// # Errors
     /// What is wrong with it.
-    pub fn new(words: &[String]) -> Result<Self, String> {
+    pub fn new(words: &[String]) -> Result<Self, ConstraintError> {
         let (field, name, value) = match words {
             [field, name] if !field.is_empty() => (field, name, ""),
             [field, name, value] if !field.is_empty() => (field, name, value.as_str()),
-            _ => return Err("must be [field, operator] or [field, operator, value]".to_owned()),
+            _ => return Err(ConstraintError::Malformed),
         };
         let number = || {
             let number = value.parse().ok().filter(|number| *number > 0);
-            number
-                .ok_or_else(|| format!("{name} needs a whole number, 1 or more, and got '{value}'"))
+            number.ok_or_else(|| ConstraintError::InvalidNumber {
+                name: name.clone(),
+                value: value.to_owned(),
+            })
         };
         let operator = match (name.as_str(), value) {
             ("UNIQUE", "") => Operator::MaxPer(1),
-            ("UNIQUE", _) => return Err(format!("UNIQUE takes no value, and got '{value}'")),
+            ("UNIQUE", _) => {
+                return Err(ConstraintError::UnexpectedValue {
+                    value: value.to_owned(),
+                });
+            }
             ("CLUSTER", "") => Operator::Cluster,
             ("GROUP_BY", "") => Operator::GroupBy(None),
             ("GROUP_BY", _) => Operator::GroupBy(Some(number()?)),
             ("MAX_PER", _) => Operator::MaxPer(number()?),
-            ("IS" | "LIKE" | "UNLIKE", "") => return Err(format!("{name} needs a value")),
+            ("IS" | "LIKE" | "UNLIKE", "") => {
+                return Err(ConstraintError::MissingValue { name: name.clone() });
+            }
             ("IS" | "CLUSTER", _) => Operator::Is(value.to_owned()),
             ("LIKE", _) => Operator::Like(Pattern::new(value)?),
             ("UNLIKE", _) => Operator::Unlike(Pattern::new(value)?),
             _ => {
-                return Err(format!(
-                    "'{name}' is not one of UNIQUE, CLUSTER, GROUP_BY, LIKE, UNLIKE, MAX_PER and IS"
-                ));
+                return Err(ConstraintError::UnknownOperator { name: name.clone() });
             }
         };
         Ok(Self {

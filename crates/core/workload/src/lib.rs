@@ -24,6 +24,7 @@ pub mod explain;
 pub mod fit;
 pub mod framework;
 pub mod json;
+mod move_obstacle;
 pub mod offers;
 pub mod pattern;
 pub mod preview;
@@ -37,4 +38,5 @@ pub mod template;
 
 pub use call::{Accept, Call, disk_of};
 pub use error::{Error, ErrorBody, FieldError, Violations};
-pub use rights::{Rights, RunAs, Unrestricted};
+pub use move_obstacle::MoveObstacle;
+pub use rights::{Denial, Rights, RunAs, Unrestricted};

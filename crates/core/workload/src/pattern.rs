@@ -26,6 +26,14 @@ const LARGE_CLASS_BYTES: usize = 64 << 10;
 /// A pattern with a capture group also gets a one-pass table (`OnePassEngine::new` in regex-automata).
 const CAPTURES_FACTOR: usize = 8;
 
+/// A regular expression that does not compile.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("'{pattern}' is not a valid regular expression: {reason}")]
+pub struct InvalidPattern {
+    pattern: String,
+    reason: String,
+}
+
 /// A regular expression for whole values.
 #[derive(Debug, Clone)]
 pub(crate) struct Pattern {
@@ -34,8 +42,11 @@ pub(crate) struct Pattern {
 }
 
 impl Pattern {
-    pub(crate) fn new(pattern: &str) -> Result<Self, String> {
-        let invalid = |why| format!("'{pattern}' is not a valid regular expression: {why}");
+    pub(crate) fn new(pattern: &str) -> Result<Self, InvalidPattern> {
+        let invalid = |error: fancy_regex::Error| InvalidPattern {
+            pattern: pattern.to_owned(),
+            reason: error.to_string(),
+        };
         // Parse the bare pattern first: `a)(b` is valid between parentheses.
         let tree = Expr::parse_tree(pattern).map_err(invalid)?;
         let regex = RegexBuilder::new(&format!("^(?:{pattern})$"))

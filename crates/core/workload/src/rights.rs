@@ -1,5 +1,7 @@
 //! The interface through which services and jobs check ACLs.
 
+use crate::Error;
+
 /// The properties of an app or job that ACLs apply to.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RunAs {
@@ -21,6 +23,18 @@ impl RunAs {
             secrets: Vec::new(),
             ..self
         }
+    }
+}
+
+/// The reason why a principal may not run, change or stop an app or job: a missing permission or, for a launch, a secret
+/// that cannot be read. The master, which has the ACLs and keys, supplies the text.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct Denial(pub String);
+
+impl From<Denial> for Error {
+    fn from(denial: Denial) -> Self {
+        Self::Forbidden(denial.0)
     }
 }
 
@@ -62,7 +76,7 @@ pub trait Rights {
     ///
     /// # Errors
     /// The reason for the denial.
-    fn authorize(&self, app: Option<&RunAs>) -> Result<(), String>;
+    fn authorize(&self, app: Option<&RunAs>) -> Result<(), Denial>;
 }
 
 /// The rights of any caller in a cluster without ACLs.
@@ -78,7 +92,7 @@ impl Rights for Unrestricted {
         true
     }
 
-    fn authorize(&self, _: Option<&RunAs>) -> Result<(), String> {
+    fn authorize(&self, _: Option<&RunAs>) -> Result<(), Denial> {
         Ok(())
     }
 }

@@ -9,25 +9,39 @@ use serde::{Deserialize, Serialize};
 pub const ALL: &str = "all";
 const NAME_BYTES_MAX: usize = 40;
 
+/// The reason why a cluster with peers cannot have a name.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum ClusterNameError {
+    /// The name is [`ALL`].
+    #[error("'{ALL}' stands for every cluster; choose another name")]
+    Reserved,
+    /// The name is not a short DNS label.
+    #[error(
+        "'{name:.60}' must have 1 to {NAME_BYTES_MAX} lowercase letters, digits and inner hyphens"
+    )]
+    Malformed {
+        /// The name.
+        name: String,
+    },
+}
+
 /// Checks the name of a cluster that has peers. It becomes part of paths, principals and the ids of jobs.
 ///
 /// # Errors
 /// What is wrong with it.
-pub fn validate_name(name: &str) -> Result<(), String> {
+pub fn validate_name(name: &str) -> Result<(), ClusterNameError> {
     let is_label = name
         .bytes()
         .all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'))
         && name.trim_matches('-') == name;
     if name == ALL {
-        Err(format!(
-            "'{ALL}' stands for every cluster; choose another name"
-        ))
+        Err(ClusterNameError::Reserved)
     } else if is_label && (1..=NAME_BYTES_MAX).contains(&name.len()) {
         Ok(())
     } else {
-        Err(format!(
-            "'{name:.60}' must have 1 to {NAME_BYTES_MAX} lowercase letters, digits and inner hyphens"
-        ))
+        Err(ClusterNameError::Malformed {
+            name: name.to_owned(),
+        })
     }
 }
 

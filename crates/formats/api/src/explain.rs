@@ -25,26 +25,43 @@ pub enum ExplainQuery {
     },
 }
 
+/// The reason why query parameters are not an [`ExplainQuery`].
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum ExplainQueryError {
+    /// A parameter is unknown.
+    #[error("'{name}' is no parameter of this path")]
+    UnknownParameter {
+        /// Its name.
+        name: String,
+    },
+    /// A role is given together with a framework or task.
+    #[error("'role' goes with no other parameter")]
+    SeveralSubjects,
+    /// No parameter is given.
+    #[error("one of 'role', 'framework' and 'task' is required")]
+    NoSubject,
+}
+
 impl ExplainQuery {
     /// Reads the decoded query parameters.
     ///
     /// # Errors
     /// When a parameter is unknown, or the parameters do not name exactly one subject.
-    pub fn from_parameters(mut parameters: BTreeMap<String, String>) -> Result<Self, String> {
+    pub fn from_parameters(
+        mut parameters: BTreeMap<String, String>,
+    ) -> Result<Self, ExplainQueryError> {
         let role = parameters.remove(ROLE);
         let task = parameters.remove(TASK);
         let framework = parameters.remove(FRAMEWORK);
         if let Some((name, _)) = parameters.first_key_value() {
-            return Err(format!("'{name}' is no parameter of this path"));
+            return Err(ExplainQueryError::UnknownParameter { name: name.clone() });
         }
         match (role, task, framework) {
             (Some(role), None, None) => Ok(Self::Role(role)),
             (None, Some(id), framework) => Ok(Self::Task { id, framework }),
             (None, None, Some(framework)) => Ok(Self::Framework(framework)),
-            (Some(_), _, _) => Err("'role' goes with no other parameter".to_owned()),
-            (None, None, None) => {
-                Err("one of 'role', 'framework' and 'task' is required".to_owned())
-            }
+            (Some(_), _, _) => Err(ExplainQueryError::SeveralSubjects),
+            (None, None, None) => Err(ExplainQueryError::NoSubject),
         }
     }
 

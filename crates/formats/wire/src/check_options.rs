@@ -30,6 +30,11 @@ pub struct CheckOptions {
     pub explain_failures: bool,
 }
 
+/// A value of the label [`LABEL`] that cannot be parsed.
+#[derive(Debug, thiserror::Error)]
+#[error("the label '{LABEL}' is invalid: {0}")]
+pub struct InvalidCheckOptions(serde_json::Error);
+
 impl CheckOptions {
     /// The beginning of the messages that `explain_failures` asks for.
     pub const FAILURE_PREFIX: &str = "Health check failed: ";
@@ -38,12 +43,11 @@ impl CheckOptions {
     ///
     /// # Errors
     /// If the task's label cannot be parsed.
-    pub fn from_task(task: &TaskInfo) -> Result<Self, String> {
+    pub fn from_task(task: &TaskInfo) -> Result<Self, InvalidCheckOptions> {
         let mut labels = task.labels.iter().flat_map(|it| &it.labels);
         match labels.find(|it| it.key == LABEL) {
             None => Ok(Self::default()),
-            Some(label) => serde_json::from_str(label.value())
-                .map_err(|error| format!("the label '{LABEL}' is invalid: {error}")),
+            Some(label) => serde_json::from_str(label.value()).map_err(InvalidCheckOptions),
         }
     }
 

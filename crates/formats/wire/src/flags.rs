@@ -6,6 +6,11 @@ use crate::resources::entries_from_wire;
 use crate::v1::{DomainInfo, Resource};
 use crate::{ContentType, decode};
 
+/// A defect in the value of `--domain` or `--resources`. The text is for the operator, and does not name the flag.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct InvalidFlag(String);
+
 /// The region of a domain, if it names one. An agent or master without one is in the region of the masters.
 #[must_use]
 pub fn region(domain: &DomainInfo) -> Option<&str> {
@@ -17,16 +22,18 @@ pub fn region(domain: &DomainInfo) -> Option<&str> {
 ///
 /// # Errors
 /// A description of the problem.
-pub fn domain(json: &str) -> Result<DomainInfo, String> {
+pub fn domain(json: &str) -> Result<DomainInfo, InvalidFlag> {
     const EXAMPLE: &str = r#"{"fault_domain":{"region":{"name":"eu"},"zone":{"name":"a"}}}"#;
     let domain: DomainInfo = decode(ContentType::Json, json.as_bytes())
-        .map_err(|error| format!("{error}; give one like {EXAMPLE}"))?;
+        .map_err(|error| InvalidFlag(format!("{error}; give one like {EXAMPLE}")))?;
     let has_names = domain.fault_domain.as_ref().is_some_and(|fault_domain| {
         !fault_domain.region.name.is_empty() && !fault_domain.zone.name.is_empty()
     });
     match has_names {
         true => Ok(domain),
-        false => Err(format!("region and zone must have names, as in {EXAMPLE}")),
+        false => Err(InvalidFlag(format!(
+            "region and zone must have names, as in {EXAMPLE}"
+        ))),
     }
 }
 
@@ -41,26 +48,27 @@ pub fn is_json(text: &str) -> bool {
 ///
 /// # Errors
 /// A description of the problem, naming the resource.
-pub fn resources(json: &str, default_role: &str) -> Result<Vec<(ResourceKey, Value)>, String> {
-    role::validate(default_role).map_err(|error| error.to_string())?;
-    let list: Vec<serde_json::Value> =
-        serde_json::from_str(json).map_err(|error| format!("it is no JSON list: {error}"))?;
+pub fn resources(json: &str, default_role: &str) -> Result<Vec<(ResourceKey, Value)>, InvalidFlag> {
+    role::validate(default_role).map_err(|error| InvalidFlag(error.to_string()))?;
+    let list: Vec<serde_json::Value> = serde_json::from_str(json)
+        .map_err(|error| InvalidFlag(format!("it is no JSON list: {error}")))?;
     let mut resources = Vec::with_capacity(list.len());
     for value in list {
         let mut resource: Resource = decode(ContentType::Json, value.to_string().as_bytes())
-            .map_err(|error| format!("{value} is no resource: {error}"))?;
+            .map_err(|error| InvalidFlag(format!("{value} is no resource: {error}")))?;
         if resource.role.is_none() && resource.reservations.is_empty() {
             resource.role = Some(default_role.to_owned());
         }
         let name = resource.name.clone();
-        let refuse = |reason: &str| Err(format!("the resource '{name}' {reason}"));
+        let refuse = |reason: &str| Err(InvalidFlag(format!("the resource '{name}' {reason}")));
         if resource.allocation_info.is_some() {
             return refuse("is allocated, which only masters do");
         }
         if resource.shared.is_some() {
             return refuse("is shared, which only operations make");
         }
-        let entries = entries_from_wire(&[resource]).map_err(|error| error.to_string())?;
+        let entries =
+            entries_from_wire(&[resource]).map_err(|error| InvalidFlag(error.to_string()))?;
         for (key, _) in &entries {
             let is_dynamic =
                 |r: &regency_resources::Reservation| r.kind == ReservationKind::Dynamic;
@@ -91,7 +99,7 @@ mod tests {
             r#"{"fault_domain":{"region":{"name":"eu"}}}"#,
             r#"{"fault_domain":{"region":{"name":""},"zone":{"name":"a"}}}"#,
         ] {
-            let error = domain(bad).expect_err(bad);
+            let error = domain(bad).expect_err(bad).to_string();
             assert!(error.contains("fault_domain"), "{bad}: {error}");
         }
     }
@@ -134,7 +142,9 @@ mod tests {
         let one = |rest: &str| {
             let json =
                 format!(r#"[{{"name":"disk","type":"SCALAR","scalar":{{"value":1}}{rest}}}]"#);
-            resources(&json, "*").expect_err("bad resources")
+            resources(&json, "*")
+                .expect_err("bad resources")
+                .to_string()
         };
         for (rest, part) in [
             (

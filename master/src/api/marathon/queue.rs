@@ -98,7 +98,7 @@ pub(in crate::api) async fn reset_delay(
     context
         .rights
         .authorize(Some(&run_as))
-        .map_err(Error::Forbidden)?;
+        .map_err(Error::from)?;
     context.cx.services.engine.lock().await.reset_delay(app);
     Ok(StatusCode::NO_CONTENT.into_response())
 }

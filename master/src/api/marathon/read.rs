@@ -114,7 +114,8 @@ fn encode(
             // `GROUP/apps` lists the apps of GROUP (`ListApps` of Marathon's `GroupsResource`), unless the whole path
             // names a group.
             (Err(_), Some(group)) => {
-                let group = PathId::new(&format!("{group}/")).map_err(Error::Parameter)?;
+                let group = PathId::new(&format!("{group}/"))
+                    .map_err(|error| Error::Parameter(error.to_string()))?;
                 // Called only to fail if there is no such group.
                 view::group::versions(catalog, &group, rights)?;
                 let filter = Filter {

@@ -31,7 +31,9 @@ impl RequestContext {
     }
 
     pub(in crate::api) fn version(&self) -> Result<Version, Error> {
-        self.path("version").parse().map_err(Error::Parameter)
+        self.path("version")
+            .parse::<Version>()
+            .map_err(|error| Error::Parameter(error.to_string()))
     }
 
     pub(in crate::api) fn update_mode(&self) -> Result<UpdateMode, Error> {

@@ -1,6 +1,6 @@
 //! The links between clusters. Messages travel as JSON, and may be lost, late or repeated.
 
-use regency_jobs::federation::{Exchange, Host};
+use regency_jobs::federation::{Exchange, ExchangeError, Host};
 use regency_state::{Command, WriteDocuments};
 use regency_types::{ClusterId, Term};
 use serde_json::{Value, json};
@@ -165,7 +165,7 @@ impl Federation {
         let masters = &mut world.masters;
         let result = response
             .map(|it| serde_json::from_value(it).unwrap())
-            .ok_or_else(|| "no response".to_owned());
+            .ok_or_else(|| ExchangeError::Request("no response".to_owned()));
         let result = masters
             .leader
             .dispatcher

@@ -30,9 +30,9 @@ use imbl::ordmap::DiffItem;
 use regency_planner::Assignments;
 use regency_state::{ClaimChange, DocumentWrite, differences};
 use regency_types::{AgentId, ClusterTime, DurationMs, WallTime};
-use regency_workload::Call;
 use regency_workload::fit::AcceptedRoles;
 use regency_workload::framework::JOBS;
+use regency_workload::{Call, Denial};
 
 use self::agenda::Agenda;
 pub(crate) use self::attempt::started;
@@ -65,7 +65,7 @@ pub struct Inputs<'a> {
     /// Whether an agent is attached to this leader.
     pub is_attached: &'a dyn Fn(&AgentId) -> bool,
     /// Whether the author of a definition may still run it, or why not.
-    pub authorize: &'a dyn Fn(&Definition) -> Result<(), String>,
+    pub authorize: &'a dyn Fn(&Definition) -> Result<(), Denial>,
     /// The runs that the planner has made the offers for.
     pub assignments: &'a Assignments,
     /// The region of the masters.

@@ -64,6 +64,17 @@ struct ProbeResult {
     is_refusal: bool,
 }
 
+/// The reason why an exchange with a peer has no usable response. The text is stored in the outbox.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum ExchangeError {
+    /// The response answers other probes, or has a placement number out of range.
+    #[error("its response does not fit the request")]
+    Mismatch,
+    /// The request failed, for this reason.
+    #[error("{0}")]
+    Request(String),
+}
+
 impl Dispatcher {
     /// The next request for a peer, if there is anything to ask. The view must be of a committed state.
     pub fn prepare(&mut self, view: &View<'_>, home: &str, peer: &str) -> Option<Exchange> {
@@ -109,13 +120,13 @@ impl Dispatcher {
     pub fn receive(
         &mut self,
         exchange: &Exchange,
-        result: Result<PeerResponse, String>,
+        result: Result<PeerResponse, ExchangeError>,
         now: ClusterTime,
-    ) -> Result<PeerResponse, String> {
+    ) -> Result<PeerResponse, ExchangeError> {
         let response = result?;
         let request = &exchange.request;
         if response.room.len() != request.probes.len() || response.highest > NUMBER_MAX {
-            return Err("its response does not fit the request".to_owned());
+            return Err(ExchangeError::Mismatch);
         }
         let memory = self.peers.entry(request.peer.clone()).or_default();
         memory.unanswered_since = None;
@@ -140,7 +151,7 @@ impl Dispatcher {
         &self,
         catalog: &Catalog,
         exchange: &Exchange,
-        result: &Result<PeerResponse, String>,
+        result: &Result<PeerResponse, ExchangeError>,
         limits: Limits,
         now: ClusterTime,
     ) -> Vec<DocumentWrite> {
@@ -183,7 +194,7 @@ impl Dispatcher {
                 if self.is_unanswered(&request.peer, SILENCE_TIME, now)
                     && now.since(outbox.reasons_at) >= SILENCE_TIME =>
             {
-                outbox.silence = Some(short_message(error));
+                outbox.silence = Some(short_message(&error.to_string()));
                 if outbox.silence != stored.silence {
                     outbox.reasons_at = now;
                 }

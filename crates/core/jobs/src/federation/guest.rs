@@ -14,7 +14,7 @@ use regency_workload::framework::JOBS;
 use regency_workload::pattern::PatternBudget;
 use regency_workload::store::StoreSize;
 use regency_workload::template::Environment;
-use regency_workload::{Error, Rights, RunAs, Violations};
+use regency_workload::{Denial, Error, Rights, RunAs, Violations};
 use serde_json::json;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -72,7 +72,7 @@ impl Rights for GuestJob {
         self.has_acls
     }
 
-    fn authorize(&self, _: Option<&RunAs>) -> Result<(), String> {
+    fn authorize(&self, _: Option<&RunAs>) -> Result<(), Denial> {
         Ok(())
     }
 }
@@ -113,7 +113,7 @@ impl GuestJob {
             author: template.submitter.clone(),
             ..Definition::default()
         };
-        (view.reader.authorize)(&definition).map_err(Error::Forbidden)?;
+        (view.reader.authorize)(&definition)?;
         definition.author = template.author;
         let mut guest = Self {
             definition,

@@ -29,7 +29,7 @@ pub(crate) mod record;
 mod status;
 mod trial;
 
-pub use self::dispatch::Dispatcher;
+pub use self::dispatch::{Dispatcher, ExchangeError};
 pub use self::guest::is_guest_job;
 pub use self::host::Host;
 pub use self::message::{PeerRequest, PeerResponse};

@@ -6,10 +6,10 @@
 
 use regency_api::jobs::Submission;
 use regency_state::DocumentWrite;
-use regency_workload::Error;
 use regency_workload::before_deploy::{
     self, APP_LABEL, JOB_PREFIX, JobOrder, JobRunner, RunStatus,
 };
+use regency_workload::{Denial, Error};
 use regency_workload::{Rights, RunAs};
 
 use super::{Context, RequestPlanner};
@@ -37,7 +37,7 @@ impl Rights for Author<'_> {
         true
     }
 
-    fn authorize(&self, _: Option<&RunAs>) -> Result<(), String> {
+    fn authorize(&self, _: Option<&RunAs>) -> Result<(), Denial> {
         Ok(())
     }
 }

@@ -29,7 +29,7 @@ impl RequestPlanner<'_> {
         principal: &str,
         settings: &BudgetSettings,
     ) -> Result<Subject, Error> {
-        self.cx.rights.authorize(None).map_err(Error::Forbidden)?;
+        self.cx.rights.authorize(None)?;
         let level = self.cx.state.feature_level();
         if level < FEATURE_LEVEL_POOLS {
             return Err(Error::Conflict(format!(
@@ -82,7 +82,7 @@ impl RequestPlanner<'_> {
 
     /// Removes the budget of a principal, unless running attempts have deposits from it.
     pub(super) fn remove_budget(&mut self, principal: &str) -> Result<Subject, Error> {
-        self.cx.rights.authorize(None).map_err(Error::Forbidden)?;
+        self.cx.rights.authorize(None)?;
         let budget = self
             .draft
             .budget(principal)

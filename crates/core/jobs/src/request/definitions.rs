@@ -125,9 +125,7 @@ impl RequestPlanner<'_> {
             self.authorize(stored)?;
         }
         spec::validate(job, before.map(|it| &it.job), self.cx.wall)?;
-        rights
-            .authorize(Some(&job.run.run_as()))
-            .map_err(Error::Forbidden)?;
+        rights.authorize(Some(&job.run.run_as()))?;
         self.cx.clusters.check(job, self.cx.state.feature_level())?;
         if self.cx.clusters.includes_home(job) {
             spec::validate_pools(job, self.cx.state)?;

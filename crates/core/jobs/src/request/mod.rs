@@ -328,7 +328,7 @@ impl<'a> RequestPlanner<'a> {
         self.cx
             .rights
             .authorize(Some(&definition.run_as().for_stopping()))
-            .map_err(Error::Forbidden)
+            .map_err(Error::from)
     }
 
     /// A job that the caller may run and change.
@@ -342,7 +342,7 @@ impl<'a> RequestPlanner<'a> {
         self.cx
             .rights
             .authorize(Some(&definition.run_as()))
-            .map_err(Error::Forbidden)
+            .map_err(Error::from)
     }
 
     /// Whether this request is a repetition of the one that stored `digest`.

@@ -195,8 +195,7 @@ impl<'a> RequestPlanner<'a> {
             .collect();
         users
             .iter()
-            .try_for_each(|it| self.cx.rights.authorize(Some(it)))
-            .map_err(Error::Forbidden)?;
+            .try_for_each(|it| self.cx.rights.authorize(Some(it)))?;
         Ok(Subject::Stopped(
             self.draft.stop_runs(runs.into_iter(), &self.stop_reason()),
         ))

@@ -16,8 +16,8 @@ use std::collections::BTreeMap;
 
 use regency_planner::{Cluster, Conditions};
 use regency_types::{ClusterTime, WallTime};
-use regency_workload::Rights;
 use regency_workload::fit::AcceptedRoles;
+use regency_workload::{Denial, Rights};
 
 pub use self::health::{JobCounts, JobProblem};
 use crate::{Catalog, Definition, JobId};
@@ -30,7 +30,7 @@ pub struct Reader<'a> {
     /// Whether the reader may read the sandboxes of a user.
     pub may_read_sandbox: &'a dyn Fn(&str) -> bool,
     /// Whether the author of a definition may still run it, or why not.
-    pub authorize: &'a dyn Fn(&Definition) -> Result<(), String>,
+    pub authorize: &'a dyn Fn(&Definition) -> Result<(), Denial>,
     /// What the leader knows of agents and loans.
     pub conditions: Conditions<'a>,
     /// The region of the masters.

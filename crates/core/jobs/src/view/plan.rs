@@ -4,8 +4,8 @@ use regency_api::jobs::Applied;
 use regency_api::plan::ChangePlan;
 use regency_planner::Trial;
 use regency_state::State;
-use regency_workload::RunAs;
 use regency_workload::preview::{FieldBudget, author_change};
+use regency_workload::{Denial, RunAs};
 
 use super::View;
 use crate::JobId;
@@ -19,7 +19,7 @@ impl View<'_> {
         &self,
         applied: &Applied,
         after: &State,
-        check_launch: &dyn Fn(&RunAs) -> Result<(), String>,
+        check_launch: &dyn Fn(&RunAs) -> Result<(), Denial>,
     ) -> Vec<ChangePlan> {
         let mut catalog = self.catalog.clone();
         catalog.advance(after);
@@ -37,6 +37,7 @@ impl View<'_> {
             tasks.count = tasks.gang_size;
             let obstacle = check_launch(&new.run_as())
                 .err()
+                .map(|denial| denial.to_string())
                 .or_else(|| trial.probe(&tasks, &|rival| view.may_see_rival(rival)));
             let mut plan = ChangePlan {
                 id: job.id.clone(),

@@ -8,6 +8,7 @@
 use regency_planner::{Cause, Cluster, Diagnosis, Owner, PoolName, Rival, Shape};
 use regency_resources::Milli;
 use regency_state::model::Pricing;
+use regency_workload::constraint::ConstraintError;
 use regency_workload::explain::agents;
 
 use super::{View, WaitingKind};
@@ -16,6 +17,15 @@ use crate::planning::{active_runs, demand, n_wanted, waiting_since};
 use crate::run::Run;
 use crate::spec::RunSpec;
 use crate::{Definition, RunKey};
+
+/// The reason why the planner cannot diagnose a run.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum DiagnosisError {
+    #[error("its definition cannot be read")]
+    UnreadableDefinition,
+    #[error(transparent)]
+    Constraint(#[from] ConstraintError),
+}
 
 impl<'a> View<'a> {
     /// All reasons in one text: the run's claim, its lack of room, its lost bids and its last
@@ -78,14 +88,14 @@ impl<'a> View<'a> {
     ///
     /// # Errors
     /// If its constraints are invalid.
-    pub(super) fn diagnose(&self, key: &RunKey, role: &str) -> Result<Diagnosis, String> {
+    pub(super) fn diagnose(&self, key: &RunKey, role: &str) -> Result<Diagnosis, DiagnosisError> {
         let catalog = self.catalog;
         let lookup = catalog.runs.get(key).and_then(|run| {
             let definition = catalog.definition_of(run)?;
             let role = definition.job.run.roles().iter().find(|it| *it == role)?;
             Some((run, definition, role))
         });
-        let (run, definition, role) = lookup.ok_or("its definition cannot be read")?;
+        let (run, definition, role) = lookup.ok_or(DiagnosisError::UnreadableDefinition)?;
         let needs = definition.requirements(role, self.reader.default_roles, self.reader.region)?;
         let demand = demand(definition, run, self.reader.now);
         let mut cluster = self.cluster.borrow_mut();
@@ -106,7 +116,7 @@ impl<'a> View<'a> {
     fn shortage(&self, run: &Run, definition: &Definition, role: &str) -> String {
         let diagnosis = match self.diagnose(&run.key, role) {
             Ok(diagnosis) => diagnosis,
-            Err(why) => return why,
+            Err(error) => return error.to_string(),
         };
         let text = self.describe_cause(&diagnosis.cause, &definition.job.run);
         let lacks_agents = matches!(diagnosis.cause, Cause::Agents { .. });

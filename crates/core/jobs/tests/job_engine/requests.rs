@@ -1,6 +1,6 @@
 //! Requests that store and remove jobs, and the rights that they need.
 
-use regency_workload::RunAs;
+use regency_workload::{Denial, RunAs};
 
 use super::*;
 
@@ -16,10 +16,10 @@ impl Rights for OnlyUser {
         job.is_some_and(|it| it.user == self.0)
     }
 
-    fn authorize(&self, job: Option<&RunAs>) -> Result<(), String> {
+    fn authorize(&self, job: Option<&RunAs>) -> Result<(), Denial> {
         self.may_view(job)
             .then_some(())
-            .ok_or_else(|| "denied".to_owned())
+            .ok_or_else(|| Denial("denied".to_owned()))
     }
 }
 

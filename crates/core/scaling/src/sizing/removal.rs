@@ -17,6 +17,7 @@ use regency_resources::Milli;
 use regency_state::State;
 use regency_state::model::Agent;
 use regency_types::{AgentId, DurationMs};
+use regency_workload::MoveObstacle;
 use regency_workload::every_agent::{self, has_other_tasks};
 use regency_workload::framework::SERVICES;
 
@@ -45,7 +46,7 @@ enum RemovalObstacle {
     Condition(&'static str),
     /// Its tasks cannot be replaced on other agents, for this reason.
     #[error("{0}")]
-    Irreplaceable(String),
+    Irreplaceable(MoveObstacle),
     #[error("it may leave in {seconds} s")]
     IdleTime { seconds: u64 },
     #[error("the limit of its pool allows {0} no additional instance")]

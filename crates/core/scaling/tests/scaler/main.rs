@@ -10,7 +10,7 @@ mod unreadable;
 
 use regency_api::scaling::GroupList;
 use regency_resources::parse;
-use regency_scaling::program::{Operation, ProgramCall, ProgramSettings};
+use regency_scaling::program::{Operation, ProgramCall, ProgramError, ProgramSettings};
 use regency_scaling::{MachineName, Scaler, request};
 use regency_scripted::cluster::Fixture;
 use regency_scripted::cluster::agent_info;
@@ -50,7 +50,7 @@ struct Cloud {
     /// The resources that agents have, whatever their template says.
     real_resources: Option<&'static str>,
     /// The result of a call that is not carried out.
-    fault: fn(&ProgramCall) -> Option<Result<String, String>>,
+    fault: fn(&ProgramCall) -> Option<Result<String, ProgramError>>,
 }
 
 impl Cloud {

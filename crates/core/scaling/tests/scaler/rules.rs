@@ -157,7 +157,7 @@ fn an_unreachable_agent_stays_until_its_machine_is_no_longer_listed() {
 fn nothing_shrinks_while_the_listing_fails_is_nonsense_or_is_wrongly_empty() {
     let faults: [(fn(&ProgramCall) -> _, _); 3] = [
         (
-            |_| Some(Err("no credentials".to_owned())),
+            |_| Some(Err(ProgramError("no credentials".to_owned()))),
             "list: no credentials",
         ),
         (|_| Some(Ok("<html>".to_owned())), "it printed '<html>'"),
@@ -191,8 +191,10 @@ fn another_group_serves_when_the_first_cannot_create_machines() {
         "large",
         json!({"resources": "cpus:8;mem:1000;disk:100", "max": 1}),
     );
-    cloud.fault =
-        |call| (call.environment.get("MACHINE_GROUP")? == "g").then(|| Err("sold out".to_owned()));
+    cloud.fault = |call| {
+        (call.environment.get("MACHINE_GROUP")? == "g")
+            .then(|| Err(ProgramError("sold out".to_owned())))
+    };
     cloud.pools.submit("job", None, json!({"cpus": 4}));
     assert_eq!(
         (cloud.pass(120), cloud.pools.running()),
@@ -217,7 +219,7 @@ fn a_failed_request_is_repeated_only_while_something_needs_its_machine() {
         cloud.fault = |call| {
             let is_creation = matches!(call.operation, Operation::Create(_));
             (is_creation && call.environment["MACHINE_GROUP"] == "g")
-                .then(|| Err("sold out".to_owned()))
+                .then(|| Err(ProgramError("sold out".to_owned())))
         };
         cloud.pools.submit("job", None, json!({"cpus": 4}));
         cloud.pass(60);
@@ -336,8 +338,10 @@ fn an_empty_machine_leaves_instead_of_an_occupied_one_that_was_idle_for_longer()
 #[test]
 fn the_error_of_a_failed_creation_outlasts_the_boot_timeout() {
     let mut cloud = Cloud::new(json!({"min": 1}));
-    cloud.fault =
-        |call| matches!(call.operation, Operation::Create(_)).then(|| Err("sold out".to_owned()));
+    cloud.fault = |call| {
+        matches!(call.operation, Operation::Create(_))
+            .then(|| Err(ProgramError("sold out".to_owned())))
+    };
     cloud.pass(1000);
     cloud.assert_reports("could not be created: sold out");
 }

@@ -18,8 +18,13 @@ pub struct CpuReading {
     pub used: f64,
 }
 
+/// A failure to read an agent's statistics. The text is shown in the status of its apps.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct StatisticsError(pub String);
+
 /// The readings of each agent by task id, or the reason why it gave none.
-pub type AgentReadings = BTreeMap<AgentId, Result<BTreeMap<String, CpuReading>, String>>;
+pub type AgentReadings = BTreeMap<AgentId, Result<BTreeMap<String, CpuReading>, StatisticsError>>;
 
 /// The measured load of an app.
 #[derive(Debug, Default)]
@@ -95,7 +100,7 @@ fn reading<'a>(instance: &Instance, readings: &'a AgentReadings) -> Result<CpuRe
         .get(&instance.task.agent)
         .ok_or("it was not queried")?
         .as_ref()
-        .map_err(String::as_str)?;
+        .map_err(|error| error.0.as_str())?;
     tasks
         .get(instance.id().as_str())
         .copied()

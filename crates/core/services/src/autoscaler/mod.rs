@@ -15,9 +15,9 @@ use regency_api::scaling::{AutoscaleStatus, LoadSample, ScalingDecision};
 use regency_state::DocumentWrite;
 use regency_types::{AgentId, ClusterTime, DurationMs, WallTime};
 
-pub use self::load::{AgentReadings, CpuReading};
+pub use self::load::{AgentReadings, CpuReading, StatisticsError};
 use self::load::{CpuMeter, Load};
-pub use self::query::{QueryLoad, query_result};
+pub use self::query::{QueryError, QueryLoad, query_result};
 use crate::app::{App, Autoscale};
 use crate::document::Key;
 use crate::service::ScaledCount;
@@ -35,7 +35,7 @@ const SAMPLES_KEPT: usize = 240;
 #[derive(Debug, Default)]
 pub struct Measurements {
     /// The result of each query.
-    pub queries: BTreeMap<String, Result<QueryLoad, String>>,
+    pub queries: BTreeMap<String, Result<QueryLoad, QueryError>>,
     /// The cpu counters of tasks.
     pub agents: AgentReadings,
 }
@@ -140,7 +140,7 @@ impl AppHistory {
         };
         let (total, failure) = match measurements.queries.get(query)? {
             Ok(load) => (Some(load.total), load.warning.clone()),
-            Err(reason) => (None, Some(reason.clone())),
+            Err(error) => (None, Some(error.to_string())),
         };
         Some(Load {
             total,

@@ -23,21 +23,69 @@ impl From<f64> for QueryLoad {
     }
 }
 
+/// The reason why a query yields no load.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum QueryError {
+    /// The response has neither a result nor an error.
+    #[error("Prometheus answers {status}, without a result: {body}")]
+    UnexpectedResponse {
+        /// The HTTP status code.
+        status: u16,
+        /// The start of the body.
+        body: String,
+    },
+    /// The response has an error.
+    #[error("Prometheus refuses the query with {status}: {message}")]
+    Refused {
+        /// The HTTP status code.
+        status: u16,
+        /// The start of the error.
+        message: String,
+    },
+    /// The result is an empty vector.
+    #[error("the query has no result; if that means no load, append 'or vector(0)'")]
+    NoSeries,
+    /// The result has more than one series.
+    #[error("the query has {n_series} series, not one; put it in sum()")]
+    SeveralSeries {
+        /// Their number.
+        n_series: usize,
+    },
+    /// The result is neither a scalar nor a vector.
+    #[error("the result of the query is a {kind:.20}, not a number")]
+    WrongType {
+        /// Its `resultType`.
+        kind: String,
+    },
+    /// The value is negative, or not a finite number.
+    #[error("the result of the query is {text:.40}, not a number of 0 or more")]
+    InvalidNumber {
+        /// The value.
+        text: String,
+    },
+    /// The leader knows of no Prometheus.
+    #[error("the leader was started without --prometheus-url")]
+    NotConfigured,
+    /// The request could not be sent, or its response not be read, for this reason.
+    #[error("{0}")]
+    Request(String),
+}
+
 /// Reads a response of Prometheus' `/api/v1/query`, or of a gateway in front of it.
 ///
 /// # Errors
 /// Why the response is not one load.
-pub fn query_result(status: u16, body: &[u8]) -> Result<QueryLoad, String> {
+pub fn query_result(status: u16, body: &[u8]) -> Result<QueryLoad, QueryError> {
     let unexpected = || {
         let body = excerpt(&String::from_utf8_lossy(body));
-        format!("Prometheus answers {status}, without a result: {body}")
+        QueryError::UnexpectedResponse { status, body }
     };
     let response: Value = serde_json::from_slice(body).map_err(|_| unexpected())?;
     if let Some(error) = response["error"].as_str() {
-        return Err(format!(
-            "Prometheus refuses the query with {status}: {}",
-            excerpt(error)
-        ));
+        return Err(QueryError::Refused {
+            status,
+            message: excerpt(error),
+        });
     }
     let data = &response["data"];
     match data["resultType"].as_str() {
@@ -73,25 +121,22 @@ fn excerpt(text: &str) -> String {
 }
 
 /// See "Expression query result formats" in Prometheus' `docs/querying/api.md`.
-fn single_number(kind: &str, result: &Value) -> Result<f64, String> {
+fn single_number(kind: &str, result: &Value) -> Result<f64, QueryError> {
     let value = match (kind, result.as_array().map(Vec::as_slice)) {
         ("scalar", Some([_, value])) => value,
         ("vector", Some([series])) => &series["value"][1],
         ("vector", Some([])) => {
-            return Err(
-                "the query has no result; if that means no load, append 'or vector(0)'".to_owned(),
-            );
+            return Err(QueryError::NoSeries);
         }
         ("vector", Some(all)) => {
-            return Err(format!(
-                "the query has {} series, not one; put it in sum()",
-                all.len()
-            ));
+            return Err(QueryError::SeveralSeries {
+                n_series: all.len(),
+            });
         }
         _ => {
-            return Err(format!(
-                "the result of the query is a {kind:.20}, not a number"
-            ));
+            return Err(QueryError::WrongType {
+                kind: kind.to_owned(),
+            });
         }
     };
     let text = value.as_str().unwrap_or("no number");
@@ -99,8 +144,9 @@ fn single_number(kind: &str, result: &Value) -> Result<f64, String> {
         .parse()
         .ok()
         .filter(|it: &f64| it.is_finite() && *it >= 0.0);
-    number
-        .ok_or_else(|| format!("the result of the query is {text:.40}, not a number of 0 or more"))
+    number.ok_or_else(|| QueryError::InvalidNumber {
+        text: text.to_owned(),
+    })
 }
 
 #[cfg(test)]
@@ -109,7 +155,7 @@ mod tests {
 
     use super::*;
 
-    fn read(status: u16, response: &Value) -> Result<QueryLoad, String> {
+    fn read(status: u16, response: &Value) -> Result<QueryLoad, QueryError> {
         query_result(status, response.to_string().as_bytes())
     }
 
@@ -166,7 +212,9 @@ mod tests {
             (query_result(401, b"no\x1borg\nid\n"), "no org id"),
         ] {
             assert!(
-                refused.as_ref().is_err_and(|reason| reason.contains(words)),
+                refused
+                    .as_ref()
+                    .is_err_and(|reason| reason.to_string().contains(words)),
                 "{refused:?}"
             );
         }

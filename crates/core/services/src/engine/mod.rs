@@ -43,8 +43,8 @@ use std::sync::Arc;
 use regency_planner::{Assignments, Owner, Stop};
 use regency_state::{DocumentWrite, Transaction};
 use regency_types::{AgentId, ClusterTime, WallTime};
-use regency_workload::Call;
 use regency_workload::framework;
+use regency_workload::{Call, Denial};
 
 use self::app_index::{AppIndex, AppTracker};
 use self::backoff::Backoffs;
@@ -70,7 +70,7 @@ pub struct Inputs<'a> {
     /// Whether an agent is attached to this leader.
     pub is_attached: &'a dyn Fn(&AgentId) -> bool,
     /// Whether the author of a definition may still run it, or why not.
-    pub authorize: &'a dyn Fn(&Definition) -> Result<(), String>,
+    pub authorize: &'a dyn Fn(&Definition) -> Result<(), Denial>,
     /// The apps that the planner has made the offers for, and the instances that it allows to stop.
     pub assignments: &'a Assignments,
     /// The region of the masters.

@@ -373,13 +373,13 @@ impl<'a> Reconciler<'_, 'a> {
     /// The reason why no instance of a definition may be launched, if any.
     pub(super) fn refusal(&self, definition: &Definition) -> Option<LaunchHold> {
         if let Err(error) = definition.constraints() {
-            return Some(LaunchHold::Refused(error.clone()));
+            return Some(LaunchHold::Refused(error.to_string()));
         }
         if let Some(reason) = definition.app.unsupported() {
             return Some(LaunchHold::Refused(reason.to_owned()));
         }
         if let Err(denial) = (self.inputs.authorize)(definition) {
-            return Some(LaunchHold::Refused(denial));
+            return Some(LaunchHold::Refused(denial.to_string()));
         }
         definition.is_blocked().then_some(LaunchHold::BeforeDeploy)
     }

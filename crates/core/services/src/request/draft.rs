@@ -114,10 +114,7 @@ impl<'a> Draft<'a> {
 
     /// Checks that the caller may run apps with this identity. `None` requires the rights of an administrator.
     pub(super) fn authorize(&self, app: Option<&RunAs>) -> Result<(), Error> {
-        self.context
-            .rights
-            .authorize(app)
-            .map_err(Error::Forbidden)?;
+        self.context.rights.authorize(app)?;
         self.is_authorized.set(true);
         Ok(())
     }

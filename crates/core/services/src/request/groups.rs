@@ -12,7 +12,7 @@ use serde_json::Value;
 use super::apps::{id_in, member_id};
 use super::{Draft, UpdateMode};
 use crate::app::times;
-use crate::{Error, Group, PathId, Unrestricted, Version, view};
+use crate::{Error, Group, PathId, PathIdError, Unrestricted, Version, view};
 
 /// The JSON body of a group. A list that is given replaces the group's; an absent one leaves it unchanged. Members are
 /// skipped here and read from the JSON itself; otherwise each level of a tree would copy all levels below it.
@@ -30,7 +30,7 @@ struct Body {
 
 /// Resolves a dependency of a group. As in Marathon, the path is relative to the group itself: for `/shop/web`,
 /// `../data` is `/shop/data`. So is `data`, since no group can depend on what it contains.
-fn dependency_of(group: &PathId, text: &str) -> Result<PathId, String> {
+fn dependency_of(group: &PathId, text: &str) -> Result<PathId, PathIdError> {
     let path = group.join(text)?;
     match path.is_within(group) {
         true => group.parent().join(text),

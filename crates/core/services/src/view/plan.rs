@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use regency_api::plan::{AppVersion, ChangePlan, FieldChange, VersionList};
 use regency_planner::{ActiveRun, Cluster, Conditions, Owner, PendingTasks, Rival, Shape, Trial};
+use regency_workload::Denial;
 use regency_workload::fit::Requirements;
 use regency_workload::framework::SERVICES;
 use regency_workload::pattern::PatternBudget;
@@ -142,7 +143,7 @@ pub fn changes(
     deployment: &Deployment,
     rights: &dyn Rights,
     surroundings: Surroundings<'_>,
-    check_launch: &dyn Fn(&RunAs) -> Result<(), String>,
+    check_launch: &dyn Fn(&RunAs) -> Result<(), Denial>,
 ) -> Vec<ChangePlan> {
     let mut cluster = Cluster::survey(
         &after.state,
@@ -288,7 +289,7 @@ impl<'a> PlannedRollout<'a> {
         trial: &mut Trial<'a>,
         n_volumes: usize,
         may_see: &dyn Fn(Rival<'_>) -> bool,
-        check_launch: &dyn Fn(&RunAs) -> Result<(), String>,
+        check_launch: &dyn Fn(&RunAs) -> Result<(), Denial>,
     ) -> Option<String> {
         let Some(new) = self.service.definition() else {
             self.vacate_stopped(trial);
@@ -320,7 +321,7 @@ impl<'a> PlannedRollout<'a> {
         if self.n_starts() > 0
             && let Err(denial) = check_launch(&new.app.run_as())
         {
-            return Some(denial);
+            return Some(denial.to_string());
         }
         trial
             .preview(&pending(self.n_starts()), may_see)

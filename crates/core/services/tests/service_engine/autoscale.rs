@@ -1,6 +1,6 @@
 //! Scripted tests of apps whose count follows their load.
 
-use regency_services::autoscaler::{Autoscaler, CpuReading, Measurements, QueryLoad};
+use regency_services::autoscaler::{Autoscaler, CpuReading, Measurements, QueryError, QueryLoad};
 
 use super::*;
 
@@ -57,7 +57,9 @@ impl AutoscaledApp {
         let measured = Measurements {
             queries: [(
                 "q".to_owned(),
-                result.map(QueryLoad::from).map_err(str::to_owned),
+                result
+                    .map(QueryLoad::from)
+                    .map_err(|reason| QueryError::Request(reason.to_owned())),
             )]
             .into(),
             ..Measurements::default()

@@ -3,7 +3,7 @@
 use regency_services::restore::{held_apps, release_writes, released_apps, review_writes};
 use regency_state::model::RestoreKind;
 use regency_testkit::inventory_task;
-use regency_workload::{Rights, RunAs, restore};
+use regency_workload::{Denial, Rights, RunAs, restore};
 
 use super::volumes::{database, problem_kinds, volumes};
 use super::*;
@@ -204,8 +204,8 @@ impl Rights for NoRights {
         false
     }
 
-    fn authorize(&self, _: Option<&RunAs>) -> Result<(), String> {
-        Err("it has no rights".to_owned())
+    fn authorize(&self, _: Option<&RunAs>) -> Result<(), Denial> {
+        Err(Denial("it has no rights".to_owned()))
     }
 }
 

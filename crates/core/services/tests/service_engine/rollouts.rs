@@ -5,6 +5,7 @@ use regency_scripted::job_engine;
 use regency_services::view::bodies::RolloutGate;
 use regency_services::{auto_rollback, before_deploy};
 use regency_wire::v1::TaskInfo;
+use regency_workload::Denial;
 
 use super::*;
 
@@ -399,11 +400,11 @@ impl regency_services::Rights for Bob {
         true
     }
 
-    fn authorize(&self, run_as: Option<&regency_services::RunAs>) -> Result<(), String> {
+    fn authorize(&self, run_as: Option<&regency_services::RunAs>) -> Result<(), Denial> {
         run_as
             .filter(|it| it.user == "bob")
             .map(drop)
-            .ok_or_else(|| "another user".to_owned())
+            .ok_or_else(|| Denial("another user".to_owned()))
     }
 }
 

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use regency_resources::Resources;
-use regency_types::{AgentId, FrameworkId, Generation};
+use regency_types::{AgentId, ExecutorId, FrameworkId, Generation};
 
 use crate::applied::ApplyResult;
 use crate::bounds;
@@ -22,6 +22,20 @@ use crate::model::{Agent, AgentCommand, AgentPhase, Executor, ExecutorKey, TaskE
 use crate::outcome::{Outcome, Refusal};
 use crate::state::State;
 
+/// The reason why a task cannot have its executor. The text is replicated state.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ExecutorError {
+    #[error(
+        "ExecutorInfo is not compatible with existing ExecutorInfo with same ExecutorID '{executor}'"
+    )]
+    Incompatible { executor: ExecutorId },
+    #[error("Executor uses more resources {needed} than available {available}")]
+    Shortage {
+        needed: Resources,
+        available: Resources,
+    },
+}
+
 /// The offered resources left for a task after those of its executor, which needs none if it already runs on the agent.
 ///
 /// # Errors
@@ -31,7 +45,7 @@ pub(crate) fn resources_left_for_task(
     framework: &FrameworkId,
     cx: &AcceptCx,
     task: &TaskSpec,
-) -> Result<Resources, String> {
+) -> Result<Resources, ExecutorError> {
     let Some(spec) = &task.executor else {
         return Ok(cx.remaining.clone());
     };
@@ -41,17 +55,17 @@ pub(crate) fn resources_left_for_task(
     };
     let agent = state.agents.get(&cx.agent);
     match agent.and_then(|a| a.executors.get(&key)) {
-        Some(existing) if existing.info != spec.info => Err(format!(
-            "ExecutorInfo is not compatible with existing ExecutorInfo with same ExecutorID '{}'",
-            spec.executor
-        )),
-        Some(_) => Ok(cx.remaining.clone()),
-        None => cx.remaining.without_used(&spec.resources).map_err(|_| {
-            format!(
-                "Executor uses more resources {} than available {}",
-                spec.resources, cx.remaining
-            )
+        Some(existing) if existing.info != spec.info => Err(ExecutorError::Incompatible {
+            executor: spec.executor.clone(),
         }),
+        Some(_) => Ok(cx.remaining.clone()),
+        None => cx
+            .remaining
+            .without_used(&spec.resources)
+            .map_err(|_| ExecutorError::Shortage {
+                needed: spec.resources.clone(),
+                available: cx.remaining.clone(),
+            }),
     }
 }
 

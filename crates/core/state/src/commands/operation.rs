@@ -29,6 +29,12 @@ pub(crate) mod conversion;
 
 use conversion::{Requester, conversion_of};
 
+/// The reason why an operation is refused, as the message for its framework or operator. The text is replicated
+/// state, so masters of all versions must produce the same.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub(crate) struct OperationError(String);
+
 /// Applies one operation of an ACCEPT to the remaining offered resources. If it fails, they stay unchanged and the
 /// later operations are still applied (Mesos 1.11).
 pub(crate) fn convert(
@@ -39,7 +45,7 @@ pub(crate) fn convert(
 ) {
     let error = match &spec.operation {
         Ok(operation) => carry_out(state, framework, cx, spec.feedback.as_ref(), operation).err(),
-        Err(invalid) => Some(invalid.message.clone()),
+        Err(invalid) => Some(OperationError(invalid.message.clone())),
     };
     // `refused` only supplies the kind of the operation here.
     cx.operations.push(OperationOutcome {
@@ -47,7 +53,7 @@ pub(crate) fn convert(
         ..refused(spec)
     });
     match (error, &spec.feedback) {
-        (Some(message), feedback) => {
+        (Some(OperationError(message)), feedback) => {
             refuse(
                 state,
                 &framework.id,
@@ -69,14 +75,14 @@ fn carry_out(
     cx: &mut AcceptCx,
     feedback: Option<&Feedback>,
     operation: &ResourceOperation,
-) -> Result<(), String> {
+) -> Result<(), OperationError> {
     if let Some(feedback) = feedback {
         check_feedback(state, &framework.id, feedback)?;
     }
     let agent = state
         .agents
         .get(&cx.agent)
-        .ok_or_else(|| format!("Agent {} is not known", cx.agent))?;
+        .ok_or_else(|| OperationError(format!("Agent {} is not known", cx.agent)))?;
     let requester = Requester::Framework {
         role: &cx.role,
         principal: framework.spec.principal.as_deref(),
@@ -87,10 +93,14 @@ fn carry_out(
         .remaining
         .checked_sub(&conversion.consumed)
         .map_err(|shortage| {
-            format!("The offered resources do not contain what it needs: {shortage}")
+            OperationError(format!(
+                "The offered resources do not contain what it needs: {shortage}"
+            ))
         })?;
     if holds_shared(&agent.allocated, &conversion.consumed) {
-        return Err("A shared persistent volume is in use by a task".to_owned());
+        return Err(OperationError(
+            "A shared persistent volume is in use by a task".to_owned(),
+        ));
     }
     let agent = cx.agent.clone();
     change_agent(state, &agent, operation, &conversion)?;
@@ -155,21 +165,24 @@ fn check_feedback(
     state: &State,
     framework: &FrameworkId,
     feedback: &Feedback,
-) -> Result<OperationKey, String> {
+) -> Result<OperationKey, OperationError> {
     let id = OperationId::new(&feedback.id)
-        .map_err(|error| format!("Operation has an invalid ID: {error}"))?;
+        .map_err(|error| OperationError(format!("Operation has an invalid ID: {error}")))?;
     let key = OperationKey {
         framework: framework.clone(),
         operation: id,
     };
     if state.operations.contains_key(&key) {
-        return Err(format!("Operation has duplicate ID: {}", feedback.id));
+        return Err(OperationError(format!(
+            "Operation has duplicate ID: {}",
+            feedback.id
+        )));
     }
     let waiting = state.operations_of(framework).count();
     if waiting >= bounds::OPERATIONS_UNACKED_MAX {
-        return Err(format!(
+        return Err(OperationError(format!(
             "the framework has {waiting} unacknowledged operations, as many as it may have"
-        ));
+        )));
     }
     Ok(key)
 }
@@ -242,20 +255,26 @@ fn change_agent(
     id: &AgentId,
     operation: &ResourceOperation,
     conversion: &Conversion,
-) -> Result<(), String> {
+) -> Result<(), OperationError> {
     let Some(agent) = state.agent_mut(id) else {
-        return Err(format!("Agent {id} is not known"));
+        return Err(OperationError(format!("Agent {id} is not known")));
     };
     let checkpointed = agent
         .checkpointed
         .checked_sub(&conversion.consumed.checkpointed())
-        .map_err(|shortage| format!("No operation made these resources: {shortage}"))?
+        .map_err(|shortage| {
+            OperationError(format!("No operation made these resources: {shortage}"))
+        })?
         + conversion.converted.checkpointed();
     let total = agent
         .spec
         .total
         .with_checkpointed(&checkpointed)
-        .map_err(|shortage| format!("The agent does not have these resources: {shortage}"))?;
+        .map_err(|shortage| {
+            OperationError(format!(
+                "The agent does not have these resources: {shortage}"
+            ))
+        })?;
     agent.checkpointed = checkpointed;
     if let ResourceOperation::Destroy(volumes) = operation {
         for entry in volumes.entries() {
@@ -290,7 +309,7 @@ pub(crate) fn apply_for_operator(state: &mut State, command: &ApplyOperation) ->
     };
     let conversion = match conversion_of(&command.operation, &requester, &agent.total) {
         Ok(conversion) => conversion,
-        Err(message) => return Refusal::OperationInvalid(message).into(),
+        Err(OperationError(message)) => return Refusal::OperationInvalid(message).into(),
     };
     let unused = agent.total.without_used(&agent.allocated);
     if let Err(shortage) = unused.and_then(|unused| unused.checked_sub(&conversion.consumed)) {
@@ -318,7 +337,9 @@ pub(crate) fn apply_for_operator(state: &mut State, command: &ApplyOperation) ->
             take_back(state, *offer, &mut effects);
         }
     }
-    if let Err(message) = change_agent(state, &command.agent, &command.operation, &conversion) {
+    if let Err(OperationError(message)) =
+        change_agent(state, &command.agent, &command.operation, &conversion)
+    {
         // A refusal changes nothing but the time.
         *state = before;
         return Refusal::OperationInvalid(message).into();

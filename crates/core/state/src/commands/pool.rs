@@ -30,21 +30,16 @@ fn check(state: &State, command: &UpdatePool, quota: &[QuotaConfig]) -> Result<(
     let after = &command.after;
     let level = state.feature_level();
     let name = after.role.as_str();
-    let invalid = Refusal::RoleConfigInvalid;
     if parent(name).is_some() {
-        return Err(invalid(format!(
+        return Err(Refusal::RoleConfigInvalid(format!(
             "'{name}' is a nested role, and only top-level roles are pools"
         )));
     }
-    after.quota.check(name, level).map_err(invalid)?;
+    after.quota.check(name, level)?;
     after
         .weight
-        .map_or(Ok(()), |weight| check_weight(name, weight, level))
-        .map_err(invalid)?;
-    after
-        .pool
-        .map_or(Ok(()), |policy| policy.check())
-        .map_err(invalid)?;
+        .map_or(Ok(()), |weight| check_weight(name, weight, level))?;
+    after.pool.map_or(Ok(()), |policy| policy.check())?;
     let stored = state.role_config(name);
     let current = stored.map_or_else(|| RoleConfig::new(name), |it| RoleConfig::clone(it));
     if command.before != current {

@@ -18,10 +18,16 @@ use crate::applied::ApplyResult;
 use crate::bounds;
 use crate::command::{QuotaConfig, RemoveQuota, SetQuota, UpdateQuota, UpdateWeights};
 use crate::effect::Effect;
-use crate::model::{Consumption, Offer, Quota, RoleConfig, check_weight};
+use crate::model::{Consumption, InvalidRoleConfig, Offer, Quota, RoleConfig, check_weight};
 use crate::outcome::{Outcome, Refusal};
 use crate::state::State;
 use crate::state::role::{ConsumedQuota, charged};
+
+impl From<InvalidRoleConfig> for Refusal {
+    fn from(error: InvalidRoleConfig) -> Self {
+        Self::RoleConfigInvalid(error.to_string())
+    }
+}
 
 /// Sets the quotas of the named roles, all or none. An empty quota removes a role's quota.
 ///
@@ -94,8 +100,8 @@ pub(crate) fn remove_quota(state: &mut State, command: &RemoveQuota) -> ApplyRes
 /// The initial weights of a new cluster are ignored once any weight has been set.
 pub(crate) fn update_weights(state: &mut State, command: &UpdateWeights) -> ApplyResult {
     for (role, weight) in &command.weights {
-        if let Err(reason) = check_weight(role, *weight, state.feature_level()) {
-            return Refusal::RoleConfigInvalid(reason).into();
+        if let Err(error) = check_weight(role, *weight, state.feature_level()) {
+            return Refusal::from(error).into();
         }
     }
     if command.initial && state.roles.values().any(|config| config.weight.is_some()) {
@@ -140,8 +146,7 @@ fn check(state: &State, configs: &[QuotaConfig]) -> Result<(), Refusal> {
             let reason = format!("role '{}' is named twice", config.role);
             return Err(Refusal::RoleConfigInvalid(reason));
         }
-        let checked = config.quota.check(&config.role, state.feature_level());
-        checked.map_err(Refusal::RoleConfigInvalid)?;
+        config.quota.check(&config.role, state.feature_level())?;
     }
     Ok(())
 }

@@ -34,7 +34,7 @@ pub use offer::{ConsumedOffer, Consumption, Offer};
 pub use operation::{FinishedOperation, OperationKind, OperationOutcome, RefusedOperation};
 pub use pool::{PoolPolicy, Pricing};
 pub(crate) use role::check_weight_range;
-pub use role::{Quota, RoleConfig, WEIGHT_MAX, WEIGHT_MIN, check_weight};
+pub use role::{InvalidRoleConfig, Quota, RoleConfig, WEIGHT_MAX, WEIGHT_MIN, check_weight};
 pub(crate) use role_name::is_valid_at_any_level;
 pub use task::{MasterStatus, PendingKill, StatusReason, StatusRecord, Task, UnackedUpdate};
 pub use term::{MasterInfo, TermRecord};

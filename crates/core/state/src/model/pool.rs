@@ -3,6 +3,8 @@
 use regency_resources::Milli;
 use regency_types::DurationMs;
 
+use super::InvalidRoleConfig;
+
 /// The longest minimum run time, and the longest time before a pool lends.
 const DURATION_MAX: DurationMs = DurationMs::from_secs(365 * 24 * 3600);
 
@@ -56,23 +58,23 @@ impl PoolPolicy {
     ///
     /// # Errors
     /// The first thing that is wrong, with field and value.
-    pub fn check(&self) -> Result<(), String> {
+    pub fn check(&self) -> Result<(), InvalidRoleConfig> {
         if self.priority > Self::PRIORITY_MAX {
-            return Err(format!(
+            return Err(InvalidRoleConfig(format!(
                 "the priority {} is not within 0 and {}",
                 self.priority,
                 Self::PRIORITY_MAX
-            ));
+            )));
         }
         for (field, time) in [
             ("minimum run time", self.min_run_time),
             ("time before lending", self.lend_after),
         ] {
             if time > DURATION_MAX {
-                return Err(format!(
+                return Err(InvalidRoleConfig(format!(
                     "the {field} of {} s is longer than a year",
                     time.0 / 1000
-                ));
+                )));
             }
         }
         self.pricing.as_ref().map_or(Ok(()), Pricing::check)
@@ -83,7 +85,7 @@ impl Pricing {
     /// The highest price and rate.
     pub const MAX: Milli = Milli::from_units(1_000_000);
 
-    fn check(&self) -> Result<(), String> {
+    fn check(&self) -> Result<(), InvalidRoleConfig> {
         for (field, value) in [
             ("price floor", self.floor),
             ("price cap", self.cap),
@@ -91,18 +93,18 @@ impl Pricing {
             ("rate of GPUs", self.gpu_rate),
         ] {
             if !(Milli::ZERO..=Self::MAX).contains(&value) {
-                return Err(format!(
+                return Err(InvalidRoleConfig(format!(
                     "the {field} {value} is not within 0 and {}",
                     Self::MAX
-                ));
+                )));
             }
         }
         match self.floor <= self.cap {
             true => Ok(()),
-            false => Err(format!(
+            false => Err(InvalidRoleConfig(format!(
                 "the price floor {} is above the price cap {}",
                 self.floor, self.cap
-            )),
+            ))),
         }
     }
 }

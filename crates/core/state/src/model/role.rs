@@ -20,6 +20,12 @@ const fn amount_max(name: &str) -> Milli {
     }
 }
 
+/// A defect in a role's name, quota, weight or pool policy, with field and value. The text is part of the verdict of an
+/// entry, so masters of all versions must produce the same.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct InvalidRoleConfig(pub(super) String);
+
 /// The guarantees and limits of a top-level role together with the roles below it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Quota {
@@ -51,48 +57,50 @@ impl Quota {
     ///
     /// # Errors
     /// The first thing that is wrong, with field and value.
-    pub fn check(&self, name: &str, level: u32) -> Result<(), String> {
+    pub fn check(&self, name: &str, level: u32) -> Result<(), InvalidRoleConfig> {
         role_name::check(name, level)?;
         self.check_amounts(name)
     }
 
     /// Checks the quota without validating the role's name, which is known to have been accepted for a quota.
-    pub(crate) fn check_amounts(&self, name: &str) -> Result<(), String> {
+    pub(crate) fn check_amounts(&self, name: &str) -> Result<(), InvalidRoleConfig> {
         if role::parent(name).is_some() {
-            return Err(format!(
+            return Err(InvalidRoleConfig(format!(
                 "quota on nested role '{name}' is not supported, only on top-level roles"
-            ));
+            )));
         }
         let limits = self.limits.iter().map(|(n, a)| ("limits", n.as_str(), *a));
         let guarantees = self.guarantees.iter().map(|(n, a)| ("guarantees", n, a));
         for (field, resource, amount) in guarantees.chain(limits) {
             if resource.is_empty() {
-                return Err(format!("'{field}' of role '{name}' names no resource"));
+                return Err(InvalidRoleConfig(format!(
+                    "'{field}' of role '{name}' names no resource"
+                )));
             }
             let max = amount_max(resource);
             if amount.0 < 0 || amount > max {
-                return Err(format!(
+                return Err(InvalidRoleConfig(format!(
                     "'{field}' of role '{name}' has '{resource}:{amount}', which is not within 0 \
                      and {max}"
-                ));
+                )));
             }
         }
         let n = self.guarantees.iter().count().max(self.limits.len());
         if n > bounds::QUOTA_RESOURCES_MAX {
-            return Err(format!(
+            return Err(InvalidRoleConfig(format!(
                 "the quota of role '{name}' names {n} resources, more than {}",
                 bounds::QUOTA_RESOURCES_MAX
-            ));
+            )));
         }
         for (resource, guarantee) in self.guarantees.iter() {
             if let Some(limit) = self.limits.get(resource)
                 && guarantee > *limit
             {
-                return Err(format!(
+                return Err(InvalidRoleConfig(format!(
                     "guarantees '{}' of role '{name}' exceed its limits '{}'",
                     self.guarantees,
                     self.limits_text()
-                ));
+                )));
             }
         }
         Ok(())
@@ -103,18 +111,18 @@ impl Quota {
 ///
 /// # Errors
 /// What is wrong, with field and value.
-pub fn check_weight(name: &str, weight: Milli, level: u32) -> Result<(), String> {
+pub fn check_weight(name: &str, weight: Milli, level: u32) -> Result<(), InvalidRoleConfig> {
     role_name::check(name, level)?;
     check_weight_range(name, weight)
 }
 
 /// Checks the weight without validating the role's name, which is known to have been accepted for a weight.
-pub(crate) fn check_weight_range(name: &str, weight: Milli) -> Result<(), String> {
+pub(crate) fn check_weight_range(name: &str, weight: Milli) -> Result<(), InvalidRoleConfig> {
     if weight < WEIGHT_MIN || weight > WEIGHT_MAX {
-        return Err(format!(
+        return Err(InvalidRoleConfig(format!(
             "'weight' of role '{name}' is {weight}, which is not within {WEIGHT_MIN} and \
              {WEIGHT_MAX}"
-        ));
+        )));
     }
     Ok(())
 }
@@ -183,7 +191,7 @@ mod tests {
             ("eng", &quota(&[("disk", (1 << 40) + 1)], &[]), "guarantees"),
             ("eng", &quota(&[("", 1)], &[]), "names no resource"),
         ] {
-            let error = quota.check(role, 2).expect_err(named);
+            let error = quota.check(role, 2).expect_err(named).to_string();
             assert!(error.contains(named), "{named}: {error}");
         }
         let limits = (0..=bounds::QUOTA_RESOURCES_MAX)
@@ -193,7 +201,10 @@ mod tests {
             limits,
             ..Quota::default()
         };
-        assert!(many.check("eng", 2).is_err_and(|e| e.contains("more than")));
+        assert!(
+            many.check("eng", 2)
+                .is_err_and(|e| e.to_string().contains("more than"))
+        );
     }
 
     #[test]
@@ -202,7 +213,9 @@ mod tests {
             assert_eq!(check_weight("eng/web", good, 2), Ok(()));
         }
         for bad in [Milli(0), Milli(-1), Milli(WEIGHT_MAX.0 + 1)] {
-            let error = check_weight("eng", bad, 2).expect_err("no weight");
+            let error = check_weight("eng", bad, 2)
+                .expect_err("no weight")
+                .to_string();
             assert!(error.contains(&bad.to_string()), "{error}");
         }
         assert!(check_weight("-a", WEIGHT_MIN, 2).is_err());

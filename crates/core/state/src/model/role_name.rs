@@ -5,16 +5,18 @@
 
 use regency_resources::role::{self, BYTES_MAX, DEFAULT, Error};
 
+use super::InvalidRoleConfig;
+
 /// The first level with the rule of Mesos.
 const LEVEL: u32 = 3;
 
 /// Checks that a role of this name may have a quota or a weight at this feature level.
-pub(super) fn check(name: &str, level: u32) -> Result<(), String> {
+pub(super) fn check(name: &str, level: u32) -> Result<(), InvalidRoleConfig> {
     let checked = match level {
         LEVEL.. => role::validate(name),
         _ => validate_legacy(name),
     };
-    checked.map_err(|error| format!("'role' is invalid: {error}"))
+    checked.map_err(|error| InvalidRoleConfig(format!("'role' is invalid: {error}")))
 }
 
 /// Whether the name is valid at any feature level.
@@ -94,7 +96,7 @@ mod tests {
                 "'role' is invalid: role 'a/..' must not have the component '..'",
             ),
         ] {
-            assert_eq!(check(name, 2), Err(expected.to_owned()));
+            assert_eq!(check(name, 2), Err(InvalidRoleConfig(expected.to_owned())));
         }
     }
 }

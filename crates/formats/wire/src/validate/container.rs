@@ -1,6 +1,7 @@
 //! Validation of a task's `ContainerInfo` and `limits`, as in Mesos 1.11 (`common/validation.cpp`,
 //! `master/validation.cpp`). Whether its agent supports them is not checked here.
 
+use super::InvalidTask;
 use crate::v1::container_info::Type;
 use crate::v1::container_info::docker_info::Network;
 use crate::v1::volume::source::Type as SourceType;
@@ -10,43 +11,45 @@ use crate::v1::{ContainerInfo, TaskInfo, Volume};
 ///
 /// # Errors
 /// What is wrong, for the message of a TASK_ERROR.
-pub fn container(container: &ContainerInfo) -> Result<(), String> {
+pub fn container(container: &ContainerInfo) -> Result<(), InvalidTask> {
     for mount in &container.volumes {
         volume(mount).map_err(|reason| {
-            format!(
+            InvalidTask(format!(
                 "Container has an invalid volume at '{}': {reason}",
                 mount.container_path
-            )
+            ))
         })?;
     }
     match Type::try_from(container.r#type) {
         Ok(Type::Docker) => docker(container),
         // Mesos would run it without the image, which cannot be what the framework meant.
-        Ok(Type::Mesos) if container.docker.is_some() => {
-            Err("'ContainerInfo.docker' is set, and 'ContainerInfo.type' is not DOCKER".to_owned())
-        }
+        Ok(Type::Mesos) if container.docker.is_some() => Err(InvalidTask(
+            "'ContainerInfo.docker' is set, and 'ContainerInfo.type' is not DOCKER".to_owned(),
+        )),
         Ok(Type::Mesos) => Ok(()),
-        Err(_) => Err(format!(
+        Err(_) => Err(InvalidTask(format!(
             "'ContainerInfo.type' is {}, neither DOCKER nor MESOS",
             container.r#type
-        )),
+        ))),
     }
 }
 
-fn docker(container: &ContainerInfo) -> Result<(), String> {
+fn docker(container: &ContainerInfo) -> Result<(), InvalidTask> {
     let Some(docker) = &container.docker else {
-        return Err("DockerInfo 'docker' is not set for DOCKER typed ContainerInfo".to_owned());
+        return Err(InvalidTask(
+            "DockerInfo 'docker' is not set for DOCKER typed ContainerInfo".to_owned(),
+        ));
     };
     if docker.image.is_empty() {
-        return Err("'DockerInfo.image' is empty".to_owned());
+        return Err(InvalidTask("'DockerInfo.image' is empty".to_owned()));
     }
     // An unknown network would be read as the default, the host network.
     if let Some(network) = docker.network
         && Network::try_from(network).is_err()
     {
-        return Err(format!(
+        return Err(InvalidTask(format!(
             "'DockerInfo.network' is {network}, not one of HOST, BRIDGE, NONE and USER"
-        ));
+        )));
     }
     // The agent identifies its containers by the names that it gives them (MESOS-8497).
     if docker
@@ -54,19 +57,23 @@ fn docker(container: &ContainerInfo) -> Result<(), String> {
         .iter()
         .any(|parameter| parameter.key == "name")
     {
-        return Err("Parameter in DockerInfo must not be 'name'".to_owned());
+        return Err(InvalidTask(
+            "Parameter in DockerInfo must not be 'name'".to_owned(),
+        ));
     }
     Ok(())
 }
 
-fn volume(volume: &Volume) -> Result<(), String> {
+fn volume(volume: &Volume) -> Result<(), InvalidTask> {
     let origins = [
         volume.host_path.is_some(),
         volume.image.is_some(),
         volume.source.is_some(),
     ];
     if origins.into_iter().filter(|is_set| *is_set).count() != 1 {
-        return Err("exactly one of 'host_path', 'image' and 'source' must be set".to_owned());
+        return Err(InvalidTask(
+            "exactly one of 'host_path', 'image' and 'source' must be set".to_owned(),
+        ));
     }
     let Some(source) = &volume.source else {
         return Ok(());
@@ -77,11 +84,17 @@ fn volume(volume: &Volume) -> Result<(), String> {
         SourceType::SandboxPath => (source.sandbox_path.is_some(), "sandbox_path"),
         SourceType::Secret => (source.secret.is_some(), "secret"),
         SourceType::CsiVolume => (source.csi_volume.is_some(), "csi_volume"),
-        SourceType::Unknown => return Err("'source.type' is not set or not known".to_owned()),
+        SourceType::Unknown => {
+            return Err(InvalidTask(
+                "'source.type' is not set or not known".to_owned(),
+            ));
+        }
     };
     match is_set {
         true => Ok(()),
-        false => Err(format!("'source.{part}' is not set for its type")),
+        false => Err(InvalidTask(format!(
+            "'source.{part}' is not set for its type"
+        ))),
     }
 }
 
@@ -89,12 +102,12 @@ fn volume(volume: &Volume) -> Result<(), String> {
 ///
 /// # Errors
 /// The reason, for the message of a TASK_ERROR.
-pub fn limits(task: &TaskInfo) -> Result<(), String> {
+pub fn limits(task: &TaskInfo) -> Result<(), InvalidTask> {
     for (name, limit) in &task.limits {
         if name != "cpus" && name != "mem" {
-            return Err(format!(
+            return Err(InvalidTask(format!(
                 "Task has a limit for '{name}'; only 'cpus' and 'mem' can have one"
-            ));
+            )));
         }
         let resources = task
             .resources
@@ -105,10 +118,10 @@ pub fn limits(task: &TaskInfo) -> Result<(), String> {
             .map(|scalar| scalar.value)
             .sum();
         if limit.value.is_nan() || limit.value < requested {
-            return Err(format!(
+            return Err(InvalidTask(format!(
                 "Task's limit for '{name}' is {}, less than the {requested} that it asks for",
                 limit.value
-            ));
+            )));
         }
     }
     Ok(())
@@ -120,7 +133,7 @@ mod tests {
     use crate::v1::container_info::DockerInfo;
     use serde_json::{Value, json};
 
-    fn checked(more: &Value) -> Result<(), String> {
+    fn checked(more: &Value) -> Result<(), InvalidTask> {
         let mut info = json!({"type": "MESOS"});
         for (key, value) in more.as_object().expect("an object") {
             info[key] = value.clone();
@@ -166,7 +179,7 @@ mod tests {
             ),
             (volume(&json!({"source": {}})), "'source.type'"),
         ] {
-            let error = checked(&bad).expect_err(part);
+            let error = checked(&bad).expect_err(part).to_string();
             assert!(error.contains(part), "{bad}: {error}");
         }
         let mut unknown = ContainerInfo {
@@ -178,9 +191,19 @@ mod tests {
             })),
             ..ContainerInfo::default()
         };
-        assert!(container(&unknown).expect_err("a network").contains("77"));
+        assert!(
+            container(&unknown)
+                .expect_err("a network")
+                .to_string()
+                .contains("77")
+        );
         unknown.r#type = 78;
-        assert!(container(&unknown).expect_err("a type").contains("78"));
+        assert!(
+            container(&unknown)
+                .expect_err("a type")
+                .to_string()
+                .contains("78")
+        );
     }
 
     #[test]
@@ -201,7 +224,7 @@ mod tests {
             (json!({"mem": {"value": "NaN"}}), "NaN"),
             (json!({"disk": {"value": 64}}), "'disk'"),
         ] {
-            let error = checked(bad).expect_err(part);
+            let error = checked(bad).expect_err(part).to_string();
             assert!(error.contains(part), "{error}");
         }
     }

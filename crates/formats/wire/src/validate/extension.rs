@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use regency_resources::Milli;
 
+use super::InvalidTask;
 use crate::abilities::has_image;
 use crate::config_files::{self, FILES_MAX, PathError};
 use crate::members::{self, MEMBERS_MAX, NameError};
@@ -36,7 +37,7 @@ pub enum ExtensionError {
     Inherited(String),
     /// The command of a member is invalid.
     #[error("the command of the member '{0}' is invalid: {1}")]
-    Command(String, String),
+    Command(String, InvalidTask),
     /// The task has too little of a resource.
     #[error("the {0} of the command and its members must be amounts within those of the task")]
     Resources(&'static str),

@@ -58,6 +58,12 @@ pub enum Reason {
     },
 }
 
+/// A defect in the command, container, limits or checks of a task or executor. Callers treat all defects alike: the
+/// text becomes the message of a TASK_ERROR or of a refused request.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct InvalidTask(String);
+
 /// Requires an optional part of a call.
 fn present<T>(part: Option<&T>, name: &'static str) -> Result<(), Reason> {
     part.map(|_| ()).ok_or(Reason::Missing(name))

@@ -3,6 +3,7 @@
 
 use std::path::Path;
 
+use super::InvalidTask;
 use crate::path;
 use crate::v1::environment::Variable;
 use crate::v1::environment::variable::Type as VariableType;
@@ -16,7 +17,10 @@ use crate::v1::{
 ///
 /// # Errors
 /// The reason, for the message of a TASK_ERROR.
-pub fn command_in(command: &CommandInfo, container: Option<&ContainerInfo>) -> Result<(), String> {
+pub fn command_in(
+    command: &CommandInfo,
+    container: Option<&ContainerInfo>,
+) -> Result<(), InvalidTask> {
     if container.is_some_and(crate::abilities::has_image) && command.shell == Some(false) {
         return uris_and_environment(command);
     }
@@ -27,77 +31,85 @@ pub fn command_in(command: &CommandInfo, container: Option<&ContainerInfo>) -> R
 ///
 /// # Errors
 /// What is wrong, for the message of a TASK_ERROR.
-pub fn command(command: &CommandInfo) -> Result<(), String> {
+pub fn command(command: &CommandInfo) -> Result<(), InvalidTask> {
     let shell = command.shell.unwrap_or(true);
     // An empty command is valid and succeeds; jobs that only join dependencies use it.
     if shell && command.value.is_none() {
-        return Err("Shell command 'value' is not specified".to_owned());
+        return Err(InvalidTask(
+            "Shell command 'value' is not specified".to_owned(),
+        ));
     }
     if !shell && command.value.is_none() && command.arguments.is_empty() {
-        return Err("Command has neither 'value' nor 'arguments'".to_owned());
+        return Err(InvalidTask(
+            "Command has neither 'value' nor 'arguments'".to_owned(),
+        ));
     }
     uris_and_environment(command)
 }
 
 /// Checks the URIs and the environment, which do not depend on `shell`.
-pub(super) fn uris_and_environment(command: &CommandInfo) -> Result<(), String> {
+pub(super) fn uris_and_environment(command: &CommandInfo) -> Result<(), InvalidTask> {
     for uri in &command.uris {
         if uri.value.trim().is_empty() {
-            return Err("A URI has no 'value'".to_owned());
+            return Err(InvalidTask("A URI has no 'value'".to_owned()));
         }
         let output_file = uri.output_file.as_deref().map(Path::new);
         if output_file.is_some_and(|path| path::normalize_relative(path).is_none()) {
-            return Err(format!(
+            return Err(InvalidTask(format!(
                 "'output_file' of the URI '{}' is not a path within the sandbox",
                 uri.value
-            ));
+            )));
         }
     }
     command.environment.as_ref().map_or(Ok(()), environment)
 }
 
-fn environment(environment: &Environment) -> Result<(), String> {
+fn environment(environment: &Environment) -> Result<(), InvalidTask> {
     for variable in &environment.variables {
         let name = &variable.name;
         if name.is_empty() || name.contains(['=', '\0']) {
-            return Err(format!("Environment variable has the bad name '{name}'"));
+            return Err(InvalidTask(format!(
+                "Environment variable has the bad name '{name}'"
+            )));
         }
         match variable.r#type() {
             VariableType::Secret => secret(variable)?,
             VariableType::Value => plain_variable(variable)?,
             VariableType::Unknown => {
-                return Err(format!(
+                return Err(InvalidTask(format!(
                     "Environment variable '{name}' is neither of type VALUE nor SECRET"
-                ));
+                )));
             }
         }
     }
     Ok(())
 }
 
-fn plain_variable(variable: &Variable) -> Result<(), String> {
+fn plain_variable(variable: &Variable) -> Result<(), InvalidTask> {
     let name = &variable.name;
     if variable.secret.is_some() {
-        return Err(format!(
+        return Err(InvalidTask(format!(
             "Environment variable '{name}' of type 'VALUE' must not have a secret set"
-        ));
+        )));
     }
     match &variable.value {
-        None => Err(format!("Environment variable '{name}' has no 'value'")),
-        Some(value) if value.contains('\0') => Err(format!(
+        None => Err(InvalidTask(format!(
+            "Environment variable '{name}' has no 'value'"
+        ))),
+        Some(value) if value.contains('\0') => Err(InvalidTask(format!(
             "Environment variable '{name}' contains a zero byte"
-        )),
+        ))),
         Some(_) => Ok(()),
     }
 }
 
 /// Checks a secret variable. Errors name the variable, never its content.
-fn secret(variable: &Variable) -> Result<(), String> {
+fn secret(variable: &Variable) -> Result<(), InvalidTask> {
     let invalid = |defect: &str| {
         let name = &variable.name;
-        Err(format!(
+        Err(InvalidTask(format!(
             "Environment variable '{name}' of type 'SECRET' {defect}"
-        ))
+        )))
     };
     let Some(secret) = &variable.secret else {
         return invalid("must have a secret set");
@@ -126,7 +138,7 @@ fn secret(variable: &Variable) -> Result<(), String> {
 ///
 /// # Errors
 /// What is wrong, for the message of a TASK_ERROR.
-pub fn health_check(check: &HealthCheck) -> Result<health_check::Type, String> {
+pub fn health_check(check: &HealthCheck) -> Result<health_check::Type, InvalidTask> {
     use health_check::Type;
     let inferred = match (&check.command, &check.http, &check.tcp) {
         (Some(_), None, None) => Some(Type::Command),
@@ -141,11 +153,14 @@ pub fn health_check(check: &HealthCheck) -> Result<health_check::Type, String> {
     let kind = declared.unwrap_or(Type::Unknown);
     match kind {
         Type::Unknown => {
-            return Err("'health_check.type' is not one of COMMAND, HTTP and TCP".to_owned());
+            return Err(InvalidTask(
+                "'health_check.type' is not one of COMMAND, HTTP and TCP".to_owned(),
+            ));
         }
         Type::Command => {
             let part = part(check.command.as_ref(), "health_check.command")?;
-            command(part).map_err(|error| format!("'health_check.command': {error}"))?;
+            command(part)
+                .map_err(|error| InvalidTask(format!("'health_check.command': {error}")))?;
         }
         Type::Http => {
             let http = part(check.http.as_ref(), "health_check.http")?;
@@ -153,9 +168,9 @@ pub fn health_check(check: &HealthCheck) -> Result<health_check::Type, String> {
             path(http.path.as_deref(), "health_check.http.path")?;
             let scheme = http.scheme.as_deref().unwrap_or("http");
             if scheme != "http" && scheme != "https" {
-                return Err(format!(
+                return Err(InvalidTask(format!(
                     "'health_check.http.scheme' is '{scheme}', not http or https"
-                ));
+                )));
             }
         }
         Type::Tcp => {
@@ -181,16 +196,19 @@ pub fn health_check(check: &HealthCheck) -> Result<health_check::Type, String> {
 ///
 /// # Errors
 /// What is wrong, for the message of a TASK_ERROR.
-pub fn check(check: &CheckInfo) -> Result<check_info::Type, String> {
+pub fn check(check: &CheckInfo) -> Result<check_info::Type, InvalidTask> {
     use check_info::Type;
     let kind = check.r#type();
     match kind {
         Type::Unknown => {
-            return Err("'check.type' is not one of COMMAND, HTTP and TCP".to_owned());
+            return Err(InvalidTask(
+                "'check.type' is not one of COMMAND, HTTP and TCP".to_owned(),
+            ));
         }
         Type::Command => {
             let part = part(check.command.as_ref(), "check.command")?;
-            command(&part.command).map_err(|error| format!("'check.command': {error}"))?;
+            command(&part.command)
+                .map_err(|error| InvalidTask(format!("'check.command': {error}")))?;
         }
         Type::Http => {
             let http = part(check.http.as_ref(), "check.http")?;
@@ -212,22 +230,28 @@ pub fn check(check: &CheckInfo) -> Result<check_info::Type, String> {
     Ok(kind)
 }
 
-fn part<'a, T>(part: Option<&'a T>, field: &str) -> Result<&'a T, String> {
-    part.ok_or_else(|| format!("'{field}' is missing, which the type of the check asks for"))
+fn part<'a, T>(part: Option<&'a T>, field: &str) -> Result<&'a T, InvalidTask> {
+    part.ok_or_else(|| {
+        InvalidTask(format!(
+            "'{field}' is missing, which the type of the check asks for"
+        ))
+    })
 }
 
-fn port(port: u32, field: &str) -> Result<(), String> {
+fn port(port: u32, field: &str) -> Result<(), InvalidTask> {
     match port {
         1..=65_535 => Ok(()),
-        _ => Err(format!("'{field}' is {port}, which is no port")),
+        _ => Err(InvalidTask(format!(
+            "'{field}' is {port}, which is no port"
+        ))),
     }
 }
 
-fn path(path: Option<&str>, field: &str) -> Result<(), String> {
+fn path(path: Option<&str>, field: &str) -> Result<(), InvalidTask> {
     match path {
-        Some(path) if !path.starts_with('/') => Err(format!(
+        Some(path) if !path.starts_with('/') => Err(InvalidTask(format!(
             "'{field}' is '{path}', which does not begin with '/'"
-        )),
+        ))),
         _ => Ok(()),
     }
 }
@@ -235,11 +259,11 @@ fn path(path: Option<&str>, field: &str) -> Result<(), String> {
 /// The longest span in seconds: some 30,000 years, and safe to compute with.
 const SECONDS_MAX: f64 = 1e12;
 
-fn duration_seconds(seconds: Option<f64>, field: &str) -> Result<(), String> {
+fn duration_seconds(seconds: Option<f64>, field: &str) -> Result<(), InvalidTask> {
     match seconds {
-        Some(seconds) if !(0.0..=SECONDS_MAX).contains(&seconds) => {
-            Err(format!("'{field}' is {seconds}, which is no span of time"))
-        }
+        Some(seconds) if !(0.0..=SECONDS_MAX).contains(&seconds) => Err(InvalidTask(format!(
+            "'{field}' is {seconds}, which is no span of time"
+        ))),
         _ => Ok(()),
     }
 }
@@ -249,11 +273,11 @@ mod tests {
     use super::*;
     use crate::{ContentType, decode};
 
-    fn health(json: &str) -> Result<health_check::Type, String> {
+    fn health(json: &str) -> Result<health_check::Type, InvalidTask> {
         health_check(&decode(ContentType::Json, json.as_bytes()).expect("it decodes"))
     }
 
-    fn checked(json: &str) -> Result<check_info::Type, String> {
+    fn checked(json: &str) -> Result<check_info::Type, InvalidTask> {
         check(&decode(ContentType::Json, json.as_bytes()).expect("it decodes"))
     }
 
@@ -311,7 +335,7 @@ mod tests {
                 "health_check.timeout_seconds",
             ),
         ] {
-            let error = health(json).expect_err(json);
+            let error = health(json).expect_err(json).to_string();
             assert!(error.contains(&format!("'{field}'")), "{json}: {error}");
         }
         for (json, field) in [
@@ -326,7 +350,7 @@ mod tests {
                 "check.interval_seconds",
             ),
         ] {
-            let error = checked(json).expect_err(json);
+            let error = checked(json).expect_err(json).to_string();
             assert!(error.contains(&format!("'{field}'")), "{json}: {error}");
         }
     }
@@ -367,7 +391,7 @@ mod tests {
                 "'A' has no",
             ),
         ] {
-            let error = run(bad).expect_err(bad);
+            let error = run(bad).expect_err(bad).to_string();
             assert!(error.contains(part), "{bad}: {error}");
         }
     }
@@ -403,7 +427,9 @@ mod tests {
             (r#""value":"hunter2","secret":{}"#, "must not have a secret"),
             (r#""type":"UNKNOWN","value":"hunter2""#, "neither of type"),
         ] {
-            let error = run(&format!(r#"{{"name":"A",{more}}}"#)).expect_err(more);
+            let error = run(&format!(r#"{{"name":"A",{more}}}"#))
+                .expect_err(more)
+                .to_string();
             assert!(
                 error.contains("'A'") && error.contains(part),
                 "{more}: {error}"

@@ -23,12 +23,26 @@ pub struct SigningRequest {
     pub hosts: Vec<String>,
 }
 
+/// The reason why a signing request is refused.
+#[derive(Debug, thiserror::Error)]
+pub enum SigningRequestError {
+    /// A subject alternative name is neither one host name nor an IP address.
+    #[error("has the name {name:?}, which is not one host")]
+    NotOneHost {
+        /// That name.
+        name: SanType,
+    },
+    /// It cannot be parsed, or its signature is wrong.
+    #[error(transparent)]
+    Malformed(rcgen::Error),
+}
+
 impl SigningRequest {
     /// # Errors
     /// When `pem` is no valid signing request, or has a name that is neither one host name nor an IP address.
-    pub fn parse(pem: &str) -> Result<Self, String> {
-        let request =
-            CertificateSigningRequestParams::from_pem(pem).map_err(|error| error.to_string())?;
+    pub fn parse(pem: &str) -> Result<Self, SigningRequestError> {
+        let request = CertificateSigningRequestParams::from_pem(pem)
+            .map_err(SigningRequestError::Malformed)?;
         let hosts = request
             .params
             .subject_alt_names
@@ -38,7 +52,9 @@ impl SigningRequest {
                     Ok(name.as_str().to_owned())
                 }
                 SanType::IpAddress(ip) => Ok(ip.to_string()),
-                other => Err(format!("has the name {other:?}, which is not one host")),
+                other => Err(SigningRequestError::NotOneHost {
+                    name: other.clone(),
+                }),
             });
         Ok(Self {
             hosts: hosts.collect::<Result<_, _>>()?,

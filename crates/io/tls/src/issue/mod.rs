@@ -24,7 +24,7 @@ use rcgen::{
 use regency_runtime::files::{OWNER_DIR, OWNER_FILE, write_atomically};
 use rustls::pki_types::ServerName;
 
-pub use self::agent::{AgentSigner, SigningRequest};
+pub use self::agent::{AgentSigner, SigningRequest, SigningRequestError};
 pub use self::renewal::{OwnCertificate, RenewalReason};
 use crate::certificate::{Certificate, date};
 use crate::files::Pem;

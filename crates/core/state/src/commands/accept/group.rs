@@ -2,14 +2,37 @@
 
 use std::collections::BTreeSet;
 
-use regency_types::{FrameworkId, TaskState};
+use regency_resources::Resources;
+use regency_types::{FrameworkId, TaskId, TaskState};
 
 use crate::command::{LaunchSpec, TaskSpec};
 use crate::commands::accept::cx::AcceptCx;
 use crate::commands::accept::launch::{self, add_launched_task, new_task, validation_error};
-use crate::commands::executor;
+use crate::commands::executor::{self, ExecutorError};
 use crate::model::{AgentCommand, MasterStatus, StatusReason};
 use crate::state::State;
+
+/// The reason why a task group cannot be launched. The text is replicated state.
+#[derive(Debug, thiserror::Error)]
+enum GroupError {
+    #[error("Task group has no tasks")]
+    Empty,
+    #[error("Task group has no executor")]
+    NoExecutor,
+    #[error("Task '{task}' of the group is invalid: {reason}")]
+    InvalidTask { task: TaskId, reason: String },
+    #[error("Task '{task}' of the group uses more resources {needed} than available {left}")]
+    Shortage {
+        task: TaskId,
+        needed: Resources,
+        left: Resources,
+    },
+    /// The leader found a task invalid or unauthorized before it proposed the command.
+    #[error("{message}")]
+    Rejected { message: String },
+    #[error(transparent)]
+    Executor(#[from] ExecutorError),
+}
 
 /// Launches a group. If one task is invalid, all get the error (Mesos). A group without tasks is no error, and uses
 /// nothing of the offers.
@@ -24,7 +47,7 @@ pub(crate) fn launch(
     }
     let specs = match validate_group(state, framework, cx, tasks) {
         Ok(specs) => specs,
-        Err(message) => return refuse(state, framework, cx, tasks, &message),
+        Err(error) => return refuse(state, framework, cx, tasks, &error.to_string()),
     };
     let executor = executor::ensure_executor(state, framework, cx, specs[0]);
     let mut tasks: Vec<_> = specs
@@ -58,21 +81,23 @@ fn validate_group<'a>(
     framework: &FrameworkId,
     cx: &AcceptCx,
     tasks: &'a [LaunchSpec],
-) -> Result<Vec<&'a TaskSpec>, String> {
+) -> Result<Vec<&'a TaskSpec>, GroupError> {
     let mut specs = Vec::new();
     for task in tasks {
         match task {
             LaunchSpec::Valid(spec) => specs.push(spec),
             LaunchSpec::Invalid { message, .. } | LaunchSpec::Unauthorized { message, .. } => {
-                return Err(message.clone());
+                return Err(GroupError::Rejected {
+                    message: message.clone(),
+                });
             }
         }
     }
     let Some(first) = specs.first() else {
-        return Err("Task group has no tasks".to_owned());
+        return Err(GroupError::Empty);
     };
     if first.executor.is_none() {
-        return Err("Task group has no executor".to_owned());
+        return Err(GroupError::NoExecutor);
     }
     let mut ids = BTreeSet::new();
     for spec in &specs {
@@ -85,18 +110,22 @@ fn validate_group<'a>(
             validation_error(state, framework, cx, spec)
         };
         if let Some(reason) = reason {
-            return Err(format!("Task '{task}' of the group is invalid: {reason}"));
+            return Err(GroupError::InvalidTask {
+                task: task.clone(),
+                reason,
+            });
         }
     }
     // Subtracted one by one, so that two tasks cannot both take the same port or volume.
     let mut left = executor::resources_left_for_task(state, framework, cx, first)?;
     for spec in &specs {
-        left = left.without_used(&spec.resources).map_err(|_| {
-            format!(
-                "Task '{}' of the group uses more resources {} than available {left}",
-                spec.task, spec.resources
-            )
-        })?;
+        left = left
+            .without_used(&spec.resources)
+            .map_err(|_| GroupError::Shortage {
+                task: spec.task.clone(),
+                needed: spec.resources.clone(),
+                left: left.clone(),
+            })?;
     }
     Ok(specs)
 }

@@ -73,7 +73,7 @@ fn launch_error(
     }
     let left = match executor::resources_left_for_task(state, framework, cx, spec) {
         Ok(left) => left,
-        Err(reason) => return Some(reason),
+        Err(error) => return Some(error.to_string()),
     };
     if !left.contains(&spec.resources) {
         return Some(format!(

@@ -12,6 +12,7 @@ use regency_resources::{
 };
 use regency_types::validate_id;
 
+use super::OperationError;
 use crate::command::ResourceOperation;
 use crate::model::Capabilities;
 
@@ -42,15 +43,19 @@ impl Requester<'_> {
     }
 
     /// Checks that a resource carries the principal of the requester who creates it.
-    fn check_principal(&self, resource: &Resource, named: Option<&str>) -> Result<(), String> {
+    fn check_principal(
+        &self,
+        resource: &Resource,
+        named: Option<&str>,
+    ) -> Result<(), OperationError> {
         match (self.principal(), named) {
-            (Some(principal), None) => Err(format!(
+            (Some(principal), None) => Err(OperationError(format!(
                 "Resource {resource} has no principal, but is asked for by principal '{principal}'"
-            )),
-            (Some(principal), Some(named)) if principal != named => Err(format!(
+            ))),
+            (Some(principal), Some(named)) if principal != named => Err(OperationError(format!(
                 "Resource {resource} has principal '{named}', but is asked for by principal \
                  '{principal}'"
-            )),
+            ))),
             _ => Ok(()),
         }
     }
@@ -65,7 +70,7 @@ pub(crate) fn conversion_of(
     operation: &ResourceOperation,
     requester: &Requester<'_>,
     total: &Resources,
-) -> Result<Conversion, String> {
+) -> Result<Conversion, OperationError> {
     match operation {
         ResourceOperation::Reserve(resources) => reserve(resources, requester),
         ResourceOperation::UpdateReservation { source, resources } => {
@@ -79,44 +84,50 @@ pub(crate) fn conversion_of(
     }
 }
 
-fn non_empty_entries(resources: &Resources) -> Result<&[Resource], String> {
+fn non_empty_entries(resources: &Resources) -> Result<&[Resource], OperationError> {
     if resources.is_empty() {
-        return Err("The operation names no resources".to_owned());
+        return Err(OperationError(
+            "The operation names no resources".to_owned(),
+        ));
     }
     Ok(resources.entries())
 }
 
-fn reserve(resources: &Resources, requester: &Requester<'_>) -> Result<Conversion, String> {
+fn reserve(resources: &Resources, requester: &Requester<'_>) -> Result<Conversion, OperationError> {
     for entry in non_empty_entries(resources)? {
         let key = &entry.key;
         let top_reservation = key.reservations.last();
         let Some(top) = top_reservation.filter(|_| key.is_dynamically_reserved()) else {
-            return Err(format!("Resource {entry} is not dynamically reserved"));
+            return Err(OperationError(format!(
+                "Resource {entry} is not dynamically reserved"
+            )));
         };
         if key.is_persistent_volume() {
-            return Err(format!(
+            return Err(OperationError(format!(
                 "A persistent volume {entry} must already be reserved"
-            ));
+            )));
         }
         if key.revocable {
-            return Err(format!("Revocable resource {entry} cannot be reserved"));
+            return Err(OperationError(format!(
+                "Revocable resource {entry} cannot be reserved"
+            )));
         }
         if let Requester::Framework {
             role, capabilities, ..
         } = requester
         {
             if top.role != *role {
-                return Err(format!(
+                return Err(OperationError(format!(
                     "A reserve operation was attempted for a resource with role '{}', but the \
                      resource was allocated to role '{role}'",
                     top.role
-                ));
+                )));
             }
             if key.reservations.len() > 1 && !capabilities.reservation_refinement {
-                return Err(format!(
+                return Err(OperationError(format!(
                     "Resource {entry} refines a reservation, which a framework without the \
                      RESERVATION_REFINEMENT capability cannot ask for"
-                ));
+                )));
             }
         }
         requester.check_principal(entry, top.principal.as_deref())?;
@@ -128,11 +139,13 @@ fn reserve(resources: &Resources, requester: &Requester<'_>) -> Result<Conversio
 }
 
 /// Returns the stack of reservations that all `resources` have, or an error if they are empty or their stacks differ.
-fn stack(resources: &Resources) -> Result<&[Reservation], String> {
+fn stack(resources: &Resources) -> Result<&[Reservation], OperationError> {
     let entries = non_empty_entries(resources)?;
     let stack = entries[0].key.reservations.as_slice();
     if entries.iter().any(|e| e.key.reservations != stack) {
-        return Err(format!("{resources} are not all reserved in the same way"));
+        return Err(OperationError(format!(
+            "{resources} are not all reserved in the same way"
+        )));
     }
     Ok(stack)
 }
@@ -142,36 +155,38 @@ fn update_reservation(
     source: &Resources,
     resources: &Resources,
     requester: &Requester<'_>,
-) -> Result<Conversion, String> {
+) -> Result<Conversion, OperationError> {
     if matches!(requester, Requester::Framework { .. }) {
-        return Err("'source' of a RESERVE operation is for operators only".to_owned());
+        return Err(OperationError(
+            "'source' of a RESERVE operation is for operators only".to_owned(),
+        ));
     }
     let before = stack(source)?;
     let after = stack(resources)?;
     if after.is_empty() {
-        return Err(format!("{resources} are not reserved"));
+        return Err(OperationError(format!("{resources} are not reserved")));
     }
     let common = before.iter().zip(after).take_while(|(a, b)| a == b).count();
     let removed = &before[common..];
     let added = &after[common..];
     for reservation in removed.iter().chain(added) {
         if reservation.kind != ReservationKind::Dynamic {
-            return Err(format!(
+            return Err(OperationError(format!(
                 "The static reservation for role '{}' cannot be made or taken away",
                 reservation.role
-            ));
+            )));
         }
     }
     let is_volume_or_revocable = |e: &Resource| e.key.is_persistent_volume() || e.key.revocable;
     if let Some(entry) = source.entries().iter().find(|e| is_volume_or_revocable(e)) {
-        return Err(format!(
+        return Err(OperationError(format!(
             "Resource {entry} is a persistent volume or revocable, and cannot be reserved anew"
-        ));
+        )));
     }
     if source.to_unreserved() != resources.to_unreserved() {
-        return Err(format!(
+        return Err(OperationError(format!(
             "'source' {source} and 'resources' {resources} are not of the same amounts"
-        ));
+        )));
     }
     for reservation in added {
         requester.check_principal(&resources.entries()[0], reservation.principal.as_deref())?;
@@ -182,16 +197,18 @@ fn update_reservation(
     })
 }
 
-fn unreserve(resources: &Resources) -> Result<Conversion, String> {
+fn unreserve(resources: &Resources) -> Result<Conversion, OperationError> {
     for entry in non_empty_entries(resources)? {
         if !entry.key.is_dynamically_reserved() {
-            return Err(format!("Resource {entry} is not dynamically reserved"));
+            return Err(OperationError(format!(
+                "Resource {entry} is not dynamically reserved"
+            )));
         }
         if entry.key.is_persistent_volume() {
-            return Err(format!(
+            return Err(OperationError(format!(
                 "A dynamically reserved persistent volume {entry} cannot be unreserved directly. \
                  Please destroy the persistent volume first then unreserve the resource"
-            ));
+            )));
         }
     }
     Ok(Conversion {
@@ -218,14 +235,16 @@ fn create(
     volumes: &Resources,
     requester: &Requester<'_>,
     total: &Resources,
-) -> Result<Conversion, String> {
+) -> Result<Conversion, OperationError> {
     let mut identities: BTreeSet<(Option<&str>, &str)> =
         total.entries().iter().filter_map(identity).collect();
     for entry in non_empty_entries(volumes)? {
         check_new_volume(entry, requester)?;
         let is_unique = identity(entry).is_some_and(|id| identities.insert(id));
         if !is_unique || entry.copies > 1 {
-            return Err(format!("Persistence ID of volume {entry} is not unique"));
+            return Err(OperationError(format!(
+                "Persistence ID of volume {entry} is not unique"
+            )));
         }
     }
     Ok(Conversion {
@@ -234,76 +253,89 @@ fn create(
     })
 }
 
-fn check_new_volume(entry: &Resource, requester: &Requester<'_>) -> Result<(), String> {
+fn check_new_volume(entry: &Resource, requester: &Requester<'_>) -> Result<(), OperationError> {
     let key = &entry.key;
     let Some(disk) = key.disk.as_ref() else {
-        return Err(format!("Resource {entry} does not have DiskInfo"));
+        return Err(OperationError(format!(
+            "Resource {entry} does not have DiskInfo"
+        )));
     };
     let Some(persistence) = &disk.persistence else {
-        return Err(format!("Resource {entry} does not have 'disk.persistence'"));
+        return Err(OperationError(format!(
+            "Resource {entry} does not have 'disk.persistence'"
+        )));
     };
     let Some(volume) = &disk.volume else {
-        return Err(format!(
+        return Err(OperationError(format!(
             "Expecting 'disk.volume' to be set for persistent volume {entry}"
-        ));
+        )));
     };
-    validate_id(&persistence.id)
-        .map_err(|error| format!("Persistence ID of volume {entry} is invalid: {error}"))?;
+    validate_id(&persistence.id).map_err(|error| {
+        OperationError(format!(
+            "Persistence ID of volume {entry} is invalid: {error}"
+        ))
+    })?;
     if key.reservations.is_empty() {
-        return Err(format!(
+        return Err(OperationError(format!(
             "Persistent volume {entry} cannot be created from unreserved resources"
-        ));
+        )));
     }
     if key.revocable {
-        return Err(format!(
+        return Err(OperationError(format!(
             "Persistent volume {entry} cannot be created from revocable resources"
-        ));
+        )));
     }
     if let Requester::Framework { capabilities, .. } = requester
         && key.shared
         && !capabilities.shared_resources
     {
-        return Err(format!(
+        return Err(OperationError(format!(
             "Shared persistent volume {entry} cannot be created by a framework without the \
              SHARED_RESOURCES capability"
-        ));
+        )));
     }
     if volume.mode != VolumeMode::ReadWrite {
-        return Err(format!(
+        return Err(OperationError(format!(
             "Persistent volume {entry} must be read-write ('RW')"
-        ));
+        )));
     }
     if volume.host_path.is_some() {
-        return Err(format!(
+        return Err(OperationError(format!(
             "Expecting 'host_path' to be unset for persistent volume {entry}"
-        ));
+        )));
     }
     let path = volume.container_path.as_str();
     if path.is_empty() || path.split('/').any(|part| part == "..") {
-        return Err(format!(
+        return Err(OperationError(format!(
             "'container_path' of persistent volume {entry} is empty or contains '..'"
-        ));
+        )));
     }
     if let Some(source) = &disk.source
         && !matches!(source.kind, DiskSourceKind::Path | DiskSourceKind::Mount)
     {
-        return Err(format!(
+        return Err(OperationError(format!(
             "Persistent volume {entry} can only be created from disks of type PATH or MOUNT"
-        ));
+        )));
     }
     if entry.value.kind() != ValueKind::Scalar {
-        return Err(format!("Persistent volume {entry} is no amount of disk"));
+        return Err(OperationError(format!(
+            "Persistent volume {entry} is no amount of disk"
+        )));
     }
     requester.check_principal(entry, persistence.principal.as_deref())
 }
 
-fn destroy(volumes: &Resources, total: &Resources) -> Result<Conversion, String> {
+fn destroy(volumes: &Resources, total: &Resources) -> Result<Conversion, OperationError> {
     for entry in non_empty_entries(volumes)? {
         if !entry.key.is_persistent_volume() {
-            return Err(format!("Resource {entry} is not a persistent volume"));
+            return Err(OperationError(format!(
+                "Resource {entry} is not a persistent volume"
+            )));
         }
         if !total.contains(&Resources::from(vec![entry.clone()])) {
-            return Err(format!("Persistent volume {entry} is not there"));
+            return Err(OperationError(format!(
+                "Persistent volume {entry} is not there"
+            )));
         }
     }
     Ok(Conversion {
@@ -321,52 +353,58 @@ fn without_volumes(volumes: &Resources) -> Resources {
 }
 
 /// A single volume that can change its size, and that size.
-fn resizable(volume: &Resources) -> Result<(&Resource, Milli), String> {
+fn resizable(volume: &Resources) -> Result<(&Resource, Milli), OperationError> {
     let entry = volume
         .single()
         .filter(|entry| entry.key.is_persistent_volume())
-        .ok_or_else(|| format!("{volume} is not a single persistent volume"))?;
+        .ok_or_else(|| OperationError(format!("{volume} is not a single persistent volume")))?;
     if entry.key.shared {
-        return Err(format!(
+        return Err(OperationError(format!(
             "Shared persistent volume {entry} cannot change its size"
-        ));
+        )));
     }
     let source = entry.key.disk.as_ref().and_then(|d| d.source.as_ref());
     if source.is_some_and(|s| s.kind != DiskSourceKind::Path) {
-        return Err(format!(
+        return Err(OperationError(format!(
             "Persistent volume {entry} cannot change its size: its disk is indivisible"
-        ));
+        )));
     }
     match entry.value.as_scalar() {
         Some(size) => Ok((entry, size)),
-        None => Err(format!("Persistent volume {entry} is no amount of disk")),
+        None => Err(OperationError(format!(
+            "Persistent volume {entry} is no amount of disk"
+        ))),
     }
 }
 
-fn grow(volume: &Resources, addition: &Resources) -> Result<Conversion, String> {
+fn grow(volume: &Resources, addition: &Resources) -> Result<Conversion, OperationError> {
     let (entry, size) = resizable(volume)?;
     let added = addition
         .single()
         .filter(|added| added.key == entry.key.without_volume())
         .and_then(|added| added.value.as_scalar())
-        .ok_or_else(|| format!("{addition} is not of the disk that volume {entry} is made of"))?;
+        .ok_or_else(|| {
+            OperationError(format!(
+                "{addition} is not of the disk that volume {entry} is made of"
+            ))
+        })?;
     let sum = size
         .0
         .checked_add(added.0)
-        .ok_or_else(|| format!("Persistent volume {entry} would be too large"))?;
+        .ok_or_else(|| OperationError(format!("Persistent volume {entry} would be too large")))?;
     Ok(Conversion {
         consumed: volume + addition,
         converted: with_size(entry, Milli(sum)),
     })
 }
 
-fn shrink(volume: &Resources, subtract: Milli) -> Result<Conversion, String> {
+fn shrink(volume: &Resources, subtract: Milli) -> Result<Conversion, OperationError> {
     let (entry, size) = resizable(volume)?;
     if subtract.0 <= 0 || subtract.0 >= size.0 {
-        return Err(format!(
+        return Err(OperationError(format!(
             "{subtract} cannot be taken from persistent volume {entry}: it is not between 0 and \
              its size"
-        ));
+        )));
     }
     let mut converted = with_size(entry, Milli(size.0 - subtract.0));
     converted.insert(entry.key.without_volume(), Value::Scalar(subtract));
