@@ -26,7 +26,7 @@ impl Catalog {
         rights: &dyn Rights,
     ) -> Vec<String> {
         let publication = self.publication(definition, rights.has_acls());
-        let mut warnings = self.upstream_faults(&definition.upstreams, "restart this app", rights);
+        let mut warnings = self.app_upstream_faults(definition, rights);
         warnings.extend(publication.problems);
         warnings.extend_from_slice(definition.app.routing().warnings());
         warnings.extend(self.port_change_warnings(definition));
@@ -62,7 +62,7 @@ impl Catalog {
             };
             add(
                 UPSTREAM_RUNBOOK,
-                self.upstream_faults(&definition.upstreams, "restart this app", rights),
+                self.app_upstream_faults(definition, rights),
             );
             // A version without `names` may be from an earlier release, with labels meant for another tool. These are
             // reported only if the cluster runs discovery.

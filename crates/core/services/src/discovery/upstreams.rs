@@ -10,7 +10,7 @@ use regency_workload::stable_ports::{PortRecord, UNDECIDED_ROLE};
 
 use crate::app::{App, Labels};
 use crate::revision::Revision;
-use crate::{Catalog, PathId, Rights, Service};
+use crate::{Catalog, Definition, PathId, Rights, Service};
 
 impl Catalog {
     /// The role of an app that exists.
@@ -48,9 +48,33 @@ impl Catalog {
         self.upstream_faults(upstreams, "apply this job again", rights)
     }
 
+    /// A sentence for each upstream of an app that leads nowhere. A suspended target counts unless the app is
+    /// suspended too.
+    pub(super) fn app_upstream_faults(
+        &self,
+        definition: &Definition,
+        rights: &dyn Rights,
+    ) -> Vec<String> {
+        let mut faults = self.upstream_faults(&definition.upstreams, "restart this app", rights);
+        let is_suspended = |app: &App| app.instances == 0 && !app.every_agent;
+        if is_suspended(&definition.app) {
+            return faults;
+        }
+        faults.extend(definition.upstreams.iter().filter_map(|(name, upstream)| {
+            let target = self.target(&upstream.app)?;
+            (is_suspended(target) && rights.may_view(Some(&target.run_as()))).then(|| {
+                format!(
+                    "the upstream {name} is {}:{}, but that app is scaled to 0",
+                    upstream.app, upstream.port_name
+                )
+            })
+        }));
+        faults
+    }
+
     /// A sentence for each upstream that leads nowhere. `rebinding` is the advice on how to get new ports, such as
     /// "restart this app".
-    pub(super) fn upstream_faults(
+    fn upstream_faults(
         &self,
         upstreams: &BoundUpstreams,
         rebinding: &str,

@@ -89,6 +89,29 @@ fn a_port_stays_with_the_role_of_its_first_app_while_a_version_names_it() {
 }
 
 #[test]
+fn a_suspended_upstream_is_a_problem_until_its_caller_is_suspended() {
+    let mut cluster = with_discovery();
+    let is_listed = |cluster: &Fixture| {
+        problem_kinds(cluster)
+            .iter()
+            .any(|it| it == "upstream-unknown")
+    };
+    cluster.put("db", database("shop"));
+    cluster.put("web", client());
+    assert!(!is_listed(&cluster), "its target is being deployed");
+    cluster.settle();
+
+    cluster.put("db", json!({"instances": 0}));
+    cluster.settle();
+    assert!(is_listed(&cluster));
+    assert!(warnings(&cluster, "web").contains("DB is /db:pg, but that app is scaled to 0"));
+
+    cluster.put("web", json!({"instances": 0}));
+    cluster.settle();
+    assert!(!is_listed(&cluster));
+}
+
+#[test]
 fn an_app_waits_for_an_agent_that_forwards_its_port() {
     let mut cluster = Fixture::new(&["10.0.0.1"]);
     cluster.put("web", client());
