@@ -12,9 +12,11 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::command::{StartError, start};
-use super::protocol::exit_file;
+use super::protocol::confinement::Confinement;
 use super::protocol::spec::CommandSpec;
+use super::protocol::{command_file, exit_file};
 use super::{descendants, handshake, output};
+use crate::os::process::start_ticks;
 
 pub(super) fn run() -> anyhow::Result<()> {
     let Some((socket, spec)) = handshake::read_spec::<CommandSpec>()? else {
@@ -33,11 +35,14 @@ pub(super) fn run() -> anyhow::Result<()> {
         let mut command = match start_result {
             Ok(command) => command,
             Err(error) => {
-                output::report_start_failure(
-                    output::open_in_task(&spec, "stderr"),
-                    &spec.program,
-                    &error,
-                );
+                // In the `stderr` of an ended task, this would read as the cause of its end.
+                if !has_container_ended(&spec.confinement) {
+                    output::report_start_failure(
+                        output::open_in_task(&spec, "stderr"),
+                        &spec.program,
+                        &error,
+                    );
+                }
                 socket
                     .write_all(exit_file::text(Exit::NotStarted).as_bytes())
                     .await?;
@@ -63,10 +68,49 @@ pub(super) fn run() -> anyhow::Result<()> {
     result
 }
 
+/// Whether the command or a control group of the container that a check joins is gone.
+fn has_container_ended(confinement: &Confinement) -> bool {
+    let has_command_ended =
+        confinement
+            .joins
+            .as_deref()
+            .is_some_and(|folder| match command_file::read(folder) {
+                Some((pid, start)) => start_ticks(pid) != Some(start),
+                None => !folder.exists(),
+            });
+    has_command_ended || confinement.groups.iter().any(|group| !group.exists())
+}
+
 /// Opens the check's outputs. Both go to `stderr`, because `stdout` in the sandbox is the task's own. If the task has
 /// replaced `stderr` with something else, both are discarded: that says nothing about its health.
 fn outputs(spec: &CommandSpec) -> io::Result<[File; 2]> {
     let stderr =
         output::open_for_check(spec).or_else(|_| File::options().write(true).open("/dev/null"))?;
     Ok([stderr.try_clone()?, stderr])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_container_has_ended_when_its_command_or_control_group_is_gone() {
+        let folder = tempfile::tempdir().unwrap();
+        let pid = std::process::id();
+        let start = start_ticks(pid).unwrap();
+        for (recorded_start, group, has_ended) in [
+            (start, ".", false),
+            (start + 1, ".", true),
+            (start, "removed", true),
+        ] {
+            let shim = tempfile::tempdir().unwrap();
+            command_file::write(shim.path(), pid, recorded_start).unwrap();
+            let confinement = Confinement {
+                joins: Some(shim.path().to_owned()),
+                groups: vec![folder.path().join(group)],
+                ..Confinement::default()
+            };
+            assert_eq!(has_container_ended(&confinement), has_ended);
+        }
+    }
 }
