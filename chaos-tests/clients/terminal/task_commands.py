@@ -32,6 +32,9 @@ def exec_in_pipes(shell: Shell) -> None:
     assert shell.ok("yes | regency exec web -- head -n 1") == "y\n"
     assert shell.ok("regency exec web -- sh -c 'cat /dev/stdin >/dev/stdout'", "by name") == "by name"
     shell.fails("regency exec we true", "did you mean 'web'")
+    shell.ok("regency service apply -", json.dumps({**WEB, "id": "suspended", "instances": 0}))
+    shell.fails("regency exec suspended true", "no instance of suspended is running")
+    shell.ok("regency service remove suspended")
     shell.fails("regency exec web no-such-program", "no-such-program")
     session = shell.start("regency exec web -- sh -c 'echo inside; sleep 1000' >stopped 2>&1")
     shell.until_prints("cat stopped", "inside")

@@ -5,12 +5,12 @@ use std::process::ExitCode;
 
 use anyhow::Context as _;
 use regency_api::names::{NameMatch, match_task};
-use regency_operator::OperatorClient;
+use regency_operator::{CallError, OperatorClient};
 use regency_runtime::{StopSignal, stop_signal};
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::Task;
-use super::lookup::{candidates, choose};
+use super::lookup::{candidates, choose, is_app};
 use super::session::{self, InputMode};
 use crate::commands::ClusterFlags;
 use crate::commands::execute::block_on_status;
@@ -109,7 +109,18 @@ async fn find_target(client: &OperatorClient, flags: &Flags) -> anyhow::Result<T
         flags.framework.as_deref(),
         match_task,
     )
-    .await?;
+    .await;
+    let selects_no_task = match &tasks {
+        Ok(tasks) => tasks.is_empty(),
+        Err(error) => !error.is::<CallError>(),
+    };
+    if selects_no_task
+        && flags.framework.is_none()
+        && is_app(client, &flags.target).await.unwrap_or(false)
+    {
+        anyhow::bail!(no_instance_message(&flags.target));
+    }
+    let tasks = tasks?;
     let is_instance = |it: &Task| {
         it.is_instance() && match_task(&flags.target, &it.task_id.value) == Some(NameMatch::Name)
     };
@@ -124,12 +135,11 @@ async fn find_target(client: &OperatorClient, flags: &Flags) -> anyhow::Result<T
     };
     instance("TASK_RUNNING")
         .or_else(|| instance("TASK_STARTING").filter(|_| flags.member.is_some()))
-        .with_context(|| {
-            format!(
-                "no instance of {0} is running; see 'regency service status {0}'",
-                flags.target
-            )
-        })
+        .with_context(|| no_instance_message(&flags.target))
+}
+
+fn no_instance_message(app: &str) -> String {
+    format!("no instance of {app} is running; see 'regency service status {app}'")
 }
 
 #[cfg(test)]

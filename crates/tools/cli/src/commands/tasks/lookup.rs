@@ -83,17 +83,27 @@ fn matching(all: Vec<Task>, name: &str, matcher: TaskMatcher) -> Vec<Task> {
 }
 
 async fn is_app_or_job(operator: &OperatorClient, name: &str) -> anyhow::Result<bool> {
-    for route in ["/v2/apps", routes::JOBS] {
-        match operator.get(&below(route, name.trim_matches('/'))?).await {
-            Ok(_) => return Ok(true),
-            // There is none that the caller may see, or the masters are of a release without the route.
-            Err(
-                CallError::Refused { .. } | CallError::Denied(_) | CallError::UnexpectedResponse(_),
-            ) => {}
-            Err(error) => return Err(error.into()),
-        }
+    Ok(is_app(operator, name).await? || exists(operator, routes::JOBS, name).await?)
+}
+
+/// Whether the caller may see an app with this id.
+pub(super) async fn is_app(operator: &OperatorClient, name: &str) -> anyhow::Result<bool> {
+    exists(operator, "/v2/apps", name).await
+}
+
+async fn exists(
+    operator: &OperatorClient,
+    route: &'static str,
+    name: &str,
+) -> anyhow::Result<bool> {
+    match operator.get(&below(route, name.trim_matches('/'))?).await {
+        Ok(_) => Ok(true),
+        // There is none that the caller may see, or the masters are of a release without the route.
+        Err(
+            CallError::Refused { .. } | CallError::Denied(_) | CallError::UnexpectedResponse(_),
+        ) => Ok(false),
+        Err(error) => Err(error.into()),
     }
-    Ok(false)
 }
 
 /// The one of these [`candidates`] that is meant.
