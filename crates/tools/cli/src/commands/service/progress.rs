@@ -219,7 +219,11 @@ impl ProgressPrinter {
             let wait_reason = states.reasons.get(&id);
             let obstacle = app.and_then(|it| it.condition.obstacle.as_ref());
             let mut line = app.map_or_else(|| "stopping".to_owned(), counts);
-            line.extend(wait_reason.or(obstacle).map(|reason| format!("; {reason}")));
+            line.extend(
+                wait_reason
+                    .or(obstacle)
+                    .map(|reason| reason_suffix(&id, reason)),
+            );
             // With many apps, only some of the waiting ones are printed.
             let is_listed = n_apps <= APPS_LISTED_MAX
                 || (wait_reason.is_some() && self.last_lines.len() < APPS_LISTED_MAX);
@@ -235,6 +239,16 @@ impl ProgressPrinter {
             self.last_summary = summary;
         }
         Ok(())
+    }
+}
+
+/// The end of the line of an app that waits. A command check writes to the `stderr` of its task.
+fn reason_suffix(id: &str, reason: &str) -> String {
+    if reason.starts_with("its health check fails") {
+        let name = id.trim_start_matches('/');
+        format!("; {reason}; 'regency logs {name}' shows the output")
+    } else {
+        format!("; {reason}")
     }
 }
 
@@ -282,5 +296,17 @@ fn advice_on_failure(app: &App) -> String {
         format!(
             "{n_serving} old instance(s) still serve; correct it and apply it with --force, or undo it with 'regency service rollback {id}'"
         )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failing_check_names_the_command_that_shows_its_output() {
+        let suffix = reason_suffix("/shop/db", "its health check fails on a: exit status 1");
+        assert!(suffix.ends_with("status 1; 'regency logs shop/db' shows the output"));
+        assert_eq!(reason_suffix("/web", "waits for /db"), "; waits for /db");
     }
 }
