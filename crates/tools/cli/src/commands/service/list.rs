@@ -3,6 +3,8 @@
 //! A *gate* is a point at which the rollout of a new version waits: a dependency, its `beforeDeploy` job, or its
 //! canary. An app is *held* after a restore, until an operator releases it.
 
+use std::collections::BTreeMap;
+
 use anyhow::ensure;
 use serde_json::{Value, json};
 
@@ -35,13 +37,20 @@ pub(super) async fn show(
         return print(json!({"apps": apps, "waiting": reasons}));
     }
     let apps: Vec<App> = serde_json::from_value(apps.into())?;
+    let awaited = awaited_apps(&apps);
     let rows = apps.iter().map(|app| {
         let wait_reason = reasons.get(&app.id).or(app.condition.obstacle.as_ref());
         // Masters of earlier releases report no status.
-        let status = match is_wide && !app.condition.status.is_empty() {
+        let mut status = match is_wide && !app.condition.status.is_empty() {
             true => status(app, wait_reason),
             false => status_for_scripts(app, wait_reason),
         };
+        if status.starts_with("deploying")
+            && cause(app, wait_reason).is_none()
+            && let Some(other) = awaited.get(app.id.as_str())
+        {
+            status = format!("deploying: its deployment waits for {other}");
+        }
         let healthy = match app.health_checks.is_empty() {
             true => "-".to_owned(),
             false => app.tasks_healthy.to_string(),
@@ -59,6 +68,26 @@ pub(super) async fn show(
         ["app", "running", "healthy", "version", "status"],
         rows,
     ))
+}
+
+/// For each app whose newest version serves in full, the first app of its deployment whose version does not.
+fn awaited_apps(apps: &[App]) -> BTreeMap<&str, &str> {
+    let (complete, incomplete): (Vec<&App>, Vec<&App>) = apps
+        .iter()
+        .partition(|app| app.condition.up_to_date >= app.instances);
+    let mut by_deployment = BTreeMap::<&str, &str>::new();
+    for app in incomplete {
+        for deployment in &app.deployments {
+            by_deployment
+                .entry(deployment.id.as_ref())
+                .or_insert(app.id.as_str());
+        }
+    }
+    let pairs = complete.into_iter().filter_map(|app| {
+        let other = by_deployment.get(&*app.deployments.first()?.id)?;
+        Some((app.id.as_str(), *other))
+    });
+    pairs.collect()
 }
 
 /// The word that `service status` and the pages have, with its cause.
@@ -109,5 +138,26 @@ fn cause(app: &App, wait_reason: Option<&String>) -> Option<String> {
     match app.gate_name() {
         Some(gate) if is_at_gate => Some(gate.to_owned()),
         _ => wait_reason.cloned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_complete_app_waits_for_an_incomplete_one_of_its_deployment() {
+        let app = |id: &str, deployment: &str, n_serving: usize| -> App {
+            let app = json!({"id": id, "version": "2026-01-01T00:00:00.000Z", "instances": 1,
+                "tasksRunning": 1, "tasksHealthy": n_serving, "deployments": [{"id": deployment}],
+                "condition": {"upToDate": n_serving}});
+            serde_json::from_value(app).unwrap()
+        };
+        let apps = [
+            app("/db", "a", 1),
+            app("/web", "a", 0),
+            app("/other", "b", 1),
+        ];
+        assert_eq!(awaited_apps(&apps), BTreeMap::from([("/db", "/web")]));
     }
 }
