@@ -137,9 +137,10 @@ def queue(scene):
     client = scene.client
     client.create_app('fixed', scene.gated('fixed', instances=3, ports=[8080], require_ports=True))
     scene.kill_leader()
-    reason = '2 agents have the cpus and mem, none has port 8080 free'
+    reason = '2 agents have the cpus and mem, none has port 8080 in its port ranges; '
     [item] = until(reason, lambda: [
-        it for it in client.list_queue(embed_last_unused_offers=True) if it.processed_offers_summary['reason'] == reason])
+        it for it in client.list_queue(embed_last_unused_offers=True)
+        if (it.processed_offers_summary['reason'] or '').startswith(reason)])
     assert (item.app.id, item.count, item.last_unused_offers[0]['reason']) == ('/fixed', 3, ['InsufficientPorts'])
     client.reset_delay('fixed')
     scene.interrupted(client.delete_app, 'fixed', force=True)

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 use prost::Message as _;
-use regency_resources::Milli;
+use regency_resources::{Milli, Ranges};
 use regency_state::Difference;
 use regency_state::model::Agent;
 use regency_types::AgentId;
@@ -25,7 +25,7 @@ const CONSTRAINTS_MAX: usize = 32;
 /// The attribute that names the group of an agent.
 pub const GROUP_ATTRIBUTE: &str = "regency_group";
 
-/// The properties of an agent that constraints can select.
+/// The properties of an agent that constraints can select, and its ports.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Host {
     /// Its host name.
@@ -34,6 +34,8 @@ pub struct Host {
     pub region: Option<String>,
     /// The zone of its fault domain.
     pub zone: Option<String>,
+    /// All its ports for tasks, free or not.
+    pub(crate) ports: Ranges,
     attributes: Vec<(String, String)>,
 }
 
@@ -46,10 +48,15 @@ impl Host {
         let attributes = attributes_from_wire(&info.attributes).unwrap_or_default();
         let domain = info.domain.and_then(|domain| domain.fault_domain);
         let (region, zone) = domain.map(|it| (it.region.name, it.zone.name)).unzip();
+        let ports = agent.total.iter().filter_map(|(key, value)| match value {
+            regency_resources::Value::Ranges(ranges) if key.name == "ports" => Some(ranges),
+            _ => None,
+        });
         Self {
             name: agent.spec.hostname.clone(),
             region,
             zone,
+            ports: ports.fold(Ranges::new(), |all, ranges| all.union(ranges)),
             attributes: attributes
                 .into_iter()
                 .map(|it| (it.name, attribute_text(&it.value.to_string())))

@@ -39,6 +39,11 @@ pub fn nearest_miss(
             format!("{} the {names}", agents(n_agents, "has", "have"))
         }
     };
+    let is_in_ranges = |port: u16| {
+        misses[..n_agents]
+            .iter()
+            .any(|(_, host)| host.ports.has(port.into()))
+    };
     match miss {
         Mismatch::Covered => "the agents that lack an instance are not attached".to_owned(),
         Mismatch::Volumes => {
@@ -81,6 +86,12 @@ pub fn nearest_miss(
         Mismatch::Port(0) => format!(
             "{}, none has enough ports free",
             describe_passed_checks(SCALARS.len())
+        ),
+        Mismatch::Port(port) if !is_in_ranges(*port) => format!(
+            "{}, none has port {port} in its port ranges; {} has {}",
+            describe_passed_checks(SCALARS.len()),
+            nearest.name,
+            nearest.ports
         ),
         Mismatch::Port(port) => {
             let all_lack_this_port = misses[..n_agents].iter().all(|(other, _)| other == miss);

@@ -76,6 +76,10 @@ fn the_queue_names_the_nearest_miss() {
             json!({"instances": 3, "constraints": [["rack", "IS", "a"], ["hostname", "UNIQUE"]]}),
             "2 agents satisfy rack:IS:a, none satisfies hostname:UNIQUE",
         ),
+        (
+            json!({"ports": [80], "requirePorts": true}),
+            "none has port 80 in its port ranges; a1 has [8000-8099]",
+        ),
         (json!({"ports": vec![0; 101]}), "none has enough ports free"),
         (
             json!({"role": "edge", "acceptedResourceRoles": ["edge"]}),
