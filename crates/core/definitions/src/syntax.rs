@@ -82,9 +82,11 @@ fn needs_quotes(value: &str) -> bool {
 
 /// Whether the text is one JSON value, perhaps with a mistake that YAML would read as something else.
 fn is_meant_as_json(text: &str) -> bool {
-    // YAML's flow style, such as `{id: web}`, is recognized by an unquoted `id` as the first key.
+    // YAML's flow style, such as `{id: web}`, is recognized by an unquoted first key.
     let inside = text.trim_start_matches(|it: char| it.is_whitespace() || it == '{' || it == '[');
-    let is_flow_style = inside.starts_with("id:");
+    let is_flow_style = inside
+        .split_once(':')
+        .is_some_and(|(key, _)| !key.is_empty() && key.chars().all(char::is_alphanumeric));
     // No line of JSON begins with a document marker or a comment.
     let is_yaml_line = |line: &str| {
         line.starts_with("---") || line.trim_end() == "..." || line.trim_start().starts_with('#')
@@ -297,6 +299,14 @@ mod tests {
                 .collect();
             assert_eq!(lines, [Some(1), Some(3)], "{text}");
         }
+    }
+
+    #[test]
+    fn flow_style_may_begin_with_any_key() {
+        assert_eq!(
+            parse("{cmd: x,\n id: web}").unwrap(),
+            parse("cmd: x\nid: web").unwrap()
+        );
     }
 
     #[test]
