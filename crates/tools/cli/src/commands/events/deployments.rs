@@ -1,5 +1,6 @@
 //! The events of apps for `regency events`: their last changes, and the deployments in Marathon's event stream.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, UNIX_EPOCH};
 
 use http_body_util::BodyExt as _;
@@ -10,6 +11,7 @@ use regency_services::view::bodies::{DeploymentStatus, DeploymentStep};
 use serde::Deserialize;
 
 use super::{Event, Flags, RECONNECT_PAUSE, now};
+use crate::commands::execute::note;
 
 /// `event_stream_attached` is requested only for its id: it comes first, and gives a position from which another master
 /// can resume.
@@ -114,14 +116,30 @@ fn deployment_events(record: DeploymentEvent) -> Vec<Event> {
     events.collect()
 }
 
-/// Prints deployments until the output fails. Masters that fail or refuse are skipped silently, since `regency events`
+/// The statuses with which masters have refused the stream since it was last open.
+#[derive(Default)]
+struct Refusals(BTreeSet<u16>);
+
+impl Refusals {
+    /// Records the status of a response, and returns whether it is a new refusal.
+    fn record(&mut self, status: http::StatusCode) -> bool {
+        if status.is_success() {
+            self.0.clear();
+            return false;
+        }
+        self.0.insert(status.as_u16())
+    }
+}
+
+/// Prints deployments until the output fails. Unreachable masters are skipped silently, since `regency events`
 /// also follows the events of tasks, and reports such masters there.
 pub(super) async fn follow(client: &OperatorClient, flags: &Flags) -> anyhow::Result<()> {
     let mut last_id = None;
+    let mut refusals = Refusals::default();
     loop {
         let mut search = client.search(RequestKind::Read);
         while let Some(master) = search.next_master().await {
-            let read = print_stream(client, &master, flags, &mut last_id);
+            let read = print_stream(client, &master, flags, &mut last_id, &mut refusals);
             if let Ok(printed) = client.unless_silent(&master, read).await {
                 printed?;
             }
@@ -136,6 +154,7 @@ async fn print_stream(
     master: &str,
     flags: &Flags,
     last_id: &mut Option<http::HeaderValue>,
+    refusals: &mut Refusals,
 ) -> anyhow::Result<()> {
     let (mut head, ()) = http::Request::new(()).into_parts();
     if let Some(id) = last_id.clone() {
@@ -147,6 +166,15 @@ async fn print_stream(
     let Ok(mut response) = request.await else {
         return Ok(());
     };
+    let status = response.status();
+    if refusals.record(status) {
+        note(format!(
+            "regency: {master} refused the stream of deployments with {status}; retrying"
+        ))?;
+    }
+    if !status.is_success() {
+        return Ok(());
+    }
     let mut unread: Vec<u8> = Vec::new();
     while let Ok(Some(Ok(frame))) = tokio::time::timeout(SILENCE_MAX, response.frame()).await {
         unread.extend(frame.into_data().unwrap_or_default());
@@ -162,4 +190,17 @@ async fn print_stream(
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refusal_is_reported_once_until_the_stream_opens() {
+        let mut refusals = Refusals::default();
+        let reported = [503, 403, 503, 200, 503]
+            .map(|code| refusals.record(http::StatusCode::from_u16(code).unwrap()));
+        assert_eq!(reported, [true, true, false, false, true]);
+    }
 }
