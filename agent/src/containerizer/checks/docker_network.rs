@@ -22,10 +22,13 @@ use tokio::task::JoinSet;
 use super::route::http_client;
 use crate::containerizer::docker;
 use crate::containerizer::launcher::{LaunchContext, ShimFolder};
-use crate::shim::docker::inspect::InspectedContainer;
+use crate::shim::docker::follow::inspect;
+use crate::shim::docker::inspect::{InspectedContainer, Phase};
 
 /// Time limit for connecting, and for the life of an abandoned connection.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(60);
+/// Pause after an inspection that shows no running container.
+const INSPECTION_PAUSE: Duration = Duration::from_secs(1);
 
 /// The network of a container that has one of its own.
 #[derive(Debug, Clone)]
@@ -54,13 +57,25 @@ pub(super) struct HttpRelay {
 }
 
 impl Network {
-    /// Returns the network of a running container; `None` if it shares the agent's, or cannot be determined.
+    /// Returns the network of a running container; `None` if it shares the agent's, or cannot be entered and has no
+    /// address. Waits until an inspection shows a Docker container running, so that no check probes the host instead.
     pub(super) async fn for_container(
         context: &LaunchContext,
         container: ContainerId,
     ) -> Option<Self> {
         let folder = ShimFolder::for_task(context, container);
-        let inspection = InspectedContainer::read(docker::inspected(&folder).await?).ok()?;
+        let recorded = docker::inspected(&folder)
+            .await
+            .and_then(|text| InspectedContainer::read(text).ok());
+        let inspection = match recorded.filter(|it| it.phase == Phase::Running) {
+            Some(inspection) => inspection,
+            // The record is empty if the disk was full. A task outside Docker has no spec either.
+            None => {
+                let spec = docker::read_spec(&folder).await?;
+                tracing::info!(container = %spec.container, "check waits for a Docker inspection");
+                wait_until_running(|| inspect(&spec), INSPECTION_PAUSE).await
+            }
+        };
         let address = inspection.addresses.first().and_then(|it| it.parse().ok());
         let access = match namespace(inspection.pid?) {
             Ok(Some(namespace)) => NetworkAccess::Namespace(Arc::new(namespace)),
@@ -126,6 +141,23 @@ impl Network {
     }
 }
 
+/// Repeats an inspection until it shows a running container.
+async fn wait_until_running<F, E>(
+    mut inspection: impl FnMut() -> F,
+    pause: Duration,
+) -> InspectedContainer
+where
+    F: Future<Output = Result<Option<InspectedContainer>, E>>,
+{
+    loop {
+        let container = inspection().await.ok().flatten();
+        if let Some(running) = container.filter(|it| it.phase == Phase::Running) {
+            return running;
+        }
+        tokio::time::sleep(pause).await;
+    }
+}
+
 /// The network namespace of a process; `None` when it is the agent's own.
 fn namespace(pid: u32) -> io::Result<Option<File>> {
     let namespace = File::open(format!("/proc/{pid}/ns/net"))?;
@@ -157,4 +189,19 @@ async fn relay_connection(
     let mut target = network.connect(to).await?;
     tokio::io::copy_bidirectional(&mut stream, &mut target).await?;
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_failed_inspection_is_repeated() {
+        let text = br#"[{"State": {"Status": "running", "Running": true, "Pid": 7}}]"#;
+        let running = InspectedContainer::read(text.to_vec()).unwrap();
+        let mut results = [Err(()), Ok(None), Ok(Some(running))].into_iter();
+        let inspection = || std::future::ready(results.next().unwrap());
+        let container = wait_until_running(inspection, Duration::ZERO).await;
+        assert_eq!(container.pid, Some(7));
+    }
 }
