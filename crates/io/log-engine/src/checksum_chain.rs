@@ -12,7 +12,7 @@ impl ChecksumChain {
     pub(crate) const START: Self = Self(0xcbf2_9ce4_8422_2325);
 
     /// The value after `bytes` are added.
-    pub(crate) fn over(self, bytes: &[u8]) -> Self {
+    pub(crate) fn extended_with(self, bytes: &[u8]) -> Self {
         Self(bytes.iter().fold(self.0, |value, byte| {
             (value ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3)
         }))

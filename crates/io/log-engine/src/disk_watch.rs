@@ -3,11 +3,14 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+/// The value of `busy_since_us` while no write is pending.
+const IDLE: u64 = 0;
+
 /// The time since which the log writer has been busy with one group of writes.
 #[derive(Debug)]
 pub struct DiskWatch {
     origin: Instant,
-    /// Microseconds after `origin`; 0 means idle.
+    /// Microseconds after `origin`, or `IDLE`.
     busy_since_us: AtomicU64,
     /// The log writer is waiting for free space, which does not count as a stall.
     is_waiting_for_space: AtomicBool,
@@ -17,7 +20,7 @@ impl Default for DiskWatch {
     fn default() -> Self {
         Self {
             origin: Instant::now(),
-            busy_since_us: AtomicU64::new(0),
+            busy_since_us: AtomicU64::new(IDLE),
             is_waiting_for_space: AtomicBool::new(false),
         }
     }
@@ -34,24 +37,24 @@ impl DiskWatch {
     pub fn write_requested(&self) {
         let now = self.now_us();
         // If the writer is already busy, keep the earlier time.
-        let _ = self
-            .busy_since_us
-            .compare_exchange(0, now, Ordering::Relaxed, Ordering::Relaxed);
+        let _ =
+            self.busy_since_us
+                .compare_exchange(IDLE, now, Ordering::Relaxed, Ordering::Relaxed);
     }
 
     /// Restarts the age after a part of the group was synced, so that a large group does not count as a stall.
     pub fn note_progress(&self) {
         let now = self.now_us();
-        let busy = |since| (since > 0).then_some(now);
+        let restart_if_busy = |since| (since != IDLE).then_some(now);
         // Stay idle if no write was requested: opening and closing a log sync too.
-        let _ = self
-            .busy_since_us
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, busy);
+        let _ =
+            self.busy_since_us
+                .fetch_update(Ordering::Relaxed, Ordering::Relaxed, restart_if_busy);
     }
 
-    /// A group of writes is done; `more` when others wait.
-    pub fn end(&self, more: bool) {
-        let since = if more { self.now_us() } else { 0 };
+    /// Records that a group of writes is done.
+    pub fn end(&self, has_more_writes: bool) {
+        let since = if has_more_writes { self.now_us() } else { IDLE };
         self.busy_since_us.store(since, Ordering::Relaxed);
     }
 
@@ -71,9 +74,10 @@ impl DiskWatch {
     /// A number that changes when a group is done; 0 while there is none.
     #[must_use]
     pub fn mark(&self) -> u64 {
-        match self.is_waiting_for_space() {
-            true => 0,
-            false => self.busy_since_us.load(Ordering::Relaxed),
+        if self.is_waiting_for_space() {
+            IDLE
+        } else {
+            self.busy_since_us.load(Ordering::Relaxed)
         }
     }
 
@@ -81,7 +85,7 @@ impl DiskWatch {
     #[must_use]
     pub fn busy_for(&self) -> Duration {
         match self.mark() {
-            0 => Duration::ZERO,
+            IDLE => Duration::ZERO,
             since_us => self
                 .origin
                 .elapsed()

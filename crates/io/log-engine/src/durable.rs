@@ -12,7 +12,7 @@ use std::path::Path;
 pub fn sync_data(file: &File) -> io::Result<()> {
     #[cfg(feature = "simulation")]
     if regency_runtime::simulated() {
-        return crate::simulation::synced(file);
+        return crate::simulation::record_sync(file);
     }
     file.sync_data()
 }
@@ -24,7 +24,7 @@ pub fn sync_data(file: &File) -> io::Result<()> {
 pub fn sync_all(file: &File) -> io::Result<()> {
     #[cfg(feature = "simulation")]
     if regency_runtime::simulated() {
-        return crate::simulation::synced(file);
+        return crate::simulation::record_sync(file);
     }
     file.sync_all()
 }

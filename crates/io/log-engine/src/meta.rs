@@ -5,9 +5,10 @@
 //! slots would halve the syncs, but a newest slot that was damaged later would then look like an unfinished write, and
 //! a vote would be lost silently.
 //!
-//! The slots are followed by a mark of the last synced entry. It is written after each sync of entries and never synced
-//! itself, so it costs nothing; it survives a process crash, but not always a power cut. It is valid only with slots of
-//! the same sequence number, and the slots are rewritten before entries are removed. An unreadable mark is ignored.
+//! The slots are followed by the *tail hint*: the position of the last synced entry. The hint is written after each
+//! sync of entries and never synced itself, so it costs nothing; it survives a process crash, but not always a power
+//! cut. It is valid only with slots of the same sequence number, and the slots are rewritten before entries are
+//! removed. An unreadable hint is ignored.
 //!
 //! The *chain* is a running checksum over the entries of the log.
 //!
@@ -24,7 +25,7 @@
 //! | 64 | 24 | durable: term, index, check value of the chain |
 //! | 88 | 4 | CRC-32 of bytes 0 to 87 |
 //!
-//! | offset in the mark | size | what |
+//! | offset in the tail hint | size | what |
 //! |---|---|---|
 //! | 0 | 4 | magic `RGMK` |
 //! | 4 | 1 | format version, 1 |
@@ -46,7 +47,7 @@ use crate::vote::Vote;
 use crate::{failpoint, metrics};
 
 /// Maximum time by which the durable marker and the commit index may lag.
-pub(crate) const MARK_INTERVAL: Duration = Duration::from_secs(1);
+pub(crate) const META_SAVE_INTERVAL: Duration = Duration::from_secs(1);
 /// Name of the file.
 pub(crate) const FILE: &str = "meta";
 /// The slots lie in different blocks, so that no write touches both.
@@ -54,10 +55,10 @@ const SLOT_DISTANCE_BYTES: usize = 4096;
 const SLOT_BYTES: usize = 92;
 const CRC_AT: usize = 88;
 const MAGIC: [u8; 4] = *b"RGMT";
-const MARK_AT: usize = 2 * SLOT_DISTANCE_BYTES;
-const MARK_BYTES: usize = 44;
-const MARK_CRC_AT: usize = 40;
-const MARK_MAGIC: [u8; 4] = *b"RGMK";
+const HINT_AT: usize = 2 * SLOT_DISTANCE_BYTES;
+const HINT_BYTES: usize = 44;
+const HINT_CRC_AT: usize = 40;
+const HINT_MAGIC: [u8; 4] = *b"RGMK";
 const VERSION: u8 = 1;
 
 // The flags of a slot.
@@ -89,8 +90,7 @@ pub(crate) struct DurableEntry {
 pub(crate) struct MetaFile {
     file: File,
     sequence: u64,
-    /// Whether the file has a valid mark.
-    marked: bool,
+    has_tail_hint: bool,
 }
 
 impl MetaFile {
@@ -99,7 +99,7 @@ impl MetaFile {
         let path = dir.join(FILE);
         let temporary_path = dir.join("meta.new");
         let mut bytes = vec![0; 3 * SLOT_DISTANCE_BYTES];
-        let slot = encode(1, &Meta::default());
+        let slot = encode_slot(1, &Meta::default());
         for at in [0, SLOT_DISTANCE_BYTES] {
             bytes[at..at + SLOT_BYTES].copy_from_slice(&slot);
         }
@@ -122,7 +122,7 @@ impl MetaFile {
         Ok(Self {
             file,
             sequence: 1,
-            marked: false,
+            has_tail_hint: false,
         })
     }
 
@@ -140,29 +140,12 @@ impl MetaFile {
             detail,
         };
         let slots = [0, SLOT_DISTANCE_BYTES]
-            .map(|at| decode(bytes.get(at..at + SLOT_BYTES).unwrap_or_default()));
-        let (sequence, mut meta, slot_to_repair) = match &slots {
-            [Ok(first), Ok(second)] if first == second => {
-                let (sequence, meta) = *first;
-                (sequence, meta, None)
-            }
-            // The first slot is written first, so a crash can leave the second one behind by one save.
-            [Ok((sequence, meta)), Ok((older, _))] if *sequence == *older + 1 => {
-                (*sequence, *meta, Some(1))
-            }
-            [Ok((first, _)), Ok((second, _))] => {
-                return Err(damaged(format!(
-                    "its slots with sequence numbers {first} and {second} contradict each other"
-                )));
-            }
-            [Ok((sequence, meta)), Err(_)] => (*sequence, *meta, Some(1)),
-            [Err(_), Ok((sequence, meta))] => (*sequence, *meta, Some(0)),
-            [Err(first), Err(second)] => {
-                return Err(damaged(format!(
-                    "both of its slots are unreadable: {first}; {second}"
-                )));
-            }
-        };
+            .map(|at| decode_slot(bytes.get(at..at + SLOT_BYTES).unwrap_or_default()));
+        let NewestSlot {
+            sequence,
+            mut meta,
+            slot_to_repair,
+        } = newest_slot(&slots).map_err(damaged)?;
         let file = File::options()
             .read(true)
             .write(true)
@@ -171,7 +154,7 @@ impl MetaFile {
         let mut meta_file = Self {
             file,
             sequence,
-            marked: false,
+            has_tail_hint: false,
         };
         if let Some(slot_to_repair) = slot_to_repair {
             tracing::warn!(
@@ -179,34 +162,34 @@ impl MetaFile {
                 slot = slot_to_repair,
                 "metadata slot is incomplete or damaged; repaired from the other slot"
             );
-            metrics::log_repaired("meta");
+            metrics::count_repair("meta");
             meta_file
                 .write_slot(slot_to_repair, &meta)
                 .map_err(EngineError::io("repair", &path))?;
         }
-        let mark = decode_mark(bytes.get(MARK_AT..).unwrap_or_default(), sequence);
-        if let Some(mark) = mark
+        let hint = decode_tail_hint(bytes.get(HINT_AT..).unwrap_or_default(), sequence);
+        if let Some(hint) = hint
             && meta
                 .durable
-                .is_none_or(|durable| durable.at.index <= mark.at.index)
+                .is_none_or(|durable| durable.at.index <= hint.at.index)
         {
-            meta.durable = Some(mark);
-            meta_file.marked = true;
+            meta.durable = Some(hint);
+            meta_file.has_tail_hint = true;
         }
         Ok(Some((meta_file, meta)))
     }
 
     /// Records an entry as durable, for the next open after a process crash. Neither it nor an earlier entry may be
     /// removed before the next [`Self::save`].
-    pub(crate) fn mark(&mut self, durable: &DurableEntry) -> io::Result<()> {
-        self.marked = true;
-        let mark = encode_mark(self.sequence, durable);
-        self.file.write_all_at(&mark, MARK_AT as u64)
+    pub(crate) fn write_tail_hint(&mut self, durable: &DurableEntry) -> io::Result<()> {
+        self.has_tail_hint = true;
+        let hint = encode_tail_hint(self.sequence, durable);
+        self.file.write_all_at(&hint, HINT_AT as u64)
     }
 
-    /// Whether a mark was written since the last save. If so, the slots must be saved before entries are removed.
-    pub(crate) fn is_marked(&self) -> bool {
-        self.marked
+    /// Whether a tail hint was written since the last save. If so, the slots must be saved before entries are removed.
+    pub(crate) fn has_tail_hint(&self) -> bool {
+        self.has_tail_hint
     }
 
     /// Whether nothing was ever saved.
@@ -219,14 +202,15 @@ impl MetaFile {
         self.sequence += 1;
         self.write_slot(0, meta)?;
         self.write_slot(1, meta)?;
-        self.marked = false;
+        self.has_tail_hint = false;
         Ok(())
     }
 
     fn write_slot(&mut self, slot: usize, meta: &Meta) -> io::Result<()> {
         let at = (slot * SLOT_DISTANCE_BYTES) as u64;
         failpoint!("meta.slot.write");
-        self.file.write_all_at(&encode(self.sequence, meta), at)?;
+        self.file
+            .write_all_at(&encode_slot(self.sequence, meta), at)?;
         failpoint!("meta.slot.written");
         mark_sync_failure(durable::sync_data(&self.file))?;
         failpoint!("meta.slot.synced");
@@ -234,7 +218,47 @@ impl MetaFile {
     }
 }
 
-fn encode(sequence: u64, meta: &Meta) -> [u8; SLOT_BYTES] {
+/// The content of the slot that is in force.
+struct NewestSlot {
+    sequence: u64,
+    meta: Meta,
+    /// The number of the other slot, if that slot is outdated or unreadable.
+    slot_to_repair: Option<usize>,
+}
+
+/// Chooses between the two decoded slots. The error describes the damage to the file.
+fn newest_slot(slots: &[Result<(u64, Meta), SlotError>; 2]) -> Result<NewestSlot, String> {
+    let ((sequence, meta), slot_to_repair) = match slots {
+        [Ok(first), Ok(second)] => {
+            let (first_sequence, _) = *first;
+            let (second_sequence, _) = *second;
+            if first == second {
+                (*first, None)
+            } else if first_sequence == second_sequence + 1 {
+                // The first slot is written first, so a crash can leave the second slot behind by one save.
+                (*first, Some(1))
+            } else {
+                return Err(format!(
+                    "its slots with sequence numbers {first_sequence} and {second_sequence} contradict each other"
+                ));
+            }
+        }
+        [Ok(first), Err(_)] => (*first, Some(1)),
+        [Err(_), Ok(second)] => (*second, Some(0)),
+        [Err(first), Err(second)] => {
+            return Err(format!(
+                "both of its slots are unreadable: {first}; {second}"
+            ));
+        }
+    };
+    Ok(NewestSlot {
+        sequence,
+        meta,
+        slot_to_repair,
+    })
+}
+
+fn encode_slot(sequence: u64, meta: &Meta) -> [u8; SLOT_BYTES] {
     let mut out = [0; SLOT_BYTES];
     let mut flags = 0;
     let mut put = |at: usize, value: u64| out[at..at + 8].copy_from_slice(&value.to_be_bytes());
@@ -282,7 +306,7 @@ enum SlotError {
 }
 
 /// Returns a slot's sequence number and content.
-fn decode(slot: &[u8]) -> Result<(u64, Meta), SlotError> {
+fn decode_slot(slot: &[u8]) -> Result<(u64, Meta), SlotError> {
     if slot.len() < SLOT_BYTES {
         return Err(SlotError::Short(slot.len()));
     }
@@ -320,9 +344,9 @@ fn decode(slot: &[u8]) -> Result<(u64, Meta), SlotError> {
     ))
 }
 
-fn encode_mark(sequence: u64, durable: &DurableEntry) -> [u8; MARK_BYTES] {
-    let mut out = [0; MARK_BYTES];
-    out[..4].copy_from_slice(&MARK_MAGIC);
+fn encode_tail_hint(sequence: u64, durable: &DurableEntry) -> [u8; HINT_BYTES] {
+    let mut out = [0; HINT_BYTES];
+    out[..4].copy_from_slice(&HINT_MAGIC);
     out[4] = VERSION;
     let DurableEntry { at, chain } = durable;
     for (nth, value) in [sequence, at.term, at.index, *chain]
@@ -331,22 +355,22 @@ fn encode_mark(sequence: u64, durable: &DurableEntry) -> [u8; MARK_BYTES] {
     {
         out[8 + 8 * nth..16 + 8 * nth].copy_from_slice(&value.to_be_bytes());
     }
-    let crc = crc32fast::hash(&out[..MARK_CRC_AT]);
-    out[MARK_CRC_AT..].copy_from_slice(&crc.to_be_bytes());
+    let crc = crc32fast::hash(&out[..HINT_CRC_AT]);
+    out[HINT_CRC_AT..].copy_from_slice(&crc.to_be_bytes());
     out
 }
 
-/// The mark in `bytes`, if it belongs to the slots with this sequence number.
-fn decode_mark(bytes: &[u8], sequence: u64) -> Option<DurableEntry> {
-    let mark = bytes.get(..MARK_BYTES)?;
-    let crc = crc32fast::hash(&mark[..MARK_CRC_AT]).to_be_bytes();
-    let is_intact = mark[..4] == MARK_MAGIC && mark[4] == VERSION && mark[MARK_CRC_AT..] == crc;
-    (is_intact && u64_at(mark, 8) == sequence).then(|| DurableEntry {
+/// The tail hint in `bytes`, if it belongs to the slots with this sequence number.
+fn decode_tail_hint(bytes: &[u8], sequence: u64) -> Option<DurableEntry> {
+    let hint = bytes.get(..HINT_BYTES)?;
+    let crc = crc32fast::hash(&hint[..HINT_CRC_AT]).to_be_bytes();
+    let is_intact = hint[..4] == HINT_MAGIC && hint[4] == VERSION && hint[HINT_CRC_AT..] == crc;
+    (is_intact && u64_at(hint, 8) == sequence).then(|| DurableEntry {
         at: Position {
-            term: u64_at(mark, 16),
-            index: u64_at(mark, 24),
+            term: u64_at(hint, 16),
+            index: u64_at(hint, 24),
         },
-        chain: u64_at(mark, 32),
+        chain: u64_at(hint, 32),
     })
 }
 
@@ -390,7 +414,7 @@ mod tests {
     /// Computed by hand from the table above.
     #[test]
     fn a_slot_on_disk_is_as_documented() {
-        let slot = encode(5, &meta(3));
+        let slot = encode_slot(5, &meta(3));
         let digits: Vec<String> = slot.iter().map(|byte| format!("{byte:02x}")).collect();
         assert_eq!(
             digits.concat(),
@@ -401,24 +425,24 @@ mod tests {
     }
 
     #[test]
-    fn a_mark_counts_until_the_slots_are_written_again() {
+    fn a_tail_hint_counts_until_the_slots_are_written_again() {
         let dir = tempfile::tempdir().expect("temporary directory");
         let mut file = MetaFile::create(dir.path()).expect("made");
         file.save(&meta(3)).expect("saved");
-        let marked = DurableEntry {
+        let hint = DurableEntry {
             at: Position { term: 3, index: 41 },
             chain: 7,
         };
-        file.mark(&marked).expect("marked");
-        assert!(file.is_marked());
-        let with_mark = Meta {
-            durable: Some(marked),
+        file.write_tail_hint(&hint).expect("marked");
+        assert!(file.has_tail_hint());
+        let with_hint = Meta {
+            durable: Some(hint),
             ..meta(3)
         };
-        assert_eq!(open(dir.path()), with_mark);
+        assert_eq!(open(dir.path()), with_hint);
         let path = dir.path().join(FILE);
         let good = std::fs::read(&path).expect("readable");
-        for at in MARK_AT..MARK_AT + MARK_BYTES {
+        for at in HINT_AT..HINT_AT + HINT_BYTES {
             let mut corrupt = good.clone();
             corrupt[at] ^= 1 << (at % 8);
             std::fs::write(&path, &corrupt).expect("writable");
@@ -426,17 +450,17 @@ mod tests {
             // What lies between its fields belongs to the checksum as well.
             assert_eq!(found, meta(3), "byte {at}");
         }
-        // A file from before there were marks.
-        std::fs::write(&path, &good[..MARK_AT]).expect("writable");
+        // A file from before there were tail hints.
+        std::fs::write(&path, &good[..HINT_AT]).expect("writable");
         assert_eq!(open(dir.path()), meta(3));
         std::fs::write(&path, &good).expect("writable");
         let (mut file, found) = MetaFile::open(dir.path())
             .expect("readable")
             .expect("there");
-        assert!(file.is_marked());
+        assert!(file.has_tail_hint());
         file.save(&meta(3)).expect("saved");
         assert_eq!(open(dir.path()), meta(3));
-        assert_eq!(found, with_mark);
+        assert_eq!(found, with_hint);
     }
 
     #[test]

@@ -20,14 +20,14 @@ regency_telemetry::catalogue! {
     LOG_REBUILDS = "regency_raft_log_rebuilds_total", Counter, Process;
 }
 
-pub(crate) fn synced(took: Duration) {
+pub(crate) fn record_sync(took: Duration) {
     histogram!(SYNC_SECONDS).record(took);
 }
 
-pub(crate) fn log_repaired(part: &'static str) {
+pub(crate) fn count_repair(part: &'static str) {
     counter!(LOG_REPAIRS, PART => part).increment(1);
 }
 
-pub(crate) fn log_rebuilt() {
+pub(crate) fn count_rebuild() {
     counter!(LOG_REBUILDS).increment(1);
 }

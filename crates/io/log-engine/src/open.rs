@@ -89,7 +89,7 @@ pub fn open_with(
         }
     };
     if let Some(index) = recovered.unfinished {
-        metrics::log_repaired("tail");
+        metrics::count_repair("tail");
         tracing::warn!(
             log_index = index,
             "removed log entry left incomplete by a crash; it was never acknowledged"

@@ -152,7 +152,7 @@ impl Record {
     }
 
     /// Returns the size of the record that begins with `start`, as far as its header shows.
-    pub(crate) fn needed_bytes(start: &[u8]) -> Result<usize, RecordError> {
+    pub(crate) fn size_from_header(start: &[u8]) -> Result<usize, RecordError> {
         if start.len() < HEADER_BYTES {
             return Err(RecordError::Short {
                 have: start.len(),
@@ -187,7 +187,7 @@ impl Record {
 
     /// Decodes `bytes`, which must be exactly one record.
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, RecordError> {
-        let needed_bytes = Self::needed_bytes(bytes)?;
+        let needed_bytes = Self::size_from_header(bytes)?;
         if bytes.len() < needed_bytes {
             return Err(RecordError::Short {
                 have: bytes.len(),

@@ -8,16 +8,15 @@
 //!    [`SegmentEngine::open`]).
 //! 3. The vote and the markers are in two equal slots, written one after the other (`meta.rs`). One marker names an
 //!    entry that was durable: recovery never truncates up to it. It is updated with the vote, with a sync at most every
-//!    [`MARK_INTERVAL`], and on a clean close. A separate mark is updated with every sync; it survives a process crash,
-//!    but not always a power cut.
+//!    [`META_SAVE_INTERVAL`], and on a clean close. An unsynced copy, the *tail hint*, is updated with every sync; it
+//!    survives a process crash, but not always a power cut.
 //! 4. A segment is complete and synced before the next one gets its name, and names are synced. A truncation deletes
 //!    later segments before it shortens the one in the middle. Segments are deleted from the front only after the purge
 //!    marker is synced.
 //! 5. After an error nothing more is written, not even when the engine is dropped.
 //!
 //! A *frame* is an entry as it is stored in a segment. The *markers* are the positions of the last committed, purged
-//! and durable entries. The *spare* is the next segment file, which is filled with zeros in the background. A
-//! *group* is the entries that are written with one sync. To *purge* is to drop entries from the front of the log.
+//! and durable entries.
 
 mod file;
 mod frame;
@@ -41,7 +40,7 @@ use crate::disk_watch::DiskWatch;
 use crate::durable::{self, mark_sync_failure, sync_dir};
 use crate::engine::{LogBytes, LogEngine, LogRead, RecoveredLog};
 use crate::error::EngineError;
-use crate::meta::{self, DurableEntry, MARK_INTERVAL, Meta, MetaFile};
+use crate::meta::{self, DurableEntry, META_SAVE_INTERVAL, Meta, MetaFile};
 use crate::options::Options;
 use crate::record::{Position, Record};
 use crate::vote::Vote;
@@ -57,46 +56,33 @@ pub(crate) struct SegmentEngine {
     meta_file: MetaFile,
     meta: Meta,
     /// The metadata as last saved to the file.
-    saved: Meta,
+    saved_meta: Meta,
     saved_at: Instant,
     segments: Segments,
     /// Purged segments not yet deleted, with their file handles if readers may still use them.
     purged_segments: Vec<(PathBuf, Option<Arc<File>>)>,
-    /// Index of the next entry.
-    next: u64,
+    next_index: u64,
     /// The last entry after the purge marker, written or pending.
-    last: Option<Position>,
+    last_entry: Option<Position>,
     /// The running checksum after the last entry.
     chain: ChecksumChain,
     /// Frames that are not written yet; they go to the last segment.
-    pending: Vec<u8>,
+    pending_frames: Vec<u8>,
     /// The offset that each pending frame will have in that segment.
     pending_offsets: Vec<u64>,
-    /// Index of the first entry in `pending`.
-    group: u64,
+    /// Index of the first entry in `pending_frames`.
+    first_pending_index: u64,
+    /// The next segment file, while it is filled with zeros in the background.
     spare: Option<SpareSegment>,
     watch: Arc<DiskWatch>,
     /// Set during each write, and left set if the write fails or panics.
-    broken: bool,
+    is_poisoned: bool,
 }
 
 impl SegmentEngine {
     /// Opens or makes the log in `dir`, and checks every record in it.
     pub(crate) fn open(dir: &Path, options: &Options) -> Result<(Self, RecoveredLog), EngineError> {
-        std::fs::create_dir_all(dir).map_err(EngineError::io("make", dir))?;
-        let temporary_path = dir.join(TEMPORARY_NAME);
-        match std::fs::remove_file(&temporary_path) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                return Err(EngineError::io("remove", temporary_path)(error));
-            }
-            _ => {}
-        }
-        // A process that died may have left names behind that are not durable yet.
-        for dir in [Some(dir), dir.parent()].into_iter().flatten() {
-            if !dir.as_os_str().is_empty() {
-                sync_dir(dir).map_err(EngineError::io("sync", dir))?;
-            }
-        }
+        prepare_dir(dir)?;
         let files = file::list(dir).map_err(EngineError::io("list", dir))?;
         let meta_path = dir.join(meta::FILE);
         let missing = |detail: &str| EngineError::Damaged {
@@ -113,20 +99,20 @@ impl SegmentEngine {
             segment_bytes: options.segment_bytes,
             meta_file,
             meta,
-            saved: meta,
+            saved_meta: meta,
             saved_at: Instant::now(),
             segments: Segments::default(),
             purged_segments: Vec::new(),
-            next: 0,
-            last: None,
+            next_index: 0,
+            last_entry: None,
             chain: ChecksumChain::START,
-            pending: Vec::new(),
+            pending_frames: Vec::new(),
             pending_offsets: Vec::new(),
-            group: 0,
+            first_pending_index: 0,
             spare: None,
             watch: Arc::default(),
             // Until the log is loaded, so that a drop after an error writes nothing.
-            broken: true,
+            is_poisoned: true,
         };
         // The index of the torn entry that loading cuts off, if there is one.
         let mut unfinished = None;
@@ -134,15 +120,15 @@ impl SegmentEngine {
             unfinished = engine.load(files, &options.progress)?;
         } else if engine.meta_file.is_new() {
             engine
-                .begin()
+                .create_first_segment()
                 .map_err(EngineError::io("make the first segment in", dir))?;
         } else {
             return Err(missing("it tells of segments, but there is none"));
         }
-        engine.broken = false;
+        engine.is_poisoned = false;
         let recovered = RecoveredLog {
             purged: engine.meta.purged,
-            last: engine.last.or(engine.meta.purged),
+            last: engine.last_entry.or(engine.meta.purged),
             vote: engine.meta.vote,
             committed: engine.meta.committed,
             unfinished,
@@ -153,11 +139,10 @@ impl SegmentEngine {
     /// Ends as a process that is killed does: without closing anything.
     #[cfg(test)]
     fn abandon(mut self) {
-        self.broken = true;
+        self.is_poisoned = true;
     }
 
-    /// Creates the first segment of a new log.
-    fn begin(&mut self) -> io::Result<()> {
+    fn create_first_segment(&mut self) -> io::Result<()> {
         let has_spare = false;
         let first = SegmentFile::create(
             &self.dir,
@@ -177,25 +162,28 @@ impl SegmentEngine {
     }
 
     /// Runs `write`. If it fails, all later writes are refused.
-    fn guarded<T>(&mut self, write: impl FnOnce(&mut Self) -> io::Result<T>) -> io::Result<T> {
-        if self.broken {
+    fn poison_on_failure<T>(
+        &mut self,
+        write: impl FnOnce(&mut Self) -> io::Result<T>,
+    ) -> io::Result<T> {
+        if self.is_poisoned {
             return Err(io::Error::other("the log failed before"));
         }
-        self.broken = true;
+        self.is_poisoned = true;
         let result = write(self)?;
-        self.broken = false;
+        self.is_poisoned = false;
         Ok(result)
     }
 
     /// Writes and syncs all pending frames.
     fn write_pending(&mut self) -> io::Result<()> {
-        if self.pending.is_empty() {
+        if self.pending_frames.is_empty() {
             return Ok(());
         }
         let started_at = Instant::now();
         let (file, end) =
             self.with_last_segment(|segment| (Arc::clone(&segment.file), segment.end))?;
-        file.write_all_at(&self.pending, end)?;
+        file.write_all_at(&self.pending_frames, end)?;
         failpoint!("segment.append.written");
         mark_sync_failure(durable::sync_data(&file))?;
         failpoint!("segment.append.synced");
@@ -204,22 +192,18 @@ impl SegmentEngine {
             let mut segments = self.segments.write();
             let segment = segments.last_mut().ok_or_else(no_segment)?;
             segment.offsets.append(&mut self.pending_offsets);
-            segment.end += self.pending.len() as u64;
+            segment.end += self.pending_frames.len() as u64;
             segment.end * 2 > segment.capacity
         };
-        self.pending.clear();
-        if half_full && self.spare.is_none() {
-            if regency_runtime::simulated() {
-                // A simulation starts no background work: `roll` creates the next file when it is needed.
-                metrics::synced(started_at.elapsed());
-                return Ok(());
-            }
-            self.spare = Some(SpareSegment::begin(
+        self.pending_frames.clear();
+        // A simulation starts no background work: `roll_over` creates the next file when it is needed.
+        if half_full && self.spare.is_none() && !regency_runtime::simulated() {
+            self.spare = Some(SpareSegment::spawn(
                 self.dir.join(TEMPORARY_NAME),
                 self.segment_bytes,
             )?);
         }
-        metrics::synced(started_at.elapsed());
+        metrics::record_sync(started_at.elapsed());
         Ok(())
     }
 
@@ -229,63 +213,68 @@ impl SegmentEngine {
 
     /// Saves the vote and the markers. No entries may be pending.
     fn save_meta(&mut self) -> io::Result<()> {
-        self.meta.durable = self.last.map(|at| DurableEntry {
+        self.meta.durable = self.last_entry.map(|at| DurableEntry {
             at,
             chain: self.chain.0,
         });
-        // A save also supersedes the separate mark (invariant 3), which may name an entry that is about to be removed.
-        if self.meta != self.saved || self.meta_file.is_marked() {
+        // A save also supersedes the tail hint, which may name an entry that is about to be removed.
+        if self.meta != self.saved_meta || self.meta_file.has_tail_hint() {
             self.meta_file.save(&self.meta)?;
-            self.saved = self.meta;
+            self.saved_meta = self.meta;
         }
         self.saved_at = Instant::now();
         Ok(())
     }
 
     /// Adds an entry to the pending frames, in a new segment if the last one cannot take it.
-    fn push(&mut self, record: &Record) -> io::Result<()> {
+    fn buffer_entry(&mut self, record: &Record) -> io::Result<()> {
         let index = record.at.index;
-        if index != self.next || !record.kind.is_entry() {
+        if index != self.next_index || !record.kind.is_entry() {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidInput,
                 format!(
                     "{:?} {index} where entry {} is expected",
-                    record.kind, self.next
+                    record.kind, self.next_index
                 ),
             ));
         }
         let bytes = frame::encoded_bytes(record) as u64;
-        let (next, end, capacity) =
-            self.with_last_segment(|segment| (segment.next(), segment.end, segment.capacity))?;
-        let next = next + self.pending_offsets.len() as u64;
-        let mut offset = end + self.pending.len() as u64;
+        let (next_on_disk, end, capacity) = self
+            .with_last_segment(|segment| (segment.next_index(), segment.end, segment.capacity))?;
+        let next_in_segment = next_on_disk + self.pending_offsets.len() as u64;
+        let mut offset = end + self.pending_frames.len() as u64;
         // A purge beyond the last entry leaves a gap, and the entries of one segment must be consecutive.
-        let follows_gap = next != index;
+        let follows_gap = next_in_segment != index;
         // A segment without entries takes an entry of any size.
         let has_entries = offset > HEADER_BYTES as u64;
         if follows_gap || (has_entries && offset + bytes > capacity) {
             self.write_pending()?;
-            self.roll(index)?;
+            self.roll_over(index)?;
             offset = HEADER_BYTES as u64;
         }
-        if self.pending.is_empty() {
-            self.group = index;
+        if self.pending_frames.is_empty() {
+            self.first_pending_index = index;
         }
         self.pending_offsets.push(offset);
-        self.chain = frame::encode(&mut self.pending, self.chain, self.group, record);
-        self.last = Some(record.at);
-        self.next = index + 1;
+        self.chain = frame::encode(
+            &mut self.pending_frames,
+            self.chain,
+            self.first_pending_index,
+            record,
+        );
+        self.last_entry = Some(record.at);
+        self.next_index = index + 1;
         Ok(())
     }
 
     /// Rolls over to a new segment that begins with entry `first`.
-    fn roll(&mut self, first: u64) -> io::Result<()> {
-        let prepared = match self.spare.take() {
+    fn roll_over(&mut self, first: u64) -> io::Result<()> {
+        let has_spare = match self.spare.take() {
             Some(spare) => spare.finish()?,
             None => false,
         };
         let segment =
-            SegmentFile::create(&self.dir, first, self.chain, self.segment_bytes, prepared)?;
+            SegmentFile::create(&self.dir, first, self.chain, self.segment_bytes, has_spare)?;
         self.segments.write().push(segment);
         self.retire_purged_segments();
         Ok(())
@@ -295,7 +284,10 @@ impl SegmentEngine {
     fn retire_purged_segments(&mut self) {
         let first_live = self.first_live_index();
         let mut segments = self.segments.write();
-        while segments.get(1).is_some_and(|next| next.first <= first_live) {
+        while segments
+            .get(1)
+            .is_some_and(|next| next.first_index <= first_live)
+        {
             let SegmentFile { path, file, .. } = segments.remove(0);
             self.purged_segments.push((path, Some(file)));
         }
@@ -305,9 +297,9 @@ impl SegmentEngine {
     fn position_and_checksum(&self, index: u64) -> io::Result<Option<(Position, ChecksumChain)>> {
         let found = {
             let segments = self.segments.read();
-            segments
-                .iter()
-                .find_map(|segment| Some((Arc::clone(&segment.file), segment.span(index)?.0)))
+            segments.iter().find_map(|segment| {
+                Some((Arc::clone(&segment.file), segment.frame_range(index)?.start))
+            })
         };
         let Some((file, offset)) = found else {
             return Ok(None);
@@ -327,7 +319,7 @@ impl SegmentEngine {
     /// Removes the entries from `index` on; durable on return.
     fn truncate_entries(&mut self, index: u64) -> io::Result<()> {
         self.write_pending()?;
-        if index >= self.next {
+        if index >= self.next_index {
             return Ok(());
         }
         let first_live = self.first_live_index();
@@ -344,14 +336,14 @@ impl SegmentEngine {
         // Shorten the segments in memory under the lock. The files are changed after it is released.
         let (removed, file, end, capacity, chain) = {
             let mut segments = self.segments.write();
-            let n_kept = segments.partition_point(|segment| segment.first <= index);
+            let n_kept = segments.partition_point(|segment| segment.first_index <= index);
             let removed = segments.split_off(n_kept);
             let segment = segments.last_mut().ok_or_else(no_segment)?;
-            if let Some((offset, _)) = segment.span(index) {
-                segment.end = offset;
+            if let Some(range) = segment.frame_range(index) {
+                segment.end = range.start;
                 segment
                     .offsets
-                    .truncate(usize::try_from(index - segment.first).unwrap_or(usize::MAX));
+                    .truncate(usize::try_from(index - segment.first_index).unwrap_or(usize::MAX));
             }
             let chain = last_kept.map_or(segment.chain_before, |(_, chain)| chain);
             (
@@ -363,8 +355,8 @@ impl SegmentEngine {
             )
         };
         self.chain = chain;
-        self.next = index;
-        self.last = last_kept
+        self.next_index = index;
+        self.last_entry = last_kept
             .map(|(at, _)| at)
             .filter(|at| at.index >= first_live);
         // Move the durable marker back first, or recovery would report the removed entries as lost.
@@ -375,18 +367,22 @@ impl SegmentEngine {
             failpoint!("segment.truncate.removed");
             sync_dir(&self.dir)?;
         }
-        SegmentFile::clear_from(&file, end, capacity)
+        SegmentFile::zero_from(&file, end, capacity)
     }
 }
 
 impl LogEngine for SegmentEngine {
     fn append(&mut self, records: &[Record]) -> io::Result<()> {
-        self.guarded(|engine| records.iter().try_for_each(|record| engine.push(record)))
+        self.poison_on_failure(|engine| {
+            records
+                .iter()
+                .try_for_each(|record| engine.buffer_entry(record))
+        })
     }
 
     /// Durable on return, so that no entry of a term is durable before the vote for it.
     fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
-        self.guarded(|engine| {
+        self.poison_on_failure(|engine| {
             engine.write_pending()?;
             engine.meta.vote = Some(*vote);
             engine.save_meta()
@@ -399,14 +395,14 @@ impl LogEngine for SegmentEngine {
     }
 
     fn sync(&mut self) -> io::Result<()> {
-        self.guarded(|engine| {
-            let written = !engine.pending.is_empty();
+        self.poison_on_failure(|engine| {
+            let written = !engine.pending_frames.is_empty();
             engine.write_pending()?;
-            if engine.saved_at.elapsed() >= MARK_INTERVAL {
+            if engine.saved_at.elapsed() >= META_SAVE_INTERVAL {
                 return engine.save_meta();
             }
-            match engine.last {
-                Some(at) if written => engine.meta_file.mark(&DurableEntry {
+            match engine.last_entry {
+                Some(at) if written => engine.meta_file.write_tail_hint(&DurableEntry {
                     at,
                     chain: engine.chain.0,
                 }),
@@ -416,18 +412,18 @@ impl LogEngine for SegmentEngine {
     }
 
     fn truncate_from(&mut self, index: u64) -> io::Result<()> {
-        self.guarded(|engine| engine.truncate_entries(index))
+        self.poison_on_failure(|engine| engine.truncate_entries(index))
     }
 
     fn purge_upto(&mut self, at: Position) -> io::Result<()> {
-        self.guarded(|engine| {
+        self.poison_on_failure(|engine| {
             engine.write_pending()?;
             if at.index < engine.first_live_index() {
                 return Ok(());
             }
             engine.meta.purged = Some(at);
-            engine.next = engine.next.max(at.index + 1);
-            engine.last = engine.last.filter(|last| last.index > at.index);
+            engine.next_index = engine.next_index.max(at.index + 1);
+            engine.last_entry = engine.last_entry.filter(|last| last.index > at.index);
             engine.save_meta()?;
             engine.retire_purged_segments();
             Ok(())
@@ -436,7 +432,7 @@ impl LogEngine for SegmentEngine {
 
     /// Disposes of one purged segment, and returns whether more are left.
     fn tidy(&mut self) -> io::Result<bool> {
-        self.guarded(|engine| {
+        self.poison_on_failure(|engine| {
             if let Some((path, file)) = engine.purged_segments.pop() {
                 // Recycle the file as the next segment, unless a reader has it or a spare is being created.
                 let has_no_reader = file.is_none_or(|file| Arc::into_inner(file).is_some());
@@ -464,10 +460,10 @@ impl LogEngine for SegmentEngine {
             live: segments
                 .iter()
                 .map(|segment| {
-                    let first = segment.first.max(first_live);
+                    let first = segment.first_index.max(first_live);
                     segment
-                        .span(first)
-                        .map_or(0, |(start, _)| segment.end - start)
+                        .frame_range(first)
+                        .map_or(0, |range| segment.end - range.start)
                 })
                 .sum(),
         })
@@ -490,10 +486,10 @@ impl Drop for SegmentEngine {
             tracing::warn!("cannot create next log segment");
         }
         // A simulated process always ends as in a crash.
-        if self.broken || regency_runtime::simulated() {
+        if self.is_poisoned || regency_runtime::simulated() {
             return;
         }
-        let closed = self.guarded(|engine| {
+        let closed = self.poison_on_failure(|engine| {
             engine.write_pending()?;
             engine.save_meta()
         });
@@ -501,6 +497,25 @@ impl Drop for SegmentEngine {
             tracing::error!(%error, "cannot close log cleanly");
         }
     }
+}
+
+/// Creates `dir` if it is missing, removes a half-created segment, and syncs the names.
+fn prepare_dir(dir: &Path) -> Result<(), EngineError> {
+    std::fs::create_dir_all(dir).map_err(EngineError::io("make", dir))?;
+    let temporary_path = dir.join(TEMPORARY_NAME);
+    match std::fs::remove_file(&temporary_path) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => {
+            return Err(EngineError::io("remove", temporary_path)(error));
+        }
+        _ => {}
+    }
+    // A process that died may have left names behind that are not durable yet.
+    for dir in [Some(dir), dir.parent()].into_iter().flatten() {
+        if !dir.as_os_str().is_empty() {
+            sync_dir(dir).map_err(EngineError::io("sync", dir))?;
+        }
+    }
+    Ok(())
 }
 
 fn no_segment() -> io::Error {

@@ -79,9 +79,9 @@ type FileId = (u64, Option<std::time::SystemTime>);
 struct Disk {
     behavior: DiskBehavior,
     /// The content of each file at its last sync.
-    files: BTreeMap<FileId, Vec<u8>>,
+    synced_files: BTreeMap<FileId, Vec<u8>>,
     /// The names in each directory at its last sync.
-    names: BTreeMap<FileId, BTreeMap<OsString, FileId>>,
+    synced_names: BTreeMap<FileId, BTreeMap<OsString, FileId>>,
     counts: DiskCounts,
 }
 
@@ -91,20 +91,20 @@ struct Disk {
 /// When the directory cannot be read.
 pub fn add_disk(dir: &Path) -> io::Result<()> {
     let mut disk = Disk::default();
-    disk.note_tree(dir)?;
+    disk.mark_tree_durable(dir)?;
     DISKS.with_borrow_mut(|disks| disks.insert(dir.to_path_buf(), disk));
     Ok(())
 }
 
 /// Changes how the disk of `dir` behaves from now on.
 pub fn set_disk_behavior(dir: &Path, behavior: DiskBehavior) {
-    with(dir, |disk| disk.behavior = behavior);
+    with_disk(dir, |disk| disk.behavior = behavior);
 }
 
 /// Returns the event counters of the disk of `dir`.
 #[must_use]
 pub fn disk_counts(dir: &Path) -> DiskCounts {
-    with(dir, |disk| disk.counts).unwrap_or_default()
+    with_disk(dir, |disk| disk.counts).unwrap_or_default()
 }
 
 /// Reverts the disk of `dir` to its durable content. `random` decides what else survives: at random, a file keeps its
@@ -113,21 +113,21 @@ pub fn disk_counts(dir: &Path) -> DiskCounts {
 /// # Errors
 /// When the files cannot be written.
 pub fn cut_power(dir: &Path, random: &mut dyn FnMut() -> u64) -> io::Result<()> {
-    with(dir, |disk| disk.cut(dir, random)).unwrap_or(Ok(()))
+    with_disk(dir, |disk| disk.cut(dir, random)).unwrap_or(Ok(()))
 }
 
 /// Runs `act` on the disk of `dir`; `None` if `dir` has no simulated disk.
-fn with<T>(dir: &Path, act: impl FnOnce(&mut Disk) -> T) -> Option<T> {
+fn with_disk<T>(dir: &Path, act: impl FnOnce(&mut Disk) -> T) -> Option<T> {
     DISKS.with_borrow_mut(|disks| disks.get_mut(dir).map(act))
 }
 
 /// Marks a file or directory as durable.
-pub(crate) fn synced(file: &File) -> io::Result<()> {
+pub(crate) fn record_sync(file: &File) -> io::Result<()> {
     let path = std::fs::read_link(format!("/proc/self/fd/{}", file.as_raw_fd()))?;
     DISKS.with_borrow_mut(|disks| {
         let disk = disks.iter_mut().find(|(dir, _)| path.starts_with(dir));
         match disk {
-            Some((_, disk)) => disk.synced(file, &path),
+            Some((_, disk)) => disk.record_sync(file, &path),
             None => Ok(()),
         }
     })
@@ -136,7 +136,7 @@ pub(crate) fn synced(file: &File) -> io::Result<()> {
 /// Whether the disk of `dir` syncs inline, asked for each write.
 #[must_use]
 pub fn syncs_inline(dir: &Path) -> bool {
-    let inline = with(dir, |disk| {
+    let inline = with_disk(dir, |disk| {
         disk.counts.inline += u64::from(disk.behavior.inline);
         disk.behavior.inline
     });
@@ -146,14 +146,14 @@ pub fn syncs_inline(dir: &Path) -> bool {
 /// Returns the delay of a group of writes on the disk of `dir`. Called once per group.
 #[must_use]
 pub fn delay(dir: &Path) -> Duration {
-    let delay = with(dir, |disk| {
+    let delay = with_disk(dir, |disk| {
         disk.counts.waits += u64::from(!disk.behavior.delay.is_zero());
         disk.behavior.delay
     });
     delay.unwrap_or_default()
 }
 
-fn id(metadata: &Metadata) -> FileId {
+fn file_id(metadata: &Metadata) -> FileId {
     (metadata.ino(), metadata.created().ok())
 }
 
@@ -161,36 +161,39 @@ fn names_in(dir: &Path) -> io::Result<BTreeMap<OsString, FileId>> {
     let mut names = BTreeMap::new();
     for entry in std::fs::read_dir(dir)? {
         let entry = entry?;
-        names.insert(entry.file_name(), id(&entry.metadata()?));
+        names.insert(entry.file_name(), file_id(&entry.metadata()?));
     }
     Ok(names)
 }
 
 impl Disk {
-    fn synced(&mut self, file: &File, path: &Path) -> io::Result<()> {
+    fn record_sync(&mut self, file: &File, path: &Path) -> io::Result<()> {
         if self.behavior.lies.includes(path) {
             return Ok(());
         }
         self.counts.syncs += 1;
         let metadata = file.metadata()?;
         if metadata.is_dir() {
-            self.names.insert(id(&metadata), names_in(path)?);
+            self.synced_names
+                .insert(file_id(&metadata), names_in(path)?);
         } else {
-            self.files.insert(id(&metadata), std::fs::read(path)?);
+            self.synced_files
+                .insert(file_id(&metadata), std::fs::read(path)?);
         }
         Ok(())
     }
 
     /// Marks everything below `dir` as durable.
-    fn note_tree(&mut self, dir: &Path) -> io::Result<()> {
-        self.names
-            .insert(id(&std::fs::metadata(dir)?), names_in(dir)?);
+    fn mark_tree_durable(&mut self, dir: &Path) -> io::Result<()> {
+        self.synced_names
+            .insert(file_id(&std::fs::metadata(dir)?), names_in(dir)?);
         for entry in std::fs::read_dir(dir)? {
             let (path, metadata) = entry.and_then(|entry| Ok((entry.path(), entry.metadata()?)))?;
             if metadata.is_dir() {
-                self.note_tree(&path)?;
+                self.mark_tree_durable(&path)?;
             } else {
-                self.files.insert(id(&metadata), std::fs::read(&path)?);
+                self.synced_files
+                    .insert(file_id(&metadata), std::fs::read(&path)?);
             }
         }
         Ok(())
@@ -199,10 +202,10 @@ impl Disk {
     /// Simulates a power cut: decides what survives, empties `dir`, and writes the survivors back.
     fn cut(&mut self, dir: &Path, random: &mut dyn FnMut() -> u64) -> io::Result<()> {
         self.counts.cuts += 1;
-        let newest = content(dir)?;
+        let newest = read_tree(dir)?;
         let mut tree = Vec::new();
-        let root = id(&std::fs::metadata(dir)?);
-        self.durable_names(root, PathBuf::new(), &newest, random, &mut tree);
+        let root = file_id(&std::fs::metadata(dir)?);
+        self.collect_survivors(root, PathBuf::new(), &newest, random, &mut tree);
         for entry in std::fs::read_dir(dir)? {
             let path = entry?.path();
             if path.is_dir() {
@@ -217,22 +220,22 @@ impl Disk {
                 None => std::fs::create_dir(dir.join(path))?,
             }
         }
-        self.files.clear();
-        self.names.clear();
-        self.note_tree(dir)
+        self.synced_files.clear();
+        self.synced_names.clear();
+        self.mark_tree_durable(dir)
     }
 
     /// Adds to `tree` what survives a power cut below a directory: each file with its content, each directory with
     /// `None`.
-    fn durable_names(
+    fn collect_survivors(
         &mut self,
         dir_id: FileId,
         relative_path: PathBuf,
-        newest: &BTreeMap<FileId, Node>,
+        newest: &BTreeMap<FileId, FileOrDir>,
         random: &mut dyn FnMut() -> u64,
         tree: &mut Vec<(PathBuf, Option<Vec<u8>>)>,
     ) {
-        let durable = self.names.get(&dir_id).cloned().unwrap_or_default();
+        let durable = self.synced_names.get(&dir_id).cloned().unwrap_or_default();
         let current = newest.get(&dir_id).and_then(|node| node.names.clone());
         let current = current.unwrap_or_else(|| durable.clone());
         let names = if current != durable && random().is_multiple_of(2) {
@@ -244,14 +247,14 @@ impl Disk {
         for (name, id) in names {
             let path = relative_path.join(name);
             let node = newest.get(&id);
-            let is_dir =
-                self.names.contains_key(&id) || node.is_some_and(|node| node.names.is_some());
+            let is_dir = self.synced_names.contains_key(&id)
+                || node.is_some_and(|node| node.names.is_some());
             if is_dir {
                 tree.push((path.clone(), None));
-                self.durable_names(id, path, newest, random, tree);
+                self.collect_survivors(id, path, newest, random, tree);
                 continue;
             }
-            let durable = self.files.get(&id).cloned().unwrap_or_default();
+            let durable = self.synced_files.get(&id).cloned().unwrap_or_default();
             let current = node.map(|node| &node.bytes);
             let bytes = match current {
                 Some(current) if *current != durable => {
@@ -268,22 +271,22 @@ impl Disk {
 
 /// A file or directory as it is.
 #[derive(Debug)]
-struct Node {
+struct FileOrDir {
     /// The names in a directory; `None` for a file.
     names: Option<BTreeMap<OsString, FileId>>,
     bytes: Vec<u8>,
 }
 
 /// Reads all files and directories below `dir`.
-fn content(dir: &Path) -> io::Result<BTreeMap<FileId, Node>> {
+fn read_tree(dir: &Path) -> io::Result<BTreeMap<FileId, FileOrDir>> {
     fn visit(
         root: &Path,
         relative_path: PathBuf,
-        nodes: &mut BTreeMap<FileId, Node>,
+        nodes: &mut BTreeMap<FileId, FileOrDir>,
     ) -> io::Result<()> {
         let path = root.join(&relative_path);
         let metadata = std::fs::metadata(&path)?;
-        let id = id(&metadata);
+        let id = file_id(&metadata);
         let (names, bytes) = if metadata.is_dir() {
             (Some(names_in(&path)?), Vec::new())
         } else {
@@ -294,7 +297,7 @@ fn content(dir: &Path) -> io::Result<BTreeMap<FileId, Node>> {
             .flatten()
             .map(|(name, _)| name.clone())
             .collect();
-        nodes.insert(id, Node { names, bytes });
+        nodes.insert(id, FileOrDir { names, bytes });
         for name in children {
             visit(root, relative_path.join(name), nodes)?;
         }
@@ -338,11 +341,11 @@ mod tests {
         add_disk(dir).expect("empty");
         let mut kept = File::create(dir.join("kept")).expect("made");
         kept.write_all(b"durable").expect("written");
-        synced(&kept).expect("noted");
-        synced(&File::open(dir).expect("there")).expect("noted");
+        record_sync(&kept).expect("noted");
+        record_sync(&File::open(dir).expect("there")).expect("noted");
         kept.write_all(b" and not").expect("written");
         let unnamed = File::create(dir.join("unnamed")).expect("made");
-        synced(&unnamed).expect("noted");
+        record_sync(&unnamed).expect("noted");
         // Always the worst.
         cut_power(dir, &mut || 3).expect("cut");
         assert_eq!(std::fs::read(dir.join("kept")).expect("there"), b"durable");
@@ -364,8 +367,8 @@ mod tests {
             },
         );
         let file = File::create(dir.join("file")).expect("made");
-        synced(&file).expect("it says so");
-        synced(&File::open(dir).expect("there")).expect("it says so");
+        record_sync(&file).expect("it says so");
+        record_sync(&File::open(dir).expect("there")).expect("it says so");
         cut_power(dir, &mut || 3).expect("cut");
         assert!(!dir.join("file").exists());
     }

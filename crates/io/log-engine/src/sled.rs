@@ -44,7 +44,9 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use sled::{Db, IVec};
 
-use self::entries::{EntryCursor, entry_key, index_of, link, sled_error, value_of};
+use self::entries::{
+    EntryCursor, entry_key, first_index_in_value, index_in_key, link_record, sled_error,
+};
 use self::open::{catch_damage_panic, open_db};
 use self::reader::{SharedDb, SledReader};
 use self::rebuild::Rebuild;
@@ -71,10 +73,10 @@ const DELETES_MAX: usize = 64;
 /// and losing it only slows a restart.
 const COMMIT_WRITE_INTERVAL: Duration = Duration::from_millis(100);
 
-const META: u8 = 0;
-const VOTE_KEY: [u8; 2] = [META, b'v'];
-const COMMITTED_KEY: [u8; 2] = [META, b'c'];
-const PURGED_KEY: [u8; 2] = [META, b'p'];
+const META_KEY_PREFIX: u8 = 0;
+const VOTE_KEY: [u8; 2] = [META_KEY_PREFIX, b'v'];
+const COMMITTED_KEY: [u8; 2] = [META_KEY_PREFIX, b'c'];
+const PURGED_KEY: [u8; 2] = [META_KEY_PREFIX, b'p'];
 
 /// The log engine that uses a sled database.
 pub(crate) struct SledEngine {
@@ -91,25 +93,25 @@ pub(crate) struct SledEngine {
     /// The total size of the entries in `packed_value`.
     packed_bytes: usize,
     /// The index of the first entry in `packed_value`.
-    packed_from: u64,
+    packed_first_index: u64,
     /// The running checksum after the last entry.
     chain: ChecksumChain,
     /// The commit position still to be written, and the time of the last such write.
-    committed: Option<Position>,
+    unwritten_commit: Option<Position>,
     committed_written_at: Option<Instant>,
     /// Whether something was put into the step since the last sync.
-    unsynced: bool,
-    /// The keys in `purged_from..purge_to` are purged; `tidy` deletes those that still exist.
-    purge_to: u64,
-    purged_from: u64,
+    has_unsynced_writes: bool,
+    /// The keys in `garbage_start..garbage_end` are purged; `tidy` deletes those that still exist.
+    garbage_end: u64,
+    garbage_start: u64,
     /// Index of the first entry after the purge marker.
-    first: u64,
-    /// Sizes of the entries from there on, and their sum.
-    sizes: VecDeque<u32>,
+    first_live_index: u64,
+    /// Sizes of the entries after the purge marker, and their sum.
+    entry_sizes: VecDeque<u32>,
     live_bytes: u64,
     /// The directory of the log, and which of the databases in it this is.
     dir: PathBuf,
-    number: u64,
+    db_number: u64,
     /// The database handle for readers; always `db`.
     read_db: SharedDb,
     rebuild: Rebuild,
@@ -118,20 +120,20 @@ pub(crate) struct SledEngine {
 impl SledEngine {
     /// Opens or makes the log in `dir` and checks every record in it.
     pub(crate) fn open(dir: &Path, options: &Options) -> Result<(Self, RecoveredLog), EngineError> {
-        let number = active_db::current(dir)?;
+        let db_number = active_db::active_number(dir)?;
         let (mut engine, recovered) =
-            Self::open_plain(&active_db::path(dir, number), &options.progress)?;
-        active_db::remove_inactive(dir, number).map_err(EngineError::io("tidy up", dir))?;
+            Self::open_database(&active_db::path(dir, db_number), &options.progress)?;
+        active_db::remove_inactive(dir, db_number).map_err(EngineError::io("tidy up", dir))?;
         engine.dir = dir.to_path_buf();
-        engine.number = number;
+        engine.db_number = db_number;
         engine.rebuild = Rebuild::new(options.rebuild);
         Ok((engine, recovered))
     }
 
     /// Opens or creates the single database in `dir`.
-    fn open_plain(dir: &Path, progress: &Progress) -> Result<(Self, RecoveredLog), EngineError> {
+    fn open_database(dir: &Path, progress: &Progress) -> Result<(Self, RecoveredLog), EngineError> {
         std::fs::create_dir_all(dir).map_err(EngineError::io("make", dir))?;
-        active_db::configure(dir, |temporary_path| {
+        active_db::ensure_conf_file(dir, |temporary_path| {
             open_db(temporary_path, progress).map(drop)
         })?;
         let db = open_db(dir, progress)?;
@@ -152,18 +154,18 @@ impl SledEngine {
             step_bytes: 0,
             packed_value: Vec::with_capacity(PIECE_BYTES_MAX),
             packed_bytes: 0,
-            packed_from: 0,
+            packed_first_index: 0,
             chain: ChecksumChain::START,
-            committed: None,
+            unwritten_commit: None,
             committed_written_at: None,
-            unsynced: false,
-            purge_to: 0,
-            purged_from: 0,
-            first: 0,
-            sizes: VecDeque::new(),
+            has_unsynced_writes: false,
+            garbage_end: 0,
+            garbage_start: 0,
+            first_live_index: 0,
+            entry_sizes: VecDeque::new(),
             live_bytes: 0,
             dir: dir.to_path_buf(),
-            number: 0,
+            db_number: 0,
             rebuild: Rebuild::new(RebuildThresholds::NEVER),
         };
         let recovered = catch_damage_panic(dir, || engine.recover(dir, progress))??;
@@ -171,7 +173,7 @@ impl SledEngine {
     }
 
     fn next_index(&self) -> u64 {
-        self.first + self.sizes.len() as u64
+        self.first_live_index + self.entry_sizes.len() as u64
     }
 
     /// Accounts for a removed entry of this size.
@@ -186,7 +188,7 @@ impl SledEngine {
         }
         self.step.push((key.into(), Some(value.into())));
         self.step_bytes += value.len();
-        self.unsynced = true;
+        self.has_unsynced_writes = true;
         Ok(())
     }
 
@@ -196,7 +198,7 @@ impl SledEngine {
             return Ok(());
         }
         let mut packed_value = std::mem::take(&mut self.packed_value);
-        self.put(&entry_key(self.packed_from, 0), &packed_value)?;
+        self.put(&entry_key(self.packed_first_index, 0), &packed_value)?;
         packed_value.clear();
         self.packed_value = packed_value;
         self.packed_bytes = 0;
@@ -204,7 +206,7 @@ impl SledEngine {
     }
 
     fn sync_step(&mut self) -> io::Result<()> {
-        if !self.unsynced {
+        if !self.has_unsynced_writes {
             return Ok(());
         }
         let started_at = Instant::now();
@@ -212,7 +214,7 @@ impl SledEngine {
         pool::park_idle_threads(&self.db);
         let step = std::mem::take(&mut self.step);
         self.step_bytes = 0;
-        let written = self.apply(step).and_then(|()| {
+        let written = self.apply_step(step).and_then(|()| {
             failpoint!("sled.sync.applied");
             self.db.flush()
         });
@@ -225,14 +227,14 @@ impl SledEngine {
         failpoint!("sled.sync.flushed");
         mark_sync_failure(self.file.sync_data())?;
         failpoint!("sled.sync.done");
-        self.unsynced = false;
+        self.has_unsynced_writes = false;
         self.watch.note_progress();
-        metrics::synced(started_at.elapsed());
+        metrics::record_sync(started_at.elapsed());
         Ok(())
     }
 
     /// Gives a step to the database, in order.
-    fn apply(&self, step: Vec<(IVec, Option<IVec>)>) -> sled::Result<()> {
+    fn apply_step(&self, step: Vec<(IVec, Option<IVec>)>) -> sled::Result<()> {
         for (key, value) in step {
             match value {
                 Some(value) => self.db.insert(key, value)?,
@@ -244,46 +246,85 @@ impl SledEngine {
     }
 
     /// Adds entries to the step. Also rewrites the entries that remain of a truncated value.
-    fn write(&mut self, records: &[Record]) -> io::Result<()> {
+    fn put_entries(&mut self, records: &[Record]) -> io::Result<()> {
         for record in records {
             let bytes = record.encoded_bytes();
             if self.packed_bytes + bytes > PIECE_BYTES_MAX {
                 self.put_packed_value()?;
             }
             if bytes <= PIECE_BYTES_MAX {
-                if self.packed_value.is_empty() {
-                    self.packed_from = record.at.index;
-                    link(record.at, self.chain).encode_to(&mut self.packed_value);
-                }
-                let at = self.packed_value.len();
-                record.encode_to(&mut self.packed_value);
-                self.packed_bytes += bytes;
-                self.chain = self.chain.over(&self.packed_value[at..at + HEADER_BYTES]);
-                continue;
-            }
-            // A large entry is split into pieces. Only the first begins with the link, the running checksum so far.
-            let mut value = link(record.at, self.chain).encode();
-            let encoded = record.encode();
-            self.chain = self.chain.over(&encoded[..HEADER_BYTES]);
-            for (piece, part) in encoded.chunks(PIECE_BYTES_MAX).enumerate() {
-                let piece = u16::try_from(piece)
-                    .map_err(|_| io::Error::new(io::ErrorKind::InvalidInput, "entry too large"))?;
-                value.extend_from_slice(part);
-                self.put(&entry_key(record.at.index, piece), &value)?;
-                value.clear();
+                self.pack_small_entry(record);
+            } else {
+                self.put_large_entry(record)?;
             }
         }
         Ok(())
     }
 
+    fn pack_small_entry(&mut self, record: &Record) {
+        if self.packed_value.is_empty() {
+            self.packed_first_index = record.at.index;
+            link_record(record.at, self.chain).encode_to(&mut self.packed_value);
+        }
+        let at = self.packed_value.len();
+        record.encode_to(&mut self.packed_value);
+        self.packed_bytes += record.encoded_bytes();
+        self.chain = self
+            .chain
+            .extended_with(&self.packed_value[at..at + HEADER_BYTES]);
+    }
+
+    /// Splits an entry into pieces. Only the first piece begins with the link record.
+    fn put_large_entry(&mut self, record: &Record) -> io::Result<()> {
+        let mut value = link_record(record.at, self.chain).encode();
+        let encoded = record.encode();
+        self.chain = self.chain.extended_with(&encoded[..HEADER_BYTES]);
+        for (piece, part) in encoded.chunks(PIECE_BYTES_MAX).enumerate() {
+            let piece = u16::try_from(piece)
+                .map_err(|_| io::Error::new(io::ErrorKind::InvalidInput, "entry too large"))?;
+            value.extend_from_slice(part);
+            self.put(&entry_key(record.at.index, piece), &value)?;
+            value.clear();
+        }
+        Ok(())
+    }
+
+    /// Removes the entries from `index` on that are packed into one value with earlier entries, and resets the running
+    /// checksum. All later values must already be removed.
+    fn truncate_last_value(&mut self, index: u64) -> io::Result<()> {
+        let from = first_index_in_value(&self.db, index)?;
+        let mut last_value = EntryCursor::starting_at(&self.db, from)?;
+        let mut remaining = Vec::new();
+        while let Some(entry) = last_value.next()?
+            && entry.index < index
+            && let Some(record) = entry.record
+        {
+            remaining.push(record);
+        }
+        self.chain = last_value
+            .chain_before_value()
+            .unwrap_or(ChecksumChain::START);
+        let is_packed =
+            remaining.iter().map(Record::encoded_bytes).sum::<usize>() <= PIECE_BYTES_MAX;
+        if is_packed {
+            self.put_entries(&remaining)?;
+            return self.sync();
+        }
+        // The last remaining entry is a large one in pieces. It stays as it is, and only the checksum is recomputed.
+        for record in remaining {
+            self.chain = self.chain.extended_with(&record.encode()[..HEADER_BYTES]);
+        }
+        Ok(())
+    }
+
     /// Removes keys in small batches, with a sync after each.
-    fn remove(&mut self, keys: &[Vec<u8>]) -> io::Result<()> {
+    fn remove_keys(&mut self, keys: &[Vec<u8>]) -> io::Result<()> {
         for batch in keys.chunks(DELETES_MAX) {
             self.sync()?;
             for key in batch {
                 self.step.push((key.as_slice().into(), None));
             }
-            self.unsynced = true;
+            self.has_unsynced_writes = true;
             self.sync()?;
             failpoint!("sled.removed");
         }
@@ -293,11 +334,11 @@ impl SledEngine {
 
 impl LogEngine for SledEngine {
     fn append(&mut self, records: &[Record]) -> io::Result<()> {
-        for size in records.iter().map(size_of) {
-            self.sizes.push_back(size);
+        for size in records.iter().map(entry_size) {
+            self.entry_sizes.push_back(size);
             self.live_bytes += u64::from(size);
         }
-        self.write(records)
+        self.put_entries(records)
     }
 
     fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
@@ -306,16 +347,17 @@ impl LogEngine for SledEngine {
     }
 
     fn save_committed(&mut self, at: Position) -> io::Result<()> {
-        self.committed = Some(at);
+        self.unwritten_commit = Some(at);
         Ok(())
     }
 
     fn sync(&mut self) -> io::Result<()> {
         self.put_packed_value()?;
-        let can_wait =
-            |written_at: Instant| self.unsynced && written_at.elapsed() < COMMIT_WRITE_INTERVAL;
+        let can_wait = |written_at: Instant| {
+            self.has_unsynced_writes && written_at.elapsed() < COMMIT_WRITE_INTERVAL
+        };
         let is_commit_write_due = !self.committed_written_at.is_some_and(can_wait);
-        if is_commit_write_due && let Some(at) = self.committed.take() {
+        if is_commit_write_due && let Some(at) = self.unwritten_commit.take() {
             self.committed_written_at = Some(Instant::now());
             let record = Record::marker(RecordKind::Committed, at);
             self.put(&COMMITTED_KEY, &record.encode())?;
@@ -325,38 +367,17 @@ impl LogEngine for SledEngine {
 
     fn truncate_from(&mut self, index: u64) -> io::Result<()> {
         self.sync()?;
-        self.truncate_copy(index);
-        while self.next_index() > index && !self.sizes.is_empty() {
-            let size = self.sizes.pop_back();
+        self.cancel_rebuild_if_copied(index);
+        while self.next_index() > index && !self.entry_sizes.is_empty() {
+            let size = self.entry_sizes.pop_back();
             self.subtract_live_bytes(size);
         }
         let mut keys = Vec::new();
         for key in self.db.range(entry_key(index, 0)..).keys().rev() {
             keys.push(key.map_err(sled_error)?.to_vec());
         }
-        self.remove(&keys)?;
-        // Entry `index` may be packed with earlier entries. Then that value is rewritten with only those. `value_of`
-        // gives the index at which the last remaining value begins.
-        let from = value_of(&self.db, index)?;
-        let mut last_value = EntryCursor::from(&self.db, from)?;
-        let mut remaining = Vec::new();
-        while let Some((at, Some(record))) = last_value.next()?
-            && at < index
-        {
-            remaining.push(record);
-        }
-        self.chain = last_value.link().unwrap_or(ChecksumChain::START);
-        let is_packed =
-            remaining.iter().map(Record::encoded_bytes).sum::<usize>() <= PIECE_BYTES_MAX;
-        if is_packed {
-            self.write(&remaining)?;
-            return self.sync();
-        }
-        // The last remaining entry is a large one in pieces. It stays as it is, and only the checksum is recomputed.
-        for record in remaining {
-            self.chain = self.chain.over(&record.encode()[..HEADER_BYTES]);
-        }
-        Ok(())
+        self.remove_keys(&keys)?;
+        self.truncate_last_value(index)
     }
 
     fn purge_upto(&mut self, at: Position) -> io::Result<()> {
@@ -367,39 +388,42 @@ impl LogEngine for SledEngine {
         )?;
         self.sync()?;
         failpoint!("sled.purge.marked");
-        self.purge_to = self.purge_to.max(value_of(&self.db, at.index + 1)?);
-        while self.first <= at.index && !self.sizes.is_empty() {
-            let size = self.sizes.pop_front();
+        self.garbage_end = self
+            .garbage_end
+            .max(first_index_in_value(&self.db, at.index + 1)?);
+        while self.first_live_index <= at.index && !self.entry_sizes.is_empty() {
+            let size = self.entry_sizes.pop_front();
             self.subtract_live_bytes(size);
-            self.first += 1;
+            self.first_live_index += 1;
         }
-        self.first = self.first.max(at.index + 1);
-        self.skip_copy(self.first);
+        self.first_live_index = self.first_live_index.max(at.index + 1);
+        self.skip_rebuild_to(self.first_live_index);
         Ok(())
     }
 
     fn tidy(&mut self) -> io::Result<bool> {
         // A database that is rebuilt needs no tidying.
-        if self.rebuild()? {
+        let is_rebuilding = self.advance_rebuild()?;
+        if is_rebuilding {
             return Ok(true);
         }
-        if self.purged_from >= self.purge_to {
+        if self.garbage_start >= self.garbage_end {
             return Ok(false);
         }
-        let range = entry_key(self.purged_from, 0)..entry_key(self.purge_to, 0);
+        let range = entry_key(self.garbage_start, 0)..entry_key(self.garbage_end, 0);
         let mut keys = Vec::with_capacity(DELETES_MAX);
         for key in self.db.range(range).keys().take(DELETES_MAX) {
             keys.push(key.map_err(sled_error)?.to_vec());
         }
-        match keys.last().and_then(|key| index_of(key)) {
+        match keys.last().and_then(|key| index_in_key(key)) {
             // The last key may be a middle piece of its entry: revisit that entry.
-            Some(index) => self.purged_from = index,
+            Some(index) => self.garbage_start = index,
             None => {
-                self.purged_from = self.purge_to;
+                self.garbage_start = self.garbage_end;
                 return Ok(false);
             }
         }
-        self.remove(&keys)?;
+        self.remove_keys(&keys)?;
         Ok(true)
     }
 
@@ -423,7 +447,7 @@ impl LogEngine for SledEngine {
     }
 }
 
-fn size_of(record: &Record) -> u32 {
+fn entry_size(record: &Record) -> u32 {
     u32::try_from(record.encoded_bytes()).unwrap_or(u32::MAX)
 }
 

@@ -6,11 +6,11 @@
 //! engine has synced. An engine that opens with less is reported as damaged.
 //!
 //! The vote is recorded at each change. The durable entry is recorded with it, on a clean close, and otherwise with a
-//! sync at most every [`MARK_INTERVAL`]. Every sync also writes an unsynced mark. So any loss after a process crash is
-//! detected, but after a power cut the loss of entries newer than the last synced record may not be.
+//! sync at most every [`META_SAVE_INTERVAL`]. Every sync also writes that entry's position as an unsynced *tail hint*.
+//! So any loss after a process crash is detected, but after a power cut the loss of entries newer than the last synced
+//! record may not be.
 //!
-//! A *mark* is only the position of the last durable entry. The *purge marker* is that of the last entry which was
-//! removed from the front of the log.
+//! The *purge marker* is the position of the last entry that was removed from the front of the log.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -21,7 +21,7 @@ use crate::disk_watch::DiskWatch;
 use crate::durable::sync_dir;
 use crate::engine::{LogBytes, LogEngine, LogRead, RecoveredLog};
 use crate::error::EngineError;
-use crate::meta::{DurableEntry, MARK_INTERVAL, Meta, MetaFile};
+use crate::meta::{DurableEntry, META_SAVE_INTERVAL, Meta, MetaFile};
 use crate::record::{Position, Record};
 use crate::vote::Vote;
 
@@ -34,12 +34,10 @@ pub(crate) struct VerifiedEngine<E: LogEngine> {
     file: MetaFile,
     meta: Meta,
     /// The contents of the file as last saved.
-    saved: Meta,
+    saved_meta: Meta,
     saved_at: Instant,
-    /// Whether entries were appended since the last mark.
-    appended: bool,
-    /// Whether something failed.
-    broken: bool,
+    is_tail_hint_outdated: bool,
+    has_failed: bool,
 }
 
 impl<E: LogEngine> VerifiedEngine<E> {
@@ -64,9 +62,9 @@ impl<E: LogEngine> VerifiedEngine<E> {
                 chain: NO_CHECKSUM,
             }),
         };
-        let (file, saved) = match MetaFile::open(dir)? {
+        let (file, saved_meta) = match MetaFile::open(dir)? {
             Some((file, recorded)) => {
-                compare(dir.parent().unwrap_or(dir), &engine, &recorded, recovered)?;
+                check_nothing_lost(dir.parent().unwrap_or(dir), &engine, &recorded, recovered)?;
                 (file, recorded)
             }
             None => {
@@ -81,10 +79,10 @@ impl<E: LogEngine> VerifiedEngine<E> {
             engine,
             file,
             meta,
-            saved,
+            saved_meta,
             saved_at: Instant::now(),
-            appended: false,
-            broken: false,
+            is_tail_hint_outdated: false,
+            has_failed: false,
         };
         let path = || -> PathBuf { dir.to_path_buf() };
         // Recovered data may be only in the page cache, so sync it before recording it as durable.
@@ -100,24 +98,27 @@ impl<E: LogEngine> VerifiedEngine<E> {
 
     /// Writes down what the engine has synced.
     fn save_meta(&mut self) -> io::Result<()> {
-        if self.meta != self.saved || self.file.is_marked() {
+        if self.meta != self.saved_meta || self.file.has_tail_hint() {
             self.file.save(&self.meta)?;
-            self.saved = self.meta;
+            self.saved_meta = self.meta;
         }
         self.saved_at = Instant::now();
         Ok(())
     }
 
     /// Runs `write`. If it fails, the engine counts as broken, and is not synced when it is dropped.
-    fn guarded<T>(&mut self, write: impl FnOnce(&mut Self) -> io::Result<T>) -> io::Result<T> {
+    fn track_failure<T>(
+        &mut self,
+        write: impl FnOnce(&mut Self) -> io::Result<T>,
+    ) -> io::Result<T> {
         let result = write(self);
-        self.broken |= result.is_err();
+        self.has_failed |= result.is_err();
         result
     }
 }
 
 /// Checks that the engine recovered at least the vote, the purge marker and the entry that were recorded.
-fn compare(
+fn check_nothing_lost(
     path: &Path,
     engine: &impl LogEngine,
     recorded: &Meta,
@@ -164,10 +165,10 @@ fn compare(
 
 impl<E: LogEngine> LogEngine for VerifiedEngine<E> {
     fn append(&mut self, records: &[Record]) -> io::Result<()> {
-        self.guarded(|this| {
+        self.track_failure(|this| {
             this.engine.append(records)?;
             if let Some(last) = records.last() {
-                this.appended = true;
+                this.is_tail_hint_outdated = true;
                 this.meta.durable = Some(DurableEntry {
                     at: last.at,
                     chain: NO_CHECKSUM,
@@ -178,7 +179,7 @@ impl<E: LogEngine> LogEngine for VerifiedEngine<E> {
     }
 
     fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
-        self.guarded(|this| {
+        self.track_failure(|this| {
             this.engine.save_vote(vote)?;
             this.meta.vote = Some(*vote);
             Ok(())
@@ -186,19 +187,21 @@ impl<E: LogEngine> LogEngine for VerifiedEngine<E> {
     }
 
     fn save_committed(&mut self, at: Position) -> io::Result<()> {
-        self.guarded(|this| this.engine.save_committed(at))
+        self.track_failure(|this| this.engine.save_committed(at))
     }
 
     fn sync(&mut self) -> io::Result<()> {
-        self.guarded(|this| {
+        self.track_failure(|this| {
             this.engine.sync()?;
-            if this.meta.vote != this.saved.vote || this.saved_at.elapsed() >= MARK_INTERVAL {
+            if this.meta.vote != this.saved_meta.vote
+                || this.saved_at.elapsed() >= META_SAVE_INTERVAL
+            {
                 return this.save_meta();
             }
             match this.meta.durable {
-                Some(durable) if this.appended => {
-                    this.appended = false;
-                    this.file.mark(&durable)
+                Some(durable) if this.is_tail_hint_outdated => {
+                    this.is_tail_hint_outdated = false;
+                    this.file.write_tail_hint(&durable)
                 }
                 _ => Ok(()),
             }
@@ -206,7 +209,7 @@ impl<E: LogEngine> LogEngine for VerifiedEngine<E> {
     }
 
     fn truncate_from(&mut self, index: u64) -> io::Result<()> {
-        self.guarded(|this| {
+        self.track_failure(|this| {
             this.engine.sync()?;
             if this
                 .meta
@@ -230,7 +233,7 @@ impl<E: LogEngine> LogEngine for VerifiedEngine<E> {
     }
 
     fn purge_upto(&mut self, at: Position) -> io::Result<()> {
-        self.guarded(|this| {
+        self.track_failure(|this| {
             this.engine.purge_upto(at)?;
             this.meta.purged = Some(at);
             this.meta.durable = this
@@ -243,7 +246,7 @@ impl<E: LogEngine> LogEngine for VerifiedEngine<E> {
     }
 
     fn tidy(&mut self) -> io::Result<bool> {
-        self.guarded(|this| this.engine.tidy())
+        self.track_failure(|this| this.engine.tidy())
     }
 
     fn reader(&self) -> Arc<dyn LogRead> {
@@ -265,10 +268,10 @@ impl<E: LogEngine> LogEngine for VerifiedEngine<E> {
 
 impl<E: LogEngine> Drop for VerifiedEngine<E> {
     fn drop(&mut self) {
-        if self.broken {
+        if self.has_failed {
             return;
         }
-        let closed = self.guarded(|this| {
+        let closed = self.track_failure(|this| {
             this.engine.sync()?;
             this.save_meta()
         });

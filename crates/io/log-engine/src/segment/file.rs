@@ -16,6 +16,7 @@
 
 use std::fs::File;
 use std::io;
+use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -42,15 +43,14 @@ const SUFFIX: &str = ".segment";
 pub(super) struct SegmentFile {
     pub(super) path: PathBuf,
     pub(super) file: Arc<File>,
-    /// Index of its first entry.
-    pub(super) first: u64,
+    pub(super) first_index: u64,
     /// The running checksum before its first entry.
     pub(super) chain_before: ChecksumChain,
     /// Offset of each entry's frame.
     pub(super) offsets: Vec<u64>,
     /// Offset of the next frame.
     pub(super) end: u64,
-    /// Bytes it should have at most.
+    /// The size of the file. Only an oversized first entry may go beyond it.
     pub(super) capacity: u64,
 }
 
@@ -63,7 +63,7 @@ pub(super) struct LoadedSegment {
     /// The running checksum after its last entry.
     pub(super) chain: ChecksumChain,
     /// The invalid data after the last entry, unless it is all zeros.
-    pub(super) fault: Option<InvalidFrame>,
+    pub(super) invalid_frame: Option<InvalidFrame>,
 }
 
 /// Bytes that do not decode as the next entry.
@@ -72,47 +72,45 @@ pub(super) struct InvalidFrame {
     pub(super) detail: String,
     /// The index of a later entry that was written when this one was already durable. It proves that these bytes were
     /// damaged afterwards, and are no write torn by a crash.
-    pub(super) proof: Option<u64>,
+    pub(super) later_group_entry: Option<u64>,
 }
 
 impl SegmentFile {
     /// The index after its last entry.
-    pub(super) fn next(&self) -> u64 {
-        self.first + self.offsets.len() as u64
+    pub(super) fn next_index(&self) -> u64 {
+        self.first_index + self.offsets.len() as u64
     }
 
     /// Returns the start and end offsets of the frame of entry `index`.
-    pub(super) fn span(&self, index: u64) -> Option<(u64, u64)> {
-        let nth = usize::try_from(index.checked_sub(self.first)?).ok()?;
+    pub(super) fn frame_range(&self, index: u64) -> Option<Range<u64>> {
+        let nth = usize::try_from(index.checked_sub(self.first_index)?).ok()?;
         let start = *self.offsets.get(nth)?;
-        Some((
-            start,
-            self.offsets.get(nth + 1).copied().unwrap_or(self.end),
-        ))
+        let end = self.offsets.get(nth + 1).copied().unwrap_or(self.end);
+        Some(start..end)
     }
 
     /// Creates a segment of `bytes` bytes; durable on return. With `has_spare`, the zero-filled temporary file already
     /// exists.
     pub(super) fn create(
         dir: &Path,
-        first: u64,
+        first_index: u64,
         chain: ChecksumChain,
         bytes: u64,
         has_spare: bool,
     ) -> io::Result<Self> {
         let temporary_path = dir.join(TEMPORARY_NAME);
         if !has_spare {
-            spare::make(&temporary_path, bytes)?;
+            spare::create_blocking(&temporary_path, bytes)?;
         }
         let file = File::options()
             .read(true)
             .write(true)
             .open(&temporary_path)?;
-        file.write_all_at(&header(first, chain), 0)?;
+        file.write_all_at(&encode_header(first_index, chain), 0)?;
         failpoint!("segment.create.written");
         mark_sync_failure(durable::sync_all(&file))?;
         failpoint!("segment.create.synced");
-        let path = dir.join(file_name(first));
+        let path = dir.join(file_name(first_index));
         std::fs::rename(&temporary_path, &path)?;
         failpoint!("segment.create.renamed");
         sync_dir(dir)?;
@@ -120,7 +118,7 @@ impl SegmentFile {
         Ok(Self {
             path,
             file: Arc::new(file),
-            first,
+            first_index,
             chain_before: chain,
             offsets: Vec::new(),
             end: HEADER_BYTES as u64,
@@ -132,7 +130,7 @@ impl SegmentFile {
     /// this segment, its position and checksum must match.
     pub(super) fn load(
         path: &Path,
-        first: u64,
+        first_index: u64,
         capacity: u64,
         mut last: Option<Position>,
         durable: Option<&DurableEntry>,
@@ -143,12 +141,12 @@ impl SegmentFile {
             .open(path)
             .map_err(EngineError::io("open", path))?;
         let bytes = std::fs::read(path).map_err(EngineError::io("read", path))?;
-        let chain_before = read_header(&bytes, first)
-            .map_err(|error| EngineError::damaged_at(path, 0, first, error.to_string()))?;
+        let chain_before = read_header(&bytes, first_index)
+            .map_err(|error| EngineError::damaged_at(path, 0, first_index, error.to_string()))?;
         let mut segment = Self {
             path: path.to_path_buf(),
             file: Arc::new(file),
-            first,
+            first_index,
             chain_before,
             offsets: Vec::new(),
             end: HEADER_BYTES as u64,
@@ -157,15 +155,17 @@ impl SegmentFile {
         let mut chain = chain_before;
         let mut last_in_segment = None;
         let mut rest = &bytes[HEADER_BYTES..];
-        let fault = loop {
-            let index = segment.next();
+        let invalid_frame = loop {
+            if is_zero(rest) {
+                break None;
+            }
+            let index = segment.next_index();
             let frame = match frame::decode(rest, chain) {
-                _ if is_zero(rest) => break None,
                 Ok(frame) => frame,
                 Err(error) => {
                     break Some(InvalidFrame {
                         detail: error.to_string(),
-                        proof: frame::proof_of_durability(rest, index),
+                        later_group_entry: frame::proof_of_durability(rest, index),
                     });
                 }
             };
@@ -200,12 +200,12 @@ impl SegmentFile {
             segment,
             last: last_in_segment,
             chain,
-            fault,
+            invalid_frame,
         })
     }
 
     /// Replaces everything from offset `end` on with zeros; durable on return.
-    pub(super) fn clear_from(file: &File, end: u64, capacity: u64) -> io::Result<()> {
+    pub(super) fn zero_from(file: &File, end: u64, capacity: u64) -> io::Result<()> {
         file.set_len(end)?;
         failpoint!("segment.truncate.cut");
         file.set_len(capacity)?;
@@ -218,28 +218,28 @@ pub(super) fn list(dir: &Path) -> io::Result<Vec<(u64, PathBuf)>> {
     let mut segments = Vec::new();
     for entry in std::fs::read_dir(dir)? {
         let path = entry?.path();
-        let first = path
+        let first_index = path
             .file_name()
             .and_then(|name| name.to_str())
             .and_then(|name| name.strip_prefix(PREFIX)?.strip_suffix(SUFFIX))
             .and_then(|digits| digits.parse().ok());
-        if let Some(first) = first {
-            segments.push((first, path));
+        if let Some(first_index) = first_index {
+            segments.push((first_index, path));
         }
     }
     segments.sort();
     Ok(segments)
 }
 
-fn file_name(first: u64) -> String {
-    format!("{PREFIX}{first:020}{SUFFIX}")
+fn file_name(first_index: u64) -> String {
+    format!("{PREFIX}{first_index:020}{SUFFIX}")
 }
 
-fn header(first: u64, chain: ChecksumChain) -> [u8; HEADER_BYTES] {
+fn encode_header(first_index: u64, chain: ChecksumChain) -> [u8; HEADER_BYTES] {
     let mut out = [0; HEADER_BYTES];
     out[..4].copy_from_slice(&MAGIC);
     out[4] = VERSION;
-    out[8..16].copy_from_slice(&first.to_be_bytes());
+    out[8..16].copy_from_slice(&first_index.to_be_bytes());
     out[16..24].copy_from_slice(&chain.0.to_be_bytes());
     let crc = crc32fast::hash(&out[..CRC_AT]);
     out[CRC_AT..CRC_AT + 4].copy_from_slice(&crc.to_be_bytes());
@@ -259,7 +259,7 @@ enum HeaderError {
     FirstIndex(u64),
 }
 
-fn read_header(bytes: &[u8], first: u64) -> Result<ChecksumChain, HeaderError> {
+fn read_header(bytes: &[u8], first_index: u64) -> Result<ChecksumChain, HeaderError> {
     if bytes.len() < HEADER_BYTES || bytes[..4] != MAGIC {
         return Err(HeaderError::Magic);
     }
@@ -269,7 +269,7 @@ fn read_header(bytes: &[u8], first: u64) -> Result<ChecksumChain, HeaderError> {
     if bytes[4] != VERSION {
         return Err(HeaderError::Version(bytes[4]));
     }
-    if u64_at(bytes, 8) != first {
+    if u64_at(bytes, 8) != first_index {
         return Err(HeaderError::FirstIndex(u64_at(bytes, 8)));
     }
     Ok(ChecksumChain(u64_at(bytes, 16)))

@@ -22,15 +22,15 @@ pub(super) const PREFIX_BYTES: usize = 16;
 pub(super) const FRAME_BYTES_MIN: usize = PREFIX_BYTES + HEADER_BYTES;
 
 /// The value of the checksum chain after `record`.
-fn checksum_after(chain: ChecksumChain, group: u64, record: &[u8]) -> ChecksumChain {
+fn checksum_after(chain: ChecksumChain, group_start: u64, record: &[u8]) -> ChecksumChain {
     chain
-        .over(&group.to_be_bytes())
-        .over(&record[..HEADER_BYTES])
+        .extended_with(&group_start.to_be_bytes())
+        .extended_with(&record[..HEADER_BYTES])
 }
 
 /// A decoded frame.
 #[derive(Debug)]
-pub(super) struct Frame {
+pub(super) struct DecodedFrame {
     pub(super) record: Record,
     pub(super) chain: ChecksumChain,
     /// Size of the whole frame.
@@ -52,14 +52,14 @@ pub(super) enum FrameError {
 pub(super) fn encode(
     out: &mut Vec<u8>,
     chain: ChecksumChain,
-    group: u64,
+    group_start: u64,
     record: &Record,
 ) -> ChecksumChain {
     let start = out.len();
     out.extend_from_slice(&[0; 8]);
-    out.extend_from_slice(&group.to_be_bytes());
+    out.extend_from_slice(&group_start.to_be_bytes());
     record.encode_to(out);
-    let chain = checksum_after(chain, group, &out[start + PREFIX_BYTES..]);
+    let chain = checksum_after(chain, group_start, &out[start + PREFIX_BYTES..]);
     out[start..start + 8].copy_from_slice(&chain.0.to_be_bytes());
     chain
 }
@@ -70,7 +70,7 @@ pub(super) fn encoded_bytes(record: &Record) -> usize {
 }
 
 /// Decodes the frame at the start of `bytes`. `before` is the running checksum before it.
-pub(super) fn decode(bytes: &[u8], before: ChecksumChain) -> Result<Frame, FrameError> {
+pub(super) fn decode(bytes: &[u8], before: ChecksumChain) -> Result<DecodedFrame, FrameError> {
     let short = |needed_bytes| RecordError::Short {
         have: bytes.len(),
         need: needed_bytes,
@@ -78,7 +78,7 @@ pub(super) fn decode(bytes: &[u8], before: ChecksumChain) -> Result<Frame, Frame
     let record = bytes
         .get(PREFIX_BYTES..)
         .ok_or_else(|| short(FRAME_BYTES_MIN))?;
-    let needed_bytes = Record::needed_bytes(record)?;
+    let needed_bytes = Record::size_from_header(record)?;
     let record = record
         .get(..needed_bytes)
         .ok_or_else(|| short(PREFIX_BYTES + needed_bytes))?;
@@ -87,7 +87,7 @@ pub(super) fn decode(bytes: &[u8], before: ChecksumChain) -> Result<Frame, Frame
     if chain.0 != u64_at(bytes, 0) {
         return Err(FrameError::Chain);
     }
-    Ok(Frame {
+    Ok(DecodedFrame {
         record: decoded,
         chain,
         bytes: PREFIX_BYTES + needed_bytes,
@@ -111,7 +111,7 @@ pub(super) fn proof_of_durability(bytes: &[u8], index: u64) -> Option<u64> {
         at += next;
         let Some(start) = bytes.get(at..) else { break };
         // The 8 bytes before a record hold the index at which its sync group begins.
-        if let Ok(needed_bytes) = Record::needed_bytes(start)
+        if let Ok(needed_bytes) = Record::size_from_header(start)
             && let Some(record) = start.get(..needed_bytes)
             && let Ok(record) = Record::decode(record)
             && record.kind.is_entry()

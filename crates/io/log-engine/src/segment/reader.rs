@@ -40,7 +40,7 @@ struct FrameSpan {
 fn spans_of_one_read(segment: &SegmentFile, indexes: Range<u64>) -> Vec<FrameSpan> {
     let mut spans: Vec<FrameSpan> = Vec::new();
     for entry_index in indexes {
-        let Some((start, end)) = segment.span(entry_index) else {
+        let Some(Range { start, end }) = segment.frame_range(entry_index) else {
             break;
         };
         if let Some(first) = spans.first()
@@ -69,11 +69,11 @@ impl LogRead for SegmentReader {
             // The lock is not held while the disk is read.
             let (file, path, spans) = {
                 let segments = self.0.read();
-                let nth = segments.partition_point(|segment| segment.next() <= index);
+                let nth = segments.partition_point(|segment| segment.next_index() <= index);
                 let Some(segment) = segments.get(nth) else {
                     return Ok(records);
                 };
-                index = index.max(segment.first);
+                index = index.max(segment.first_index);
                 let spans = spans_of_one_read(segment, index..range.end);
                 (Arc::clone(&segment.file), segment.path.clone(), spans)
             };

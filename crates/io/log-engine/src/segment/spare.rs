@@ -25,7 +25,7 @@ pub(super) struct SpareSegment {
 }
 
 impl SpareSegment {
-    pub(super) fn begin(path: PathBuf, bytes: u64) -> io::Result<Self> {
+    pub(super) fn spawn(path: PathBuf, bytes: u64) -> io::Result<Self> {
         let is_urgent = Arc::new(AtomicBool::new(false));
         let urgency = Arc::clone(&is_urgent);
         let pause = move |file: &File| {
@@ -37,11 +37,11 @@ impl SpareSegment {
         };
         let thread = std::thread::Builder::new()
             .name("raft-log-spare".to_owned())
-            .spawn(move || fill(&path, bytes, pause))?;
+            .spawn(move || fill_with_zeros(&path, bytes, pause))?;
         Ok(Self { thread, is_urgent })
     }
 
-    /// Waits for the file, which is made without further pauses. `false` when there is none.
+    /// Waits for the file, which is made without further pauses. `false` if the thread panicked.
     pub(super) fn finish(self) -> io::Result<bool> {
         self.is_urgent.store(true, Ordering::Relaxed);
         self.thread.thread().unpark();
@@ -53,12 +53,16 @@ impl SpareSegment {
 }
 
 /// Creates the file synchronously.
-pub(super) fn make(path: &Path, bytes: u64) -> io::Result<()> {
-    fill(path, bytes, |_| Ok(()))
+pub(super) fn create_blocking(path: &Path, bytes: u64) -> io::Result<()> {
+    fill_with_zeros(path, bytes, |_| Ok(()))
 }
 
 /// Fills a file with zeros and syncs it. The blocks of an existing file are reused.
-fn fill(path: &Path, bytes: u64, after_piece: impl Fn(&File) -> io::Result<()>) -> io::Result<()> {
+fn fill_with_zeros(
+    path: &Path,
+    bytes: u64,
+    after_piece: impl Fn(&File) -> io::Result<()>,
+) -> io::Result<()> {
     let file = File::options()
         .write(true)
         .create(true)

@@ -87,7 +87,7 @@ fn offset_of(dir: &Path, index: u64) -> (PathBuf, usize) {
     let segments = engine.segments.read();
     let found = segments
         .iter()
-        .find_map(|s| Some((s.path.clone(), s.span(index)?.0 as usize)))
+        .find_map(|s| Some((s.path.clone(), s.frame_range(index)?.start as usize)))
         .expect("there");
     drop(segments);
     crash(engine);
@@ -299,7 +299,7 @@ fn a_purged_segment_becomes_the_next_one_unless_it_is_read() {
             next += 1;
         }
         let first = inode(&segment_files(dir.path())[0]);
-        let begins = engine.segments.read()[1].first;
+        let begins = engine.segments.read()[1].first_index;
         let reader = is_read.then(|| Arc::clone(&engine.segments.read()[0].file));
         engine.purge_upto(at(1, begins - 1)).expect("purged");
         while engine.tidy().expect("tidied") {}
@@ -371,8 +371,8 @@ fn an_entry_that_changed_under_a_running_master_is_not_served() {
     let (mut engine, _) = opened(dir.path());
     append(&mut engine, 1, 0..5);
     let path = segment_files(dir.path()).remove(0);
-    let (start, _) = engine.segments.read()[0].span(3).expect("there");
-    let start = start as usize;
+    let frame = engine.segments.read()[0].frame_range(3).expect("there");
+    let start = frame.start as usize;
     change(&path, |bytes| bytes[start + 50] ^= 8);
     let error = engine.reader().read(0..5, usize::MAX).expect_err("changed");
     let text = error.to_string();

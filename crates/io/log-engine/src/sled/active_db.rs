@@ -13,7 +13,7 @@ use crate::error::EngineError;
 
 const CURRENT: &str = "current";
 const TEMPORARY_NAME: &str = "current.new";
-const PREFIX: &str = "rebuilt-";
+const REBUILT_PREFIX: &str = "rebuilt-";
 /// The names that belong to a database in its directory.
 const DATABASE_FILES: [&str; 4] = [CONF, "db", "blobs", TEMPORARY_COPY];
 const CONF: &str = "conf";
@@ -30,12 +30,12 @@ pub(super) fn path(dir: &Path, number: u64) -> PathBuf {
 }
 
 fn name(number: u64) -> String {
-    format!("{PREFIX}{number}")
+    format!("{REBUILT_PREFIX}{number}")
 }
 
 /// Writes sled's `conf` file atomically and durably, as a copy from a scratch database. sled writes it without a sync,
 /// and cannot open the database if a power cut tears it.
-pub(super) fn configure(
+pub(super) fn ensure_conf_file(
     dir: &Path,
     create_db: impl FnOnce(&Path) -> Result<(), EngineError>,
 ) -> Result<(), EngineError> {
@@ -59,7 +59,7 @@ pub(super) fn configure(
 }
 
 /// Returns the number of the active database.
-pub(super) fn current(dir: &Path) -> Result<u64, EngineError> {
+pub(super) fn active_number(dir: &Path) -> Result<u64, EngineError> {
     let file = dir.join(CURRENT);
     let damaged = |detail: String| EngineError::Damaged {
         path: file.clone(),
@@ -77,7 +77,7 @@ pub(super) fn current(dir: &Path) -> Result<u64, EngineError> {
         return Err(damaged("its checksum does not match".to_owned()));
     }
     let number = db_name
-        .strip_prefix(PREFIX)
+        .strip_prefix(REBUILT_PREFIX)
         .and_then(|number| number.parse().ok())
         .ok_or_else(|| damaged(format!("'{db_name}' is no database")))?;
     if !path(dir, number).join("db").exists() {
@@ -109,13 +109,13 @@ pub(super) fn remove_inactive(dir: &Path, number: u64) -> io::Result<()> {
         let entry = entry?;
         let file_name = entry.file_name();
         let file_name = file_name.to_string_lossy();
-        let is_of_first_db = DATABASE_FILES.contains(&&*file_name)
+        let belongs_to_original_db = DATABASE_FILES.contains(&&*file_name)
             || file_name.starts_with(INDEX_PREFIX)
             || file_name.starts_with(BACKUP_PREFIX);
         let is_scratch = file_name.starts_with(SCRATCH_PREFIX);
         let is_inactive =
-            is_scratch || (file_name.starts_with(PREFIX) && *file_name != *name(number));
-        if is_inactive || (is_of_first_db && number != 0) {
+            is_scratch || (file_name.starts_with(REBUILT_PREFIX) && *file_name != *name(number));
+        if is_inactive || (belongs_to_original_db && number != 0) {
             if entry.file_type()?.is_dir() {
                 std::fs::remove_dir_all(entry.path())?;
             } else {

@@ -16,45 +16,52 @@ use crate::error::damaged;
 use crate::record::{HEADER_BYTES, Position, Record, RecordKind};
 
 /// First byte of the keys of entries.
-const LOG: u8 = 1;
+const ENTRY_KEY_PREFIX: u8 = 1;
 /// Size of the link record at the start of a value.
 pub(super) const LINK_BYTES: usize = HEADER_BYTES + 8;
 
-/// Returns the key of a value: the byte `LOG`, the index (8 bytes) and the number of the piece (2 bytes).
+/// Returns the key of a value: the byte `ENTRY_KEY_PREFIX`, the index (8 bytes) and the number of the piece (2 bytes).
 pub(super) fn entry_key(index: u64, piece: u16) -> [u8; 11] {
-    let mut key = [LOG; 11];
+    let mut key = [ENTRY_KEY_PREFIX; 11];
     key[1..9].copy_from_slice(&index.to_be_bytes());
     key[9..].copy_from_slice(&piece.to_be_bytes());
     key
 }
 
-pub(super) fn index_of(key: &[u8]) -> Option<u64> {
-    if key.len() != 11 || key[0] != LOG {
+pub(super) fn index_in_key(key: &[u8]) -> Option<u64> {
+    if key.len() != 11 || key[0] != ENTRY_KEY_PREFIX {
         return None;
     }
     Some(u64::from_be_bytes(key[1..9].try_into().ok()?))
 }
 
-fn piece_of(key: &[u8]) -> Option<u16> {
+fn piece_in_key(key: &[u8]) -> Option<u16> {
     Some(u16::from_be_bytes(key.get(9..11)?.try_into().ok()?))
 }
 
 /// Returns the index of the first entry in the value that holds entry `index`. If that entry is missing, uses the
 /// preceding value, or else returns `index` itself.
-pub(super) fn value_of(db: &Db, index: u64) -> io::Result<u64> {
+pub(super) fn first_index_in_value(db: &Db, index: u64) -> io::Result<u64> {
     let upto = ..=entry_key(index, u16::MAX);
     let last = db.range::<[u8; 11], _>(upto).keys().next_back();
     let last = last.transpose().map_err(sled_error)?;
-    Ok(last.and_then(|key| index_of(&key)).unwrap_or(index))
+    Ok(last.and_then(|key| index_in_key(&key)).unwrap_or(index))
 }
 
 /// Creates the link record that precedes the entries of a value; `first` is its first entry.
-pub(super) fn link(first: Position, before: ChecksumChain) -> Record {
+pub(super) fn link_record(first: Position, before: ChecksumChain) -> Record {
     Record {
         kind: RecordKind::Chain,
         at: first,
         payload: Bytes::copy_from_slice(&before.0.to_be_bytes()),
     }
+}
+
+/// An entry that an [`EntryCursor`] has read.
+pub(super) struct StoredEntry {
+    pub(super) index: u64,
+    /// `None` if pieces of the entry are missing.
+    pub(super) record: Option<Record>,
 }
 
 /// Reads entries out of their values, or puts them together from their pieces.
@@ -65,46 +72,46 @@ pub(super) struct EntryCursor {
     /// The value that is being read.
     value: IVec,
     /// The offset of the next entry in `value`.
-    at: usize,
+    offset: usize,
     /// The index of that entry.
     index: u64,
     /// The preceding checksum, as stored in the value.
-    link: Option<ChecksumChain>,
+    chain_before_value: Option<ChecksumChain>,
     /// The running checksum after the last entry read, if known.
     chain: Option<ChecksumChain>,
     /// Whether the checksum chain between values is verified.
-    checked: bool,
+    verifies_chain: bool,
 }
 
 impl EntryCursor {
     /// Creates a cursor over the entries from index `first` on.
-    pub(super) fn from(db: &Db, first: u64) -> io::Result<Self> {
-        let from = value_of(db, first)?;
+    pub(super) fn starting_at(db: &Db, first: u64) -> io::Result<Self> {
+        let from = first_index_in_value(db, first)?;
         Ok(Self {
             values: db.range(entry_key(from, 0)..).peekable(),
             first,
             value: IVec::default(),
-            at: 0,
+            offset: 0,
             index: 0,
-            link: None,
+            chain_before_value: None,
             chain: None,
-            checked: false,
+            verifies_chain: false,
         })
     }
 
     /// Creates a cursor that also verifies the checksum chain between entries. Only for the writer: values replaced
     /// concurrently would break the chain.
-    pub(super) fn checked(db: &Db, first: u64) -> io::Result<Self> {
-        let entries = Self::from(db, first)?;
+    pub(super) fn verifying_from(db: &Db, first: u64) -> io::Result<Self> {
+        let entries = Self::starting_at(db, first)?;
         Ok(Self {
-            checked: true,
+            verifies_chain: true,
             ..entries
         })
     }
 
     /// Returns the preceding checksum stored in the value of the last entry read.
-    pub(super) fn link(&self) -> Option<ChecksumChain> {
-        self.link
+    pub(super) fn chain_before_value(&self) -> Option<ChecksumChain> {
+        self.chain_before_value
     }
 
     /// The running checksum after the last entry read.
@@ -112,62 +119,66 @@ impl EntryCursor {
         self.chain
     }
 
-    /// Returns the next index and its record, or `None` at the end of the log. The record is `None` if pieces of the
-    /// entry are missing.
-    pub(super) fn next(&mut self) -> io::Result<Option<(u64, Option<Record>)>> {
+    /// Returns the next entry, or `None` at the end of the log.
+    pub(super) fn next(&mut self) -> io::Result<Option<StoredEntry>> {
         loop {
-            let read = if self.at < self.value.len() {
+            let read = if self.offset < self.value.len() {
                 Some(self.next_in_value()?)
             } else {
                 self.next_value()?
             };
             match read {
                 // Skip earlier entries that are packed into the same value.
-                Some((index, _)) if index < self.first => {}
+                Some(entry) if entry.index < self.first => {}
                 read => return Ok(read),
             }
         }
     }
 
-    fn next_in_value(&mut self) -> io::Result<(u64, Option<Record>)> {
+    fn next_in_value(&mut self) -> io::Result<StoredEntry> {
         let index = self.index;
-        let rest = &self.value[self.at..];
+        let rest = &self.value[self.offset..];
         let needed_bytes =
-            Record::needed_bytes(rest).map_err(|e| damaged(format!("entry {index}"), e))?;
+            Record::size_from_header(rest).map_err(|e| damaged(format!("entry {index}"), e))?;
         let bytes = rest.get(..needed_bytes).unwrap_or(rest);
         let record = decode(index, bytes)?;
-        self.chain = self.chain.map(|chain| chain.over(&bytes[..HEADER_BYTES]));
-        self.at += needed_bytes;
+        self.chain = self
+            .chain
+            .map(|chain| chain.extended_with(&bytes[..HEADER_BYTES]));
+        self.offset += needed_bytes;
         self.index += 1;
-        Ok((index, Some(record)))
+        Ok(StoredEntry {
+            index,
+            record: Some(record),
+        })
     }
 
     /// Moves to the next value, and reads its first entry.
-    fn next_value(&mut self) -> io::Result<Option<(u64, Option<Record>)>> {
+    fn next_value(&mut self) -> io::Result<Option<StoredEntry>> {
         let Some(first) = self.values.next() else {
             return Ok(None);
         };
         let (key, value) = first.map_err(sled_error)?;
-        let (Some(index), Some(0)) = (index_of(&key), piece_of(&key)) else {
+        let (Some(index), Some(0)) = (index_in_key(&key), piece_in_key(&key)) else {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
                 format!("key {key:?} begins no entry"),
             ));
         };
-        let begin = self.read_link(index, &value)?;
-        let needed_bytes = Record::needed_bytes(&value[begin..])
+        let entries_offset = self.read_link(index, &value)?;
+        let needed_bytes = Record::size_from_header(&value[entries_offset..])
             .map_err(|e| damaged(format!("entry {index}"), e))?;
-        if begin + needed_bytes <= value.len() {
+        if entries_offset + needed_bytes <= value.len() {
             self.value = value;
-            self.at = begin;
+            self.offset = entries_offset;
             self.index = index;
             return self.next_in_value().map(Some);
         }
         // The entry is larger than this value, so join the pieces that follow.
-        let mut bytes = value[begin..].to_vec();
+        let mut bytes = value[entries_offset..].to_vec();
         let mut piece = 0u16;
         while let Some(Ok((key, _))) = self.values.peek() {
-            if index_of(key) != Some(index) || piece_of(key) != piece.checked_add(1) {
+            if index_in_key(key) != Some(index) || piece_in_key(key) != piece.checked_add(1) {
                 break;
             }
             let (_, value) = self
@@ -181,34 +192,43 @@ impl EntryCursor {
         }
         if bytes.len() < needed_bytes {
             self.chain = None;
-            return Ok(Some((index, None)));
+            return Ok(Some(StoredEntry {
+                index,
+                record: None,
+            }));
         }
         let record = decode(index, &bytes)?;
-        self.chain = self.chain.map(|chain| chain.over(&bytes[..HEADER_BYTES]));
-        Ok(Some((index, Some(record))))
+        self.chain = self
+            .chain
+            .map(|chain| chain.extended_with(&bytes[..HEADER_BYTES]));
+        Ok(Some(StoredEntry {
+            index,
+            record: Some(record),
+        }))
     }
 
     /// Reads the preceding checksum stored in a value. Returns the offset of its entries.
     fn read_link(&mut self, index: u64, value: &[u8]) -> io::Result<usize> {
         let linked = Record::claimed_kind(value) == Some(RecordKind::Chain);
-        self.link = None;
+        self.chain_before_value = None;
         if linked {
             let bytes = value.get(..LINK_BYTES).unwrap_or(value);
             let link = Record::decode(bytes)
                 .map_err(|e| damaged(format!("what entry {index} continues"), e))?;
             if link.at.index != index {
-                return Err(other_entry(index, link.at));
+                return Err(wrong_entry_error(index, link.at));
             }
             let before = <[u8; 8]>::try_from(&link.payload[..]).ok();
-            self.link = before.map(|before| ChecksumChain(u64::from_be_bytes(before)));
+            self.chain_before_value =
+                before.map(|before| ChecksumChain(u64::from_be_bytes(before)));
         }
-        if self.checked && self.chain.is_some() && self.link != self.chain {
+        if self.verifies_chain && self.chain.is_some() && self.chain_before_value != self.chain {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
                 format!("entry {index} does not continue the entries before it"),
             ));
         }
-        self.chain = self.link;
+        self.chain = self.chain_before_value;
         Ok(if linked { LINK_BYTES } else { 0 })
     }
 }
@@ -217,12 +237,12 @@ impl EntryCursor {
 fn decode(index: u64, bytes: &[u8]) -> io::Result<Record> {
     let record = Record::decode(bytes).map_err(|e| damaged(format!("entry {index}"), e))?;
     if record.at.index != index || !record.kind.is_entry() {
-        return Err(other_entry(index, record.at));
+        return Err(wrong_entry_error(index, record.at));
     }
     Ok(record)
 }
 
-fn other_entry(index: u64, at: Position) -> io::Error {
+fn wrong_entry_error(index: u64, at: Position) -> io::Error {
     io::Error::new(
         io::ErrorKind::InvalidData,
         format!("entry {index} is that of {at:?}"),

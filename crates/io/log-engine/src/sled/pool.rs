@@ -33,14 +33,13 @@ struct SleepingWaker {
 
 impl SleepingWaker {
     fn try_new(flushed: &mpsc::Sender<()>) -> Option<Self> {
+        let increment_below_max = |n_parked: usize| (n_parked < PARKED_MAX).then_some(n_parked + 1);
         N_PARKED
-            .fetch_update(Relaxed, Relaxed, |n_parked| {
-                (n_parked < PARKED_MAX).then_some(n_parked + 1)
-            })
-            .ok()
-            .map(|_| Self {
-                flushed: flushed.clone(),
-            })
+            .fetch_update(Relaxed, Relaxed, increment_below_max)
+            .ok()?;
+        Some(Self {
+            flushed: flushed.clone(),
+        })
     }
 }
 

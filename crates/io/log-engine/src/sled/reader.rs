@@ -6,7 +6,7 @@ use std::sync::{Arc, RwLock};
 
 use sled::Db;
 
-use super::entries::EntryCursor;
+use super::entries::{EntryCursor, StoredEntry};
 use crate::engine::LogRead;
 use crate::record::Record;
 
@@ -22,8 +22,8 @@ impl LogRead for SledReader {
         let mut bytes = 0;
         // If a rebuild replaces the database, the old one stays open until this read ends.
         let db = self.0.read().unwrap_or_else(|e| e.into_inner()).clone();
-        let mut entries = EntryCursor::from(&db, range.start)?;
-        while let Some((index, record)) = entries.next()? {
+        let mut entries = EntryCursor::starting_at(&db, range.start)?;
+        while let Some(StoredEntry { index, record }) = entries.next()? {
             if index >= range.end {
                 break;
             }

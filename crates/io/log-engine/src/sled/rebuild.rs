@@ -11,7 +11,7 @@ use std::io;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use super::entries::{sled_error, value_of};
+use super::entries::{first_index_in_value, sled_error};
 use super::{COMMITTED_KEY, PURGED_KEY, SledEngine, VOTE_KEY, active_db};
 use crate::engine::LogEngine as _;
 use crate::metrics;
@@ -19,7 +19,7 @@ use crate::options::RebuildThresholds;
 use crate::progress::Progress;
 
 /// Maximum time that copying may block the writer, not counting the sync in progress. In tests every sync is a step.
-const PAUSE_MAX: Duration = Duration::from_millis(if cfg!(test) { 0 } else { 5 });
+const STEP_TIME_MAX: Duration = Duration::from_millis(if cfg!(test) { 0 } else { 5 });
 /// Bytes per read.
 const READ_BYTES: usize = 16 * 1024;
 /// Delay before a retry after a failure, such as a full disk.
@@ -30,7 +30,7 @@ pub(super) struct Rebuild {
     pub(super) thresholds: RebuildThresholds,
     target: Option<RebuildTarget>,
     /// The earliest time for a retry after a failure.
-    not_before: Option<Instant>,
+    retry_at: Option<Instant>,
     /// Minimum file size for the next rebuild: at least twice the size after the last one.
     pub(super) bytes_min: u64,
     /// Closes and removes the database that was replaced.
@@ -41,12 +41,10 @@ pub(super) struct Rebuild {
 struct RebuildTarget {
     engine: Box<SledEngine>,
     number: u64,
-    /// Index of the first entry that was copied.
-    from: u64,
-    /// Index of the next entry to copy.
-    next: u64,
+    first_copied_index: u64,
+    next_index_to_copy: u64,
     /// The log's next index at the end of the previous step.
-    end: u64,
+    previous_log_end: u64,
 }
 
 impl Rebuild {
@@ -54,7 +52,7 @@ impl Rebuild {
         Self {
             thresholds,
             target: None,
-            not_before: None,
+            retry_at: None,
             bytes_min: thresholds.bytes_min,
             cleanup_thread: None,
         }
@@ -78,7 +76,7 @@ impl Drop for Rebuild {
 
 impl SledEngine {
     /// Performs one step of a rebuild that is due or in progress. Returns `true` if work remains.
-    pub(super) fn rebuild(&mut self) -> io::Result<bool> {
+    pub(super) fn advance_rebuild(&mut self) -> io::Result<bool> {
         if self.rebuild.target.is_none() {
             if !self.rebuild_is_due()? {
                 return Ok(false);
@@ -92,6 +90,12 @@ impl SledEngine {
             }
             return Ok(true);
         }
+        self.continue_rebuild()
+    }
+
+    /// Copies some entries, and switches to the new database once all are copied. Returns `false` if the rebuild was
+    /// abandoned.
+    fn continue_rebuild(&mut self) -> io::Result<bool> {
         self.sync()?;
         let Some(mut target) = self.rebuild.target.take() else {
             return Ok(false);
@@ -99,13 +103,14 @@ impl SledEngine {
         let started_at = Instant::now();
         // Copy at least as many entries as were appended since the last step, or a busy log would never be caught up
         // with.
-        let step_end_min = target.next + self.next_index().saturating_sub(target.end);
-        while target.next < self.next_index() {
+        let step_end_min =
+            target.next_index_to_copy + self.next_index().saturating_sub(target.previous_log_end);
+        while target.next_index_to_copy < self.next_index() {
             // A read error concerns the active log, so it is fatal.
-            let range = target.next..self.next_index();
+            let range = target.next_index_to_copy..self.next_index();
             let records = self.reader().read(range, READ_BYTES)?;
             let Some(last) = records.last().map(|record| record.at.index) else {
-                let text = format!("entry {} is missing", target.next);
+                let text = format!("entry {} is missing", target.next_index_to_copy);
                 return Err(io::Error::new(io::ErrorKind::InvalidData, text));
             };
             let copied = target.engine.append(&records);
@@ -114,10 +119,11 @@ impl SledEngine {
                 self.abandon_rebuild(&error);
                 return Ok(false);
             }
-            target.next = last + 1;
-            let may_pause = target.next >= step_end_min && started_at.elapsed() >= PAUSE_MAX;
-            if may_pause && target.next < self.next_index() {
-                target.end = self.next_index();
+            target.next_index_to_copy = last + 1;
+            let may_pause =
+                target.next_index_to_copy >= step_end_min && started_at.elapsed() >= STEP_TIME_MAX;
+            if may_pause && target.next_index_to_copy < self.next_index() {
+                target.previous_log_end = self.next_index();
                 self.rebuild.target = Some(target);
                 return Ok(true);
             }
@@ -137,8 +143,7 @@ impl SledEngine {
     /// rebuilds off.
     fn rebuild_is_due(&mut self) -> io::Result<bool> {
         let rebuild = &mut self.rebuild;
-        if rebuild.thresholds.factor == 0
-            || rebuild.not_before.is_some_and(|at| Instant::now() < at)
+        if rebuild.thresholds.factor == 0 || rebuild.retry_at.is_some_and(|at| Instant::now() < at)
         {
             return Ok(false);
         }
@@ -161,24 +166,24 @@ impl SledEngine {
     }
 
     fn begin_rebuild(&self) -> io::Result<RebuildTarget> {
-        let number = self.number + 1;
+        let number = self.db_number + 1;
         // Remove the remains of a failed attempt.
-        active_db::remove_inactive(&self.dir, self.number)?;
+        active_db::remove_inactive(&self.dir, self.db_number)?;
         let path = active_db::path(&self.dir, number);
         let (mut engine, _) =
-            Self::open_plain(&path, &Progress::UNWATCHED).map_err(io::Error::other)?;
+            Self::open_database(&path, &Progress::UNWATCHED).map_err(io::Error::other)?;
         engine.watched_by(std::sync::Arc::clone(&self.watch));
         tracing::info!(
             live_bytes = self.live_bytes,
             "compacting log: it is much larger on disk than its content"
         );
-        let from = self.first;
+        let first_copied_index = self.first_live_index;
         Ok(RebuildTarget {
             engine: Box::new(engine),
             number,
-            from,
-            next: from,
-            end: self.next_index(),
+            first_copied_index,
+            next_index_to_copy: first_copied_index,
+            previous_log_end: self.next_index(),
         })
     }
 
@@ -197,24 +202,24 @@ impl SledEngine {
     /// Switches to the rebuilt database.
     fn switch_to(&mut self, target: RebuildTarget) -> io::Result<()> {
         let mut new_engine = target.engine;
-        self.number = target.number;
+        self.db_number = target.number;
         self.chain = new_engine.chain;
         std::mem::swap(&mut self.file, &mut new_engine.file);
         let old = std::mem::replace(&mut self.db, new_engine.db.clone());
         *self.read_db.write().unwrap_or_else(|e| e.into_inner()) = new_engine.db.clone();
         // The new database may hold entries that were purged after they were copied. `tidy` deletes them.
-        self.purged_from = target.from;
-        self.purge_to = value_of(&self.db, self.first)?;
+        self.garbage_start = target.first_copied_index;
+        self.garbage_end = first_index_in_value(&self.db, self.first_live_index)?;
         let disk_bytes = self.file.metadata()?.len();
         self.rebuild.bytes_min = self
             .rebuild
             .thresholds
             .bytes_min
             .max(disk_bytes.saturating_mul(2));
-        metrics::log_rebuilt();
+        metrics::count_rebuild();
         tracing::info!(disk_bytes, "log compacted");
         let dir = self.dir.clone();
-        let number = self.number;
+        let number = self.db_number;
         let thread = std::thread::Builder::new().name("raft-log-close".to_owned());
         self.rebuild.cleanup_thread = Some(thread.spawn(move || {
             // Closing syncs, and removing a large file takes its time.
@@ -226,19 +231,19 @@ impl SledEngine {
 
     fn abandon_rebuild(&mut self, error: &io::Error) {
         tracing::warn!(%error, "cannot compact log; retrying later");
-        self.rebuild.not_before = Some(Instant::now() + RETRY_AFTER);
-        if let Err(error) = active_db::remove_inactive(&self.dir, self.number) {
+        self.rebuild.retry_at = Some(Instant::now() + RETRY_AFTER);
+        if let Err(error) = active_db::remove_inactive(&self.dir, self.db_number) {
             tracing::warn!(%error, "cannot remove unfinished log compaction");
         }
     }
 
     /// Cancels the rebuild if it has copied entries from `index` on, which are being truncated.
-    pub(super) fn truncate_copy(&mut self, index: u64) {
+    pub(super) fn cancel_rebuild_if_copied(&mut self, index: u64) {
         if self
             .rebuild
             .target
             .as_ref()
-            .is_some_and(|target| target.next > index)
+            .is_some_and(|target| target.next_index_to_copy > index)
         {
             // Starting over is acceptable: truncations are rare, and the copy is small.
             self.rebuild.target = None;
@@ -246,9 +251,9 @@ impl SledEngine {
     }
 
     /// Lets the rebuild skip the purged entries before `first`.
-    pub(super) fn skip_copy(&mut self, first: u64) {
+    pub(super) fn skip_rebuild_to(&mut self, first: u64) {
         if let Some(target) = &mut self.rebuild.target {
-            target.next = target.next.max(first);
+            target.next_index_to_copy = target.next_index_to_copy.max(first);
         }
     }
 }

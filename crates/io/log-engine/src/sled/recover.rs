@@ -4,9 +4,9 @@ use std::collections::VecDeque;
 use std::io;
 use std::path::Path;
 
-use super::entries::{EntryCursor, value_of};
+use super::entries::{EntryCursor, StoredEntry, first_index_in_value};
 use super::open::damaged;
-use super::{COMMITTED_KEY, PURGED_KEY, SledEngine, VOTE_KEY, size_of};
+use super::{COMMITTED_KEY, PURGED_KEY, SledEngine, VOTE_KEY, entry_size};
 use crate::checksum_chain::ChecksumChain;
 use crate::engine::{LogEngine as _, RecoveredLog};
 use crate::error::EngineError;
@@ -22,30 +22,30 @@ impl SledEngine {
         progress: &Progress,
     ) -> Result<RecoveredLog, EngineError> {
         let damage = |detail: String| damaged(dir, detail);
-        let meta = |key: &[u8]| -> Result<Option<Record>, EngineError> {
+        let read_record = |key: &[u8]| -> Result<Option<Record>, EngineError> {
             let value = self.db.get(key).map_err(|e| damage(e.to_string()))?;
             value
                 .map(|value| Record::decode(&value))
                 .transpose()
                 .map_err(|e| damage(format!("record {key:?}: {e}")))
         };
-        let purged = meta(&PURGED_KEY)?.map(|record| record.at);
-        let committed = meta(&COMMITTED_KEY)?.map(|record| record.at);
-        let vote = match meta(&VOTE_KEY)? {
+        let purged = read_record(&PURGED_KEY)?.map(|record| record.at);
+        let committed = read_record(&COMMITTED_KEY)?.map(|record| record.at);
+        let vote = match read_record(&VOTE_KEY)? {
             None => None,
-            Some(record) => Some(vote_from(&record).map_err(|e| damage(e.to_string()))?),
+            Some(record) => Some(decode_vote(&record).map_err(|e| damage(e.to_string()))?),
         };
 
         let first = purged.map_or(0, |at| at.index + 1);
         let mut last = purged;
         let mut unfinished = None;
         let mut next = first;
-        self.first = first;
+        self.first_live_index = first;
         let mut sizes = VecDeque::new();
         let mut entries =
-            EntryCursor::checked(&self.db, first).map_err(|e| damage(e.to_string()))?;
+            EntryCursor::verifying_from(&self.db, first).map_err(|e| damage(e.to_string()))?;
         while let Some(read) = entries.next().map_err(|e| damage(e.to_string()))? {
-            let (index, record) = read;
+            let StoredEntry { index, record } = read;
             if index != next {
                 return Err(damage(format!("entry {index} where {next} is expected")));
             }
@@ -64,19 +64,20 @@ impl SledEngine {
             }
             last = Some(record.at);
             next += 1;
-            sizes.push_back(size_of(&record));
+            sizes.push_back(entry_size(&record));
             progress.advance(1);
         }
         self.chain = entries.chain().unwrap_or(ChecksumChain::START);
         drop(entries);
         self.live_bytes = sizes.iter().map(|size| u64::from(*size)).sum();
-        self.sizes = sizes;
+        self.entry_sizes = sizes;
         if let Some(index) = unfinished {
             self.truncate_from(index)
                 .map_err(EngineError::io("repair", dir))?;
         }
         // `tidy` gradually deletes the keys that an earlier purge left.
-        self.purge_to = value_of(&self.db, first).map_err(EngineError::io("read", dir))?;
+        self.garbage_end =
+            first_index_in_value(&self.db, first).map_err(EngineError::io("read", dir))?;
         Ok(RecoveredLog {
             purged,
             last,
@@ -87,7 +88,7 @@ impl SledEngine {
     }
 }
 
-fn vote_from(record: &Record) -> io::Result<Vote> {
+fn decode_vote(record: &Record) -> io::Result<Vote> {
     let bad = || io::Error::new(io::ErrorKind::InvalidData, "the vote is not a vote");
     if record.kind != RecordKind::Vote || record.payload.len() != 9 {
         return Err(bad());
