@@ -24,7 +24,7 @@ use crate::denied::AccessDenied;
 use crate::flags::{AccessFlags, Authorization};
 use crate::issued::IssuedTokens;
 use crate::metrics::{INSECURE, REQUEST_MEMORY, count_refusal};
-use crate::peer::PeerNames;
+use crate::peer::{PeerCaller, PeerNames};
 use crate::policy_files::{LoadError, Policy, PolicyFiles};
 use crate::rate_limit::{RateLimit, RateLimitKey};
 use crate::realm::{Realm, ServerKind};
@@ -44,7 +44,7 @@ pub(crate) struct Shared {
     authenticated_realms: BTreeSet<Realm>,
     authorization: Authorization,
     policy: watch::Sender<Arc<Policy>>,
-    rate: Option<RateLimit>,
+    rate_limit: Option<RateLimit>,
     /// The protection that is missing for the listen address; see [`AccessStatus::insecure`].
     insecure: Option<String>,
     /// The store of issued tokens, once [`Access::accept_tokens`] has set it.
@@ -60,7 +60,7 @@ impl Default for Shared {
             authenticated_realms: BTreeSet::new(),
             authorization: Authorization::default(),
             policy: watch::Sender::default(),
-            rate: None,
+            rate_limit: None,
             insecure: None,
             issued: OnceLock::new(),
             refusals: RefusalLog::default(),
@@ -88,8 +88,11 @@ impl AccessStatus {
     /// Returns a notice for operators, with the name of its runbook.
     #[must_use]
     pub fn notice(&self) -> Option<(&'static str, String)> {
-        let missing = self.insecure.as_ref()?;
-        Some(("insecure-listener", format!("insecure: {missing}")))
+        let missing_protection = self.insecure.as_ref()?;
+        Some((
+            "insecure-listener",
+            format!("insecure: {missing_protection}"),
+        ))
     }
 }
 
@@ -108,10 +111,9 @@ impl Access {
         let can_authenticate =
             flags.credentials.is_some() || flags.tokens.is_some() || tls != Mode::Off;
         let mut authenticated_realms = BTreeSet::new();
-        // The flags that this process would need to be secure.
-        let mut missing = Vec::new();
+        let mut missing_protection = Vec::new();
         if tls != Mode::Require {
-            missing.push("--tls=require");
+            missing_protection.push("--tls=require");
         }
         for RealmFlag {
             realm,
@@ -126,14 +128,18 @@ impl Access {
             } else if is_set {
                 authenticated_realms.insert(realm);
             } else if realm != Realm::Metrics {
-                missing.push(flag);
+                missing_protection.push(flag);
             }
         }
         let files = PolicyFiles::open(flags)?;
         let is_insecure =
-            !ip.to_canonical().is_loopback() && !missing.is_empty() && !flags.insecure;
-        let insecure =
-            is_insecure.then(|| format!("listening on {ip} without {}", missing.join(", ")));
+            !ip.to_canonical().is_loopback() && !missing_protection.is_empty() && !flags.insecure;
+        let insecure = is_insecure.then(|| {
+            format!(
+                "listening on {ip} without {}",
+                missing_protection.join(", ")
+            )
+        });
         if let Some(reason) = &insecure {
             tracing::warn!(
                 "insecure: {reason}; see docs/security/security.md, or acknowledge this with --insecure"
@@ -145,14 +151,14 @@ impl Access {
             authenticated_realms,
             authorization: flags.authorization,
             policy: watch::Sender::new(Arc::new(files.policy.clone())),
-            rate: NonZeroU32::new(flags.request_rate_max)
+            rate_limit: NonZeroU32::new(flags.request_rate_max)
                 .map(|rate| RateLimit::new(rate, flags.request_burst_max)),
             insecure,
             issued: OnceLock::new(),
             refusals: RefusalLog::default(),
             memory: MemoryBudget::new(flags.request_memory_bytes_max, report_memory),
         });
-        if !files.is_empty() || shared.rate.is_some() {
+        if !files.is_empty() || shared.rate_limit.is_some() {
             tokio::spawn(reload_periodically(Arc::downgrade(&shared), files));
         }
         Ok(Self(shared))
@@ -169,7 +175,7 @@ impl Access {
             let is_changed = policy.peers.listed != listed;
             if is_changed {
                 let ever_listed = &policy.peers.ever_listed | &listed;
-                *policy = Arc::new(policy.successor(
+                *policy = Arc::new(policy.next_revision(
                     policy,
                     PeerNames {
                         listed,
@@ -182,11 +188,13 @@ impl Access {
     }
 
     /// The principal that a token or password proves, if it is valid.
-    async fn owner(&self, credential: &Credential, policy: &Policy) -> Option<Arc<str>> {
+    async fn proven_principal(&self, credential: &Credential, policy: &Policy) -> Option<Arc<str>> {
         match credential {
-            Credential::Issued(digest) => Box::pin(self.0.issued.get()?.await_principal(digest))
-                .await
-                .map(Arc::from),
+            Credential::Issued(digest) => {
+                Box::pin(self.0.issued.get()?.principal_after_replication(digest))
+                    .await
+                    .map(Arc::from)
+            }
             _ => credential.principal(policy).map(Arc::from),
         }
     }
@@ -206,29 +214,24 @@ impl Access {
             head.extensions.get(),
             Some(Transport::Tls(Some(Identity::Master(_))))
         );
-        // A cluster with neither authentication nor ACLs accepts a peer without a certificate.
-        let is_open = self.0.authenticated_realms.is_empty() && caller.policy.acls.is_none();
-        let peer = caller
-            .policy
-            .peers
-            .identify(head, is_open)
-            .inspect_err(|_| count_refusal("unauthorized"));
-        if let Some(peer) = peer.map_err(|refusal| AccessDenied::Peer(refusal.to_string()))? {
+        if let Some(peer) = self.identify_peer_cluster(head, &caller.policy)? {
             caller.peer_cluster = Some(peer.cluster.into());
             caller.principal = peer.principal.map(Arc::from);
         }
-        // The reason why an issued token was not accepted.
-        let mut rejection = None;
+        let mut token_rejection = None;
         if let Some(credential) = Credential::from_headers(&head.headers, &caller.policy)
             && self.decides_principal(&credential, &caller)
         {
-            let owner = self.owner(&credential, &caller.policy).await;
-            if let (None, Credential::Issued(digest), Some(store)) =
-                (&owner, &credential, self.0.issued.get())
+            let owner = self.proven_principal(&credential, &caller.policy).await;
+            if owner.is_none()
+                && let Credential::Issued(digest) = &credential
+                && let Some(store) = self.0.issued.get()
             {
-                rejection = Some(store.rejection(digest));
+                token_rejection = Some(store.rejection(digest));
             }
-            caller.credential = owner.as_ref().map(|_| Arc::new(credential));
+            if owner.is_some() {
+                caller.credential = Some(Arc::new(credential));
+            }
             caller.principal = owner;
         }
         if cross_site::is_forged(head, caller.principal.is_some()) {
@@ -236,19 +239,34 @@ impl Access {
             return Err(AccessDenied::CrossSite);
         }
         let address = head.extensions.get().map(|PeerAddr(peer)| peer.ip());
-        if let Some(rate) = &self.0.rate {
-            let principal = caller.principal().map(str::to_owned);
-            rate.acquire(
-                &principal.map_or(RateLimitKey::Address(address), RateLimitKey::Principal),
-                realm,
-            )
-            .await?;
+        if let Some(rate_limit) = &self.0.rate_limit {
+            let key = match caller.principal() {
+                Some(principal) => RateLimitKey::Principal(principal.to_owned()),
+                None => RateLimitKey::Address(address),
+            };
+            rate_limit.acquire(&key, realm).await?;
         }
         if caller.principal.is_none() && self.authenticates(realm) {
             count_refusal("unauthenticated");
-            return Err(self.refuse_unauthenticated(head, realm, address, rejection));
+            return Err(self.refuse_unauthenticated(head, realm, address, token_rejection));
         }
         Ok(caller)
+    }
+
+    /// The peer cluster that sent the request, if any.
+    fn identify_peer_cluster(
+        &self,
+        head: &Parts,
+        policy: &Policy,
+    ) -> Result<Option<PeerCaller>, AccessDenied> {
+        let needs_certificate = !self.0.authenticated_realms.is_empty() || policy.acls.is_some();
+        policy
+            .peers
+            .identify(head, needs_certificate)
+            .map_err(|refusal| {
+                count_refusal("unauthorized");
+                AccessDenied::Peer(refusal.to_string())
+            })
     }
 
     /// Whether a token or password decides the principal of a caller whose certificate has been examined.
@@ -302,7 +320,7 @@ impl Access {
             credential: None,
             is_forwarded: false,
             peer_cluster: None,
-            policy: Arc::clone(&self.0.policy.borrow()),
+            policy: self.current_policy(),
             access: self.clone(),
         }
     }
@@ -331,14 +349,18 @@ impl Access {
     /// Whether there are ACLs, and their refusals take effect.
     #[must_use]
     pub fn enforces_acls(&self) -> bool {
-        self.enforces() && self.0.policy.borrow().acls.is_some()
+        self.is_in_enforce_mode() && self.0.policy.borrow().acls.is_some()
     }
 
-    pub(crate) fn enforces(&self) -> bool {
+    pub(crate) fn current_policy(&self) -> Arc<Policy> {
+        Arc::clone(&self.0.policy.borrow())
+    }
+
+    pub(crate) fn is_in_enforce_mode(&self) -> bool {
         self.0.authorization == Authorization::Enforce
     }
 
-    pub(crate) async fn changed_since(&self, revision: u64) {
+    pub(crate) async fn wait_for_policy_after(&self, revision: u64) {
         let mut policy = self.0.policy.subscribe();
         let changed = policy.wait_for(|policy| policy.revision != revision).await;
         changed.expect("`self` holds the sender");
@@ -400,12 +422,15 @@ async fn reload_periodically(shared: Weak<Shared>, mut files: PolicyFiles) {
             return;
         };
         let reload = tokio::task::spawn_blocking(move || {
-            if files.reload() {
+            let has_changed = files.reload();
+            if has_changed {
                 shared.policy.send_modify(|policy| {
-                    *policy = Arc::new(policy.successor(&files.policy, policy.peers.clone()))
+                    *policy = Arc::new(policy.next_revision(&files.policy, policy.peers.clone()))
                 });
             }
-            shared.rate.iter().for_each(RateLimit::forget_idle);
+            if let Some(rate_limit) = &shared.rate_limit {
+                rate_limit.forget_idle();
+            }
             files
         });
         files = match reload.await {

@@ -24,7 +24,7 @@ use crate::metrics::count_refusal;
 use crate::{Access, AccessDenied, Caller};
 
 /// Largest body that is read from an unauthorized caller, so that it gets the refusal that Mesos has for its call.
-const WITHOUT_RIGHTS_BYTES_MAX: usize = 64 << 10;
+const UNAUTHORIZED_BODY_BYTES_MAX: usize = 64 << 10;
 /// Maximum time that a request waits for memory: before its body is read, and before the body is decoded.
 const MEMORY_WAIT: Duration = Duration::from_millis(250);
 
@@ -97,22 +97,23 @@ impl Access {
             .sender
             .map_or_else(|| address().unwrap_or_default().into(), Arc::from);
         let mut reservation = self.0.memory.reservation(sender);
-        let body = match read(&rule, &head, body, &mut reservation).await {
+        let body = match read_within_budget(&rule, &head, body, &mut reservation).await {
             Ok(body) => Body::from(body),
             Err(refusal) => return refusal.into_response(),
         };
         let reservation = Arc::new(reservation);
         head.extensions.insert(Arc::downgrade(&reservation));
         let response = next.run(Request::from_parts(head, body)).await;
-        match reservation.is_large() {
-            true => response.map(|body| hold_reservation(body, reservation)),
-            false => response,
+        if reservation.is_large() {
+            response.map(|body| keep_reserved_until_first_frame(body, reservation))
+        } else {
+            response
         }
     }
 }
 
 /// Reads the whole body, and grows `reservation` to its footprint.
-async fn read(
+async fn read_within_budget(
     rule: &BodyRule<'_>,
     head: &Parts,
     mut body: Body,
@@ -155,7 +156,7 @@ async fn reserve_capacity(
         return Err(BodyRefusal::TooLong(rule.bytes_max, rule.limited_by));
     }
     if let Some((caller, actions)) = rule.rights
-        && length > WITHOUT_RIGHTS_BYTES_MAX
+        && length > UNAUTHORIZED_BODY_BYTES_MAX
     {
         caller.authorize_any(actions)?;
     }
@@ -182,7 +183,7 @@ impl AsRef<[u8]> for ReservedBody {
 }
 
 /// Keeps the memory until the first piece of the response is sent: an error may quote all of the request.
-fn hold_reservation(body: Body, reservation: Arc<Reservation>) -> Body {
+fn keep_reserved_until_first_frame(body: Body, reservation: Arc<Reservation>) -> Body {
     let mut reservation = Some(reservation);
     Body::new(body.map_frame(move |frame| {
         frame.map_data(|data| match reservation.take() {

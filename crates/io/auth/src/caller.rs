@@ -83,9 +83,10 @@ impl Caller {
         object: Option<&str>,
     ) -> Result<(), AccessDenied> {
         self.authorize(action, object)?;
-        self.is_allowed(action, object)
-            .then_some(())
-            .ok_or_else(|| self.denial(action, object))
+        if !self.is_allowed(action, object) {
+            return Err(self.denial(action, object));
+        }
+        Ok(())
     }
 
     /// Decides about a request. A refusal is counted, logged and listed.
@@ -96,7 +97,7 @@ impl Caller {
         if self.is_allowed(action, object) {
             return Ok(());
         }
-        self.refuse(action, object)
+        self.refuse_if_enforced(action, object)
     }
 
     /// Authorizes a request that concerns every object, or an object that cannot be identified. A refusal is counted,
@@ -108,7 +109,7 @@ impl Caller {
         if self.may_all(action) {
             return Ok(());
         }
-        self.refuse(action, None)
+        self.refuse_if_enforced(action, None)
     }
 
     /// Refuses a caller to whom the ACLs allow none of these actions, on whatever object.
@@ -120,17 +121,17 @@ impl Caller {
         let (Some(acls), [first, ..]) = (&self.policy.acls, actions) else {
             return Ok(());
         };
-        match actions
+        if actions
             .iter()
             .any(|action| acls.allows_any(self.principal(), *action))
         {
-            true => Ok(()),
-            false => self.refuse(*first, None),
+            return Ok(());
         }
+        self.refuse_if_enforced(*first, None)
     }
 
-    fn refuse(&self, action: Action, object: Option<&str>) -> Result<(), AccessDenied> {
-        let enforced = self.access.enforces();
+    fn refuse_if_enforced(&self, action: Action, object: Option<&str>) -> Result<(), AccessDenied> {
+        let enforced = self.access.is_in_enforce_mode();
         count_refusal(if enforced { "unauthorized" } else { "reported" });
         self.record_refusal(action, object);
         if !enforced {
@@ -147,12 +148,12 @@ impl Caller {
         }
     }
 
-    /// Decides about an item of a view. Leaving it out is no refusal; only `--authorization=report` lists it, so that
-    /// operators learn what will be missing.
+    /// Whether the caller may see an item of a listing. A hidden item is not recorded as a refusal, except under
+    /// `--authorization=report`, so that operators learn which items enforcement would hide.
     #[must_use]
     pub fn may(&self, action: Action, object: Option<&str>) -> bool {
         if !self.is_allowed(action, object) {
-            if self.access.enforces() {
+            if self.access.is_in_enforce_mode() {
                 return false;
             }
             self.record_refusal(action, object);
@@ -188,24 +189,23 @@ impl Caller {
     /// Completes when credentials or ACLs have changed since the request came. A stream should end then, so that its
     /// client is checked again.
     pub async fn policy_changed(mut self) {
-        self.next_policy().await;
+        self.revalidate_after_change().await;
     }
 
     /// Waits for other policy files, or for the end of an issued token. Returns whether the credential is still valid.
-    async fn next_policy(&mut self) -> bool {
-        let changed = self.access.changed_since(self.revision());
+    async fn revalidate_after_change(&mut self) -> bool {
+        let changed = self.access.wait_for_policy_after(self.revision());
         if let (Some(Credential::Issued(digest)), Some(store)) =
             (self.credential.as_deref(), self.access.0.issued.get())
         {
             tokio::select! {
             () = changed => {}
-            () = Box::pin(store.ended(digest)) => return false,
+            () = Box::pin(store.wait_until_invalid(digest)) => return false,
             }
         } else {
             changed.await;
         }
-        // A new, anonymous caller has the policy that is now in force.
-        self.policy = self.access.caller(None).policy;
+        self.policy = self.access.current_policy();
         let is_listed = self
             .peer_cluster()
             .is_none_or(|name| self.policy.peers.listed.contains(name));
@@ -228,7 +228,8 @@ impl Caller {
         is_allowed: impl Fn(Self) -> F,
     ) {
         let withdrawn = loop {
-            if !self.next_policy().await {
+            let is_credential_valid = self.revalidate_after_change().await;
+            if !is_credential_valid {
                 break "credential";
             }
             if !is_allowed(self.clone()).await {
@@ -267,7 +268,7 @@ impl Caller {
 
     fn record_refusal(&self, action: Action, object: Option<&str>) {
         let refusals = &self.access.0.refusals;
-        let enforced = self.access.enforces();
+        let enforced = self.access.is_in_enforce_mode();
         refusals.record(
             self.principal(),
             action.list(),

@@ -20,8 +20,8 @@ pub(crate) enum Credential {
 pub(crate) fn has_basic_scheme(headers: &HeaderMap) -> bool {
     let scheme = headers
         .get(AUTHORIZATION)
-        .and_then(|it| it.as_bytes().split(|it| *it == b' ').next());
-    scheme.is_some_and(|it| it.eq_ignore_ascii_case(b"basic"))
+        .and_then(|header| header.as_bytes().split(|byte| *byte == b' ').next());
+    scheme.is_some_and(|scheme| scheme.eq_ignore_ascii_case(b"basic"))
 }
 
 impl Credential {
@@ -47,9 +47,10 @@ impl Credential {
         let token = presented.trim_ascii();
         let digest = SecretDigest::new(token);
         let has_prefix = token.starts_with(crate::ISSUED_TOKEN_PREFIX.as_bytes());
-        match has_prefix && policy.tokens.principal(&digest).is_none() {
-            true => Self::Issued(digest),
-            false => Self::Token(digest),
+        if has_prefix && policy.tokens.principal(&digest).is_none() {
+            Self::Issued(digest)
+        } else {
+            Self::Token(digest)
         }
     }
 

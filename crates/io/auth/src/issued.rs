@@ -17,12 +17,15 @@ pub trait IssuedTokens: std::fmt::Debug + Send + Sync + 'static {
     /// The principal that a token proves now.
     fn principal(&self, presented: &SecretDigest) -> Option<String>;
 
-    /// The reason why a token proves none, as the end of a sentence about it.
+    /// The reason why a token is not accepted. The text completes a sentence that begins with "the token".
     fn rejection(&self, presented: &SecretDigest) -> String;
 }
 
 impl dyn IssuedTokens {
-    pub(crate) async fn await_principal(&self, presented: &SecretDigest) -> Option<String> {
+    pub(crate) async fn principal_after_replication(
+        &self,
+        presented: &SecretDigest,
+    ) -> Option<String> {
         let deadline = tokio::time::Instant::now() + REPLICATION_WAIT;
         loop {
             match self.principal(presented) {
@@ -35,7 +38,7 @@ impl dyn IssuedTokens {
     }
 
     /// Completes when a token has expired or was revoked.
-    pub(crate) async fn ended(&self, presented: &SecretDigest) {
+    pub(crate) async fn wait_until_invalid(&self, presented: &SecretDigest) {
         while self.principal(presented).is_some() {
             tokio::time::sleep(EXPIRY_POLL).await;
         }

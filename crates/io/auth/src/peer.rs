@@ -52,12 +52,12 @@ pub(crate) enum PeerRefusal {
 }
 
 impl PeerNames {
-    /// Identifies the peer cluster that sent a request; `None` for other requests. If this cluster `is_open`, with
-    /// neither authentication nor ACLs, a peer needs no certificate.
+    /// Identifies the peer cluster that sent a request; `None` for other requests. Without `needs_certificate`,
+    /// a peer is accepted without a principal.
     pub(crate) fn identify(
         &self,
         head: &Parts,
-        is_open: bool,
+        needs_certificate: bool,
     ) -> Result<Option<PeerCaller>, PeerRefusal> {
         let identity = head.extensions.get().and_then(Transport::identity);
         let certified_cluster = match identity {
@@ -79,18 +79,21 @@ impl PeerNames {
         if !self.listed.contains(cluster) {
             return Err(PeerRefusal::Unlisted(cluster.to_owned()));
         }
-        let principal = match identity {
-            _ if is_open => None,
+        if !needs_certificate {
+            return Ok(Some(PeerCaller {
+                cluster: cluster.to_owned(),
+                principal: None,
+            }));
+        }
+        let principal = if matches!(identity, Some(Identity::Master(_))) {
             // One of our masters has forwarded the request, so the principal already begins with `CLUSTER:`.
-            Some(Identity::Master(_)) => {
-                forwarded_principal(head).filter(|it| it.starts_with(&principal(cluster, None)))
-            }
-            // The peer itself has sent it, which counts only with its certificate.
-            _ => {
-                certified_cluster.map(|_| principal(cluster, forwarded_principal(head).as_deref()))
-            }
+            forwarded_principal(head).filter(|name| name.starts_with(&principal(cluster, None)))
+        } else if certified_cluster.is_some() {
+            Some(principal(cluster, forwarded_principal(head).as_deref()))
+        } else {
+            None
         };
-        if principal.is_none() && !is_open {
+        if principal.is_none() {
             return Err(PeerRefusal::NoCertificate(cluster.to_owned()));
         }
         Ok(Some(PeerCaller {

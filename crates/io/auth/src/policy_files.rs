@@ -51,7 +51,7 @@ impl PolicyFileKind {
 
 impl Policy {
     /// The next revision of this policy, with `peers` and with the credentials, tokens and ACLs of `loaded`.
-    pub(crate) fn successor(&self, loaded: &Self, peers: crate::peer::PeerNames) -> Self {
+    pub(crate) fn next_revision(&self, loaded: &Self, peers: crate::peer::PeerNames) -> Self {
         let mut next = Self {
             peers,
             revision: self.revision + 1,
@@ -105,7 +105,7 @@ fn json_digest(text: &str) -> serde_json::Result<u64> {
 }
 
 /// The text of a file, or why there is none.
-type Content = Result<String, ReadError>;
+type FileContent = Result<String, ReadError>;
 
 /// The reason that a policy file cannot be read. Comparable, so that a poll can detect a change.
 #[derive(Debug, PartialEq, thiserror::Error)]
@@ -123,7 +123,7 @@ struct PolicyFile {
     kind: PolicyFileKind,
     path: PathBuf,
     /// As read by the last poll.
-    content: Content,
+    content: FileContent,
     phase: ReloadPhase,
 }
 
@@ -152,7 +152,7 @@ impl PolicyFile {
     }
 }
 
-fn read(path: &Path, bytes_max: u64) -> Content {
+fn read(path: &Path, bytes_max: u64) -> FileContent {
     let unreadable = |error: std::io::Error| ReadError::Io(error.to_string());
     let file = path.metadata().map_err(unreadable)?;
     if !file.is_file() {

@@ -7,8 +7,8 @@ use serde::Serialize;
 
 /// Maximum number of distinct refusals listed for one principal, and in total. Further ones are counted together, so
 /// that no client can flood the list or the log.
-const KINDS_PER_PRINCIPAL_MAX: usize = 100;
-const KINDS_MAX: usize = 2000;
+const RECORDS_PER_PRINCIPAL_MAX: usize = 100;
+const RECORDS_MAX: usize = 2000;
 /// Longest principal or object that is kept.
 const NAME_BYTES_MAX: usize = 256;
 /// Placeholder for the principals and objects that no longer fit in the list.
@@ -38,14 +38,14 @@ fn bounded_key(records: &BTreeMap<RefusalKey, RefusalRecord>, key: RefusalKey) -
         return key;
     }
     let (principal, action, object) = key;
-    if records.len() >= KINDS_MAX {
+    if records.len() >= RECORDS_MAX {
         return (Some(OTHERS.to_owned()), action, OTHERS.to_owned());
     }
     let lowest_key: RefusalKey = (principal.clone(), "", String::new());
     let principal_records = records
         .range(lowest_key..)
         .take_while(|(_, record)| record.principal == principal);
-    if principal_records.count() >= KINDS_PER_PRINCIPAL_MAX {
+    if principal_records.count() >= RECORDS_PER_PRINCIPAL_MAX {
         return (principal, action, OTHERS.to_owned());
     }
     (principal, action, object)
@@ -117,7 +117,7 @@ mod tests {
             refusals.record(Some(&n.to_string()), "run_tasks", "root", true);
         }
         let list = refusals.list();
-        assert_eq!(list.len(), KINDS_MAX + 1);
+        assert_eq!(list.len(), RECORDS_MAX + 1);
         assert_eq!(
             list.iter().map(|refusal| refusal.count).sum::<u64>(),
             10_001

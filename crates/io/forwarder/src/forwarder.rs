@@ -58,7 +58,9 @@ impl Forwarder {
             return Err(ForwarderError::WildcardAddress(ip));
         }
         if let Some(ranges) = &flags.vip_range
-            && let Some(address) = ranges.local_address().map_err(ForwarderError::Interfaces)?
+            && let Some(address) = ranges
+                .find_local_address()
+                .map_err(ForwarderError::Interfaces)?
         {
             return Err(ForwarderError::RangeInUse(address));
         }

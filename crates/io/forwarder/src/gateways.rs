@@ -65,7 +65,7 @@ impl Gateways {
     }
 
     /// Forgets the gateways of removed networks, and returns whether there were any.
-    pub(crate) fn expire(&mut self) -> bool {
+    pub(crate) fn remove_expired(&mut self) -> bool {
         let count = self.last_seen.len();
         self.last_seen.retain(|gateway, last_seen| {
             let probe = UdpSocket::bind((gateway.address(), 0));

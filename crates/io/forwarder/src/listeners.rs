@@ -14,7 +14,7 @@ use tokio::task::JoinHandle;
 
 use crate::link::Gateway;
 use crate::metrics;
-use crate::proxy::{self, Limits, Port};
+use crate::proxy::{self, Limits, StablePort};
 use crate::socket_store::{self, InheritedSockets};
 use crate::supervisor::PortTarget;
 
@@ -37,27 +37,27 @@ impl Listener {
 pub(crate) struct Listeners {
     limits: Arc<Limits>,
     /// The value of `--ip`, with `--expose-stable-ports`.
-    exposed: Option<IpAddr>,
+    exposed_ip: Option<IpAddr>,
     inherited: InheritedSockets,
-    ports: BTreeMap<u16, Arc<Port>>,
+    ports: BTreeMap<u16, Arc<StablePort>>,
     bound: BTreeMap<SocketAddr, Listener>,
     /// The addresses that the last update could not bind.
-    failures: BTreeMap<SocketAddr, io::Error>,
+    bind_errors: BTreeMap<SocketAddr, io::Error>,
 }
 
 impl Listeners {
     pub(crate) fn new(
         limits: Arc<Limits>,
-        exposed: Option<IpAddr>,
+        exposed_ip: Option<IpAddr>,
         inherited: InheritedSockets,
     ) -> Self {
         Self {
             limits,
-            exposed,
+            exposed_ip,
             inherited,
             ports: BTreeMap::new(),
             bound: BTreeMap::new(),
-            failures: BTreeMap::new(),
+            bind_errors: BTreeMap::new(),
         }
     }
 
@@ -71,7 +71,7 @@ impl Listeners {
         // The addresses to listen on, each with its gateway if it is one.
         let mut hosts = BTreeMap::from([(IpAddr::from(Ipv4Addr::LOCALHOST), None)]);
         hosts.extend(gateways.iter().map(|&it| (it.address().into(), Some(it))));
-        hosts.extend(self.exposed.map(|ip| (ip, None)));
+        hosts.extend(self.exposed_ip.map(|ip| (ip, None)));
 
         let obsolete = Vec::from_iter(self.bound.extract_if(.., |address, listener| {
             !targets.contains_key(&address.port())
@@ -81,14 +81,15 @@ impl Listeners {
             listener.close().await;
             socket_store::remove(address).await;
         }
-        self.failures.clear();
+        self.bind_errors.clear();
         for (host, gateway) in hosts {
             for &number in targets.keys() {
                 let address = SocketAddr::new(host, number);
-                if !self.bound.contains_key(&address)
-                    && let Err(error) = self.open(address, gateway).await
-                {
-                    self.failures.insert(address, error);
+                if self.bound.contains_key(&address) {
+                    continue;
+                }
+                if let Err(error) = self.open(address, gateway).await {
+                    self.bind_errors.insert(address, error);
                 }
             }
         }
@@ -96,7 +97,7 @@ impl Listeners {
         for address in std::mem::take(&mut self.inherited.0).into_keys() {
             socket_store::remove(address).await;
         }
-        self.limits.set_listeners(self.bound.len());
+        self.limits.set_listener_count(self.bound.len());
         ::metrics::gauge!(metrics::LISTENERS).set(self.bound.len() as f64);
         ::metrics::gauge!(metrics::UNBOUND_PORTS).set(self.unbound_ports().len() as f64);
     }
@@ -110,7 +111,7 @@ impl Listeners {
             port.set_backends(&[]);
         }
         for (&number, target) in targets {
-            let new_port = || Arc::new(Port::new(Arc::clone(&self.limits)));
+            let new_port = || Arc::new(StablePort::new(Arc::clone(&self.limits)));
             self.ports
                 .entry(number)
                 .or_insert_with(new_port)
@@ -127,7 +128,7 @@ impl Listeners {
             None => bind(address, gateway.is_some())?,
         };
         // Accepted sockets begin as copies of the listener (`sk_clone_lock` in Linux' net/core/sock.c).
-        proxy::configure(&socket)?;
+        proxy::set_socket_options(&socket)?;
         socket.set_nonblocking(true)?;
         socket.listen(BACKLOG)?;
         let socket = Arc::new(TcpListener::from_std(socket.into())?);
@@ -145,17 +146,17 @@ impl Listeners {
         }
     }
 
-    pub(crate) fn has_failures(&self) -> bool {
-        !self.failures.is_empty()
+    pub(crate) fn has_bind_errors(&self) -> bool {
+        !self.bind_errors.is_empty()
     }
 
     pub(crate) fn unbound_ports(&self) -> BTreeSet<u16> {
-        self.failures.keys().map(SocketAddr::port).collect()
+        self.bind_errors.keys().map(SocketAddr::port).collect()
     }
 
     /// The reason that this process does not listen on `address`.
-    pub(crate) fn obstacle(&self, address: SocketAddr) -> Option<String> {
-        match self.failures.get(&address) {
+    pub(crate) fn unbound_reason(&self, address: SocketAddr) -> Option<String> {
+        match self.bind_errors.get(&address) {
             Some(error) => Some(format!("cannot bind stable port {address}: {error}")),
             None if self.bound.contains_key(&address) => None,
             None => Some(format!("stable port {} is not in its list", address.port())),
@@ -164,11 +165,11 @@ impl Listeners {
 
     pub(crate) fn problems(&self) -> impl Iterator<Item = String> {
         let unbound = self
-            .failures
+            .bind_errors
             .keys()
-            .filter_map(|&address| self.obstacle(address));
+            .filter_map(|&address| self.unbound_reason(address));
         let overloaded = self.ports.iter().filter_map(|(number, port)| {
-            let limit = port.recent_limit()?;
+            let limit = port.recently_reached_limit()?;
             Some(format!("stable port {number} resets connections: {limit}"))
         });
         unbound.chain(overloaded)

@@ -97,9 +97,9 @@ impl Supervisor {
     }
 
     async fn retry(&mut self) {
-        let has_expired = self.gateways.expire();
+        let has_expired = self.gateways.remove_expired();
         self.gateways.save().await;
-        if has_expired || !self.link.is_listening() || self.listeners.has_failures() {
+        if has_expired || !self.link.is_listening() || self.listeners.has_bind_errors() {
             self.reconcile().await;
         } else {
             self.publish_problems();
@@ -111,7 +111,7 @@ impl Supervisor {
         let Some(cluster) = &self.desired.cluster else {
             return;
         };
-        self.link.listen(cluster).await;
+        self.link.claim_socket(cluster).await;
         if self.link.is_standby() {
             self.listeners.update(&BTreeMap::new(), &[]).await;
             self.vips.stop().await;
@@ -143,7 +143,7 @@ impl Supervisor {
     }
 
     async fn respond(&mut self, request: &Request) -> Response {
-        let refusal = self.refusal(request).await;
+        let refusal = self.prepare_for_task(request).await.err();
         let unbound = self.listeners.unbound_ports().into_iter();
         Response {
             instance: self.instance,
@@ -156,20 +156,19 @@ impl Supervisor {
         }
     }
 
-    /// Adds the gateway that an agent's request names. Returns why the task that the agent asks about cannot start
-    /// yet; `None` if it can.
-    async fn refusal(&mut self, request: &Request) -> Option<String> {
+    /// Adds the gateway that an agent's request names. The error is the reason why the agent's task cannot start yet.
+    async fn prepare_for_task(&mut self, request: &Request) -> Result<(), String> {
         if let Some(gateway) = request.gateway {
-            let is_new = match self.gateways.insert(gateway) {
-                Ok(is_new) => is_new,
-                Err(error) => return Some(error.to_string()),
-            };
+            let is_new = self
+                .gateways
+                .insert(gateway)
+                .map_err(|error| error.to_string())?;
             if is_new {
                 self.gateways.save().await;
                 self.reconcile().await;
             }
-            if self.vips.is_pending(gateway) {
-                return Some(format!(
+            if self.vips.has_pending_rules(gateway) {
+                return Err(format!(
                     "the rules of VIPs for {gateway} are not installed yet"
                 ));
             }
@@ -178,12 +177,16 @@ impl Supervisor {
         if let Some(reason) = &self.desired.staleness
             && !request.ports.is_empty()
         {
-            return Some(format!("its list is stale: {reason}"));
+            return Err(format!("its list is stale: {reason}"));
         }
         let host = request
             .gateway
             .map_or(Ipv4Addr::LOCALHOST, |it| it.address());
-        let mut ports = request.ports.iter();
-        ports.find_map(|&port| self.listeners.obstacle((host, port).into()))
+        for &port in &request.ports {
+            if let Some(reason) = self.listeners.unbound_reason((host, port).into()) {
+                return Err(reason);
+            }
+        }
+        Ok(())
     }
 }

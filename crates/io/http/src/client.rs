@@ -38,7 +38,7 @@ const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
 pub struct Http {
     client: Client<Connector, Full<Bytes>>,
     /// Connections are pooled by address, so those that were verified to be to agents are kept apart.
-    agents: Client<Connector, Full<Bytes>>,
+    agent_client: Client<Connector, Full<Bytes>>,
     tls: Tls,
     credentials: Option<Credentials>,
     cluster: Option<String>,
@@ -82,7 +82,7 @@ impl Http {
         };
         Self {
             client: client(Expected::Master),
-            agents: client(Expected::Agent),
+            agent_client: client(Expected::Agent),
             tls: tls.clone(),
             credentials: None,
             cluster: None,
@@ -93,7 +93,7 @@ impl Http {
     #[must_use]
     pub fn for_agents(&self) -> Self {
         Self {
-            client: self.agents.clone(),
+            client: self.agent_client.clone(),
             ..self.clone()
         }
     }
@@ -126,7 +126,8 @@ impl Http {
         }
     }
 
-    /// The peer cluster that its requests are for. The addresses in its responses are then out of reach.
+    /// The peer cluster that this client's requests are for. Addresses in that cluster's responses cannot be reached
+    /// directly.
     #[must_use]
     pub fn cluster(&self) -> Option<&str> {
         self.cluster.as_deref()
@@ -204,7 +205,7 @@ impl Http {
         body: Bytes,
         timeout: Duration,
     ) -> Result<Response<Incoming>, RequestError> {
-        let request = request(Method::POST, address, path, headers, body)?;
+        let request = build_request(Method::POST, address, path, headers, body)?;
         with_timeout(timeout, address, self.send_request(address, request)).await
     }
 
@@ -215,7 +216,7 @@ impl Http {
         path: &str,
         timeout: Duration,
     ) -> Result<Response<Incoming>, RequestError> {
-        let request = request(Method::GET, address, path, &[], Bytes::new())?;
+        let request = build_request(Method::GET, address, path, &[], Bytes::new())?;
         with_timeout(timeout, address, self.send_request(address, request)).await
     }
 
@@ -232,7 +233,7 @@ impl Http {
         body: Bytes,
         timeout: Duration,
     ) -> Result<Answer, RequestError> {
-        let request = request(method, address, path, headers, body)?;
+        let request = build_request(method, address, path, headers, body)?;
         with_timeout(timeout, address, async {
             let response = self.send_request(address, request).await?;
             read_whole(address, response).await
@@ -308,7 +309,7 @@ async fn with_timeout<T>(
         })
 }
 
-fn request(
+fn build_request(
     method: Method,
     address: &str,
     path: &str,

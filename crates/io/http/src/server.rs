@@ -34,7 +34,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, interval_at, timeout};
 use tower::{Service, ServiceExt as _};
 
-use self::progress::{Progress, TimeoutKind};
+use self::progress::{ConnectionProgress, TimeoutKind};
 use self::response_budget::ResponseBudget;
 use self::stream::TrackedStream;
 use crate::metrics::OVER_LIMIT;
@@ -114,7 +114,7 @@ pub async fn serve<S, B, O>(
     let budget = ResponseBudget::new(usize::try_from(unread_bytes_max).unwrap_or(usize::MAX));
     tokio::pin!(stop);
     loop {
-        let (tcp, peer, slot) = tokio::select! {
+        let (tcp, peer, permit) = tokio::select! {
             accepted = listener.accept() => accepted,
             () = &mut stop => return,
         };
@@ -127,7 +127,7 @@ pub async fn serve<S, B, O>(
         let capacity = listener.capacity;
         let service = service.clone();
         let close_signal = close_signal();
-        let full = Arc::clone(&listener.full);
+        let port_full = Arc::clone(&listener.port_full);
         let budget = Arc::clone(&budget);
         tokio::spawn(async move {
             // Only a connection that is gone has no address.
@@ -145,12 +145,12 @@ pub async fn serve<S, B, O>(
                     service,
                     timeouts,
                     capacity,
-                    &full,
+                    &port_full,
                     close_signal,
                 )
                 .await;
             }
-            drop(slot);
+            drop(permit);
         });
     }
 }
@@ -184,7 +184,7 @@ async fn demand_tls(stream: Stream) {
          Connection: close\r\n\r\n{TLS_REQUIRED}\n",
         TLS_REQUIRED.len() + 1
     );
-    let mut stream = TrackedStream::new(stream, Arc::new(Progress::new()));
+    let mut stream = TrackedStream::new(stream, Arc::new(ConnectionProgress::new()));
     if stream.write_all(response.as_bytes()).await.is_ok() {
         // Errors are ignored: the connection is closed anyway.
         let _ = timeout(CLOSE_GRACE, stream.shutdown()).await;
@@ -219,14 +219,13 @@ struct ConnectionExtensions {
 }
 
 /// Serves one connection until it ends, times out, is evicted by the response budget, or `close_signal` completes.
-/// `full` is notified when the port has no room for a new connection.
 async fn serve_connection<S, B>(
     stream: Stream,
     extensions: ConnectionExtensions,
     service: S,
     timeouts: ConnectionTimeouts,
     capacity: HttpCapacity,
-    full: &Notify,
+    port_full: &Notify,
     close_signal: impl Future<Output = ()>,
 ) where
     S: Service<Request<RequestBody>, Response = Response<B>> + Clone + Send + 'static,
@@ -246,8 +245,8 @@ async fn serve_connection<S, B>(
     let handler_progress = Arc::clone(&progress);
     let handler_account = Arc::clone(&account);
     let handler = service_fn(move |request: Request<Incoming>| {
-        let in_progress = handler_progress.request(request.version());
-        let mut request = request::prepare(request, timeouts);
+        let in_progress = handler_progress.begin_request(request.version());
+        let mut request = request::wrap_body(request, timeouts);
         request.extensions_mut().insert(peer);
         request.extensions_mut().insert(local);
         request.extensions_mut().insert(transport.clone());
@@ -257,8 +256,8 @@ async fn serve_connection<S, B>(
         async move {
             let mut response = call.await?;
             disable_proxy_buffering_if_streamed(&mut response);
-            let is_counted = response.extensions().get::<BudgetExemption>().is_none();
-            let account = is_counted.then_some(account);
+            let is_exempt = response.extensions().get::<BudgetExemption>().is_some();
+            let account = if is_exempt { None } else { Some(account) };
             Ok::<_, S::Error>(
                 response.map(|body| progress::TrackedBody::new(body, account, in_progress)),
             )
@@ -275,7 +274,7 @@ async fn serve_connection<S, B>(
     let mut ticks = interval_at(Instant::now() + check_interval, check_interval);
     loop {
         // `return` drops the connection immediately, and `break` closes it gracefully.
-        let timeouts = tokio::select! {
+        let timeouts_in_force = tokio::select! {
             // The connection has ended. Of its errors, only oversized headers are counted.
             result = poll_fn(|cx| poll_twice(connection.as_mut(), cx)) => {
                 let error = result.as_ref().err().and_then(|error| error.downcast_ref());
@@ -287,11 +286,11 @@ async fn serve_connection<S, B>(
             () = &mut close_signal => break,
             () = account.eviction.notified() => return,
             _ = ticks.tick() => timeouts,
-            () = full.notified() => timeouts.when_full(),
+            () = port_full.notified() => timeouts.when_full(),
         };
-        if let Some(overdue) = progress.overdue(&timeouts) {
-            metrics::counter!(timeouts.closed, "reason" => overdue.name()).increment(1);
-            if overdue != TimeoutKind::Idle {
+        if let Some(exceeded_timeout) = progress.exceeded_timeout(&timeouts_in_force) {
+            metrics::counter!(timeouts.closed, "reason" => exceeded_timeout.name()).increment(1);
+            if exceeded_timeout != TimeoutKind::Idle {
                 return;
             }
             break;

@@ -17,10 +17,10 @@ use crate::metrics::{
 };
 
 /// A connection that waited longer may have been given up; agents of releases 0.1 and 0.2 do so after 2 s.
-const DELAY_MAX: Duration = Duration::from_secs(1);
+const LATE_AFTER: Duration = Duration::from_secs(1);
 /// A connection that waited longer is dropped even if it is still open. Only a new agent waits so long, and it connects
 /// again.
-const WAIT_MAX: Duration = Duration::from_secs(10);
+const DROP_AFTER: Duration = Duration::from_secs(10);
 /// Minimum interval between warnings that the port is nearly full.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -66,25 +66,26 @@ impl AgentPort {
     /// Whether a connection was kept waiting for long, or dropped, since the last call.
     pub fn take_fell_behind(&self) -> bool {
         let oldest = *self.oldest.lock().unwrap_or_else(PoisonError::into_inner);
-        self.fell_behind.swap(false, Relaxed) || oldest.is_some_and(|at| at.elapsed() > DELAY_MAX)
+        let fell_behind = self.fell_behind.swap(false, Relaxed);
+        fell_behind || oldest.is_some_and(|at| at.elapsed() > LATE_AFTER)
     }
 
-    pub(crate) fn fall_behind(&self) {
+    pub(crate) fn record_falling_behind(&self) {
         self.fell_behind.store(true, Relaxed);
     }
 }
 
 /// Counts a connection until it is dropped.
 #[derive(Debug)]
-pub(crate) struct Slot(Arc<AgentPort>);
+pub(crate) struct AgentPortPermit(Arc<AgentPort>);
 
-impl Slot {
+impl AgentPortPermit {
     pub(crate) fn handshake_timeout(&self) -> Duration {
         self.0.handshake_timeout
     }
 }
 
-impl Drop for Slot {
+impl Drop for AgentPortPermit {
     fn drop(&mut self) {
         self.0.n_open.fetch_sub(1, Relaxed);
         gauge!(CONNECTIONS).decrement(1);
@@ -96,8 +97,8 @@ impl Drop for Slot {
 pub(crate) struct QueuedConnection {
     pub(crate) tcp: TcpStream,
     pub(crate) peer: SocketAddr,
-    pub(crate) slot: Option<Slot>,
-    since: Instant,
+    pub(crate) agent_port_permit: Option<AgentPortPermit>,
+    queued_at: Instant,
 }
 
 #[derive(Debug)]
@@ -127,34 +128,34 @@ impl ConnectionQueue {
             self.waiting.pop_front();
             self.record_drop("abandoned");
         }
-        let slot = match self.port.clone() {
+        let agent_port_permit = match self.port.clone() {
             Some(port) if port.is_full() => return self.record_drop("open_files"),
-            Some(port) => Some(self.open(port)),
+            Some(port) => Some(self.issue_permit(port)),
             None => None,
         };
-        let since = Instant::now();
+        let queued_at = Instant::now();
         self.waiting.push_back(QueuedConnection {
             tcp,
             peer,
-            slot,
-            since,
+            agent_port_permit,
+            queued_at,
         });
-        self.publish();
+        self.publish_queue_state();
     }
 
     /// The newest connection whose client still waits.
-    pub(crate) fn pop(&mut self) -> Option<QueuedConnection> {
+    pub(crate) fn pop_newest(&mut self) -> Option<QueuedConnection> {
         let next = loop {
             match self.waiting.pop_back() {
                 Some(connection) if is_abandoned(&connection) => self.record_drop("abandoned"),
                 next => break next,
             }
         };
-        self.publish();
+        self.publish_queue_state();
         next
     }
 
-    fn open(&mut self, port: Arc<AgentPort>) -> Slot {
+    fn issue_permit(&mut self, port: Arc<AgentPort>) -> AgentPortPermit {
         let n_open = port.n_open.fetch_add(1, Relaxed) + 1;
         gauge!(CONNECTIONS).increment(1);
         let is_due = |at: Instant| at.elapsed() >= WARNING_INTERVAL;
@@ -167,20 +168,20 @@ impl ConnectionQueue {
                 "agent connections near the limit of open files; raise LimitNOFILE or 'ulimit -Hn'"
             );
         }
-        Slot(port)
+        AgentPortPermit(port)
     }
 
     fn record_drop(&self, reason: &'static str) {
         if let Some(port) = &self.port {
             counter!(CONNECTIONS_DROPPED, REASON => reason).increment(1);
-            port.fall_behind();
+            port.record_falling_behind();
         }
     }
 
     /// Updates the port's time of the oldest queued connection, and the gauge of the queue's length.
-    fn publish(&self) {
+    fn publish_queue_state(&self) {
         if let Some(port) = &self.port {
-            let oldest = self.waiting.front().map(|oldest| oldest.since);
+            let oldest = self.waiting.front().map(|oldest| oldest.queued_at);
             *port.oldest.lock().unwrap_or_else(PoisonError::into_inner) = oldest;
             gauge!(CONNECTIONS_WAITING).set(self.waiting.len() as f64);
         }
@@ -188,8 +189,8 @@ impl ConnectionQueue {
 }
 
 fn is_abandoned(connection: &QueuedConnection) -> bool {
-    let waited = connection.since.elapsed();
-    waited > WAIT_MAX || (waited > DELAY_MAX && is_closed_by_peer(&connection.tcp))
+    let waited = connection.queued_at.elapsed();
+    waited > DROP_AFTER || (waited > LATE_AFTER && is_closed_by_peer(&connection.tcp))
 }
 
 #[cfg(test)]
@@ -222,9 +223,9 @@ mod tests {
             tokio::task::yield_now().await;
         }
         for waiting in &mut queue.waiting {
-            waiting.since -= DELAY_MAX * 2;
+            waiting.queued_at -= LATE_AFTER * 2;
         }
-        let order = [(); 3].map(|()| queue.pop().map(|waiting| waiting.peer));
+        let order = [(); 3].map(|()| queue.pop_newest().map(|waiting| waiting.peer));
         let [newest, patient] = [newest, patient].map(|client| client.local_addr().ok());
         assert_eq!(order, [newest, patient, None]);
         assert!(port.take_fell_behind());
@@ -236,12 +237,12 @@ mod tests {
         let port = AgentPort::new(1, 1, Duration::MAX);
         let mut queue = ConnectionQueue::new(Some(Arc::clone(&port)));
         let _first = connect(&mut queue).await;
-        let served = queue.pop();
+        let served = queue.pop_newest();
         let mut second = connect(&mut queue).await;
         assert_eq!(second.read(&mut [0]).await.ok(), Some(0));
         assert!(port.is_full() && port.take_fell_behind() && queue.is_empty());
         drop(served);
         let _third = connect(&mut queue).await;
-        assert!(queue.pop().is_some());
+        assert!(queue.pop_newest().is_some());
     }
 }

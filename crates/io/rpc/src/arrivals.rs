@@ -1,8 +1,7 @@
 //! Progress of calls: a count of the bytes that arrived, and on the port for masters a deadline for the first
 //! message, which names the caller.
 //!
-//! The count distinguishes a slow peer from a silent one while a large message is incomplete. A call is *opened* once
-//! its first message, or the first 16 KiB of it, has arrived.
+//! The count distinguishes a slow peer from a silent one while a large message is incomplete.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -24,8 +23,9 @@ use crate::message_budget::HEADER_BYTES;
 use crate::metrics::MESSAGES_REFUSED;
 
 /// Time for the first message of a call.
-pub(crate) const OPENING_TIMEOUT: Duration = Duration::from_secs(10);
-/// That time covers at most this much of the message. The memory budget has a deadline for larger ones.
+pub(crate) const FIRST_MESSAGE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The timeout of the first message covers at most this many bytes. The memory budget has a deadline for larger
+/// messages.
 pub const OPENING_BYTES_MAX: usize = 16 << 10;
 
 /// The number of bytes of a request or response that have been read, including those of an incomplete message.
@@ -95,7 +95,7 @@ impl Arrivals {
     }
 }
 
-/// A request body that fails unless its call is opened by `deadline`.
+/// A request body that fails unless its first message, or the first 16 KiB of that message, arrives by `deadline`.
 struct BodyWithDeadline {
     body: Body,
     arrivals: Arrivals,
@@ -105,7 +105,10 @@ struct BodyWithDeadline {
 }
 
 /// Adds [`Arrivals`] to a request, and fails its body unless the first message arrives within `timeout`.
-pub(crate) fn with_arrivals(request: Request<Body>, timeout: Duration) -> Request<Body> {
+pub(crate) fn with_first_message_deadline(
+    request: Request<Body>,
+    timeout: Duration,
+) -> Request<Body> {
     let arrivals = Arrivals::default();
     arrivals.clone().count_request(request).map(|body| {
         let counted = BodyWithDeadline {
@@ -123,7 +126,7 @@ pub(crate) fn with_arrivals(request: Request<Body>, timeout: Duration) -> Reques
 }
 
 impl BodyWithDeadline {
-    fn is_opened(&self) -> bool {
+    fn has_first_message_arrived(&self) -> bool {
         let Some([_, length @ ..]) = self.header.first_chunk::<HEADER_BYTES>() else {
             return false;
         };
@@ -132,7 +135,7 @@ impl BodyWithDeadline {
     }
 
     async fn next_frame(&mut self) -> Result<Option<Frame<Bytes>>, Status> {
-        let frame = if self.is_opened() {
+        let frame = if self.has_first_message_arrived() {
             self.body.frame().await
         } else {
             let in_time = timeout_at(self.deadline, self.body.frame()).await;
@@ -163,7 +166,7 @@ mod tests {
             .map(|it| Ok::<_, Status>(Frame::data(Bytes::from_static(it))))
             .collect();
         let frames = stream::iter(frames).chain(stream::pending());
-        with_arrivals(
+        with_first_message_deadline(
             Request::new(Body::new(StreamBody::new(frames))),
             Duration::ZERO,
         )

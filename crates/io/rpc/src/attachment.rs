@@ -30,7 +30,7 @@ use crate::metrics::HANDSHAKE_TIMEOUTS;
 use crate::proto::regency::agent::v1::{AgentMessage, MasterMessage, agent_attachment_server};
 use crate::{Arrivals, CallTask, MESSAGE_BYTES_MAX};
 
-pub(crate) const METHOD: &str = "/regency.agent.v1.AgentAttachment/Attach";
+pub(crate) const ATTACH_PATH: &str = "/regency.agent.v1.AgentAttachment/Attach";
 /// Messages that wait are written together until they have this size.
 const CHUNK_BYTES: usize = 32 << 10;
 
@@ -90,7 +90,7 @@ impl AgentMessages {
             return Err(Status::deadline_exceeded("the first message is late"));
         };
         if matches!(message, Ok(Some(_))) {
-            self._call = self.calls.take().map(OpenCalls::enter);
+            self._call = self.calls.take().map(OpenCalls::begin_call);
         }
         message
     }
@@ -101,7 +101,7 @@ impl AgentMessages {
     /// When the connection fails, or the bytes are no message.
     pub async fn message(&mut self) -> Result<Option<AgentMessage>, Status> {
         loop {
-            if let Some(message) = self.take_complete()? {
+            if let Some(message) = self.take_complete_message()? {
                 return Ok(Some(message));
             }
             let data = match self.body.frame().await.transpose()? {
@@ -109,15 +109,16 @@ impl AgentMessages {
                 None if self.unread.is_empty() => return Ok(None),
                 None => return Err(Status::internal("the call ended within a message")),
             };
-            self.unread = match self.unread.is_empty() {
-                true => data,
-                false => [&self.unread[..], &data].concat().into(),
+            self.unread = if self.unread.is_empty() {
+                data
+            } else {
+                [&self.unread[..], &data].concat().into()
             };
         }
     }
 
     /// Decodes and removes the first message of `unread`, if all of it has arrived.
-    fn take_complete(&mut self) -> Result<Option<AgentMessage>, Status> {
+    fn take_complete_message(&mut self) -> Result<Option<AgentMessage>, Status> {
         let Some(([compressed, length @ ..], rest)) =
             self.unread.split_first_chunk::<HEADER_BYTES>()
         else {
@@ -160,7 +161,7 @@ impl<F: Fn(Transport, AgentMessages) -> MasterMessages> tower::Service<Request<B
     }
 
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
-        if request.uri().path() != METHOD {
+        if request.uri().path() != ATTACH_PATH {
             return ready(Ok(Status::unimplemented("no such method").into_http()));
         }
         let transport = request.extensions_mut().remove().unwrap_or_default();
@@ -169,17 +170,14 @@ impl<F: Fn(Transport, AgentMessages) -> MasterMessages> tower::Service<Request<B
         let chunks = stream::poll_fn(move |cx| {
             outgoing
                 .poll_recv(cx)
-                .map(|first| Some(encode_waiting(first?, &mut outgoing)))
+                .map(|first| Some(encode_batch(first?, &mut outgoing)))
         });
-        ready(Ok(response(chunks)))
+        ready(Ok(grpc_response(chunks)))
     }
 }
 
 /// Encodes `first` and the messages that already wait behind it into one chunk.
-fn encode_waiting(
-    first: Box<MasterMessage>,
-    waiting: &mut MasterMessages,
-) -> Result<Bytes, Status> {
+fn encode_batch(first: Box<MasterMessage>, waiting: &mut MasterMessages) -> Result<Bytes, Status> {
     let mut chunk = Vec::new();
     for message in std::iter::once(first).chain(std::iter::from_fn(|| waiting.try_recv().ok())) {
         let length = message.encoded_len();
@@ -202,7 +200,7 @@ fn encode_waiting(
 }
 
 /// A gRPC response that ends with the status OK.
-pub(crate) fn response(
+pub(crate) fn grpc_response(
     chunks: impl Stream<Item = Result<Bytes, Status>> + Send + 'static,
 ) -> Response<Body> {
     let ok = stream::once(async {
@@ -225,8 +223,9 @@ mod tests {
 
     /// The number of messages in these bytes, which arrive one by one, and the error after them.
     async fn read(bytes: &'static [u8]) -> (usize, Option<tonic::Code>) {
-        let body = response(stream::iter(bytes.chunks(1)).map(|it| Ok(Bytes::from_static(it))))
-            .into_body();
+        let body =
+            grpc_response(stream::iter(bytes.chunks(1)).map(|it| Ok(Bytes::from_static(it))))
+                .into_body();
         let mut messages = AgentMessages::new(Request::new(body));
         let mut n_read = 0;
         loop {

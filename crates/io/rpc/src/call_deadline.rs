@@ -1,9 +1,8 @@
 //! The deadline of an HTTP/2 connection to the agent port that carries no attachment.
 //!
-//! Such a connection outlives its calls and gets no keep-alive pings, so nothing else would free its slot.
+//! Such a connection outlives its calls and gets no keep-alive pings, so nothing else would close it.
 //!
-//! An *attachment* is the long call in which an agent and its master exchange messages. A *slot* is a connection's
-//! place in the port's limit of connections.
+//! An *attachment* is the long call in which an agent and its master exchange messages.
 
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -31,7 +30,7 @@ impl OpenCalls {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn enter(self) -> CallGuard {
+    pub(crate) fn begin_call(self) -> CallGuard {
         self.lock().n_open += 1;
         CallGuard(self)
     }
@@ -53,7 +52,7 @@ impl Drop for CallGuard {
     }
 }
 
-/// Expires when a connection has had no such call for `timeout`.
+/// Expires when a connection has had no open call for `timeout`.
 #[derive(Debug)]
 pub(crate) struct CallDeadline {
     pub(crate) calls: OpenCalls,
@@ -96,7 +95,7 @@ mod tests {
     async fn a_connection_expires_only_without_a_call() {
         let timeout = Duration::from_millis(1);
         let mut deadline = CallDeadline::new(timeout);
-        let call = deadline.calls.clone().enter();
+        let call = deadline.calls.clone().begin_call();
         let mut expiry = poll_fn(|cx| deadline.poll_expired(cx));
         assert!(
             tokio::time::timeout(timeout * 20, &mut expiry)

@@ -26,7 +26,7 @@ use tonic::body::Body;
 use tower::util::BoxCloneService;
 use tower::{BoxError, Service, ServiceExt as _};
 
-use crate::attachment::{METHOD, response};
+use crate::attachment::{ATTACH_PATH, grpc_response};
 use crate::call_task::SessionSlot;
 use crate::channel::{self, AddressError, ChannelSettings};
 
@@ -72,8 +72,9 @@ pub fn agent_channel(
         let settings = settings.clone();
         async move {
             let mut stream = channel::connect(uri, settings.clone()).await?.into_inner();
-            if exchange_preface(&mut stream).await? {
-                return Ok(call(stream, request.into_body()));
+            let supports_direct = exchange_preface(&mut stream).await?;
+            if supports_direct {
+                return Ok(start_client_call(stream, request.into_body()));
             }
             drop(stream);
             let mut response = channel::channel(&address, &settings)?
@@ -112,7 +113,7 @@ async fn exchange_preface(stream: &mut Stream) -> io::Result<bool> {
 }
 
 /// The client's side of a call. Dropping the response closes the connection.
-fn call(stream: Stream, request: Body) -> Response<Body> {
+fn start_client_call(stream: Stream, request: Body) -> Response<Body> {
     let (reader, writer) = tokio::io::split(stream);
     let mut sending = JoinSet::new();
     // The result of writing is ignored, because the reader reports a failed connection. The response owns `sending`, so
@@ -122,7 +123,7 @@ fn call(stream: Stream, request: Body) -> Response<Body> {
         let chunk = read_chunk(&mut reader).await?;
         Ok::<_, io::Error>(chunk.map(|chunk| (chunk, (reader, sending))))
     });
-    response(data.map_err(|error| Status::from_error(error.into())))
+    grpc_response(data.map_err(|error| Status::from_error(error.into())))
 }
 
 /// The server's side of a call, from its preface on. Session and response are dropped as soon as the client has left.
@@ -157,7 +158,7 @@ where
     let responding = Box::pin(async {
         // The service leaves the future that handles the call's messages here, so that it runs in this task.
         let session = SessionSlot::default();
-        let request = Request::post(METHOD)
+        let request = Request::post(ATTACH_PATH)
             .extension(transport)
             .extension(session.clone())
             .body(Body::new(StreamBody::new(received)));

@@ -33,22 +33,22 @@ struct AcceptLoop {
     listener: TcpListener,
     acceptor: Acceptor,
     /// The limits of the port for agents; `None` at the port for masters.
-    port: Option<Arc<AgentPort>>,
+    agent_port: Option<Arc<AgentPort>>,
     queue: ConnectionQueue,
     handshakes: JoinSet<Option<PrefaceStream<Stream>>>,
 }
 
-/// The established connections of `listener`. Handshakes run concurrently, as many as `port` allows.
+/// The established connections of `listener`. Handshakes run concurrently, as many as `agent_port` allows.
 pub(crate) fn incoming(
     listener: TcpListener,
     acceptor: Acceptor,
-    port: Option<Arc<AgentPort>>,
+    agent_port: Option<Arc<AgentPort>>,
 ) -> impl futures::Stream<Item = io::Result<PrefaceStream<Stream>>> {
     let incoming = AcceptLoop {
         listener,
         acceptor,
-        queue: ConnectionQueue::new(port.clone()),
-        port,
+        queue: ConnectionQueue::new(agent_port.clone()),
+        agent_port,
         handshakes: JoinSet::new(),
     };
     futures::stream::unfold(incoming, |mut incoming| async {
@@ -61,7 +61,10 @@ impl AcceptLoop {
     async fn next(&mut self) -> PrefaceStream<Stream> {
         loop {
             let n_running = self.handshakes.len();
-            let handshakes_max = self.port.as_ref().map(|port| port.handshakes_max);
+            let handshakes_max = self
+                .agent_port
+                .as_ref()
+                .map(|agent_port| agent_port.handshakes_max);
             let free_slots =
                 handshakes_max.map_or(ADMISSION_BATCH_MAX, |max| max.saturating_sub(n_running));
             if handshakes_max.is_some() {
@@ -79,8 +82,8 @@ impl AcceptLoop {
                     Err(error) => tracing::debug!(%error, "handshake aborted"),
                 },
                 () = tokio::task::yield_now(), if free_slots > 0 && !self.queue.is_empty() => {
-                    let admitted = std::iter::from_fn(|| self.queue.pop());
-                    for connection in admitted.take(free_slots.min(ADMISSION_BATCH_MAX)) {
+                    for _ in 0..free_slots.min(ADMISSION_BATCH_MAX) {
+                        let Some(connection) = self.queue.pop_newest() else { break };
                         self.handshakes.spawn(handshake(self.acceptor.clone(), connection));
                     }
                 }
@@ -88,8 +91,9 @@ impl AcceptLoop {
                     Ok((tcp, peer)) => self.queue.push(tcp, peer),
                     Err(error) => {
                         tracing::warn!(%error, "cannot accept connection");
-                        // Record that the port for agents does not keep up with its connections.
-                        self.port.iter().for_each(|port| port.fall_behind());
+                        if let Some(agent_port) = &self.agent_port {
+                            agent_port.record_falling_behind();
+                        }
                         tokio::time::sleep(ACCEPT_PAUSE).await;
                     }
                 },
@@ -103,26 +107,28 @@ async fn handshake(
     connection: QueuedConnection,
 ) -> Option<PrefaceStream<Stream>> {
     let QueuedConnection {
-        tcp, peer, slot, ..
+        tcp,
+        peer,
+        agent_port_permit,
+        ..
     } = connection;
     // Disables Nagle's algorithm; a failure only makes small messages slower.
     let _ = tcp.set_nodelay(true);
-    // Only connections of agents have a slot, which counts them against the limit of their port.
-    if slot.is_some()
+    if agent_port_permit.is_some()
         && let Err(error) = enable_dead_peer_detection(&tcp, DEAD_PEER_AFTER)
     {
         tracing::debug!(%error, %peer, "cannot enable TCP keep-alive");
     }
     match acceptor.accept(tcp, peer).await {
-        Accepted::Open(stream) => return Some(PrefaceStream::new(stream, slot)),
-        Accepted::NeedsTls(stream) => refuse(stream).await,
+        Accepted::Open(stream) => return Some(PrefaceStream::new(stream, agent_port_permit)),
+        Accepted::NeedsTls(stream) => refuse_plaintext(stream).await,
         Accepted::Closed => {}
     }
     None
 }
 
 /// Refuses a plaintext client with a gRPC status, so that the reason is in the log of the process that lacks TLS.
-async fn refuse(stream: Stream) {
+async fn refuse_plaintext(stream: Stream) {
     let refusal = service_fn(|_| async {
         let status = Status::unauthenticated(
             "this master requires TLS; start with --tls-cert, --tls-key and --tls-ca",

@@ -21,7 +21,7 @@ use tonic::body::Body;
 
 use crate::MESSAGE_BYTES_MAX;
 use crate::arrivals::Arrivals;
-use crate::attachment::METHOD;
+use crate::attachment::ATTACH_PATH;
 use crate::metrics::MESSAGES_REFUSED;
 use crate::proto::request_layout;
 
@@ -42,8 +42,8 @@ struct BudgetedBody {
     /// The memory reserved for the last large message that was passed on.
     reservation: Reservation,
     /// The bytes that were read from `body` and are not passed on yet.
-    unsent: Bytes,
-    /// The number of bytes, from the start of `unsent`, that belong to small messages. Some may not have arrived yet.
+    buffered: Bytes,
+    /// The number of bytes, from the start of `buffered`, that belong to small messages. Some may not have arrived yet.
     small_bytes_ahead: usize,
     /// Whether this is an agent's call. Its service detects silence itself, so large messages get no deadline here.
     is_attachment: bool,
@@ -61,14 +61,14 @@ pub(crate) fn with_memory_budget(
     };
     let identity = request.extensions().get().and_then(Transport::identity);
     let caller = identity.map(ToString::to_string).unwrap_or_default();
-    let is_attachment = request.uri().path() == METHOD;
+    let is_attachment = request.uri().path() == ATTACH_PATH;
     let arrivals: Arrivals = request.extensions().get().cloned().unwrap_or_default();
     request.map(|body| {
         let messages = BudgetedBody {
             body,
             layout,
             reservation: budget.reservation(caller.into()),
-            unsent: Bytes::new(),
+            buffered: Bytes::new(),
             small_bytes_ahead: 0,
             is_attachment,
             arrivals,
@@ -86,32 +86,33 @@ impl BudgetedBody {
     async fn next(&mut self) -> Result<Option<Bytes>, Status> {
         self.reservation.release();
         loop {
-            while let Some(length) = self.next_length().filter(|it| *it <= SMALL_BYTES_MAX) {
+            while let Some(length) = self.next_message_length()
+                && length <= SMALL_BYTES_MAX
+            {
                 self.small_bytes_ahead += HEADER_BYTES + length;
             }
-            let n_bytes = self.small_bytes_ahead.min(self.unsent.len());
+            let n_bytes = self.small_bytes_ahead.min(self.buffered.len());
             if n_bytes > 0 {
                 self.small_bytes_ahead -= n_bytes;
-                return Ok(Some(self.unsent.split_to(n_bytes)));
+                return Ok(Some(self.buffered.split_to(n_bytes)));
             }
-            if let Some(length) = self.next_length() {
+            if let Some(length) = self.next_message_length() {
                 return Box::pin(self.read_large_message(length)).await.map(Some);
             }
-            self.unsent = match self.read().await? {
-                Some(data) if self.unsent.is_empty() => data,
-                Some(data) => [&self.unsent[..], &data].concat().into(),
-                // tonic reports a header that is cut off.
-                None => {
-                    return Ok(Some(std::mem::take(&mut self.unsent)).filter(|it| !it.is_empty()));
-                }
+            self.buffered = match self.read().await? {
+                Some(data) if self.buffered.is_empty() => data,
+                Some(data) => [&self.buffered[..], &data].concat().into(),
+                None if self.buffered.is_empty() => return Ok(None),
+                // The body ends within a header. Pass those bytes on, so that tonic reports the error.
+                None => return Ok(Some(std::mem::take(&mut self.buffered))),
             };
         }
     }
 
     /// The length of the first message that is not known to be small.
-    fn next_length(&self) -> Option<usize> {
+    fn next_message_length(&self) -> Option<usize> {
         let [_, length @ ..] = self
-            .unsent
+            .buffered
             .get(self.small_bytes_ahead..)?
             .first_chunk::<HEADER_BYTES>()?;
         Some(u32::from_be_bytes(*length) as usize)
@@ -133,11 +134,12 @@ impl BudgetedBody {
         let result = self.reservation.grow_to(2 * length, MEMORY_WAIT).await;
         result.map_err(no_memory)?;
         // The reader of an observed call follows the arriving bytes, and so detects silence itself too.
-        let timeout = match self.is_attachment || self.arrivals.is_observed() {
-            true => Duration::MAX,
-            false => ARRIVAL_TIMEOUT + Duration::from_secs((length / BYTES_PER_SECOND_MIN) as u64),
+        let timeout = if self.is_attachment || self.arrivals.is_observed() {
+            Duration::MAX
+        } else {
+            ARRIVAL_TIMEOUT + Duration::from_secs((length / BYTES_PER_SECOND_MIN) as u64)
         };
-        let message = tokio::time::timeout(timeout, self.collect(HEADER_BYTES + length)).await;
+        let message = tokio::time::timeout(timeout, self.read_exact(HEADER_BYTES + length)).await;
         let message =
             message.map_err(|_| refusal(&format!("it did not arrive within {timeout:?}")))??;
         let limit = self.reservation.bytes_max();
@@ -148,16 +150,16 @@ impl BudgetedBody {
     }
 
     /// Reads exactly `length` bytes into one buffer.
-    async fn collect(&mut self, length: usize) -> Result<Bytes, Status> {
+    async fn read_exact(&mut self, length: usize) -> Result<Bytes, Status> {
         let mut message = BytesMut::with_capacity(length);
         loop {
-            let n_bytes = self.unsent.len().min(length - message.len());
-            message.extend_from_slice(&self.unsent.split_to(n_bytes));
+            let n_bytes = self.buffered.len().min(length - message.len());
+            message.extend_from_slice(&self.buffered.split_to(n_bytes));
             if message.len() == length {
                 return Ok(message.freeze());
             }
             let data = self.read().await?;
-            self.unsent =
+            self.buffered =
                 data.ok_or_else(|| Status::internal("the call ended within a message"))?;
         }
     }

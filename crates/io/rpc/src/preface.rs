@@ -13,7 +13,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf};
 use tokio::time::{Sleep, sleep};
 use tonic::transport::server::Connected;
 
-use crate::admission::Slot;
+use crate::admission::AgentPortPermit;
 use crate::call_deadline::{CallDeadline, OpenCalls};
 use crate::metrics::HANDSHAKE_TIMEOUTS;
 
@@ -30,43 +30,45 @@ pub(crate) struct PrefaceStream<S> {
     /// A byte that the next read returns again.
     peeked: Option<u8>,
     /// At the agent port: counts this connection against the port's limit.
-    slot: Option<Slot>,
+    agent_port_permit: Option<AgentPortPermit>,
     /// At the agent port: expires when no agent has had a call open on this connection for too long.
     call_deadline: Option<CallDeadline>,
 }
 
 #[derive(Debug)]
 struct PendingPreface {
-    /// The number of bytes of the preface that have not arrived.
-    bytes: usize,
+    missing_bytes: usize,
     deadline: Pin<Box<Sleep>>,
 }
 
 impl<S> PrefaceStream<S> {
-    pub(crate) fn new(stream: S, slot: Option<Slot>) -> Self {
+    pub(crate) fn new(stream: S, agent_port_permit: Option<AgentPortPermit>) -> Self {
         Self {
-            slot,
+            agent_port_permit,
             ..Self::with_timeout(PREFACE_TIMEOUT, stream)
         }
     }
 
-    /// At the agent port, lets reads also fail when no agent has had a call open for too long. Elsewhere there is no
-    /// `slot`, and this does nothing.
+    /// At the agent port, lets reads also fail when no agent has had a call open for too long. At other ports this
+    /// does nothing.
     pub(crate) fn with_call_deadline(mut self) -> Self {
-        let timeout = self.slot.as_ref().map(Slot::handshake_timeout);
+        let timeout = self
+            .agent_port_permit
+            .as_ref()
+            .map(AgentPortPermit::handshake_timeout);
         self.call_deadline = timeout.map(CallDeadline::new);
         self
     }
 
     fn with_timeout(timeout: Duration, stream: S) -> Self {
         let pending_preface = Some(PendingPreface {
-            bytes: PREFACE_BYTES,
+            missing_bytes: PREFACE_BYTES,
             deadline: Box::pin(sleep(timeout)),
         });
         Self {
             stream,
             pending_preface,
-            slot: None,
+            agent_port_permit: None,
             call_deadline: None,
             peeked: None,
         }
@@ -90,7 +92,7 @@ pub(crate) struct ConnectionInfo {
 
 impl ConnectionInfo {
     /// Replaces this extension by its fields.
-    pub(crate) fn unpack<B>(mut request: http::Request<B>) -> http::Request<B> {
+    pub(crate) fn unpack_into_extensions<B>(mut request: http::Request<B>) -> http::Request<B> {
         let extensions = request.extensions_mut();
         if let Some(info) = extensions.remove::<Self>() {
             extensions.insert(info.transport);
@@ -120,7 +122,10 @@ impl<S: AsyncRead + Unpin> AsyncRead for PrefaceStream<S> {
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let this = &mut *self;
-        if let Some(byte) = this.peeked.take_if(|_| buf.remaining() > 0) {
+        if let Some(byte) = this.peeked
+            && buf.remaining() > 0
+        {
+            this.peeked = None;
             buf.put_slice(&[byte]);
             return Poll::Ready(Ok(()));
         }
@@ -140,8 +145,8 @@ impl<S: AsyncRead + Unpin> AsyncRead for PrefaceStream<S> {
             return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
         }
         let bytes = buf.filled().len() - filled_before;
-        pending_preface.bytes = pending_preface.bytes.saturating_sub(bytes);
-        if pending_preface.bytes == 0 {
+        pending_preface.missing_bytes = pending_preface.missing_bytes.saturating_sub(bytes);
+        if pending_preface.missing_bytes == 0 {
             this.pending_preface = None;
         }
         result

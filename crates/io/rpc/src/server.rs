@@ -21,7 +21,7 @@ use tower::Layer as _;
 use tower::util::MapRequestLayer;
 
 use crate::admission::AgentPort;
-use crate::arrivals::{Arrivals, OPENING_TIMEOUT, with_arrivals};
+use crate::arrivals::{Arrivals, FIRST_MESSAGE_TIMEOUT, with_first_message_deadline};
 use crate::channel::BULK_KEEPALIVE_TIMEOUT;
 use crate::incoming::incoming;
 use crate::metrics::MESSAGE_MEMORY;
@@ -194,18 +194,18 @@ pub async fn serve(
     routes: Routes,
     stop: impl Future<Output = ()>,
 ) -> Result<(), ServeError> {
-    let report: fn(usize) = match listener.agent_port {
+    let report_memory: fn(usize) = match listener.agent_port {
         Some(_) => |bytes| gauge!(MESSAGE_MEMORY, "port" => "agent").set(bytes as f64),
         None => |bytes| gauge!(MESSAGE_MEMORY, "port" => "raft").set(bytes as f64),
     };
-    let budget = MemoryBudget::new(listener.memory_bytes_max, report);
+    let budget = MemoryBudget::new(listener.memory_bytes_max, report_memory);
     let is_for_masters = listener.agent_port.is_none();
     let budget_layer = MapRequestLayer::new(move |request| {
-        let request = ConnectionInfo::unpack(request);
-        // Both ports count the arriving bytes. Between masters, the first message also gets a deadline here.
-        let counted = match is_for_masters {
-            true => with_arrivals(request, OPENING_TIMEOUT),
-            false => Arrivals::default().count_request(request),
+        let request = ConnectionInfo::unpack_into_extensions(request);
+        let counted = if is_for_masters {
+            with_first_message_deadline(request, FIRST_MESSAGE_TIMEOUT)
+        } else {
+            Arrivals::default().count_request(request)
         };
         message_budget::with_memory_budget(counted, &budget)
     });

@@ -32,7 +32,7 @@ pub fn classify_failure(status: &Status) -> CallFailure {
         | Code::OutOfRange
         | Code::ResourceExhausted
         | Code::DataLoss => CallFailure::Refused,
-        Code::Unavailable if chain(status).any(|e| e.is::<tonic::ConnectError>()) => {
+        Code::Unavailable if causes(status).any(|e| e.is::<tonic::ConnectError>()) => {
             CallFailure::NotConnected
         }
         Code::Unavailable
@@ -48,7 +48,7 @@ pub fn classify_failure(status: &Status) -> CallFailure {
 #[must_use]
 pub fn describe(status: &Status) -> String {
     let mut text = format!("{:?}: {}", status.code(), status.message());
-    for cause in chain(status) {
+    for cause in causes(status) {
         let cause = cause.to_string();
         if !text.contains(&cause) {
             text.push_str(": ");
@@ -58,7 +58,7 @@ pub fn describe(status: &Status) -> String {
     text
 }
 
-fn chain<'a>(status: &'a Status) -> impl Iterator<Item = &'a (dyn Error + 'static)> {
+fn causes<'a>(status: &'a Status) -> impl Iterator<Item = &'a (dyn Error + 'static)> {
     std::iter::successors(status.source(), |error: &&'a (dyn Error + 'static)| {
         (*error).source()
     })

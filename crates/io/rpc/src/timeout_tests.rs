@@ -13,7 +13,7 @@ use tonic::body::Body;
 use tonic::service::Routes;
 use tonic::{Code, Status};
 
-use crate::attachment::response;
+use crate::attachment::grpc_response;
 use crate::direct::PREFACE;
 use crate::proto::regency::agent::v1::agent_attachment_client::AgentAttachmentClient;
 use crate::proto::regency::agent::v1::{AgentMessage, MasterMessage};
@@ -84,7 +84,9 @@ async fn the_master_notices_each_part_of_a_message() {
 async fn the_agent_notices_a_part_of_a_message() {
     let master = tower::service_fn(|_: http::Request<Body>| {
         let part = stream::iter([Ok::<_, Status>(Bytes::from_static(PARTIAL_MESSAGE))]);
-        std::future::ready(Ok::<_, Status>(response(part.chain(stream::pending()))))
+        std::future::ready(Ok::<_, Status>(grpc_response(
+            part.chain(stream::pending()),
+        )))
     });
     let arrivals = Arrivals::default();
     let mut client =

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use tokio::net::UnixStream;
 use tokio::task::JoinSet;
 
-use super::socket::{self, Claim};
+use super::socket::{self, SocketClaim};
 use super::{LinkError, Request, Response};
 use crate::metrics;
 
@@ -21,14 +21,14 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 pub(crate) struct LinkServer {
     cluster: String,
     /// The outcome of the last attempt to bind the socket; `None` before the first.
-    claim: Option<Claim>,
+    claim: Option<SocketClaim>,
     readers: JoinSet<Result<(Request, Responder), LinkError>>,
     last_warning: Option<Instant>,
 }
 
 impl LinkServer {
     /// Tries to take the socket of `cluster`, and gives up that of any other.
-    pub(crate) async fn listen(&mut self, cluster: &str) {
+    pub(crate) async fn claim_socket(&mut self, cluster: &str) {
         if self.is_listening() && self.cluster == cluster {
             return;
         }
@@ -48,15 +48,15 @@ impl LinkServer {
     }
 
     pub(crate) fn is_listening(&self) -> bool {
-        matches!(self.claim, Some(Claim::Held(_)))
+        matches!(self.claim, Some(SocketClaim::Held(_)))
     }
 
     pub(crate) fn is_standby(&self) -> bool {
-        matches!(self.claim, Some(Claim::Taken))
+        matches!(self.claim, Some(SocketClaim::HeldByOtherDiscovery))
     }
 
     pub(crate) fn problem(&self) -> Option<String> {
-        let Some(Claim::Failed(error)) = &self.claim else {
+        let Some(SocketClaim::Failed(error)) = &self.claim else {
             return None;
         };
         Some(format!(
@@ -68,14 +68,14 @@ impl LinkServer {
     /// Waits for a request of a trusted process. Cancelling it loses none.
     pub(crate) async fn next_request(&mut self) -> (Request, Responder) {
         loop {
-            let Some(Claim::Held(listener)) = &self.claim else {
+            let Some(SocketClaim::Held(listener)) = &self.claim else {
                 return std::future::pending().await;
             };
             tokio::select! {
                 accepted = listener.accept(), if self.readers.len() < READERS_MAX => match accepted {
-                    Ok((stream, _)) => drop(self.readers.spawn(socket::with_timeout(read(stream)))),
+                    Ok((stream, _)) => drop(self.readers.spawn(socket::with_timeout(read_request(stream)))),
                     Err(error) => {
-                        self.warn(&error);
+                        self.warn_throttled(&error);
                         tokio::time::sleep(ACCEPT_PAUSE).await;
                     }
                 },
@@ -83,14 +83,14 @@ impl LinkServer {
                     Ok(Ok(request)) => return request,
                     // A standby connects without a request, to find out who holds the socket.
                     Ok(Err(LinkError::Closed)) => {}
-                    Ok(Err(error)) => self.warn(&error),
-                    Err(error) => self.warn(&error),
+                    Ok(Err(error)) => self.warn_throttled(&error),
+                    Err(error) => self.warn_throttled(&error),
                 },
             }
         }
     }
 
-    fn warn(&mut self, error: &impl std::error::Error) {
+    fn warn_throttled(&mut self, error: &impl std::error::Error) {
         if self
             .last_warning
             .is_none_or(|time| time.elapsed() >= WARNING_INTERVAL)
@@ -101,7 +101,7 @@ impl LinkServer {
     }
 }
 
-async fn read(mut stream: UnixStream) -> Result<(Request, Responder), LinkError> {
+async fn read_request(mut stream: UnixStream) -> Result<(Request, Responder), LinkError> {
     socket::check_peer(&stream).await?;
     Ok((socket::receive(&mut stream).await?, Responder(stream)))
 }

@@ -50,11 +50,11 @@ impl From<io::Error> for LinkError {
 }
 
 /// The outcome of an attempt to become the only holder of a name.
-pub(crate) enum Claim {
+pub(crate) enum SocketClaim {
     /// This process holds the name.
     Held(UnixListener),
     /// Another discovery holds it.
-    Taken,
+    HeldByOtherDiscovery,
     /// It cannot be bound, or an untrusted process holds it. Any user can occupy a name, so this is no reason to stop
     /// forwarding.
     Failed(LinkError),
@@ -65,15 +65,15 @@ fn path(name: &str) -> String {
 }
 
 /// Tries to bind the socket of this name. If it is in use, connects to find out whether its holder is trusted.
-pub(crate) async fn claim(name: &str) -> Claim {
+pub(crate) async fn claim(name: &str) -> SocketClaim {
     match UnixListener::bind(path(name)) {
-        Ok(listener) => Claim::Held(listener),
+        Ok(listener) => SocketClaim::Held(listener),
         Err(error) if error.kind() == io::ErrorKind::AddrInUse => match connect(name).await {
-            Ok(_) | Err(LinkError::Unresponsive) => Claim::Taken,
-            Err(LinkError::Absent) => Claim::Failed(LinkError::Io(error)),
-            Err(error) => Claim::Failed(error),
+            Ok(_) | Err(LinkError::Unresponsive) => SocketClaim::HeldByOtherDiscovery,
+            Err(LinkError::Absent) => SocketClaim::Failed(LinkError::Io(error)),
+            Err(error) => SocketClaim::Failed(error),
         },
-        Err(error) => Claim::Failed(LinkError::Io(error)),
+        Err(error) => SocketClaim::Failed(LinkError::Io(error)),
     }
 }
 

@@ -12,7 +12,7 @@ use socket2::SockRef;
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
 
-use super::relay::configure;
+use super::relay::set_socket_options;
 use crate::metrics;
 
 /// How long a backend is avoided after a failure.
@@ -45,7 +45,7 @@ impl Rotation {
         // A dead machine may have several instances, and each would cost a timeout.
         let on_untried_machine = not_avoided
             .clone()
-            .find(|(_, backend)| tried.iter().all(|it| it.ip() != backend.ip()));
+            .find(|(_, backend)| tried.iter().all(|failed| failed.ip() != backend.ip()));
         let (index, backend) = on_untried_machine
             .or_else(|| not_avoided.next())
             .or_else(|| candidates.next())?;
@@ -126,7 +126,7 @@ impl Balancer {
 
 async fn connect_to(backend: SocketAddr, timeout: Duration) -> io::Result<TcpStream> {
     let stream = tokio::time::timeout(timeout, TcpStream::connect(backend)).await??;
-    configure(&SockRef::from(&stream))?;
+    set_socket_options(&SockRef::from(&stream))?;
     Ok(stream)
 }
 

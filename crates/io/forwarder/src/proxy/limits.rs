@@ -14,7 +14,7 @@ use ::metrics::{Counter, Gauge, counter, gauge};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::time::Instant;
 
-use super::Reset;
+use super::ResetReason;
 use crate::flags::ForwarderFlags;
 use crate::metrics;
 
@@ -60,9 +60,12 @@ impl Usage {
     }
 
     /// Leases one unit, unless the usage would then exceed `limit`.
-    fn lease_one(self: &Arc<Self>, limit: usize) -> Option<Lease> {
+    fn try_lease_one(self: &Arc<Self>, limit: usize) -> Option<Lease> {
         let lease = self.lease(1);
-        (self.get() <= limit).then_some(lease)
+        if self.get() > limit {
+            return None;
+        }
+        Some(lease)
     }
 }
 
@@ -77,7 +80,7 @@ impl Drop for Lease {
 pub(crate) struct Limits {
     pub(crate) flags: ForwarderFlags,
     /// The number of file descriptors for listeners and connections.
-    files: usize,
+    descriptors_max: usize,
     connections_max: AtomicUsize,
     connections: Arc<Usage>,
     admitted: Counter,
@@ -88,34 +91,34 @@ pub(crate) struct Limits {
 impl Limits {
     /// Also raises the process's soft limit of open files to the hard one.
     pub(crate) fn new(flags: ForwarderFlags) -> Self {
-        let files = raise_file_limit();
+        let file_limit = raise_file_limit();
         let limits = Self {
             flags,
-            files: files - (files / 4).min(FILE_RESERVE_MAX),
+            descriptors_max: file_limit - (file_limit / 4).min(FILE_RESERVE_MAX),
             connections_max: AtomicUsize::new(0),
             connections: Usage::new(gauge!(metrics::CONNECTIONS)),
             admitted: counter!(metrics::ADMITTED),
             buffered_bytes: Usage::new(gauge!(metrics::BUFFERED_BYTES)),
             forwarded_bytes: counter!(metrics::FORWARDED_BYTES),
         };
-        limits.set_listeners(0);
+        limits.set_listener_count(0);
         limits
     }
 
     pub(crate) fn listeners_max(&self) -> usize {
-        self.files / 2
+        self.descriptors_max / 2
     }
 
     /// Records the number of listeners. The other descriptors are left to connections, which need two each.
-    pub(crate) fn set_listeners(&self, count: usize) {
-        let possible = self.files.saturating_sub(count) / 2;
+    pub(crate) fn set_listener_count(&self, count: usize) {
+        let possible = self.descriptors_max.saturating_sub(count) / 2;
         let allowed = possible.min(self.flags.forward_max_connections.get());
         self.connections_max.store(allowed, Ordering::Relaxed);
         gauge!(metrics::CONNECTIONS_MAX).set(allowed as f64);
     }
 
     /// Counts a connection against its port and the total.
-    pub(super) fn admit(&self, port: &Arc<Usage>) -> Result<[Lease; 2], Reset> {
+    pub(super) fn admit(&self, port_connections: &Arc<Usage>) -> Result<[Lease; 2], ResetReason> {
         let total_max = self.connections_max.load(Ordering::Relaxed);
         let port_max = self
             .flags
@@ -124,16 +127,19 @@ impl Limits {
             .min(total_max.div_ceil(2));
         // The last fifth is for ports with few connections, so that some leaking apps do not close all others.
         let reserve = total_max / 5;
-        let may_use_reserve = port.get() <= reserve / RESERVE_SHARES;
-        let usable_total = match may_use_reserve {
-            true => total_max,
-            false => total_max - reserve,
+        let may_use_reserve = port_connections.get() <= reserve / RESERVE_SHARES;
+        let usable_total = if may_use_reserve {
+            total_max
+        } else {
+            total_max - reserve
         };
         let leases = [
-            port.lease_one(port_max).ok_or(Reset::PortLimit)?,
+            port_connections
+                .try_lease_one(port_max)
+                .ok_or(ResetReason::PortLimit)?,
             self.connections
-                .lease_one(usable_total)
-                .ok_or(Reset::TotalLimit)?,
+                .try_lease_one(usable_total)
+                .ok_or(ResetReason::TotalLimit)?,
         ];
         self.admitted.increment(1);
         Ok(leases)
@@ -142,7 +148,11 @@ impl Limits {
     /// Waits up to `--forward-shutdown-timeout` for all connections to end.
     pub(crate) async fn drain(&self) {
         let start = Instant::now();
-        while let connections @ 1.. = self.connections.get() {
+        loop {
+            let connections = self.connections.get();
+            if connections == 0 {
+                return;
+            }
             if start.elapsed() >= self.flags.forward_shutdown_timeout {
                 return tracing::info!(connections, "resetting connections through stable ports");
             }

@@ -7,14 +7,14 @@ mod port;
 mod relay;
 
 pub(crate) use limits::Limits;
-pub(crate) use port::Port;
-pub(crate) use relay::configure;
+pub(crate) use port::StablePort;
+pub(crate) use relay::set_socket_options;
 
 use crate::metrics;
 
 /// The reason that a connection is reset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Reset {
+pub(crate) enum ResetReason {
     #[error("--forward-max-connections or the limit of open files is reached")]
     TotalLimit,
     #[error("it has --forward-max-connections-per-port, or half of all that are allowed")]
@@ -29,7 +29,7 @@ pub(crate) enum Reset {
     Peer(std::io::ErrorKind),
 }
 
-impl Reset {
+impl ResetReason {
     fn record(self) {
         let label = match self {
             Self::TotalLimit => "total_limit",
@@ -44,7 +44,7 @@ impl Reset {
     }
 }
 
-impl From<std::io::Error> for Reset {
+impl From<std::io::Error> for ResetReason {
     fn from(error: std::io::Error) -> Self {
         Self::Peer(error.kind())
     }

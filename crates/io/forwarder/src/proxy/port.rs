@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use regency_runtime::Backoff;
 use tokio::net::{TcpListener, TcpStream};
 
-use super::Reset;
+use super::ResetReason;
 use super::balancer::Balancer;
 use super::limits::{Limits, Usage};
 use super::relay::relay;
@@ -23,21 +23,21 @@ const LIMIT_RETENTION: Duration = Duration::from_secs(60);
 const ACCEPT_PAUSE_MIN: Duration = Duration::from_millis(10);
 const ACCEPT_PAUSE_MAX: Duration = Duration::from_secs(1);
 
-pub(crate) struct Port {
+pub(crate) struct StablePort {
     limits: Arc<Limits>,
     balancer: Balancer,
     connections: Arc<Usage>,
     /// The limit that last made this port reset a connection, and the time of that.
-    last_limit: Mutex<Option<(Reset, Instant)>>,
+    last_reached_limit: Mutex<Option<(ResetReason, Instant)>>,
 }
 
-impl Port {
+impl StablePort {
     pub(crate) fn new(limits: Arc<Limits>) -> Self {
         Self {
             limits,
             balancer: Balancer::default(),
             connections: Usage::new(::metrics::Gauge::noop()),
-            last_limit: Mutex::default(),
+            last_reached_limit: Mutex::default(),
         }
     }
 
@@ -46,9 +46,9 @@ impl Port {
     }
 
     /// The limit at which a connection was reset recently.
-    pub(crate) fn recent_limit(&self) -> Option<Reset> {
+    pub(crate) fn recently_reached_limit(&self) -> Option<ResetReason> {
         let (limit, time) = (*self
-            .last_limit
+            .last_reached_limit
             .lock()
             .unwrap_or_else(PoisonError::into_inner))?;
         (time.elapsed() < LIMIT_RETENTION).then_some(limit)
@@ -64,8 +64,8 @@ impl Port {
         loop {
             match socket.accept().await {
                 // Linux takes packets for any of its addresses on any interface (RFC 1122, 3.3.4.2, "Weak ES").
-                Ok((_, peer)) if gateway.is_some_and(|it| !it.contains(peer.ip())) => {
-                    Reset::ForeignClient.record();
+                Ok((_, peer)) if gateway.is_some_and(|gateway| !gateway.contains(peer.ip())) => {
+                    ResetReason::ForeignClient.record();
                 }
                 Ok((client, _)) => {
                     backoff.reset();
@@ -86,14 +86,16 @@ impl Port {
             Ok(leases) => {
                 let port = Arc::clone(self);
                 tokio::spawn(async move {
-                    port.forward(client).await.unwrap_or_else(Reset::record);
+                    if let Err(reason) = port.forward(client).await {
+                        reason.record();
+                    }
                     drop(leases);
                 });
             }
             Err(limit) => {
                 limit.record();
                 let mut last = self
-                    .last_limit
+                    .last_reached_limit
                     .lock()
                     .unwrap_or_else(PoisonError::into_inner);
                 *last = Some((limit, Instant::now()));
@@ -101,10 +103,15 @@ impl Port {
         }
     }
 
-    async fn forward(&self, client: TcpStream) -> Result<(), Reset> {
+    async fn forward(&self, client: TcpStream) -> Result<(), ResetReason> {
         let flags = &self.limits.flags;
         let connecting = self.balancer.connect(flags.forward_connect_timeout);
         let backend = tokio::time::timeout(flags.forward_backend_timeout, connecting).await;
-        relay(client, backend.map_err(|_| Reset::NoBackend)?, &self.limits).await
+        relay(
+            client,
+            backend.map_err(|_| ResetReason::NoBackend)?,
+            &self.limits,
+        )
+        .await
     }
 }

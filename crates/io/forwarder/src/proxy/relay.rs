@@ -15,7 +15,7 @@ use tokio::io::{AsyncRead, AsyncWriteExt, Interest, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::net::tcp::{ReadHalf, WriteHalf};
 
-use super::{Limits, Reset};
+use super::{Limits, ResetReason};
 
 const CHUNK_BYTES: usize = 128 << 10;
 /// The size of a read once `--forward-max-buffered-bytes` is reached. Stalled receivers thus slow other connections,
@@ -38,7 +38,7 @@ thread_local! {
 
 /// Sets the options of either side. Closing the socket is a reset unless [`relay`] completes, even if this process
 /// is killed, so that no peer takes a truncated stream for a whole one.
-pub(crate) fn configure(socket: &Socket) -> io::Result<()> {
+pub(crate) fn set_socket_options(socket: &Socket) -> io::Result<()> {
     socket.set_tcp_nodelay(true)?;
     socket.set_tcp_keepalive(&KEEPALIVE)?;
     socket.set_linger(Some(Duration::ZERO))
@@ -49,8 +49,8 @@ pub(super) async fn relay(
     mut client: TcpStream,
     mut backend: TcpStream,
     limits: &Limits,
-) -> Result<(), Reset> {
-    let connection = Connection {
+) -> Result<(), ResetReason> {
+    let connection = RelayState {
         limits,
         has_activity: AtomicBool::new(false),
         is_half_closed: AtomicBool::new(false),
@@ -61,7 +61,7 @@ pub(super) async fn relay(
     tokio::select! {
         copied = connection.copy(from_client, to_backend) => copied?,
         copied = connection.copy(from_backend, to_client) => copied?,
-        () = connection.until_idle() => return Err(Reset::Idle),
+        () = connection.until_idle() => return Err(ResetReason::Idle),
     }
     // Both streams are complete, so closing is no longer a reset.
     SockRef::from(&client).set_linger(None)?;
@@ -69,8 +69,8 @@ pub(super) async fn relay(
     Ok(())
 }
 
-/// The events that either direction has seen.
-struct Connection<'a> {
+/// The state that the two directions of a connection share.
+struct RelayState<'a> {
     limits: &'a Limits,
     has_activity: AtomicBool,
     is_half_closed: AtomicBool,
@@ -78,7 +78,7 @@ struct Connection<'a> {
 }
 
 /// The result of one read.
-enum Chunk {
+enum CopyOutcome {
     Written,
     /// The part that the receiver has not taken.
     Remainder(Vec<u8>),
@@ -86,19 +86,19 @@ enum Chunk {
     End,
 }
 
-impl Connection<'_> {
+impl RelayState<'_> {
     /// Copies one direction, and returns when the whole connection is over.
     async fn copy(&self, mut from: ReadHalf<'_>, mut to: WriteHalf<'_>) -> io::Result<()> {
         loop {
-            let written = match poll_fn(|cx| self.poll_chunk(cx, &mut from, &to)).await? {
-                Chunk::Written => Ok(()),
-                Chunk::Remainder(data) => {
+            let written = match poll_fn(|cx| self.poll_copy_chunk(cx, &mut from, &to)).await? {
+                CopyOutcome::Written => Ok(()),
+                CopyOutcome::Remainder(data) => {
                     // Counts these bytes against `--forward-max-buffered-bytes` until they are written.
                     let _lease = self.limits.buffered_bytes.lease(data.len());
                     to.write_all(&data).await
                 }
-                Chunk::WriteFailed(error) => Err(error),
-                Chunk::End => return self.half_close(from, to).await,
+                CopyOutcome::WriteFailed(error) => Err(error),
+                CopyOutcome::End => return self.half_close(from, to).await,
             };
             if written.is_err() {
                 self.has_write_error.store(true, Ordering::Relaxed);
@@ -109,12 +109,12 @@ impl Connection<'_> {
     }
 
     /// Reads once into the thread's buffer, and writes as much of it as the receiver takes without waiting.
-    fn poll_chunk(
+    fn poll_copy_chunk(
         &self,
         cx: &mut Context<'_>,
         from: &mut ReadHalf<'_>,
         to: &WriteHalf<'_>,
-    ) -> Poll<io::Result<Chunk>> {
+    ) -> Poll<io::Result<CopyOutcome>> {
         let has_memory =
             self.limits.buffered_bytes.get() < self.limits.flags.forward_max_buffered_bytes;
         let size = if has_memory {
@@ -127,17 +127,17 @@ impl Connection<'_> {
             ready!(Pin::new(from).poll_read(cx, &mut buffer))?;
             let data = buffer.filled();
             if data.is_empty() {
-                return Poll::Ready(Ok(Chunk::End));
+                return Poll::Ready(Ok(CopyOutcome::End));
             }
             self.has_activity.store(true, Ordering::Relaxed);
             self.limits.forwarded_bytes.increment(data.len() as u64);
             Poll::Ready(Ok(match to.try_write(data) {
-                Ok(count) if count == data.len() => Chunk::Written,
-                Ok(count) => Chunk::Remainder(data[count..].to_vec()),
+                Ok(count) if count == data.len() => CopyOutcome::Written,
+                Ok(count) => CopyOutcome::Remainder(data[count..].to_vec()),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    Chunk::Remainder(data.to_vec())
+                    CopyOutcome::Remainder(data.to_vec())
                 }
-                Err(error) => Chunk::WriteFailed(error),
+                Err(error) => CopyOutcome::WriteFailed(error),
             }))
         })
     }
@@ -145,15 +145,17 @@ impl Connection<'_> {
     /// Handles the end of one direction. If the other has ended too, the connection is complete. Otherwise this passes
     /// the end on, and returns only when the connection fails.
     async fn half_close(&self, from: ReadHalf<'_>, mut to: WriteHalf<'_>) -> io::Result<()> {
-        // A socket reports its reset once. If a write got it, reads see an ordinary end.
-        if !self.has_write_error.load(Ordering::Relaxed) {
-            if self.is_half_closed.swap(true, Ordering::Relaxed) {
-                return Ok(());
-            }
-            to.shutdown().await?;
-            // If the sender has closed both directions, keep-alives fail eventually.
-            from.ready(Interest::ERROR).await?;
+        // A socket reports its reset only once. If a write got that error, reads see an ordinary end.
+        if self.has_write_error.load(Ordering::Relaxed) {
+            return Err(io::ErrorKind::ConnectionReset.into());
         }
+        let has_other_direction_ended = self.is_half_closed.swap(true, Ordering::Relaxed);
+        if has_other_direction_ended {
+            return Ok(());
+        }
+        to.shutdown().await?;
+        // If the sender has closed both directions, keep-alives fail eventually.
+        from.ready(Interest::ERROR).await?;
         Err(io::ErrorKind::ConnectionReset.into())
     }
 
@@ -162,7 +164,8 @@ impl Connection<'_> {
         while idle_checks < IDLE_CHECKS {
             tokio::time::sleep(self.limits.flags.forward_idle_timeout / IDLE_CHECKS).await;
             idle_checks += 1;
-            if self.has_activity.swap(false, Ordering::Relaxed) {
+            let was_active = self.has_activity.swap(false, Ordering::Relaxed);
+            if was_active {
                 idle_checks = 0;
             }
         }

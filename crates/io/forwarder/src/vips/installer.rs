@@ -15,7 +15,7 @@ use tokio::sync::watch;
 
 use super::ruleset::{Ruleset, TABLE};
 use crate::link::Gateway;
-use crate::link::socket::{self, Claim};
+use crate::link::socket::{self, SocketClaim};
 use crate::metrics;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
@@ -36,21 +36,29 @@ pub(super) enum InstallError {
 }
 
 /// The outcome of the last attempt: the gateways that have rules.
-pub(super) type Outcome = Result<Vec<Gateway>, InstallError>;
+pub(super) type InstallOutcome = Result<Vec<Gateway>, InstallError>;
 
 #[derive(Default)]
 struct Installer {
-    lock: Option<Claim>,
-    /// The rules that were installed last, and the table as `nft` listed it right afterwards.
-    installed: Option<(Ruleset, String)>,
+    lock: Option<SocketClaim>,
+    installed: Option<InstalledRules>,
+}
+
+struct InstalledRules {
+    ruleset: Ruleset,
+    /// The table as `nft` listed it right after the installation.
+    listing: String,
 }
 
 /// Runs until `rulesets` is closed.
-pub(super) async fn run(mut rulesets: watch::Receiver<Ruleset>, outcome: watch::Sender<Outcome>) {
+pub(super) async fn run(
+    mut rulesets: watch::Receiver<Ruleset>,
+    outcome: watch::Sender<InstallOutcome>,
+) {
     let mut installer = Installer::default();
     loop {
         let ruleset = rulesets.borrow_and_update().clone();
-        let result = installer.ensure(&ruleset).await;
+        let result = installer.ensure_installed(&ruleset).await;
         let count = result.as_ref().map_or(0, |()| ruleset.ports.len());
         ::metrics::gauge!(metrics::VIPS).set(count as f64);
         outcome.send_modify(|it| *it = result.map(|()| ruleset.gateways));
@@ -64,14 +72,15 @@ pub(super) async fn run(mut rulesets: watch::Receiver<Ruleset>, outcome: watch::
 
 impl Installer {
     /// Installs the rules and routes that are missing, unless another discovery holds the lock.
-    async fn ensure(&mut self, ruleset: &Ruleset) -> Result<(), InstallError> {
-        // Only `Taken`, by another discovery, prevents the installation. After any other failure it goes on unlocked.
-        if !matches!(self.lock, Some(Claim::Held(_)))
-            && let Claim::Taken = self.lock.insert(socket::claim(LOCK).await)
-        {
+    async fn ensure_installed(&mut self, ruleset: &Ruleset) -> Result<(), InstallError> {
+        if !matches!(self.lock, Some(SocketClaim::Held(_))) {
+            self.lock = Some(socket::claim(LOCK).await);
+        }
+        // Any user can make the claim fail, so only another discovery prevents the installation.
+        if matches!(self.lock, Some(SocketClaim::HeldByOtherDiscovery)) {
             return Err(InstallError::Locked);
         }
-        if !self.is_installed(ruleset).await {
+        if !self.verify_installed(ruleset).await {
             self.installed = None;
             execute("nft", "-f -", &ruleset.to_string()).await?;
             let listing = list_table().await?;
@@ -79,7 +88,10 @@ impl Installer {
             if !listing.contains("@vips") {
                 return Err(InstallError::Flushed);
             }
-            self.installed = Some((ruleset.clone(), listing));
+            self.installed = Some(InstalledRules {
+                ruleset: ruleset.clone(),
+                listing,
+            });
         }
         for &range in ruleset.ranges.list() {
             ensure_route(range).await?;
@@ -87,11 +99,16 @@ impl Installer {
         Ok(())
     }
 
-    async fn is_installed(&self, ruleset: &Ruleset) -> bool {
-        let Some((_, listing)) = self.installed.as_ref().filter(|(it, _)| it == ruleset) else {
+    async fn verify_installed(&self, ruleset: &Ruleset) -> bool {
+        let Some(installed) = &self.installed else {
             return false;
         };
-        let is_intact = list_table().await.is_ok_and(|current| current == *listing);
+        if installed.ruleset != *ruleset {
+            return false;
+        }
+        let is_intact = list_table()
+            .await
+            .is_ok_and(|current| current == installed.listing);
         if !is_intact {
             ::metrics::counter!(metrics::VIP_REPAIRS).increment(1);
             tracing::warn!(

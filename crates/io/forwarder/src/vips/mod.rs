@@ -36,7 +36,7 @@ enum VipError {
 
 struct InstallerHandle {
     rulesets: watch::Sender<Ruleset>,
-    outcome: watch::Receiver<installer::Outcome>,
+    outcome: watch::Receiver<installer::InstallOutcome>,
     task: JoinSet<()>,
 }
 
@@ -82,7 +82,7 @@ impl Vips {
         unbound: &BTreeSet<u16>,
         gateways: Vec<Gateway>,
     ) {
-        let ports = self.assign(targets, unbound);
+        let ports = self.assign_addresses(targets, unbound);
         let Some(ranges) = self.ranges.clone() else {
             return;
         };
@@ -99,14 +99,14 @@ impl Vips {
     }
 
     /// Returns the stable port of each VIP that can work, and notes the others.
-    fn assign(
+    fn assign_addresses(
         &mut self,
         targets: &BTreeMap<u16, PortTarget>,
         unbound: &BTreeSet<u16>,
     ) -> BTreeMap<SocketAddrV4, u16> {
         let vips = targets
             .iter()
-            .filter_map(|(&port, it)| Some((it.vip.as_ref()?, port)));
+            .filter_map(|(&port, target)| Some((target.vip.as_ref()?, port)));
         let mut vips = Vec::from_iter(vips);
         // Named VIPs take their addresses first: a numeric VIP must never get the connections of a named one, even of
         // one that does not work.
@@ -115,24 +115,36 @@ impl Vips {
         let mut ports = BTreeMap::new();
         self.omitted.clear();
         for (vip, port) in vips {
-            // The outer option is whether ranges are configured, the inner one whether the VIP has an address in them.
-            let error = match self.ranges.as_ref().map(|ranges| ranges.address(vip)) {
-                None => VipError::NoRange,
-                Some(None) => VipError::OutOfRange,
-                Some(Some(address)) if !taken.insert(address) => VipError::Taken,
-                Some(Some(_)) if unbound.contains(&port) => VipError::Unbound(port),
-                Some(Some(address)) => {
-                    ports.insert(address, port);
-                    continue;
+            match self.claim_address(vip, &mut taken) {
+                Ok(_) if unbound.contains(&port) => {
+                    self.omitted.push((vip.clone(), VipError::Unbound(port)));
                 }
-            };
-            self.omitted.push((vip.clone(), error));
+                Ok(address) => {
+                    ports.insert(address, port);
+                }
+                Err(error) => self.omitted.push((vip.clone(), error)),
+            }
         }
         ports
     }
 
+    /// Returns the address of `vip`, and adds that address to `taken`.
+    fn claim_address(
+        &self,
+        vip: &Vip,
+        taken: &mut BTreeSet<SocketAddrV4>,
+    ) -> Result<SocketAddrV4, VipError> {
+        let ranges = self.ranges.as_ref().ok_or(VipError::NoRange)?;
+        let address = ranges.address(vip).ok_or(VipError::OutOfRange)?;
+        let was_free = taken.insert(address);
+        if !was_free {
+            return Err(VipError::Taken);
+        }
+        Ok(address)
+    }
+
     /// Whether the rules for a gateway are about to be installed.
-    pub(crate) fn is_pending(&self, gateway: Gateway) -> bool {
+    pub(crate) fn has_pending_rules(&self, gateway: Gateway) -> bool {
         let Some(installer) = &self.installer else {
             return false;
         };
@@ -191,7 +203,7 @@ mod tests {
             vip: Some(vip),
         });
         let mut vips = Vips::new(Some("198.18.0.0/16,192.0.2.1/32".parse().unwrap()));
-        let ports = vips.assign(&(1..).zip(targets).collect(), &[2].into());
+        let ports = vips.assign_addresses(&(1..).zip(targets).collect(), &[2].into());
         assert_eq!(ports, [("192.0.2.1:80".parse().unwrap(), 3)].into());
         let errors = Vec::from_iter(vips.omitted.into_iter().map(|(_, error)| error));
         assert_eq!(

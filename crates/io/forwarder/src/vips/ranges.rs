@@ -85,7 +85,7 @@ impl VipRanges {
     }
 
     /// Finds an address of this machine in the ranges.
-    pub(crate) fn local_address(&self) -> io::Result<Option<Ipv4Addr>> {
+    pub(crate) fn find_local_address(&self) -> io::Result<Option<Ipv4Addr>> {
         let interfaces = nix::ifaddrs::getifaddrs()?;
         let mut addresses = interfaces.filter_map(|it| Some(it.address?.as_sockaddr_in()?.ip()));
         Ok(addresses.find(|address| self.contains(address)))

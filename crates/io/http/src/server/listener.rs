@@ -58,17 +58,17 @@ pub struct Listener {
     pub(super) capacity: HttpCapacity,
     permits: Arc<Semaphore>,
     /// Notified when the port is full, which makes idle connections close.
-    pub(super) full: Arc<Notify>,
+    pub(super) port_full: Arc<Notify>,
     evicted_at: Option<Instant>,
     logged_full_at: Option<Instant>,
 }
 
 /// Counts a connection until it is dropped.
-pub(super) struct Slot {
+pub(super) struct ConnectionPermit {
     _permit: OwnedSemaphorePermit,
 }
 
-impl Drop for Slot {
+impl Drop for ConnectionPermit {
     fn drop(&mut self) {
         gauge!(CONNECTIONS).decrement(1);
     }
@@ -91,14 +91,14 @@ impl Listener {
             acceptor,
             capacity,
             permits,
-            full: Arc::default(),
+            port_full: Arc::default(),
             evicted_at: None,
             logged_full_at: None,
         }
     }
 
     /// Accepts the next connection within the limit, and closes those beyond it.
-    pub(super) async fn accept(&mut self) -> (TcpStream, SocketAddr, Slot) {
+    pub(super) async fn accept(&mut self) -> (TcpStream, SocketAddr, ConnectionPermit) {
         loop {
             let (stream, peer) = match self.tcp.accept().await {
                 Ok(accepted) => accepted,
@@ -110,7 +110,7 @@ impl Listener {
             };
             if let Some(permit) = self.acquire_permit().await {
                 gauge!(CONNECTIONS).increment(1);
-                return (stream, peer, Slot { _permit: permit });
+                return (stream, peer, ConnectionPermit { _permit: permit });
             }
             counter!(OVER_LIMIT, "limit" => "connections").increment(1);
             if self
@@ -139,7 +139,7 @@ impl Listener {
             return None;
         }
         self.evicted_at = Some(Instant::now());
-        self.full.notify_waiters();
+        self.port_full.notify_waiters();
         let freed = Arc::clone(&self.permits).acquire_owned();
         tokio::time::timeout(EVICTION_WAIT, freed).await.ok()?.ok()
     }

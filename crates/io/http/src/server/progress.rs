@@ -35,79 +35,77 @@ impl TimeoutKind {
 
 /// The progress of one connection, shared by its stream, requests and response bodies.
 #[derive(Debug)]
-pub(super) struct Progress(Mutex<State>);
+pub(super) struct ConnectionProgress(Mutex<ProgressState>);
 
 #[derive(Debug)]
-struct State {
+struct ProgressState {
     /// Requests whose answer has not ended.
-    requests: usize,
+    n_in_flight: usize,
     /// The input that is awaited while no request is in progress.
     awaited: AwaitedInput,
-    /// The time since which that input is awaited.
-    since: Instant,
+    awaited_since: Instant,
     /// The time since which writes block, because the client does not read.
     blocked_since: Option<Instant>,
     /// The time at which the socket last took output.
     last_sent: Instant,
     /// With HTTP/2, bytes on an idle connection may be pings, and do not begin a request.
-    http2: bool,
+    is_http2: bool,
 }
 
 /// The input that a connection without requests in flight waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum AwaitedInput {
     /// The first request, or the rest of one that has begun.
-    Head,
+    RequestHead,
     /// Another request.
-    Request,
+    NextRequest,
 }
 
-impl Progress {
+impl ConnectionProgress {
     pub(super) fn new() -> Self {
-        Self(Mutex::new(State {
-            requests: 0,
-            awaited: AwaitedInput::Head,
-            since: Instant::now(),
+        Self(Mutex::new(ProgressState {
+            n_in_flight: 0,
+            awaited: AwaitedInput::RequestHead,
+            awaited_since: Instant::now(),
             blocked_since: None,
             last_sent: Instant::now(),
-            http2: false,
+            is_http2: false,
         }))
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
+    fn lock(&self) -> MutexGuard<'_, ProgressState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Counts a request as in progress until the guard is dropped.
-    pub(super) fn request(self: &Arc<Self>, version: Version) -> InFlightGuard {
+    pub(super) fn begin_request(self: &Arc<Self>, version: Version) -> InFlightGuard {
         let mut state = self.lock();
-        state.requests += 1;
-        state.http2 = version == Version::HTTP_2;
+        state.n_in_flight += 1;
+        state.is_http2 = version == Version::HTTP_2;
         InFlightGuard(Arc::clone(self))
     }
 
     /// Records that bytes were received.
-    pub(super) fn received(&self) {
+    pub(super) fn record_input(&self) {
         let mut state = self.lock();
-        if state.requests == 0 && state.awaited == AwaitedInput::Request && !state.http2 {
-            state.awaited = AwaitedInput::Head;
-            state.since = Instant::now();
+        if state.n_in_flight == 0 && state.awaited == AwaitedInput::NextRequest && !state.is_http2 {
+            state.awaited = AwaitedInput::RequestHead;
+            state.awaited_since = Instant::now();
         }
     }
 
-    /// Records whether a write or flush went through, or blocks because the client does not read.
-    pub(super) fn sent(&self, is_accepted: bool) {
-        let mut state = self.lock();
-        match is_accepted {
-            true => state.blocked_since = None,
-            false => {
-                state.blocked_since.get_or_insert_with(Instant::now);
-            }
-        }
+    /// Records that a write or flush blocks, because the client does not read.
+    pub(super) fn record_blocked(&self) {
+        self.lock().blocked_since.get_or_insert_with(Instant::now);
+    }
+
+    /// Records that a write or flush went through.
+    pub(super) fn record_unblocked(&self) {
+        self.lock().blocked_since = None;
     }
 
     /// Records that the socket took output.
-    pub(super) fn wrote(&self) {
+    pub(super) fn record_output(&self) {
         self.lock().last_sent = Instant::now();
     }
 
@@ -116,32 +114,32 @@ impl Progress {
     }
 
     /// The timeout that is exceeded, if any.
-    pub(super) fn overdue(&self, timeouts: &ConnectionTimeouts) -> Option<TimeoutKind> {
+    pub(super) fn exceeded_timeout(&self, timeouts: &ConnectionTimeouts) -> Option<TimeoutKind> {
         let state = self.lock();
         if let Some(blocked_since) = state.blocked_since {
             return (blocked_since.elapsed() >= timeouts.unread).then_some(TimeoutKind::Unread);
         }
-        if state.requests > 0 {
+        if state.n_in_flight > 0 {
             return None;
         }
-        let (limit, overdue) = match state.awaited {
-            AwaitedInput::Head => (timeouts.request, TimeoutKind::NoRequest),
-            AwaitedInput::Request => (timeouts.idle, TimeoutKind::Idle),
+        let (limit, exceeded_timeout) = match state.awaited {
+            AwaitedInput::RequestHead => (timeouts.request, TimeoutKind::NoRequest),
+            AwaitedInput::NextRequest => (timeouts.idle, TimeoutKind::Idle),
         };
-        (state.since.elapsed() >= limit).then_some(overdue)
+        (state.awaited_since.elapsed() >= limit).then_some(exceeded_timeout)
     }
 }
 
 /// Counts a request as in flight until it is dropped.
 #[derive(Debug)]
-pub(super) struct InFlightGuard(Arc<Progress>);
+pub(super) struct InFlightGuard(Arc<ConnectionProgress>);
 
 impl Drop for InFlightGuard {
     fn drop(&mut self) {
         let mut state = self.0.lock();
-        state.requests -= 1;
-        state.awaited = AwaitedInput::Request;
-        state.since = Instant::now();
+        state.n_in_flight -= 1;
+        state.awaited = AwaitedInput::NextRequest;
+        state.awaited_since = Instant::now();
     }
 }
 
@@ -178,7 +176,9 @@ impl<B: Body<Data = Bytes> + Unpin> Body for TrackedBody<B> {
     ) -> Poll<Option<Result<Frame<Bytes>, B::Error>>> {
         let polled = Pin::new(&mut self.body).poll_frame(cx);
         match &self.account {
-            Some(account) => polled.map_ok(|frame| frame.map_data(|data| account.track(data))),
+            Some(account) => {
+                polled.map_ok(|frame| frame.map_data(|data| account.charge_until_freed(data)))
+            }
             None => polled,
         }
     }

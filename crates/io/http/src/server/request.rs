@@ -56,17 +56,17 @@ pub struct RequestBody {
     /// `None` after the end or an error.
     incoming: Option<Incoming>,
     /// The first bytes of a text body, buffered until they suffice to detect a byte-order mark.
-    start: Option<BytesMut>,
+    bom_buffer: Option<BytesMut>,
     timeouts: ConnectionTimeouts,
     /// Set for a RecordIO body, which its handler may allow to stream indefinitely.
     stream: Option<InputStream>,
     /// Time at which the body was first awaited.
     started_at: Option<Instant>,
-    n_bytes: u64,
+    received_bytes: u64,
     /// The timer for the next frame, and the error to return when it fires.
     deadline: Option<(Pin<Box<Sleep>>, BodyError)>,
     /// Whether the unread rest is drained on drop.
-    drains: bool,
+    drains_on_drop: bool,
 }
 
 /// An extension of requests whose body is RecordIO.
@@ -85,25 +85,25 @@ impl InputStream {
 }
 
 /// Wraps the body of a request for its handler.
-pub(super) fn prepare(
+pub(super) fn wrap_body(
     mut request: Request<Incoming>,
     timeouts: ConnectionTimeouts,
 ) -> Request<RequestBody> {
     let kind = BodyKind::from_headers(request.headers());
     // A client that sends `Expect` does not send a refused body.
-    let drains = !request.headers().contains_key(EXPECT);
+    let drains_on_drop = !request.headers().contains_key(EXPECT);
     let stream = (kind == BodyKind::Stream).then(InputStream::default);
     if let Some(stream) = &stream {
         request.extensions_mut().insert(stream.clone());
     }
     request.map(|incoming| RequestBody {
-        start: (kind == BodyKind::Text && !incoming.is_end_stream()).then(BytesMut::new),
+        bom_buffer: (kind == BodyKind::Text && !incoming.is_end_stream()).then(BytesMut::new),
         timeouts,
         stream,
         started_at: None,
-        n_bytes: 0,
+        received_bytes: 0,
         deadline: None,
-        drains,
+        drains_on_drop,
         incoming: Some(incoming),
     })
 }
@@ -129,14 +129,14 @@ impl BodyKind {
 }
 
 /// The beginning of a text, without its mark.
-fn strip_bom(mut start: Bytes) -> Result<Bytes, BodyError> {
-    if BOMS_UTF16.iter().any(|mark| start.starts_with(mark)) {
+fn strip_bom(mut bom_buffer: Bytes) -> Result<Bytes, BodyError> {
+    if BOMS_UTF16.iter().any(|mark| bom_buffer.starts_with(mark)) {
         return Err(BodyError::Utf16);
     }
-    if start.starts_with(BOM_UTF8) {
-        start.advance(BOM_UTF8.len());
+    if bom_buffer.starts_with(BOM_UTF8) {
+        bom_buffer.advance(BOM_UTF8.len());
     }
-    Ok(start)
+    Ok(bom_buffer)
 }
 
 impl RequestBody {
@@ -151,7 +151,9 @@ impl RequestBody {
         if let Poll::Ready(frame) = Pin::new(incoming).poll_frame(cx) {
             self.deadline = None;
             match &frame {
-                Some(Ok(frame)) => self.n_bytes += frame.data_ref().map_or(0, Bytes::len) as u64,
+                Some(Ok(frame)) => {
+                    self.received_bytes += frame.data_ref().map_or(0, Bytes::len) as u64
+                }
                 Some(Err(_)) | None => self.incoming = None,
             }
             return Poll::Ready(frame.map(|frame| frame.map_err(BodyError::Broken)));
@@ -178,14 +180,15 @@ impl RequestBody {
                 BodyError::Silent(self.timeouts.idle),
             );
         }
-        let allowance = Duration::from_secs(self.n_bytes.div_ceil(BYTES_PER_SECOND_MIN));
+        let allowance = Duration::from_secs(self.received_bytes.div_ceil(BYTES_PER_SECOND_MIN));
         let due_at = *self.started_at.get_or_insert(now) + allowance;
-        match due_at < now {
-            true => (due_at + self.timeouts.request, BodyError::Slow),
-            false => (
+        if due_at < now {
+            (due_at + self.timeouts.request, BodyError::Slow)
+        } else {
+            (
                 now + self.timeouts.request,
                 BodyError::Silent(self.timeouts.request),
-            ),
+            )
         }
     }
 }
@@ -201,18 +204,18 @@ impl Body for RequestBody {
         loop {
             let piece = ready!(self.poll_incoming(cx));
             // Once the mark is dealt with, or if the body is not text, frames pass unchanged.
-            let Some(mut start) = self.start.take() else {
+            let Some(mut bom_buffer) = self.bom_buffer.take() else {
                 return Poll::Ready(piece);
             };
             let piece = match piece {
                 // The body has ended before the length of a mark: pass on the buffered bytes, if any.
-                None if start.is_empty() => return Poll::Ready(None),
+                None if bom_buffer.is_empty() => return Poll::Ready(None),
                 None => Bytes::new(),
                 Some(Err(error)) => return Poll::Ready(Some(Err(error))),
                 Some(Ok(frame)) => match frame.into_data() {
-                    Ok(data) if start.len() + data.len() < BOM_UTF8.len() => {
-                        start.extend_from_slice(&data);
-                        self.start = Some(start);
+                    Ok(data) if bom_buffer.len() + data.len() < BOM_UTF8.len() => {
+                        bom_buffer.extend_from_slice(&data);
+                        self.bom_buffer = Some(bom_buffer);
                         continue;
                     }
                     Ok(data) => data,
@@ -220,12 +223,11 @@ impl Body for RequestBody {
                     Err(_) => Bytes::new(),
                 },
             };
-            let prefix = match start.is_empty() {
-                true => piece,
-                false => {
-                    start.extend_from_slice(&piece);
-                    start.freeze()
-                }
+            let prefix = if bom_buffer.is_empty() {
+                piece
+            } else {
+                bom_buffer.extend_from_slice(&piece);
+                bom_buffer.freeze()
             };
             return Poll::Ready(Some(strip_bom(prefix).map(Frame::data)));
         }
@@ -233,19 +235,19 @@ impl Body for RequestBody {
 
     fn is_end_stream(&self) -> bool {
         let ended = self.incoming.as_ref().is_none_or(Body::is_end_stream);
-        ended && self.start.as_ref().is_none_or(BytesMut::is_empty)
+        ended && self.bom_buffer.as_ref().is_none_or(BytesMut::is_empty)
     }
 
     fn size_hint(&self) -> SizeHint {
         let rest = self.incoming.as_ref().map(Body::size_hint);
         let rest = rest.unwrap_or_else(|| SizeHint::with_exact(0));
-        let Some(start) = &self.start else {
+        let Some(bom_buffer) = &self.bom_buffer else {
             return rest;
         };
         // No lower bound: a byte-order mark may still be removed.
         let mut hint = SizeHint::new();
         if let Some(upper) = rest.upper() {
-            hint.set_upper(upper + start.len() as u64);
+            hint.set_upper(upper + bom_buffer.len() as u64);
         }
         hint
     }
@@ -254,7 +256,7 @@ impl Body for RequestBody {
 impl Drop for RequestBody {
     fn drop(&mut self) {
         let unread = self.incoming.take().filter(|body| !body.is_end_stream());
-        if self.drains
+        if self.drains_on_drop
             && let Some(unread) = unread
             && let Ok(runtime) = Handle::try_current()
         {

@@ -15,7 +15,7 @@ use metrics::{counter, gauge};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use super::progress::Progress;
+use super::progress::ConnectionProgress;
 use crate::metrics::{OVER_LIMIT, UNREAD_BYTES, UNREAD_BYTES_MAX};
 
 /// Smaller pieces of a body are not counted: the write buffer of a connection bounds them.
@@ -54,7 +54,7 @@ pub struct ResponseAccount {
     budget: Arc<ResponseBudget>,
     number: u64,
     peer: SocketAddr,
-    progress: Arc<Progress>,
+    progress: Arc<ConnectionProgress>,
     is_evicted: AtomicBool,
     /// Notified when the connection must be closed.
     pub(super) eviction: Notify,
@@ -93,7 +93,7 @@ impl ResponseBudget {
             budget: Arc::clone(self),
             number: self.n_accounts.fetch_add(1, Relaxed),
             peer,
-            progress: Arc::new(Progress::new()),
+            progress: Arc::new(ConnectionProgress::new()),
             is_evicted: AtomicBool::new(false),
             eviction: Notify::new(),
         })
@@ -113,7 +113,7 @@ impl Balance {
 
 impl Usage {
     /// Removes the slowest reader, if the budget is exceeded.
-    fn evict(&mut self, bytes_max: usize) -> Option<Balance> {
+    fn evict_slowest_if_over_budget(&mut self, bytes_max: usize) -> Option<Balance> {
         let excess = self.total_bytes.checked_sub(bytes_max)?;
         let fits_without_largest = self.balances.values().any(|it| it.bytes >= excess);
         if fits_without_largest {
@@ -131,7 +131,7 @@ impl Usage {
 }
 
 impl ResponseAccount {
-    pub(super) fn progress(&self) -> Arc<Progress> {
+    pub(super) fn progress(&self) -> Arc<ConnectionProgress> {
         Arc::clone(&self.progress)
     }
 
@@ -154,7 +154,8 @@ impl ResponseAccount {
                 .bytes += bytes;
             usage.total_bytes += bytes;
         }
-        let evicted: Vec<Balance> = std::iter::from_fn(|| usage.evict(bytes_max)).collect();
+        let evicted: Vec<Balance> =
+            std::iter::from_fn(|| usage.evict_slowest_if_over_budget(bytes_max)).collect();
         gauge!(UNREAD_BYTES).set(usage.total_bytes as f64);
         drop(usage);
         for balance in evicted {
@@ -175,7 +176,7 @@ impl ResponseAccount {
 
     /// The same bytes, charged until they are freed. hyper keeps them, without a copy, until the last one is written to
     /// a socket with vectored writes (`WriteStrategy::Queue` in `src/proto/h1/io.rs`).
-    pub(super) fn track(self: &Arc<Self>, bytes: Bytes) -> Bytes {
+    pub(super) fn charge_until_freed(self: &Arc<Self>, bytes: Bytes) -> Bytes {
         if bytes.len() < COUNTED_BYTES_MIN {
             return bytes;
         }
@@ -216,7 +217,7 @@ mod tests {
         assert_eq!(evicted(), [false; 3]);
         let charged_at = Instant::now();
         while reading.progress.last_sent() <= charged_at {
-            reading.progress.wrote();
+            reading.progress.record_output();
         }
         charges.push(new.charge(1));
         charges.push(stalled.charge(1000));

@@ -14,18 +14,18 @@ use regency_tls::Stream;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep, sleep};
 
-use super::progress::Progress;
+use super::progress::ConnectionProgress;
 
 /// Maximum silence of the client before the connection is fully closed.
 const SILENCE_MAX: Duration = Duration::from_secs(2);
 /// Maximum time for which further input is discarded.
 const LINGER_MAX: Duration = Duration::from_secs(30);
 
-/// A client connection that reports its reads and writes to [`Progress`], and lingers on shutdown.
+/// A client connection that reports its reads and writes to [`ConnectionProgress`], and lingers on shutdown.
 #[derive(Debug)]
 pub(super) struct TrackedStream {
     stream: Stream,
-    progress: Arc<Progress>,
+    progress: Arc<ConnectionProgress>,
     /// Once the sending side is closed.
     lingering: Option<LingerState>,
 }
@@ -37,7 +37,7 @@ struct LingerState {
 }
 
 impl TrackedStream {
-    pub(super) fn new(stream: Stream, progress: Arc<Progress>) -> Self {
+    pub(super) fn new(stream: Stream, progress: Arc<ConnectionProgress>) -> Self {
         Self {
             stream,
             progress,
@@ -47,9 +47,11 @@ impl TrackedStream {
 
     /// Records whether a write went through or is blocked by the client, and passes its result on.
     fn record_write(&self, polled: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
-        self.progress.sent(polled.is_ready());
         if polled.is_ready() {
-            self.progress.wrote();
+            self.progress.record_unblocked();
+            self.progress.record_output();
+        } else {
+            self.progress.record_blocked();
         }
         polled
     }
@@ -64,7 +66,7 @@ impl AsyncRead for TrackedStream {
         let filled_before = buf.filled().len();
         ready!(Pin::new(&mut self.stream).poll_read(cx, buf))?;
         if buf.filled().len() > filled_before {
-            self.progress.received();
+            self.progress.record_input();
         }
         Poll::Ready(Ok(()))
     }
@@ -97,7 +99,11 @@ impl AsyncWrite for TrackedStream {
         let polled = Pin::new(&mut self.stream).poll_flush(cx);
         // TLS takes the end of an answer into its buffer, and waits here for a client that does not read.
         if self.stream.is_tls() {
-            self.progress.sent(polled.is_ready());
+            if polled.is_ready() {
+                self.progress.record_unblocked();
+            } else {
+                self.progress.record_blocked();
+            }
         }
         polled
     }
