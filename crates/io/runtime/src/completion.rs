@@ -7,12 +7,13 @@ use tokio::runtime::Handle;
 
 /// The future of [`run_to_completion`].
 pub struct Completion<T: Send + 'static> {
-    /// Absent after its end or its panic.
+    /// `None` once the work has finished or panicked.
     work: Option<Pin<Box<dyn Future<Output = T> + Send>>>,
 }
 
-/// Runs `work` in the task that awaits it. If that drops it early, the rest runs in a task of its own, so the guards
-/// that `work` owns are held until its end. Unlike a spawned task it begins in the caller's order, and costs no wake-up.
+/// Runs `work` in the task that awaits the result. If that task drops the future early, the rest of `work` is spawned,
+/// so the guards that `work` owns are held until its end. Unlike a spawned task, `work` begins in the caller's order,
+/// and costs no wake-up.
 pub fn run_to_completion<T: Send + 'static>(
     work: impl Future<Output = T> + Send + 'static,
 ) -> Completion<T> {

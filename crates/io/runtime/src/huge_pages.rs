@@ -45,9 +45,10 @@ fn heap_pages(statm: &str) -> usize {
             .nth(n)
             .and_then(|it| it.parse::<usize>().ok())
     };
-    field(1)
-        .zip(field(2))
-        .map_or(0, |(resident, shared)| resident.saturating_sub(shared))
+    let (Some(resident), Some(shared)) = (field(1), field(2)) else {
+        return 0;
+    };
+    resident.saturating_sub(shared)
 }
 
 /// The large private mappings without a file (proc_pid_maps(5)).

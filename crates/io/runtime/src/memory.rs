@@ -86,13 +86,13 @@ impl MemoryBudget {
 }
 
 impl Reservation {
-    /// The most that it can grow to.
+    /// The most memory that one request may reserve.
     #[must_use]
     pub fn bytes_max(&self) -> usize {
         self.budget.bytes_max / 3
     }
 
-    /// Whether it is that of a large request.
+    /// Whether more than [`SMALL_BYTES_MAX`] is reserved.
     #[must_use]
     pub const fn is_large(&self) -> bool {
         self.bytes > SMALL_BYTES_MAX
@@ -130,9 +130,10 @@ impl Reservation {
         if extra_bytes == 0 {
             return true;
         }
-        let (caller_max, total_max) = match bytes > SMALL_BYTES_MAX {
-            true => (max / 3, max / 3 * 2),
-            false => (max / 2, max),
+        let (caller_max, total_max) = if bytes > SMALL_BYTES_MAX {
+            (max / 3, max / 3 * 2)
+        } else {
+            (max / 2, max)
         };
         let mut usage = self.budget.usage();
         let caller_bytes = usage.by_caller.get(&self.caller).unwrap_or(&0) + extra_bytes;

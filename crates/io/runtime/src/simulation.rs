@@ -40,7 +40,7 @@ pub fn spawn_blocking<T: Send + 'static>(
     spawn_boxed_work(Box::new(work))
 }
 
-/// Takes a box for the reason that [`crate::spawn`] gives.
+/// Takes a box, so that tokio's code is compiled once for each type of result instead of once for each closure.
 fn spawn_boxed_work<T: Send + 'static>(work: Box<dyn FnOnce() -> T + Send>) -> JoinHandle<T> {
     #[cfg(feature = "simulation")]
     if simulated() {

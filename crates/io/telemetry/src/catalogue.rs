@@ -175,17 +175,19 @@ pub fn register(metrics: &[Metric]) {
 
 /// Each combination of the values of labels; none if one of them has values that are not known beforehand.
 fn combinations(labels: &[Label]) -> Vec<Vec<metrics::Label>> {
-    labels.iter().fold(vec![Vec::new()], |prefixes, label| {
-        let extend = |combination: &Vec<metrics::Label>| {
-            let combination = combination.clone();
-            label.values.iter().map(move |value| {
-                let mut combination = combination.clone();
+    let mut combinations: Vec<Vec<metrics::Label>> = vec![Vec::new()];
+    for label in labels {
+        let mut extended = Vec::new();
+        for prefix in &combinations {
+            for value in label.values {
+                let mut combination = prefix.clone();
                 combination.push(metrics::Label::from_static_parts(label.name, value));
-                combination
-            })
-        };
-        prefixes.iter().flat_map(extend).collect()
-    })
+                extended.push(combination);
+            }
+        }
+        combinations = extended;
+    }
+    combinations
 }
 
 /// A table of metrics for the manual, sorted by name.

@@ -24,13 +24,13 @@ pub struct EventKind {
     when: &'static [&'static str],
 }
 
-// The kinds of fields: `number`; `known`, a number that is left out if it is unknown; `word`, without spaces, such as
+// The kinds of fields: `number`; `optional_number`, which is left out if it is unknown; `word`, without spaces, such as
 // an id; and `text`, which users may have written and which is quoted.
 macro_rules! field_type {
     (number) => {
         u64
     };
-    (known) => {
+    (optional_number) => {
         Option<u64>
     };
     ($text:ident) => {
@@ -41,7 +41,7 @@ macro_rules! field_value {
     (number, $value:ident) => {
         *$value
     };
-    (known, $value:ident) => {
+    (optional_number, $value:ident) => {
         *$value
     };
     (word, $value:ident) => {
@@ -103,7 +103,7 @@ events! {
     INFO LeaderElected = "leader_elected" "became leader" { node: number, term: number, cluster_id: word }
     /// Agents and offers have recovered under a new leader, or a minute has passed. The fields are those of `regency
     /// status --leader-changes`
-    INFO LeaderChanged = "leader_changed" "leader changed" { node: number, term: number, former_node: known, reason: word, detection_ms: known, election_ms: known, first_commit_ms: known, first_offer_ms: known, agents_back_ms: known, agents_returned: number, agents_expected: number }
+    INFO LeaderChanged = "leader_changed" "leader changed" { node: number, term: number, former_node: optional_number, reason: word, detection_ms: optional_number, election_ms: optional_number, first_commit_ms: optional_number, first_offer_ms: optional_number, agents_back_ms: optional_number, agents_returned: number, agents_expected: number }
     /// This master is no longer the leader. `reason` is `replaced` (another master leads), `unfit` (no majority
     /// responded, or its disk or replication stalled) or `failed`
     WARN LeaderSteppedDown = "leader_stepped_down" "no longer leader" { node: number, term: number, reason: word, served_seconds: number }

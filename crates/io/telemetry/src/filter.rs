@@ -7,7 +7,7 @@
 pub const DEFAULT_FILTER: &str = "info,openraft=warn";
 
 /// Levels, and what Mesos, glog and others call them.
-const LEVELS: [(&str, &str); 11] = [
+const LEVEL_ALIASES: [(&str, &str); 11] = [
     ("off", "off"),
     ("error", "error"),
     ("err", "error"),
@@ -43,25 +43,28 @@ pub fn log_filter(text: &str) -> Result<String, BadFilter> {
         .split(',')
         .map(str::trim)
         .filter(|part| !part.is_empty());
-    let mut parts = parts.map(directive).collect::<Result<Vec<_>, _>>()?;
-    let global_level = parts.iter().rfind(|part| level(part).is_some());
+    let mut parts = parts
+        .map(normalize_directive)
+        .collect::<Result<Vec<_>, _>>()?;
+    let global_level = parts.iter().rfind(|part| canonical_level(part).is_some());
     let is_info = global_level.is_some_and(|level| level == "info" || level == "3");
     if is_info && !parts.iter().any(|part| part.starts_with("openraft")) {
         parts.push("openraft=warn".to_owned());
     }
-    Ok(match parts.is_empty() {
-        true => DEFAULT_FILTER.to_owned(),
-        false => parts.join(","),
+    Ok(if parts.is_empty() {
+        DEFAULT_FILTER.to_owned()
+    } else {
+        parts.join(",")
     })
 }
 
-fn directive(part: &str) -> Result<String, BadFilter> {
-    if let Some(level) = level(part) {
+fn normalize_directive(part: &str) -> Result<String, BadFilter> {
+    if let Some(level) = canonical_level(part) {
         return Ok(level.to_owned());
     }
     // Fields of spans may hold an equals sign, too; only the last one is followed by a level.
     match part.rsplit_once('=') {
-        Some((target, word)) if !word.ends_with(']') => match level(word.trim()) {
+        Some((target, word)) if !word.ends_with(']') => match canonical_level(word.trim()) {
             Some(level) if !target.trim().is_empty() => Ok(format!("{}={level}", target.trim())),
             _ => Err(BadFilter(part.to_owned())),
         },
@@ -72,13 +75,17 @@ fn directive(part: &str) -> Result<String, BadFilter> {
     }
 }
 
-fn level(word: &str) -> Option<&str> {
-    let known = LEVELS
-        .iter()
-        .find(|(name, _)| name.eq_ignore_ascii_case(word));
-    // The library also counts them, from 0 for off to 5 for trace.
-    let number = matches!(word, "0" | "1" | "2" | "3" | "4" | "5").then_some(word);
-    known.map(|(_, level)| *level).or(number)
+fn canonical_level(word: &str) -> Option<&str> {
+    for (alias, level) in LEVEL_ALIASES {
+        if alias.eq_ignore_ascii_case(word) {
+            return Some(level);
+        }
+    }
+    // tracing-subscriber also accepts numbers, from 0 for off to 5 for trace.
+    match word {
+        "0" | "1" | "2" | "3" | "4" | "5" => Some(word),
+        _ => None,
+    }
 }
 
 #[cfg(test)]

@@ -7,9 +7,9 @@ use crate::verbosity::{VerbosityError, set_log_level};
 /// A temporary log level and its duration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LogLevelOverride {
-    /// 0 to 3; above, as 3.
+    /// The level, from 0 to 3. A higher level acts as 3.
     pub level: u32,
-    /// Afterwards it is 0 again.
+    /// The time after which the level returns to 0.
     pub lasting: Duration,
 }
 
@@ -82,11 +82,11 @@ impl LogLevelOverride {
     /// When there is no filter for the level; the old one stays.
     pub fn set(self, principal: Option<&str>) -> Result<(), VerbosityError> {
         let Self { level, lasting } = self;
-        let set = set_log_level(level)?;
+        let change = set_log_level(level)?;
         tracing::info!(principal, level, ?lasting, "log level changed by operator");
         tokio::spawn(async move {
             tokio::time::sleep(lasting).await;
-            match set.revert() {
+            match change.revert() {
                 Ok(()) => tracing::info!("log level restored"),
                 Err(error) => tracing::error!(%error, "cannot restore log level"),
             }

@@ -51,7 +51,8 @@ impl Write for LogWriter {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         let prefixed = systemd::is_journal().then(|| systemd::with_priority(self.0, line));
         let mut writer = WRITER.lock().unwrap_or_else(PoisonError::into_inner);
-        if !writer.write(&mut io::stderr(), prefixed.as_deref().unwrap_or(line))? {
+        let is_written = writer.write(&mut io::stderr(), prefixed.as_deref().unwrap_or(line))?;
+        if !is_written {
             N_DROPPED.fetch_add(1, Relaxed);
         }
         Ok(line.len())
@@ -64,9 +65,9 @@ impl Write for LogWriter {
 
 struct LineWriter {
     /// The number of dropped lines that have not been reported to the reader.
-    n_dropped: u64,
+    n_unreported_drops: u64,
     /// Only the beginning of a line was written.
-    is_torn: bool,
+    is_mid_line: bool,
     /// Start of the current period, and the time that lines have waited in it.
     waited: Option<(Instant, Duration)>,
 }
@@ -74,33 +75,40 @@ struct LineWriter {
 impl LineWriter {
     const fn new() -> Self {
         Self {
-            n_dropped: 0,
-            is_torn: false,
+            n_unreported_drops: 0,
+            is_mid_line: false,
             waited: None,
         }
     }
 
     /// Returns whether the line was written.
     fn write(&mut self, out: &mut (impl Write + AsFd), line: &[u8]) -> io::Result<bool> {
-        let is_written = self.report_drops(out)? && self.write_chunks(out, line)?;
-        self.n_dropped += u64::from(!is_written);
+        let are_drops_reported = self.report_drops(out)?;
+        let is_written = if are_drops_reported {
+            self.write_chunks(out, line)?
+        } else {
+            false
+        };
+        if !is_written {
+            self.n_unreported_drops += 1;
+        }
         Ok(is_written)
     }
 
     /// Returns whether the reader knows of all dropped lines.
     fn report_drops(&mut self, out: &mut (impl Write + AsFd)) -> io::Result<bool> {
-        if self.n_dropped == 0 {
+        if self.n_unreported_drops == 0 {
             return Ok(true);
         }
         let message = format!(
             "{} log lines were dropped: standard error was not read",
-            self.n_dropped
+            self.n_unreported_drops
         );
         let line = direct_stderr::line(log_format(), &message);
-        let start = if self.is_torn { "\n" } else { "" };
+        let start = if self.is_mid_line { "\n" } else { "" };
         let is_written = self.write_chunks(out, format!("{start}{line}\n").as_bytes())?;
         if is_written {
-            self.n_dropped = 0;
+            self.n_unreported_drops = 0;
         }
         Ok(is_written)
     }
@@ -108,20 +116,23 @@ impl LineWriter {
     /// Writes a line in pieces that cannot block. Returns whether all of it was written.
     fn write_chunks(&mut self, out: &mut (impl Write + AsFd), line: &[u8]) -> io::Result<bool> {
         for chunk in line.chunks(CHUNK_BYTES) {
-            if !is_writable(out, Duration::ZERO)? && !self.wait_for(out)? {
-                return Ok(false);
+            if !is_writable(out, Duration::ZERO)? {
+                let became_writable = self.wait_for_reader(out)?;
+                if !became_writable {
+                    return Ok(false);
+                }
             }
             out.write_all(chunk)?;
-            self.is_torn = !chunk.ends_with(b"\n");
+            self.is_mid_line = !chunk.ends_with(b"\n");
         }
         Ok(true)
     }
 
     /// Waits for the reader, for what this period has left of `WAIT_MAX`. Returns whether `out` became writable.
-    fn wait_for(&mut self, out: &impl AsFd) -> io::Result<bool> {
+    fn wait_for_reader(&mut self, out: &impl AsFd) -> io::Result<bool> {
         let now = Instant::now();
         // Once lines are dropped, no writer waits until the reader is back.
-        if self.n_dropped > 0 {
+        if self.n_unreported_drops > 0 {
             return Ok(false);
         }
         let current = self

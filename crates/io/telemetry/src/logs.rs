@@ -47,9 +47,10 @@ impl LogFormat {
 /// The form of the log of this process; text before logging is set up.
 #[must_use]
 pub fn log_format() -> LogFormat {
-    match JSON.load(Ordering::Relaxed) {
-        true => LogFormat::Json,
-        false => LogFormat::Text,
+    if JSON.load(Ordering::Relaxed) {
+        LogFormat::Json
+    } else {
+        LogFormat::Text
     }
 }
 

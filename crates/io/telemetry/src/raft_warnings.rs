@@ -17,13 +17,13 @@ use tracing_subscriber::Layer;
 use tracing_subscriber::layer::Context;
 
 /// Prefix of openraft's log targets.
-const LIBRARY: &str = "openraft";
+const OPENRAFT_TARGET: &str = "openraft";
 /// Target of the aggregated lines: below openraft's, so that a filter that silences it silences them too.
-const TARGET: &str = "openraft::summary";
+const SUMMARY_TARGET: &str = "openraft::summary";
 /// Interval between aggregated lines.
 const PERIOD: Duration = Duration::from_secs(60);
 /// Maximum number of bytes kept of a warning.
-const LAST_BYTES_MAX: usize = 300;
+const MESSAGE_BYTES_MAX: usize = 300;
 /// Maximum number of members that are counted separately.
 const MEMBERS_MAX: usize = 16;
 
@@ -36,7 +36,7 @@ const LEVELS: [&str; 12] = [
 /// level.
 fn logs_each_warning(filter: &str) -> bool {
     let parts = || filter.split(',').map(str::trim).rev();
-    let by_name = parts().find_map(|part| part.strip_prefix(LIBRARY));
+    let by_name = parts().find_map(|part| part.strip_prefix(OPENRAFT_TARGET));
     let level = match by_name {
         // A target without `=LEVEL` enables all levels.
         Some(rest) => rest.rsplit_once('=').map_or("trace", |(_, level)| level),
@@ -110,7 +110,7 @@ impl WarningCounts {
 
     fn add(&self, warning: TruncatedMessage) {
         let mut tallies = self.tallies.lock().unwrap_or_else(PoisonError::into_inner);
-        let member = member(&warning.0)
+        let member = member_named_in(&warning.0)
             .filter(|member| tallies.len() < MEMBERS_MAX || tallies.contains_key(&Some(*member)));
         let tally = tallies.entry(member).or_default();
         tally.warnings += 1;
@@ -126,12 +126,12 @@ impl WarningCounts {
             let noun = if warnings == 1 { "warning" } else { "warnings" };
             match member {
                 Some(node) => tracing::warn!(
-                    target: TARGET,
+                    target: SUMMARY_TARGET,
                     node, warnings, last,
                     "{warnings} {noun} of the consensus library about master {node} in the last minute"
                 ),
                 None => tracing::warn!(
-                    target: TARGET,
+                    target: SUMMARY_TARGET,
                     warnings, last,
                     "{warnings} {noun} of the consensus library in the last minute"
                 ),
@@ -144,8 +144,8 @@ impl<S: Subscriber> Layer<S> for RaftWarningSummary {
     fn event_enabled(&self, event: &Event<'_>, _: Context<'_, S>) -> bool {
         let metadata = event.metadata();
         let is_library_warning = *metadata.level() == Level::WARN
-            && metadata.target().starts_with(LIBRARY)
-            && metadata.target() != TARGET;
+            && metadata.target().starts_with(OPENRAFT_TARGET)
+            && metadata.target() != SUMMARY_TARGET;
         if !is_library_warning || self.0.logs_each.load(Ordering::Relaxed) {
             return true;
         }
@@ -156,7 +156,7 @@ impl<S: Subscriber> Layer<S> for RaftWarningSummary {
     }
 }
 
-/// The message of an event, cut to [`LAST_BYTES_MAX`].
+/// The message of an event, cut to [`MESSAGE_BYTES_MAX`].
 #[derive(Debug, Default)]
 struct TruncatedMessage(String);
 
@@ -171,7 +171,7 @@ impl Visit for TruncatedMessage {
 
 impl fmt::Write for TruncatedMessage {
     fn write_str(&mut self, text: &str) -> fmt::Result {
-        let left = LAST_BYTES_MAX.saturating_sub(self.0.len());
+        let left = MESSAGE_BYTES_MAX.saturating_sub(self.0.len());
         self.0.push_str(&text[..text.floor_char_boundary(left)]);
         if text.len() > left {
             Err(fmt::Error)
@@ -182,7 +182,7 @@ impl fmt::Write for TruncatedMessage {
 }
 
 /// The member that could not be reached: the library calls it `target=3`, or `1->3` where it names both.
-fn member(text: &str) -> Option<u64> {
+fn member_named_in(text: &str) -> Option<u64> {
     ["target=", "target: ", "->"].iter().find_map(|prefix| {
         let rest = text.split_once(prefix)?.1;
         let end = rest.find(|c: char| !c.is_ascii_digit());

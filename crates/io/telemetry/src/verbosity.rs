@@ -120,14 +120,17 @@ impl Verbosity {
 
 /// The filter for a level.
 fn filter(base: &str, level: u32) -> String {
-    let steps = LEVEL_DIRECTIVES.len();
-    let step = usize::try_from(level).unwrap_or(steps).min(steps);
-    match step.checked_sub(1) {
-        None => base.to_owned(),
-        // Of two directives for the same target the later one counts.
-        Some(step) if base.is_empty() => LEVEL_DIRECTIVES[step].to_owned(),
-        Some(step) => format!("{base},{}", LEVEL_DIRECTIVES[step]),
+    if level == 0 {
+        return base.to_owned();
     }
+    let level_max = LEVEL_DIRECTIVES.len();
+    let capped_level = usize::try_from(level).unwrap_or(level_max).min(level_max);
+    let directives = LEVEL_DIRECTIVES[capped_level - 1];
+    if base.is_empty() {
+        return directives.to_owned();
+    }
+    // Of two directives for the same target the later one counts.
+    format!("{base},{directives}")
 }
 
 #[cfg(test)]

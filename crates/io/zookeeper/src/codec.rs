@@ -18,19 +18,19 @@ const SMALL_BYTES_MAX: u32 = 8 << 10;
 pub(crate) struct Codec {
     frames: LengthDelimitedCodec,
     /// The permits for large frames, which all connections share.
-    large: Arc<Semaphore>,
+    large_frame_permits: Arc<Semaphore>,
     permit: Option<OwnedSemaphorePermit>,
     /// Whether the length of the current frame has been read.
     is_within_frame: bool,
 }
 
 impl Codec {
-    pub(crate) fn new(bytes_max: usize, large: Arc<Semaphore>) -> Self {
+    pub(crate) fn new(bytes_max: usize, large_frame_permits: Arc<Semaphore>) -> Self {
         let mut frames = LengthDelimitedCodec::new();
         frames.set_max_frame_length(bytes_max);
         Self {
             frames,
-            large,
+            large_frame_permits,
             permit: None,
             is_within_frame: false,
         }
@@ -42,17 +42,20 @@ impl Decoder for Codec {
     type Error = io::Error;
 
     fn decode(&mut self, buffer: &mut BytesMut) -> io::Result<Option<BytesMut>> {
-        if let Some(length) = buffer.first_chunk().filter(|_| !self.is_within_frame) {
+        if !self.is_within_frame
+            && let Some(length) = buffer.first_chunk()
+        {
             self.is_within_frame = true;
             if u32::from_be_bytes(*length) > SMALL_BYTES_MAX {
-                let permit = Arc::clone(&self.large).try_acquire_owned();
+                let permit = Arc::clone(&self.large_frame_permits).try_acquire_owned();
                 self.permit = Some(permit.map_err(|_| io::ErrorKind::OutOfMemory)?);
             }
         }
         let frame = self.frames.decode(buffer)?;
         if frame.is_some() {
             self.is_within_frame = false;
-            if self.permit.take().is_some() {
+            if self.permit.is_some() {
+                self.permit = None;
                 // Copy the remaining bytes to a new buffer, so that the large allocation is freed with the frame.
                 *buffer = BytesMut::from(&buffer[..]);
             }
@@ -75,8 +78,9 @@ mod tests {
 
     #[test]
     fn a_large_request_without_a_permit_is_refused_and_a_small_one_passes() {
-        let large = Arc::new(Semaphore::new(1));
-        let [mut first, mut second] = [(); 2].map(|()| Codec::new(1 << 20, Arc::clone(&large)));
+        let large_frame_permits = Arc::new(Semaphore::new(1));
+        let [mut first, mut second] =
+            [(); 2].map(|()| Codec::new(1 << 20, Arc::clone(&large_frame_permits)));
         let announced = || BytesMut::from(&100_000_u32.to_be_bytes()[..]);
         let mut buffer = announced();
         assert_eq!(first.decode(&mut buffer).unwrap(), None);
@@ -90,6 +94,9 @@ mod tests {
         assert_eq!(refused.kind(), io::ErrorKind::OutOfMemory);
         buffer.resize(100_001, 0);
         assert_eq!(first.decode(&mut buffer).unwrap().unwrap().len(), 100_000);
-        assert_eq!((large.available_permits(), buffer.capacity()), (1, 1));
+        assert_eq!(
+            (large_frame_permits.available_permits(), buffer.capacity()),
+            (1, 1)
+        );
     }
 }

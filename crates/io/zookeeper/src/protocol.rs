@@ -5,6 +5,30 @@
 
 use crate::jute::{MalformedRequest, Reader, Writer};
 
+/// ZooKeeper's operation codes.
+mod opcode {
+    pub(super) const CREATE: i32 = 1;
+    pub(super) const DELETE: i32 = 2;
+    pub(super) const EXISTS: i32 = 3;
+    pub(super) const GET_DATA: i32 = 4;
+    pub(super) const SET_DATA: i32 = 5;
+    pub(super) const GET_ACL: i32 = 6;
+    pub(super) const SET_ACL: i32 = 7;
+    pub(super) const GET_CHILDREN: i32 = 8;
+    pub(super) const SYNC: i32 = 9;
+    pub(super) const PING: i32 = 11;
+    pub(super) const GET_CHILDREN2: i32 = 12;
+    pub(super) const CHECK: i32 = 13;
+    pub(super) const MULTI: i32 = 14;
+    pub(super) const CREATE2: i32 = 15;
+    pub(super) const RECONFIG: i32 = 16;
+    pub(super) const CREATE_CONTAINER: i32 = 19;
+    pub(super) const CREATE_TTL: i32 = 21;
+    pub(super) const AUTH: i32 = 100;
+    pub(super) const SET_WATCHES: i32 = 101;
+    pub(super) const CLOSE_SESSION: i32 = -11;
+}
+
 /// The first message of a client, which opens or resumes a session.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ConnectRequest {
@@ -111,42 +135,46 @@ impl Request {
     pub(crate) fn decode(bytes: &[u8]) -> Result<(i32, Self), MalformedRequest> {
         let mut reader = Reader(bytes);
         let xid = reader.i32()?;
-        // The numbers are ZooKeeper's operation codes.
         let request = match reader.i32()? {
-            // create, create2 and their variants of 3.5 all start with the path.
-            1 | 15 | 19 | 21 => Self::Create {
+            opcode::CREATE | opcode::CREATE2 | opcode::CREATE_CONTAINER | opcode::CREATE_TTL => {
+                Self::Create {
+                    path: reader.string()?,
+                }
+            }
+            opcode::DELETE
+            | opcode::SET_DATA
+            | opcode::SET_ACL
+            | opcode::CHECK
+            | opcode::MULTI
+            | opcode::RECONFIG => Self::Write,
+            opcode::EXISTS => Self::Exists {
                 path: reader.string()?,
+                watch: reader.bool()?,
             },
-            // delete, setData, setACL, check, multi, reconfig.
-            2 | 5 | 7 | 13 | 14 | 16 => Self::Write,
-            3 => Self::Exists {
+            opcode::GET_DATA => Self::GetData {
                 path: reader.string()?,
                 watch: reader.bool()?,
             },
-            4 => Self::GetData {
+            opcode::GET_ACL => Self::GetAcl {
+                path: reader.string()?,
+            },
+            kind @ (opcode::GET_CHILDREN | opcode::GET_CHILDREN2) => Self::GetChildren {
                 path: reader.string()?,
                 watch: reader.bool()?,
+                stat: kind == opcode::GET_CHILDREN2,
             },
-            6 => Self::GetAcl {
+            opcode::SYNC => Self::Sync {
                 path: reader.string()?,
             },
-            kind @ (8 | 12) => Self::GetChildren {
-                path: reader.string()?,
-                watch: reader.bool()?,
-                stat: kind == 12,
-            },
-            9 => Self::Sync {
-                path: reader.string()?,
-            },
-            11 => Self::Ping,
-            100 => Self::AddAuth,
-            101 => Self::SetWatches(SetWatches {
+            opcode::PING => Self::Ping,
+            opcode::AUTH => Self::AddAuth,
+            opcode::SET_WATCHES => Self::SetWatches(SetWatches {
                 zxid: reader.i64()?,
                 data: reader.strings()?,
                 exist: reader.strings()?,
                 child: reader.strings()?,
             }),
-            -11 => Self::CloseSession,
+            opcode::CLOSE_SESSION => Self::CloseSession,
             _ => Self::Unknown,
         };
         Ok((xid, request))

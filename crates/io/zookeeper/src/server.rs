@@ -118,7 +118,7 @@ pub async fn serve<S: LeaderSource>(
         tokio::spawn(async move {
             gauge!(CONNECTIONS).increment(1);
             let end = tokio::select! {
-                end = facade.connection(stream) => end,
+                end = facade.serve_connection(stream) => end,
                 () = stopped(&mut stop) => Ok(()),
             };
             gauge!(CONNECTIONS).decrement(1);
@@ -149,26 +149,26 @@ enum DisconnectReason {
     #[error("session timed out")]
     Silent,
     #[error("client has seen a newer leader than this master")]
-    Ahead,
+    ClientAhead,
     #[error("no known leader")]
     NoLeader,
     /// The client went away, in whatever manner.
     #[error("{0}")]
-    Gone(io::Error),
+    ClientGone(io::Error),
 }
 
 impl DisconnectReason {
     /// The label for the metric; `None` if the client went away, which is not counted.
-    fn reason(&self) -> Option<&'static str> {
+    fn metric_label(&self) -> Option<&'static str> {
         Some(match self {
             Self::TooManyConnections => "too_many_connections",
             Self::TooManyWatches => "too_many_watches",
             Self::TooManyLargeRequests => "too_many_large_requests",
             Self::Malformed(_) => "malformed",
             Self::Silent => "silent",
-            Self::Ahead => "ahead",
+            Self::ClientAhead => "ahead",
             Self::NoLeader => "no_leader",
-            Self::Gone(_) => return None,
+            Self::ClientGone(_) => return None,
         })
     }
 }
@@ -180,7 +180,7 @@ impl From<io::Error> for DisconnectReason {
             io::ErrorKind::InvalidData => Self::Malformed(error.to_string()),
             // The codec got no permit of `large_requests`.
             io::ErrorKind::OutOfMemory => Self::TooManyLargeRequests,
-            _ => Self::Gone(error),
+            _ => Self::ClientGone(error),
         }
     }
 }
@@ -192,25 +192,37 @@ impl From<crate::jute::MalformedRequest> for DisconnectReason {
 }
 
 fn record_close(close: &DisconnectReason) {
-    let Some(reason) = close.reason() else {
+    let Some(reason) = close.metric_label() else {
         return;
     };
     tracing::debug!(reason = %close, "closed ZooKeeper client connection");
     counter!(CLOSED, REASON => reason).increment(1);
 }
 
+/// Generates the id and password of a new session, or repeats those of a resumed session. Sessions have no state, so
+/// sessions of other servers are accepted.
+fn session_id_and_password(connect: &ConnectRequest) -> (i64, Vec<u8>) {
+    const NEW_SESSION: i64 = 0;
+    if connect.session != NEW_SESSION {
+        return (connect.session, connect.password.clone());
+    }
+    let mut random = rand::rng();
+    let password: [u8; PASSWORD_BYTES] = random.random();
+    (random.random_range(1..i64::MAX), password.to_vec())
+}
+
 type Frames = Framed<TcpStream, Codec>;
 
 impl<S: LeaderSource> Facade<S> {
     /// Serves one connection: a four-letter monitoring command, or a session.
-    async fn connection(&self, mut stream: TcpStream) -> Result<(), DisconnectReason> {
-        let mut first = [0; 4];
-        match timeout(FIRST_REQUEST_TIMEOUT, stream.read_exact(&mut first)).await {
+    async fn serve_connection(&self, mut stream: TcpStream) -> Result<(), DisconnectReason> {
+        let mut first_bytes = [0; 4];
+        match timeout(FIRST_REQUEST_TIMEOUT, stream.read_exact(&mut first_bytes)).await {
             Ok(read) => read?,
             Err(_) => return Err(DisconnectReason::Silent),
         };
         let leader_state = self.source.leader_state().borrow().clone();
-        if let Some(text) = four_letter::answer(first, &self.stats(&leader_state)) {
+        if let Some(text) = four_letter::answer(first_bytes, &self.stats(&leader_state)) {
             stream.write_all(text.as_bytes()).await?;
             stream.shutdown().await?;
             // Unread bytes, such as the end of the line, would reset the connection, and with it unsent data.
@@ -221,14 +233,14 @@ impl<S: LeaderSource> Facade<S> {
         }
         let codec = Codec::new(self.limits.request_bytes, Arc::clone(&self.large_requests));
         let mut parts = FramedParts::new::<Bytes>(stream, codec);
-        parts.read_buf.extend_from_slice(&first);
+        parts.read_buf.extend_from_slice(&first_bytes);
         let mut frames = Framed::from_parts(parts);
         let connect = match timeout(FIRST_REQUEST_TIMEOUT, frames.next()).await {
             Ok(Some(frame)) => ConnectRequest::decode(&frame?)?,
             Ok(None) => return Ok(()),
             Err(_) => return Err(DisconnectReason::Silent),
         };
-        self.session(frames, &connect).await
+        self.serve_session(frames, &connect).await
     }
 
     fn stats<'a>(&'a self, leader_state: &'a LeaderState) -> ServerStats<'a> {
@@ -242,7 +254,7 @@ impl<S: LeaderSource> Facade<S> {
         }
     }
 
-    async fn session(
+    async fn serve_session(
         &self,
         mut frames: Frames,
         connect: &ConnectRequest,
@@ -256,7 +268,7 @@ impl<S: LeaderSource> Facade<S> {
         let view = leader_state.view.ok_or(DisconnectReason::NoLeader)?;
         // The zxid, ZooKeeper's transaction id, is the leader's term here.
         if connect.last_zxid > view.zxid() {
-            return Err(DisconnectReason::Ahead);
+            return Err(DisconnectReason::ClientAhead);
         }
         // After half a session timeout without a known leader, the connection is closed: its view may be outdated.
         let deadline_from = |since: Option<Instant>| since.map(|since| since + session_timeout / 2);
@@ -264,16 +276,7 @@ impl<S: LeaderSource> Facade<S> {
         if no_leader_deadline.is_some_and(|at| at <= Instant::now()) {
             return Err(DisconnectReason::NoLeader);
         }
-        // Sessions have no state, so those of other servers are accepted.
-        let (session_id, password) = match connect.session {
-            // The client asks for a new session.
-            0 => {
-                let mut random = rand::rng();
-                let password: [u8; PASSWORD_BYTES] = random.random();
-                (random.random_range(1..i64::MAX), password.to_vec())
-            }
-            id => (id, connect.password.clone()),
-        };
+        let (session_id, password) = session_id_and_password(connect);
         let accepted = connect.encode_response(session_id, &password, timeout_ms);
         self.send(&mut frames, vec![accepted]).await?;
 
@@ -319,8 +322,11 @@ impl<S: LeaderSource> Facade<S> {
         self.received.fetch_add(1, Ordering::Relaxed);
         counter!(REQUESTS).increment(1);
         let (xid, request) = Request::decode(frame)?;
-        if matches!(request, Request::Sync { .. }) && !self.source.barrier().await {
-            return Err(DisconnectReason::NoLeader);
+        if matches!(request, Request::Sync { .. }) {
+            let is_up_to_date = self.source.barrier().await;
+            if !is_up_to_date {
+                return Err(DisconnectReason::NoLeader);
+            }
         }
         let current_view = changes.borrow().view.clone();
         let mut out = current_view.map_or_else(Vec::new, |view| session.advance_to(&view));

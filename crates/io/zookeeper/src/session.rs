@@ -36,9 +36,11 @@ impl Session {
         if view.term <= self.client_view.term {
             return Vec::new();
         }
-        let events = self.watches.changed(&self.base, &self.client_view, view);
+        let events = self
+            .watches
+            .fire_for_new_leader(&self.base, &self.client_view, view);
         self.client_view = view.clone();
-        encoded(&events)
+        encode_events(&events)
     }
 
     /// The reply frames to a request.
@@ -56,14 +58,14 @@ impl Session {
                 let found = self.node(path);
                 // A missing node can be watched, too.
                 if *watch && matches!(found, Ok(_) | Err(ErrorCode::NoNode)) {
-                    self.watches.data(path)?;
+                    self.watches.watch_data(path)?;
                 }
                 found.map(|node| ReplyBody::Stat(node.stat))
             }
             Request::GetData { path, watch } => match self.node(path) {
                 Ok(node) => {
                     if *watch {
-                        self.watches.data(path)?;
+                        self.watches.watch_data(path)?;
                     }
                     Ok(ReplyBody::Data(node.data, node.stat))
                 }
@@ -72,7 +74,7 @@ impl Session {
             Request::GetChildren { path, watch, stat } => match self.node(path) {
                 Ok(node) => {
                     if *watch {
-                        self.watches.child(path)?;
+                        self.watches.watch_children(path)?;
                     }
                     Ok(ReplyBody::Children(
                         node.children,
@@ -88,8 +90,8 @@ impl Session {
                 if paths.into_iter().any(|path| path.len() > PATH_MAX) {
                     return Err(TooManyWatches);
                 }
-                let events = self.watches.set(&self.base, &self.client_view, set)?;
-                frames = encoded(&events);
+                let events = self.watches.restore(&self.base, &self.client_view, set)?;
+                frames = encode_events(&events);
                 Ok(ReplyBody::Empty)
             }
             // Authentication makes no difference for reads.
@@ -148,7 +150,7 @@ pub fn replay<'a>(
     replies
 }
 
-fn encoded(events: &[WatchEvent]) -> Vec<Vec<u8>> {
+fn encode_events(events: &[WatchEvent]) -> Vec<Vec<u8>> {
     events
         .iter()
         .map(|(event_type, path)| event(*event_type, path))

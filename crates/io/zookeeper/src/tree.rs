@@ -11,7 +11,7 @@ use crate::protocol::Stat;
 /// The leader as the facade exposes it. The same on every master that knows the same leader.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LeaderView {
-    /// The term of this leader: number of its node, and zxid of all that is shown of it.
+    /// The leader's Raft term. It is the number in the name of the leader's znode, and the zxid of that znode.
     pub term: u64,
     /// The leader's election time, in wall-clock milliseconds.
     pub elected_ms: i64,
@@ -77,24 +77,24 @@ impl BasePath {
     }
 
     /// Returns the path of a leader's znode.
-    pub(crate) fn leader(&self, view: &LeaderView) -> String {
+    pub(crate) fn leader_path(&self, view: &LeaderView) -> String {
         format!("{}/{}", self.0, view.name())
     }
 
     /// The node at `path`: the leader's, the base, or one above it.
     pub(crate) fn node(&self, view: &LeaderView, path: &str) -> Option<Node> {
-        if path == self.leader(view) {
-            return Some(leader(view));
+        if path == self.leader_path(view) {
+            return Some(leader_node(view));
         }
         let below = match path {
             "" => return None,
             "/" => &self.0[1..],
-            _ if path == self.0 => return Some(directory(view.name(), view.zxid())),
+            _ if path == self.0 => return Some(directory_node(view.name(), view.zxid())),
             _ => self.0.strip_prefix(path)?.strip_prefix('/')?,
         };
         let child = below.split('/').next()?;
         // The child of an ancestor never changes, so the zxid is 0.
-        Some(directory(child.to_owned(), 0))
+        Some(directory_node(child.to_owned(), 0))
     }
 
     /// Returns the number of znodes: the root, one for each name in the path, and the leader's.
@@ -103,7 +103,7 @@ impl BasePath {
     }
 }
 
-fn leader(view: &LeaderView) -> Node {
+fn leader_node(view: &LeaderView) -> Node {
     let zxid = view.zxid();
     Node {
         children: Vec::new(),
@@ -122,7 +122,7 @@ fn leader(view: &LeaderView) -> Node {
 }
 
 /// A node that is always there, and whose one child changed last at `zxid`.
-fn directory(child: String, zxid: i64) -> Node {
+fn directory_node(child: String, zxid: i64) -> Node {
     Node {
         children: vec![child],
         data: Bytes::new(),

@@ -36,11 +36,11 @@ impl Watches {
         }
     }
 
-    pub(crate) fn data(&mut self, path: &str) -> Result<(), TooManyWatches> {
+    pub(crate) fn watch_data(&mut self, path: &str) -> Result<(), TooManyWatches> {
         Self::add(&mut self.data, path, self.max)
     }
 
-    pub(crate) fn child(&mut self, path: &str) -> Result<(), TooManyWatches> {
+    pub(crate) fn watch_children(&mut self, path: &str) -> Result<(), TooManyWatches> {
         Self::add(&mut self.child, path, self.max)
     }
 
@@ -57,15 +57,15 @@ impl Watches {
     }
 
     /// Fires the watches that a change of leader triggers.
-    pub(crate) fn changed(
+    pub(crate) fn fire_for_new_leader(
         &mut self,
         base: &BasePath,
         old: &LeaderView,
         new: &LeaderView,
     ) -> Vec<WatchEvent> {
         let mut events = Vec::new();
-        let old_path = base.leader(old);
-        let new_path = base.leader(new);
+        let old_path = base.leader_path(old);
+        let new_path = base.leader_path(new);
         // Both kinds of watch report a deleted node, and one event is enough.
         let by_data = self.data.remove(&old_path);
         let by_child = self.child.remove(&old_path);
@@ -82,7 +82,7 @@ impl Watches {
     }
 
     /// Restores the watches of a reconnecting client. Those that changed since `set.zxid` fire.
-    pub(crate) fn set(
+    pub(crate) fn restore(
         &mut self,
         base: &BasePath,
         view: &LeaderView,
@@ -95,13 +95,13 @@ impl Watches {
                 Some(node) if node.stat.created_zxid > set.zxid => {
                     events.push((EventType::DataChanged, path.clone()));
                 }
-                Some(_) => self.data(path)?,
+                Some(_) => self.watch_data(path)?,
             }
         }
         for path in &set.exist {
             match base.node(view, path) {
                 Some(_) => events.push((EventType::Created, path.clone())),
-                None => self.data(path)?,
+                None => self.watch_data(path)?,
             }
         }
         for path in &set.child {
@@ -110,7 +110,7 @@ impl Watches {
                 Some(node) if node.stat.children_zxid > set.zxid => {
                     events.push((EventType::ChildrenChanged, path.clone()));
                 }
-                Some(_) => self.child(path)?,
+                Some(_) => self.watch_children(path)?,
             }
         }
         Ok(events)
