@@ -108,7 +108,7 @@ pub struct MemberExit {
     pub kind: MemberKind,
     /// Its number.
     pub id: u16,
-    /// Whether `kill -9` ended it; anything else is a crash.
+    /// Whether `kill -9` ended it.
     pub killed: bool,
     /// Its exit status; absent if a signal ended it.
     #[serde(skip)]
@@ -119,6 +119,13 @@ pub struct MemberExit {
     pub log: PathBuf,
     /// The end of that log.
     pub last_lines: String,
+}
+
+impl MemberExit {
+    /// Whether the process failed. It did not if `kill -9` ended it, or if it exited with 0, as after SIGTERM.
+    pub(crate) fn is_crash(&self) -> bool {
+        !self.killed && self.code != Some(0)
+    }
 }
 
 impl Member {
@@ -210,12 +217,14 @@ impl Member {
 #[cfg(test)]
 mod tests {
     use std::path::Path;
+    use std::process::Command;
 
     use regency_chaos::driver;
     use regency_chaos::process::observe;
     use regency_testkit::wait::eventually;
 
     use super::*;
+    use crate::{ClusterInfo, Event, RunState};
 
     fn member(dir: &Path, script: &str) -> Member {
         Member {
@@ -233,6 +242,29 @@ mod tests {
                 log: dir.join("log"),
             },
             process: None,
+        }
+    }
+
+    #[test]
+    fn neither_a_clean_exit_nor_a_kill_counts_as_a_crash() {
+        for (script, n_crashes) in [
+            ("exit 0", 0),
+            ("kill -KILL $$", 0),
+            ("exit 1", 1),
+            ("kill -USR1 $$", 1),
+        ] {
+            let dir = tempfile::tempdir().expect("a directory");
+            let master = member(dir.path(), script);
+            let cluster = ClusterInfo {
+                masters: vec![master.info()],
+                agents: Vec::new(),
+                discovery: None,
+                dir: dir.path().to_owned(),
+            };
+            let status = Command::new("/bin/sh").args(["-c", script]).status();
+            let mut state = RunState::new(cluster, None);
+            state.record(0, Event::Died(master.ended(status.expect("a shell"))));
+            assert_eq!(state.crashes, n_crashes, "{script}");
         }
     }
 

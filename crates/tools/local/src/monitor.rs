@@ -127,7 +127,7 @@ impl RunState {
             Event::Started { kind, id, pid } => self.set_pid(kind, id, Some(pid)),
             Event::Died(exit) => {
                 self.set_pid(exit.kind, exit.id, None);
-                self.crashes += u64::from(!exit.killed);
+                self.crashes += u64::from(exit.is_crash());
             }
             Event::Failover(failover) => self.failovers.push(failover),
             Event::Progress(totals) => {
