@@ -50,8 +50,8 @@ pub(crate) struct LocalFlags {
     #[arg(long, default_value_t = 5050, value_name = "PORT")]
     pub(crate) port_base: u16,
 
-    /// Resources of each agent, in the syntax of `regency agent --resources`. Without `ports` they offer 31000 to 32000;
-    /// a further cluster with `--port-base 0` offers 200 ports of its own.
+    /// Resources of each agent, in the syntax of `regency agent --resources`. Without `ports` each offers 31000 to 32000.
+    /// With `--port-base 0` the agents divide that range among them, and a further cluster divides 200 ports of its own.
     #[arg(
         long,
         default_value = DEFAULT_AGENT_RESOURCES,
