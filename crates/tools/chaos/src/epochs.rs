@@ -163,9 +163,11 @@ fn rotate_ledger(ledger: &Path, number: usize) -> anyhow::Result<()> {
 
 fn add_injected_fault(whole: &mut Report, mut fault: InjectedFault, at_us: u64) {
     (fault.from_us, fault.to_us) = (fault.from_us + at_us, fault.to_us + at_us);
-    let coverage = whole.coverage.entry(fault.nemesis).or_default();
-    coverage.tried += 1;
-    coverage.struck += u64::from(fault.confirmed > 0);
+    whole
+        .coverage
+        .entry(fault.nemesis)
+        .or_default()
+        .count(&fault);
     whole.strikes.push(fault);
 }
 

@@ -243,7 +243,7 @@ fn timeline(report: &Report) -> Markup {
             @for fault in &report.strikes {
                 @let kind = kinds.binary_search(&fault.nemesis.name()).unwrap_or_default();
                 (bar(report, first_fault_lane + kind, (fault.from_us, fault.to_us),
-                    if fault.confirmed > 0 { "fault" } else { "none" },
+                    if fault.had_effect() { "fault" } else { "none" },
                     &format!("{} at {}: {}", fault.nemesis.name(), seconds(fault.from_us), fault.evidence)))
             }
             (axis(report, height))
@@ -405,7 +405,7 @@ fn injected_faults_table(report: &Report) -> Markup {
                     tr {
                         td class="n" { (seconds(fault.from_us)) }
                         td class="n" { (seconds(fault.to_us - fault.from_us)) }
-                        td { (fault.nemesis.name()) @if fault.confirmed == 0 { span class="warn" { " had no effect" } } }
+                        td { (fault.nemesis.name()) @if !fault.had_effect() { span class="warn" { " had no effect" } } }
                         td { (fault.targets.join(", ")) }
                         td { (fault.evidence) }
                     }

@@ -56,7 +56,7 @@ pub fn per_fault(faults: &[InjectedFault], history: &History, end_us: u64) -> Ve
     // Later outages may be caused by the next fault.
     let next_starts = faults.iter().skip(1).map(|fault| fault.from_us);
     let faults_with_limits = faults.iter().zip(next_starts.chain([end_us]));
-    let faults_with_limits = faults_with_limits.filter(|(fault, _)| fault.confirmed > 0);
+    let faults_with_limits = faults_with_limits.filter(|(fault, _)| fault.had_effect());
     let outages = faults_with_limits.map(|(fault, next_us)| {
         let since_us = match leaves_majority(fault.nemesis) {
             true => fault.from_us,

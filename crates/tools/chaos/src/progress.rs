@@ -62,7 +62,7 @@ impl ProgressDisplay {
     pub fn fault_ended(&mut self, fault: &InjectedFault) {
         self.current_fault = "none".to_owned();
         let ms = (fault.to_us - fault.from_us) / 1000;
-        let warning = if fault.confirmed > 0 {
+        let warning = if fault.had_effect() {
             ""
         } else {
             " HAD NO EFFECT"

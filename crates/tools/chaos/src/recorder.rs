@@ -12,7 +12,9 @@ use regency_client::Http;
 
 use crate::driver::{Kind, Member, ProcessExit};
 use crate::finding::Finding;
-use crate::history::{FrameworkEvent, FrameworkEventKind, History, Operation, Outcome};
+use crate::history::{
+    FrameworkEvent, FrameworkEventKind, History, Operation, Outcome, RegisterCall,
+};
 
 /// Collects the observations of all clients and faults of a run.
 #[derive(Debug)]
@@ -169,21 +171,33 @@ impl Recorder {
         self.history().operations.push(operation);
     }
 
+    /// Whether a write that started after this time succeeded.
+    pub(crate) fn has_written_since(&self, since_us: u64) -> bool {
+        self.history().operations.iter().rev().any(|operation| {
+            matches!(operation.call, RegisterCall::Write(_))
+                && operation.outcome == Outcome::Written
+                && operation.from_us > since_us
+        })
+    }
+
     /// Records unexpected exits.
     pub fn add_crashes(&self, exits: &[ProcessExit]) {
         let exits = exits.iter().map(ProcessExit::to_string);
         self.history().crashes.extend(exits);
     }
 
-    /// Classifies an error: a finding is recorded in the history, a harness error is returned.
-    #[must_use]
-    pub fn classify(&self, error: &anyhow::Error) -> Option<String> {
+    /// Records the error in the history if it is a [`Finding`], and otherwise appends it to `harness_errors`.
+    pub(crate) fn add_finding_or_harness_error(
+        &self,
+        error: &anyhow::Error,
+        harness_errors: &mut Vec<String>,
+    ) {
         let message = format!("{error:#}");
-        if !error.is::<Finding>() {
-            return Some(message);
+        if error.is::<Finding>() {
+            self.add_finding(message);
+        } else {
+            harness_errors.push(message);
         }
-        self.add_finding(message);
-        None
     }
 
     /// Records a finding without ending the run.
@@ -215,12 +229,12 @@ mod tests {
             .context("step 3")
             .context("a fault")
             .expect_err("one");
-        assert_eq!(record.classify(&finding), None);
+        let mut harness_errors = Vec::new();
+        record.add_finding_or_harness_error(&finding, &mut harness_errors);
+        assert!(harness_errors.is_empty());
         let trouble = anyhow::anyhow!("no port").context("step 4");
-        assert_eq!(
-            record.classify(&trouble),
-            Some("step 4: no port".to_owned())
-        );
+        record.add_finding_or_harness_error(&trouble, &mut harness_errors);
+        assert_eq!(harness_errors, ["step 4: no port"]);
         let findings = &record.history().findings;
         assert_eq!(*findings, ["a fault: step 3: it runs on"]);
     }

@@ -74,6 +74,12 @@ pub struct InjectedFault {
     pub evidence: String,
 }
 
+impl InjectedFault {
+    pub(crate) fn had_effect(&self) -> bool {
+        self.confirmed > 0
+    }
+}
+
 /// Counts of the injections of one kind of fault in a run.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FaultCoverage {
@@ -86,6 +92,14 @@ pub struct FaultCoverage {
     /// The reason why the fault is unavailable here.
     #[serde(rename = "lacks", default, skip_serializing_if = "Option::is_none")]
     pub unavailable: Option<String>,
+}
+
+impl FaultCoverage {
+    /// Counts an injection, and whether it took effect.
+    pub(crate) fn count(&mut self, fault: &InjectedFault) {
+        self.tried += 1;
+        self.struck += u64::from(fault.had_effect());
+    }
 }
 
 /// Counts of the operations that ended in one interval of [`BUCKET_MS`].

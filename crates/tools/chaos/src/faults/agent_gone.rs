@@ -11,8 +11,8 @@ use super::members::remove_all_below;
 use super::{FaultEffect, FaultInjector};
 use crate::driver::{Driver, Kind, Member, ProcessState};
 use crate::history::{AgentRemoval, SampleContent, StateSample};
-use crate::run::read_ledger;
 use crate::samples;
+use crate::workload::read_task_run_counts;
 
 /// Timeout of one `MARK_AGENT_GONE` call.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -50,7 +50,10 @@ impl<D: Driver> FaultInjector<'_, D> {
         }
         // Each task appends its id to the ledger file when it starts. By now, the file has every task that started
         // before the agent died.
-        let task_runs = self.driver.ledger_dir().map(|dir| read_ledger(&dir));
+        let task_runs = self
+            .driver
+            .ledger_dir()
+            .map(|dir| read_task_run_counts(&dir));
 
         self.start(victim).await?;
         let exit_message = self.wait_for_exit(victim).await?;

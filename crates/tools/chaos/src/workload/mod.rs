@@ -28,6 +28,7 @@ use tokio::task::{JoinError, JoinHandle};
 use crate::recorder::Recorder;
 use crate::scenario::Workload;
 pub use tasks::TASK_PREFIX;
+pub(crate) use tasks::read_task_run_counts;
 
 /// Timeout of the framework's teardown, because the cluster may not have recovered.
 const TEARDOWN_TIMEOUT: Duration = Duration::from_secs(10);

@@ -4,8 +4,8 @@
 //! The *ledger* is a file that shows which tasks really ran. A task is *open* until its terminal update arrives. An
 //! offer is *spent* once a launch has used it; the framework sometimes uses it again, which masters must refuse.
 
-use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -339,4 +339,15 @@ fn task_builder(id: &str, runs_ms: u32, ledger: Option<&PathBuf>) -> TaskBuilder
         None => TaskBuilder::shell(id, sleep),
     };
     task.env("TASK", id).cpus(0.1).mem_mb(32.0)
+}
+
+/// Reads the number of runs of each task from the ledger.
+pub(crate) fn read_task_run_counts(dir: &Path) -> BTreeMap<String, u64> {
+    let mut runs = BTreeMap::new();
+    // Without the file, no task ran.
+    let text = std::fs::read_to_string(dir.join("ledger")).unwrap_or_default();
+    for id in text.lines().filter(|line| line.starts_with(TASK_PREFIX)) {
+        *runs.entry(id.to_owned()).or_default() += 1;
+    }
+    runs
 }

@@ -1,0 +1,189 @@
+//! The first phase of a run: injects the faults of the schedule one after the other, and counts their effects.
+//!
+//! A `Nemesis` is a kind of fault.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use tokio::time::{Instant, interval, sleep, sleep_until};
+
+use super::Plan;
+use crate::disk::DiskFault;
+use crate::driver::{Driver, Kind};
+use crate::faults::FaultInjector;
+use crate::history::MemorySample;
+use crate::process::peak_bytes;
+use crate::progress::ProgressDisplay;
+use crate::recorder::Recorder;
+use crate::report::{BUCKET_MS, FaultCoverage, InjectedFault};
+use crate::scenario::Nemesis;
+
+/// Timeout for the first write.
+const FIRST_WRITE_WITHIN: Duration = Duration::from_secs(30);
+
+/// Runs the schedule. Each fault is added to `injected` and `coverage`, which stay valid after an error.
+pub(super) async fn inject_faults<D: Driver>(
+    plan: &Plan,
+    injector: &mut FaultInjector<'_, D>,
+    progress: &mut ProgressDisplay,
+    injected: &mut Vec<InjectedFault>,
+    coverage: &mut BTreeMap<Nemesis, FaultCoverage>,
+) -> anyhow::Result<()> {
+    wait_for_first_write(&injector.record).await?;
+    wait_for_first_upgrades(&injector.record, plan.scenario.heal_within).await;
+    let begin = Instant::now();
+    let end = begin + plan.run_for;
+    let mut tick = interval(Duration::from_millis(BUCKET_MS));
+    for (number, step) in plan.schedule.iter().enumerate() {
+        if coverage
+            .get(&step.nemesis)
+            .is_some_and(|counts| counts.unavailable.is_some())
+        {
+            continue;
+        }
+        let at = begin + Duration::from_millis(step.at_ms);
+        if at.max(Instant::now()) >= end {
+            // Earlier faults took longer than they should.
+            break;
+        }
+        if plan
+            .kills
+            .is_some_and(|kills| count_master_kills(injected) >= kills)
+        {
+            return Ok(());
+        }
+        show_progress_until(at, progress, &mut tick).await;
+        // Peak memory is lost when a process dies.
+        record_memory(injector.driver, &injector.record);
+        progress.fault_started(step.nemesis.name());
+        let fault = {
+            let injection = injector.inject(number, step);
+            tokio::pin!(injection);
+            loop {
+                tokio::select! {
+                    fault = &mut injection => break fault?,
+                    _ = tick.tick() => progress.tick(),
+                }
+            }
+        };
+        progress.fault_ended(&fault);
+        coverage.entry(step.nemesis).or_default().count(&fault);
+        injected.push(fault);
+        record_memory(injector.driver, &injector.record);
+        let crashes = injector.driver.crashes()?;
+        for crash in &crashes {
+            progress.print_line(&crash.to_string());
+        }
+        injector.record.add_crashes(&crashes);
+    }
+    show_progress_until(end, progress, &mut tick).await;
+    Ok(())
+}
+
+/// Number of masters that were killed with `kill -9`.
+pub(super) fn count_master_kills(injected: &[InjectedFault]) -> u64 {
+    let kills = injected
+        .iter()
+        .filter(|fault| fault.nemesis.kills_masters());
+    kills.map(|fault| fault.confirmed).sum()
+}
+
+/// Records the peak memory of masters since their start, if available.
+fn record_memory<D: Driver>(driver: &D, record: &Recorder) {
+    let at_us = record.now_us();
+    for place in driver.members() {
+        let member = place.member;
+        let bytes = driver.pid(member).and_then(peak_bytes);
+        if let (Kind::Master, Some(bytes)) = (member.kind, bytes) {
+            let master = member.id;
+            record.history().memory.push(MemorySample {
+                at_us,
+                master,
+                bytes,
+            });
+        }
+    }
+}
+
+/// Waits for the first successful write: a new cluster first agrees on its feature level.
+async fn wait_for_first_write(record: &Recorder) -> anyhow::Result<()> {
+    let deadline = Instant::now() + FIRST_WRITE_WITHIN;
+    while !record.has_written_since(0) {
+        anyhow::ensure!(
+            Instant::now() < deadline,
+            "no write succeeded within {FIRST_WRITE_WITHIN:?} after the start, before any fault"
+        );
+        sleep(Duration::from_millis(BUCKET_MS)).await;
+    }
+    Ok(())
+}
+
+/// Waits until each app has begun an upgrade, because on a slow machine all faults could be over before
+/// that. A timeout is no error here: an app that does not get that far fails the recovery.
+async fn wait_for_first_upgrades(record: &Recorder, limit: Duration) {
+    let deadline = Instant::now() + limit;
+    let have_begun = || {
+        record
+            .history()
+            .apps
+            .iter()
+            .all(|app| app.deployments.len() > 1)
+    };
+    while !have_begun() && Instant::now() < deadline {
+        sleep(Duration::from_millis(BUCKET_MS)).await;
+    }
+}
+
+async fn show_progress_until(
+    at: Instant,
+    progress: &mut ProgressDisplay,
+    tick: &mut tokio::time::Interval,
+) {
+    let until = sleep_until(at);
+    tokio::pin!(until);
+    loop {
+        tokio::select! {
+            () = &mut until => return,
+            _ = tick.tick() => progress.tick(),
+        }
+    }
+}
+
+/// The coverage of the scenario's faults before any is injected.
+pub(super) fn empty_coverage<D: Driver>(
+    plan: &Plan,
+    driver: &D,
+) -> BTreeMap<Nemesis, FaultCoverage> {
+    let mut coverage: BTreeMap<Nemesis, FaultCoverage> = BTreeMap::new();
+    for fault in &plan.scenario.nemesis {
+        coverage.insert(
+            fault.kind,
+            FaultCoverage {
+                demanded: plan.scenario.demanded().contains(&fault.kind),
+                unavailable: driver.unavailable(fault.kind),
+                ..FaultCoverage::default()
+            },
+        );
+    }
+    coverage
+}
+
+/// Heals the links between masters and all disks, and restarts or resumes the members. Returns what failed.
+pub(super) async fn undo_interrupted_fault<D: Driver>(
+    driver: &mut D,
+    record: &Recorder,
+) -> Vec<anyhow::Error> {
+    if let Some(links) = driver.links() {
+        links.set_rules([]);
+    }
+    for place in driver.members() {
+        if let Some(disk) = driver.disk(place.member) {
+            disk.set(DiskFault::None);
+        }
+    }
+    // `restore` may restart any master, after which that master's earlier reads say nothing about its later ones.
+    for master in record.masters().into_keys() {
+        record.count_restart(master);
+    }
+    driver.restore().await
+}

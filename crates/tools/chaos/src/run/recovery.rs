@@ -1,0 +1,116 @@
+//! The wait for the cluster's recovery after the last fault of a run.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use regency_api::status::Status;
+use regency_client::Http;
+use tokio::time::{Instant, sleep};
+
+use super::Plan;
+use crate::driver::{Driver, Kind, ProcessState};
+use crate::progress::ProgressDisplay;
+use crate::recorder::Recorder;
+use crate::report::BUCKET_MS;
+use crate::status::{leader, poll_masters};
+use crate::workload::Clients;
+
+/// Waits until the cluster has recovered, at most as long as the scenario allows.
+pub(super) async fn wait_for_recovery<D: Driver>(
+    plan: &Plan,
+    driver: &mut D,
+    record: &Arc<Recorder>,
+    clients: &Clients,
+    progress: &mut ProgressDisplay,
+) -> anyhow::Result<()> {
+    let since_us = record.now_us();
+    let deadline = Instant::now() + plan.scenario.heal_within;
+    let http = record.http();
+    clients.wind_down_tasks();
+    loop {
+        let problems = unrecovered_parts(driver, record, clients, &http, since_us).await?;
+        let after_ms = (record.now_us() - since_us) / 1000;
+        if problems.is_empty() {
+            progress.print_line(&format!("recovered after {after_ms} ms"));
+            record.history().healed_after_ms = Some(after_ms);
+            return Ok(());
+        }
+        if Instant::now() >= deadline {
+            progress.print_line(&format!("not recovered: {}", problems.join("; ")));
+            record.history().not_healed = problems;
+            return Ok(());
+        }
+        sleep(Duration::from_millis(BUCKET_MS)).await;
+    }
+}
+
+/// Returns the parts of the cluster that have not recovered yet.
+async fn unrecovered_parts<D: Driver>(
+    driver: &mut D,
+    record: &Arc<Recorder>,
+    clients: &Clients,
+    http: &Http,
+    since_us: u64,
+) -> anyhow::Result<Vec<String>> {
+    let mut problems = Vec::new();
+    let members = driver.members();
+    for place in &members {
+        if driver.observe(place.member).await? != ProcessState::Runs {
+            problems.push(format!("{} is down", place.member));
+        }
+    }
+    let n_agents = members
+        .iter()
+        .filter(|place| place.member.kind == Kind::Agent)
+        .count() as u64;
+    let statuses = poll_masters(http, record.addresses()).await;
+    if statuses.len() < record.masters().len() {
+        problems.push("a master does not respond".to_owned());
+    }
+    match leader(&statuses) {
+        None => problems.push("no leader".to_owned()),
+        Some(leader) => problems.extend(problems_under_leader(leader, &statuses, n_agents)),
+    }
+    if clients.framework_ended() {
+        problems.push("the framework stopped".to_owned());
+    }
+    if clients.is_deploying() {
+        problems.push("a deployment has not finished".to_owned());
+    }
+    if clients.awaits_jobs() {
+        problems.push("a run of a job has not started".to_owned());
+    }
+    let open = clients.open.borrow().clone();
+    if !open.is_empty() {
+        problems.push(format!("no terminal update for {}", open.join(", ")));
+    }
+    if !record.has_written_since(since_us) {
+        problems.push("no write succeeded".to_owned());
+    }
+    Ok(problems)
+}
+
+/// Describes the agents, updates and masters that have not caught up with the leader.
+fn problems_under_leader(leader: &Status, statuses: &[Status], n_agents: u64) -> Vec<String> {
+    let mut problems = Vec::new();
+    if leader.agents_attached() < n_agents {
+        problems.push(format!(
+            "{} of {n_agents} agents connected",
+            leader.agents_attached()
+        ));
+    }
+    if leader.counts.updates_unacknowledged > 0 {
+        let n = leader.counts.updates_unacknowledged;
+        problems.push(format!("{n} unacknowledged updates"));
+    }
+    for status in statuses {
+        let followed = status.leader.as_ref().map(|followed| followed.id);
+        if status.term != leader.term || followed != Some(leader.node_id) {
+            problems.push(format!("master {} follows another leader", status.node_id));
+        }
+        if let Some(why) = &status.halted {
+            problems.push(format!("master {} halted: {why}", status.node_id));
+        }
+    }
+    problems
+}
