@@ -26,9 +26,11 @@ pub struct Deployment {
     /// Time at which the deployment was acknowledged.
     pub from_us: u64,
     /// Start time of the last read that showed the deployment in progress.
-    pub running_us: u64,
+    #[serde(rename = "running_us")]
+    pub last_in_progress_us: u64,
     /// Whether it ended with all instances healthy and of this revision; for a broken one, was shown as failing.
-    pub finished: bool,
+    #[serde(rename = "finished")]
+    pub has_expected_outcome: bool,
     /// Whether the command of this revision fails immediately.
     #[serde(default)]
     pub is_broken: bool,

@@ -19,7 +19,7 @@ const COMMAND_TIMEOUT_SECS: u64 = 30;
 /// Maximum time that a killed member may keep responding.
 const GONE_WITHIN: Duration = Duration::from_secs(15);
 /// Maximum delay with which a kill may take effect after its command was interrupted.
-const KILL_LATE_MAX: Duration = Duration::from_secs(2);
+const KILL_DELAY_MAX: Duration = Duration::from_secs(2);
 /// Timeout of the request to `/health` that shows whether a member runs.
 const HEALTH_TIMEOUT: Duration = Duration::from_millis(800);
 /// Interval between two checks of a member's state.
@@ -89,19 +89,19 @@ impl CommandDriver {
         let mut file: ClusterFile = toml::from_str(text)?;
         anyhow::ensure!(!file.master.is_empty(), "'master' is empty");
         for (name, members) in [("master", &file.master), ("agent", &file.agent)] {
-            let mut ids: Vec<u64> = members.iter().map(|it| it.id).collect();
+            let mut ids: Vec<u64> = members.iter().map(|commands| commands.id).collect();
             ids.sort_unstable();
             let duplicate = ids.windows(2).find(|pair| pair[0] == pair[1]);
             anyhow::ensure!(
                 duplicate.is_none(),
                 "duplicate 'id' {} of a {name}",
-                duplicate.map_or(0, |t| t[0])
+                duplicate.map_or(0, |pair| pair[0])
             );
-            for it in members {
+            for commands in members {
                 anyhow::ensure!(
-                    it.freeze.is_some() == it.thaw.is_some(),
+                    commands.freeze.is_some() == commands.thaw.is_some(),
                     "{name} {} has only one of 'freeze' and 'thaw'; give both or none",
-                    it.id
+                    commands.id
                 );
             }
         }
@@ -127,7 +127,7 @@ impl CommandDriver {
             Kind::Master => &self.file.master,
             Kind::Agent => &self.file.agent,
         };
-        let commands = members.iter().find(|it| it.id == member.id);
+        let commands = members.iter().find(|commands| commands.id == member.id);
         commands.with_context(|| format!("{member} is not in the cluster file"))
     }
 
@@ -153,9 +153,9 @@ impl CommandDriver {
         Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
     }
 
-    /// Whether a killed member has stopped. An interrupted kill command may take effect late.
-    async fn is_gone(&mut self, member: Member) -> bool {
-        let deadline = Instant::now() + KILL_LATE_MAX;
+    /// An interrupted kill command may take effect late. Returns whether the member has stopped.
+    async fn wait_for_late_kill(&mut self, member: Member) -> bool {
+        let deadline = Instant::now() + KILL_DELAY_MAX;
         while Instant::now() < deadline {
             if !matches!(self.observe(member).await, Ok(ProcessState::Runs)) {
                 return true;
@@ -185,9 +185,9 @@ impl Driver for CommandDriver {
     fn members(&self) -> Vec<MemberAddress> {
         let addresses =
             |members: &[MemberCommands], make: fn(u64) -> Member| -> Vec<MemberAddress> {
-                let address = |it: &MemberCommands| MemberAddress {
-                    member: make(it.id),
-                    http: it.http.clone(),
+                let address = |commands: &MemberCommands| MemberAddress {
+                    member: make(commands.id),
+                    http: commands.http.clone(),
                 };
                 members.iter().map(address).collect()
             };
@@ -206,7 +206,11 @@ impl Driver for CommandDriver {
         let unavailable = |reason: &str| Some(reason.to_owned());
         match nemesis {
             Nemesis::LeaderFreeze | Nemesis::Overload
-                if self.file.master.iter().any(|it| it.freeze.is_none()) =>
+                if self
+                    .file
+                    .master
+                    .iter()
+                    .any(|commands| commands.freeze.is_none()) =>
             {
                 unavailable("a master has no 'freeze'")
             }
@@ -223,13 +227,11 @@ impl Driver for CommandDriver {
             | Nemesis::PartitionAgents
             | Nemesis::SnapshotRestore => unavailable("not supported with --cluster"),
             fault if fault.failpoint().is_some() => unavailable("the masters have no failpoints"),
-            on_disks if on_disks.on_disks() => {
-                unavailable("cannot inject disk faults on other machines")
-            }
-            on_packets if on_packets.on_packets() => {
+            fault if fault.on_disks() => unavailable("cannot inject disk faults on other machines"),
+            fault if fault.on_packets() => {
                 unavailable("cannot inject packet loss on other machines")
             }
-            on_links if on_links.on_links() => unavailable("no proxies between the masters"),
+            fault if fault.on_links() => unavailable("no proxies between the masters"),
             _ => None,
         }
     }
@@ -319,9 +321,8 @@ impl Driver for CommandDriver {
             }
         }
         for member in std::mem::take(&mut self.killed) {
-            if self.is_gone(member).await
-                && let Err(error) = self.start(member).await
-            {
+            let has_stopped = self.wait_for_late_kill(member).await;
+            if has_stopped && let Err(error) = self.start(member).await {
                 errors.push(error.context(format!("{member} may still be down")));
             }
         }

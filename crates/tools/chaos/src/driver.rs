@@ -152,8 +152,8 @@ pub trait Driver: Send {
     /// The addresses of masters for clients; may include those of masters that join later.
     fn client_addresses(&self) -> Vec<String> {
         let masters = self.members().into_iter();
-        let masters = masters.filter(|place| place.member.kind == Kind::Master);
-        masters.map(|place| place.http).collect()
+        let masters = masters.filter(|endpoint| endpoint.member.kind == Kind::Master);
+        masters.map(|endpoint| endpoint.http).collect()
     }
 
     /// An HTTP client with the TLS and credentials that the masters require.
@@ -192,17 +192,17 @@ pub trait Driver: Send {
     fn restore(&mut self) -> impl Future<Output = Vec<anyhow::Error>> + Send {
         async move {
             let mut errors = Vec::new();
-            for place in self.members() {
-                let member = place.member;
-                let seen = self.observe(member).await;
-                let restored = match seen {
+            for endpoint in self.members() {
+                let member = endpoint.member;
+                let state = self.observe(member).await;
+                let restored = match state {
                     Ok(ProcessState::Runs) => Ok(()),
                     Ok(ProcessState::Frozen) => self.thaw(member).await,
                     Ok(ProcessState::Gone) => self.start(member).await,
                     Err(error) => Err(error),
                 };
-                let left = || format!("{member} may be down");
-                errors.extend(restored.with_context(left).err());
+                let consequence = || format!("{member} may be down");
+                errors.extend(restored.with_context(consequence).err());
             }
             errors
         }

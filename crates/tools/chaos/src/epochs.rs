@@ -3,8 +3,7 @@
 //! Everything written after the backup is lost by design, so observations before and after a restore cannot be
 //! compared. Each epoch therefore has its own clients and history, recovers at its end, and is checked separately.
 //!
-//! A *nemesis* is a kind of fault, and a *strike* one injection of it. `whole` is the merged report of the epochs so
-//! far.
+//! A *nemesis* is a kind of fault, and a *strike* one injection of it.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -25,8 +24,8 @@ use crate::schedule::Step;
 
 /// Runs a plan. Errors are in the report.
 pub async fn run<D: Driver>(plan: &Plan, driver: &mut D) -> Report {
-    let restores = plan.schedule.iter().any(is_restore);
-    if !restores || driver.unavailable(Nemesis::SnapshotRestore).is_some() {
+    let has_restores = plan.schedule.iter().any(is_restore);
+    if !has_restores || driver.unavailable(Nemesis::SnapshotRestore).is_some() {
         return run::run(plan, driver).await;
     }
     let begin = Instant::now();
@@ -34,15 +33,15 @@ pub async fn run<D: Driver>(plan: &Plan, driver: &mut D) -> Report {
     let Some(first) = epochs.next() else {
         return run::run(plan, driver).await;
     };
-    let mut whole = run::run(&first.plan, driver).await;
+    let mut merged = run::run(&first.plan, driver).await;
     let mut harness_errors = Vec::new();
     for epoch in epochs {
-        if !should_continue(&whole, plan) {
+        if !should_continue(&merged, plan) {
             break;
         }
         let at_us = as_micros(begin.elapsed());
         match restore(plan, driver, &epoch).await {
-            Ok(fault) => add_injected_fault(&mut whole, fault, at_us),
+            Ok(fault) => add_injected_fault(&mut merged, fault, at_us),
             Err(error) => {
                 harness_errors.push(format!("{error:#}"));
                 break;
@@ -50,31 +49,31 @@ pub async fn run<D: Driver>(plan: &Plan, driver: &mut D) -> Report {
         }
         let at_us = as_micros(begin.elapsed());
         let mut next = epoch.plan;
-        next.kills = plan.kills.map(|kills| kills.saturating_sub(whole.kills));
+        next.kills = plan.kills.map(|kills| kills.saturating_sub(merged.kills));
         let report = run::run(&next, driver).await;
-        append_report(&mut whole, report, epoch.first_step, at_us);
+        append_report(&mut merged, report, epoch.first_step, at_us);
     }
-    whole.scenario = plan.scenario.clone();
-    whole.schedule = plan.schedule.clone();
-    whole.run_for_ms = u64::try_from(plan.run_for.as_millis()).unwrap_or(u64::MAX);
-    whole.seed = plan.seed;
-    whole.kills_demanded = plan.kills;
+    merged.scenario = plan.scenario.clone();
+    merged.schedule = plan.schedule.clone();
+    merged.run_for_ms = u64::try_from(plan.run_for.as_millis()).unwrap_or(u64::MAX);
+    merged.seed = plan.seed;
+    merged.kills_demanded = plan.kills;
     if !harness_errors.is_empty()
-        || !matches!(whole.result, RunResult::Failed | RunResult::HarnessError)
+        || !matches!(merged.result, RunResult::Failed | RunResult::HarnessError)
     {
         // Decide again from the merged data: a required fault that one epoch had no time for may have taken effect in
         // another one.
         let (result, reasons) = run::decide_result(
             plan,
-            &whole.verdicts,
-            &whole.coverage,
-            &whole.history.leaders,
-            whole.kills,
+            &merged.verdicts,
+            &merged.coverage,
+            &merged.history.leaders,
+            merged.kills,
             harness_errors,
         );
-        (whole.result, whole.reasons) = (result, reasons);
+        (merged.result, merged.reasons) = (result, reasons);
     }
-    whole
+    merged
 }
 
 fn is_restore(step: &Step) -> bool {
@@ -82,9 +81,9 @@ fn is_restore(step: &Step) -> bool {
 }
 
 /// The run ends after a violated invariant, or when enough masters were killed.
-fn should_continue(whole: &Report, plan: &Plan) -> bool {
-    let done = plan.kills.is_some_and(|kills| whole.kills >= kills);
-    !done && !matches!(whole.result, RunResult::Failed | RunResult::HarnessError)
+fn should_continue(merged: &Report, plan: &Plan) -> bool {
+    let done = plan.kills.is_some_and(|kills| merged.kills >= kills);
+    !done && !matches!(merged.result, RunResult::Failed | RunResult::HarnessError)
 }
 
 /// A part of a run between two restores.
@@ -100,20 +99,20 @@ fn split_into_epochs(plan: &Plan) -> Vec<Epoch> {
     let ms = Duration::from_millis;
     let mut epochs = Vec::new();
     let mut from = 0;
-    let mut begins = Duration::ZERO;
+    let mut epoch_start = Duration::ZERO;
     loop {
         let rest = &plan.schedule[from..];
         let next_restore = rest.iter().position(is_restore);
         let steps = &rest[..next_restore.unwrap_or(rest.len())];
-        let ends = next_restore.map_or(plan.run_for, |index| ms(rest[index].at_ms));
+        let epoch_end = next_restore.map_or(plan.run_for, |index| ms(rest[index].at_ms));
         let shifted_steps = steps.iter().map(|step| Step {
-            at_ms: step.at_ms.saturating_sub(begins.as_millis() as u64),
+            at_ms: step.at_ms.saturating_sub(epoch_start.as_millis() as u64),
             ..step.clone()
         });
         epochs.push(Epoch {
             plan: Plan {
                 schedule: shifted_steps.collect(),
-                run_for: ends.saturating_sub(begins),
+                run_for: epoch_end.saturating_sub(epoch_start),
                 // With the same seed, clients would write registers of the same names again.
                 seed: plan.seed.wrapping_add(epochs.len() as u64),
                 ..plan.clone()
@@ -124,7 +123,7 @@ fn split_into_epochs(plan: &Plan) -> Vec<Epoch> {
             return epochs;
         };
         from += next_restore + 1;
-        begins = ends;
+        epoch_start = epoch_end;
     }
 }
 
@@ -139,8 +138,8 @@ async fn restore<D: Driver>(
         rotate_ledger(&dir.join("ledger"), epoch.first_step)?;
     }
     let masters = driver.members().into_iter();
-    let masters = masters.filter(|place| place.member.kind == Kind::Master);
-    let record = Recorder::new(masters.map(|place| (place.member.id, place.http)));
+    let masters = masters.filter(|endpoint| endpoint.member.kind == Kind::Master);
+    let record = Recorder::new(masters.map(|endpoint| (endpoint.member.id, endpoint.http)));
     let mut injector = FaultInjector {
         driver,
         record: Arc::new(record),
@@ -161,43 +160,43 @@ fn rotate_ledger(ledger: &Path, number: usize) -> anyhow::Result<()> {
     std::fs::rename(ledger, &aside).with_context(|| format!("cannot create {}", aside.display()))
 }
 
-fn add_injected_fault(whole: &mut Report, mut fault: InjectedFault, at_us: u64) {
+fn add_injected_fault(merged: &mut Report, mut fault: InjectedFault, at_us: u64) {
     (fault.from_us, fault.to_us) = (fault.from_us + at_us, fault.to_us + at_us);
-    whole
+    merged
         .coverage
         .entry(fault.nemesis)
         .or_default()
         .count(&fault);
-    whole.strikes.push(fault);
+    merged.strikes.push(fault);
 }
 
 /// Merges the report of a later epoch, which began at step `first_step` and time `at_us` of the whole run.
-fn append_report(whole: &mut Report, later: Report, first_step: usize, at_us: u64) {
+fn append_report(merged: &mut Report, later: Report, first_step: usize, at_us: u64) {
     for mut fault in later.strikes {
         fault.step += first_step;
         (fault.from_us, fault.to_us) = (fault.from_us + at_us, fault.to_us + at_us);
-        whole.strikes.push(fault);
+        merged.strikes.push(fault);
     }
     for (nemesis, FaultCoverage { tried, struck, .. }) in later.coverage {
-        let coverage = whole.coverage.entry(nemesis).or_default();
+        let coverage = merged.coverage.entry(nemesis).or_default();
         coverage.tried += tried;
         coverage.struck += struck;
     }
-    for (verdict, later) in whole.verdicts.iter_mut().zip(later.verdicts) {
+    for (verdict, later) in merged.verdicts.iter_mut().zip(later.verdicts) {
         add_verdict(verdict, later);
     }
-    whole.kills += later.kills;
-    whole.ran_ms = at_us / 1000 + later.ran_ms;
-    if later.longest_outage_ms > whole.longest_outage_ms {
-        whole.longest_outage_ms = later.longest_outage_ms;
-        whole.longest_outage_at_ms = later.longest_outage_at_ms + at_us / 1000;
+    merged.kills += later.kills;
+    merged.ran_ms = at_us / 1000 + later.ran_ms;
+    if later.longest_outage_ms > merged.longest_outage_ms {
+        merged.longest_outage_ms = later.longest_outage_ms;
+        merged.longest_outage_at_ms = later.longest_outage_at_ms + at_us / 1000;
     }
     // Buckets count responses per interval. Those of the later epoch begin at the interval of its start.
-    let place = usize::try_from(at_us / 1000 / BUCKET_MS).unwrap_or_default();
-    whole.buckets.resize_with(place, Default::default);
-    whole.buckets.extend(later.buckets);
-    add_history(&mut whole.history, later.history, at_us);
-    (whole.result, whole.reasons) = (later.result, later.reasons);
+    let first_bucket = usize::try_from(at_us / 1000 / BUCKET_MS).unwrap_or_default();
+    merged.buckets.resize_with(first_bucket, Default::default);
+    merged.buckets.extend(later.buckets);
+    add_history(&mut merged.history, later.history, at_us);
+    (merged.result, merged.reasons) = (later.result, later.reasons);
 }
 
 fn add_verdict(verdict: &mut Verdict, later: Verdict) {
@@ -213,13 +212,13 @@ fn add_history(history: &mut History, mut later: History, at_us: u64) {
         operation.from_us += at_us;
         operation.to_us += at_us;
     }
-    for event in &mut later.framework {
+    for event in &mut later.framework_events {
         event.at_us += at_us;
     }
     for leader in &mut later.leaders {
         leader.at_us += at_us;
     }
-    for sample in &mut later.pictures {
+    for sample in &mut later.state_samples {
         sample.from_us += at_us;
         sample.to_us += at_us;
     }
@@ -241,17 +240,17 @@ fn add_history(history: &mut History, mut later: History, at_us: u64) {
     history.findings.append(&mut later.findings);
     history.overloads.append(&mut later.overloads);
     history.operations.append(&mut later.operations);
-    history.framework.append(&mut later.framework);
+    history.framework_events.append(&mut later.framework_events);
     history.streams.append(&mut later.streams);
     history.digests.append(&mut later.digests);
     history.leaders.append(&mut later.leaders);
-    history.pictures.append(&mut later.pictures);
+    history.state_samples.append(&mut later.state_samples);
     history.settings.append(&mut later.settings);
     history.visits.append(&mut later.visits);
     history.memory.append(&mut later.memory);
     history.crashes.append(&mut later.crashes);
-    history.damages.append(&mut later.damages);
-    history.removals.append(&mut later.removals);
+    history.corruptions.append(&mut later.corruptions);
+    history.gone_agents.append(&mut later.gone_agents);
     // Only the ledger of the last epoch is kept, because task names repeat.
     history.ledger = later.ledger;
     if let (Some(jobs), Some(later)) = (&mut history.jobs, later.jobs) {
@@ -261,7 +260,7 @@ fn add_history(history: &mut History, mut later: History, at_us: u64) {
     // The ledger of stateful apps continues through all epochs, so the last history is complete.
     history.stateful = later.stateful;
     history.healed_after_ms = later.healed_after_ms;
-    history.not_healed = later.not_healed;
+    history.unrecovered_parts = later.unrecovered_parts;
 }
 
 fn as_micros(time: Duration) -> u64 {
@@ -280,7 +279,7 @@ mod tests {
             at_ms: *at_ms,
             nemesis: *nemesis,
             lasts_ms: 0,
-            pick: 0,
+            random_bits: 0,
         });
         Plan {
             scenario: Scenario::find("leader-kill").expect("a scenario"),
@@ -299,14 +298,14 @@ mod tests {
     #[test]
     fn a_run_is_divided_at_its_restores() {
         use Nemesis::{LeaderKill, SnapshotRestore};
-        let whole = [
+        let steps = [
             (1_000, LeaderKill),
             (5_000, SnapshotRestore),
             (7_000, LeaderKill),
             (9_000, LeaderKill),
             (20_000, SnapshotRestore),
         ];
-        let epochs = split_into_epochs(&plan(&whole));
+        let epochs = split_into_epochs(&plan(&steps));
         let of = |epoch: &Epoch| {
             let times = epoch.plan.schedule.iter().map(|step| step.at_ms);
             let run_for = epoch.plan.run_for.as_secs();

@@ -22,8 +22,9 @@ impl std::error::Error for Finding {}
 /// # Errors
 /// When the condition does not hold.
 pub fn expect(holds: bool, describe: impl FnOnce() -> String) -> anyhow::Result<()> {
-    match holds {
-        true => Ok(()),
-        false => Err(Finding(describe()).into()),
+    if holds {
+        Ok(())
+    } else {
+        Err(Finding(describe()).into())
     }
 }

@@ -1,6 +1,6 @@
 //! The history of a run as its clients observed it, on which the invariants are checked.
 //!
-//! Times are microseconds since the start of the run. It is part of the report, so names are stable.
+//! Times are microseconds since the start of the run. It is part of the report, so its JSON names are stable.
 //!
 //! A *register* is a value that clients write and read to test consistency. The *ledger* is a file to which each
 //! task appends its id when it starts, so it shows what really ran.
@@ -22,7 +22,8 @@ pub struct History {
     /// Writes and reads of registers, which are weights of roles.
     pub operations: Vec<Operation>,
     /// Events and calls of the framework, in order.
-    pub framework: Vec<FrameworkEvent>,
+    #[serde(rename = "framework")]
+    pub framework_events: Vec<FrameworkEvent>,
     /// Number of runs of each task according to the ledger, if available.
     pub ledger: Option<BTreeMap<String, u64>>,
     /// Event streams that operator clients read.
@@ -32,9 +33,11 @@ pub struct History {
     /// Changes of the leader of the highest term.
     pub leaders: Vec<LeaderObservation>,
     /// Each claim of leadership, as a pair of the term and the id of the master.
-    pub led: BTreeSet<(u64, u64)>,
+    #[serde(rename = "led")]
+    pub leadership_claims: BTreeSet<(u64, u64)>,
     /// Samples of the agents, frameworks and settings that masters reported.
-    pub pictures: Vec<StateSample>,
+    #[serde(rename = "pictures")]
+    pub state_samples: Vec<StateSample>,
     /// Settings that an operator changed, one after the other.
     pub settings: Vec<SettingChange>,
     /// Frameworks that subscribed and disconnected without TEARDOWN.
@@ -58,11 +61,14 @@ pub struct History {
     /// Recovery time after the last fault; absent if the cluster did not recover.
     pub healed_after_ms: Option<u64>,
     /// The parts of the cluster that had not recovered at the end.
-    pub not_healed: Vec<String>,
+    #[serde(rename = "not_healed")]
+    pub unrecovered_parts: Vec<String>,
     /// Corrupted replicas and their reactions.
-    pub damages: Vec<Corruption>,
+    #[serde(rename = "damages")]
+    pub corruptions: Vec<Corruption>,
     /// Agents that were marked gone.
-    pub removals: Vec<AgentRemoval>,
+    #[serde(rename = "removals")]
+    pub gone_agents: Vec<AgentRemoval>,
     /// Apps that were upgraded.
     pub apps: Vec<App>,
     /// The workflow of jobs, if the scenario has one.
@@ -84,7 +90,8 @@ pub struct OverloadOutcome {
     /// The agents that were marked unreachable.
     pub marked_unreachable: Vec<String>,
     /// Time until all masters and agents were connected again; absent if that took more than a minute.
-    pub whole_after_ms: Option<u64>,
+    #[serde(rename = "whole_after_ms")]
+    pub reconnected_after_ms: Option<u64>,
 }
 
 impl History {
@@ -141,7 +148,7 @@ pub enum Outcome {
     Read {
         /// The value; none when there was none yet.
         value: Option<u64>,
-        /// Index of the last entry in it.
+        /// Index of the last log entry that the response includes.
         index: u64,
         /// Digest of the whole answer.
         digest: u64,
@@ -161,36 +168,36 @@ pub struct FrameworkEvent {
     pub at_us: u64,
     /// The kind of event, with its fields.
     #[serde(flatten)]
-    pub what: FrameworkEventKind,
+    pub kind: FrameworkEventKind,
 }
 
 /// The kinds of [`FrameworkEvent`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", tag = "event")]
 pub enum FrameworkEventKind {
-    /// It is subscribed.
+    /// The framework is subscribed.
     Subscribed {
         /// At this master.
         master: String,
         /// Under this id.
         framework: String,
     },
-    /// Its stream broke.
+    /// The framework's event stream broke.
     Disconnected,
-    /// It received an offer.
+    /// The framework received an offer.
     Offered {
         /// The id.
         offer: String,
         /// The agent and the offered resources.
-        #[serde(default)]
-        of: String,
+        #[serde(default, rename = "of")]
+        content: String,
     },
     /// An offer was rescinded.
     Rescinded {
         /// The id.
         offer: String,
     },
-    /// It sends a launch.
+    /// The framework sends a launch.
     Launching {
         /// The task.
         task: String,
@@ -200,14 +207,15 @@ pub enum FrameworkEventKind {
         #[serde(default)]
         agent: String,
         /// Whether the offer was used before, so that this must be refused.
-        spent: bool,
+        #[serde(rename = "spent")]
+        reuses_offer: bool,
     },
     /// The launch was answered with 202.
     Launched {
         /// The task.
         task: String,
     },
-    /// It received a status update.
+    /// The framework received a status update.
     Updated {
         /// The task.
         task: String,
@@ -237,7 +245,8 @@ pub struct RecordedStream {
     /// The position after which it was resumed; empty for a new stream.
     pub after: String,
     /// Whether it started from the whole state, so that events before it may be missing.
-    pub fresh: bool,
+    #[serde(rename = "fresh")]
+    pub began_with_state: bool,
     /// Positions and digests of the events.
     pub events: Vec<(String, u64)>,
 }
@@ -271,7 +280,8 @@ pub struct LeaderObservation {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SettingChange {
     /// The setting: `quota` or `schedule`.
-    pub what: String,
+    #[serde(rename = "what")]
+    pub name: String,
     /// The new value, which is higher than all earlier ones.
     pub value: u64,
     /// Time at which the request was sent.
@@ -310,7 +320,8 @@ pub struct Corruption {
     /// Id of the master.
     pub master: u64,
     /// The corrupted file and bit.
-    pub what: String,
+    #[serde(rename = "what")]
+    pub description: String,
     /// Its reaction after the restart.
     pub reaction: CorruptionReaction,
 }
@@ -331,14 +342,14 @@ pub enum CorruptionReaction {
         #[serde(rename = "said")]
         message: String,
     },
-    /// It follows, with the same digest as the others.
+    /// The master follows, with the same digest as the others.
     Repaired,
-    /// It follows with a state that is not that of the others.
+    /// The master follows with a state that is not that of the others.
     Differs {
         /// Both digests.
         digests: String,
     },
-    /// It follows, but no state digest could be compared.
+    /// The master follows, but no state digest could be compared.
     Unseen,
     /// It neither exited nor followed in time.
     Silent,
@@ -363,11 +374,15 @@ pub struct AgentRemoval {
     /// Its `host:port`.
     pub address: String,
     /// A master that has applied this entry knows that the agent is gone.
-    pub since_index: u64,
+    #[serde(rename = "since_index")]
+    pub gone_since_index: u64,
     /// Number of runs of each task up to that point according to the ledger, if available.
-    pub signed: Option<BTreeMap<String, u64>>,
+    #[serde(rename = "signed")]
+    pub task_runs_at_removal: Option<BTreeMap<String, u64>>,
     /// Its exit status and the end of its log after the restart with its old work directory; absent if it kept running.
-    pub refused: Option<String>,
+    #[serde(rename = "refused")]
+    pub exit_message: Option<String>,
     /// Its id after the start with an empty work directory.
-    pub became: String,
+    #[serde(rename = "became")]
+    pub new_id: String,
 }

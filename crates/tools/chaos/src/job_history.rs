@@ -1,7 +1,7 @@
 //! The recorded history of a workflow that runs on a schedule and on request.
 //!
 //! [`ROOT`] is an array of two, whose second index fails once. [`CHILD`] and [`SLOW`] follow it. [`SLOW`] times out and
-//! then exits with 0; [`CLEANUP`] follows its failure, and [`UNREACHABLE`] would follow its success.
+//! then exits with 0; [`CLEANUP`] follows its failure, and [`NEVER_RUN`] would follow its success.
 
 use std::collections::BTreeSet;
 
@@ -16,10 +16,10 @@ pub const SLOW: &str = "chaos-slow";
 /// Depends on the failure of [`SLOW`].
 pub const CLEANUP: &str = "chaos-cleanup";
 /// Depends on the success of [`SLOW`].
-pub const UNREACHABLE: &str = "chaos-unreachable";
+pub const NEVER_RUN: &str = "chaos-unreachable";
 
 /// Job, index and attempt of each task that one trigger must start.
-pub const TASKS: [(&str, u32, u32); 6] = [
+pub const TASKS_PER_TRIGGER: [(&str, u32, u32); 6] = [
     (ROOT, 0, 1),
     (ROOT, 1, 1),
     (ROOT, 1, 2),
@@ -59,10 +59,10 @@ pub struct LedgerLine {
 impl JobHistory {
     /// Trigger, job, index and attempt of each task that should have started, and has not.
     #[must_use]
-    pub fn missing(&self) -> Vec<(&str, &str, u32, u32)> {
+    pub fn unstarted_tasks(&self) -> Vec<(&str, &str, u32, u32)> {
         let started: BTreeSet<_> = self.ledger.iter().map(LedgerLine::task).collect();
         let expected = self.triggers.iter().flat_map(|trigger| {
-            TASKS.map(|(job, index, attempt)| (trigger.as_str(), job, index, attempt))
+            TASKS_PER_TRIGGER.map(|(job, index, attempt)| (trigger.as_str(), job, index, attempt))
         });
         expected.filter(|task| !started.contains(task)).collect()
     }

@@ -26,6 +26,7 @@ pub mod job_history;
 pub mod linearizable;
 pub mod links;
 pub mod namespaces;
+mod nemesis;
 pub mod outages;
 pub mod pressure;
 pub mod process;

@@ -13,6 +13,10 @@ use crate::history::{Operation, Outcome, RegisterCall};
 
 /// Step limit of the search.
 const STEPS_MAX: u64 = 20_000_000;
+/// The place of the head of the list, which belongs to no operation.
+const HEAD: usize = 0;
+/// Stands for the place of the end of an operation whose outcome is unknown.
+const NO_END: usize = 0;
 
 /// Result of the search.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -20,7 +24,7 @@ pub enum SearchResult {
     /// A sequential order explains all operations.
     Linearizable,
     /// Not linearizable: no order explains this read after the longest valid prefix.
-    Not(Operation),
+    NotLinearizable(Operation),
     /// The search reached its step limit.
     Undecided,
 }
@@ -43,7 +47,7 @@ pub fn check(history: &[&Operation]) -> SearchResult {
     let values_read: HashSet<u64> = history.iter().filter_map(|op| value_read(op)).collect();
     let ops: Vec<Op<'_>> = history
         .iter()
-        .filter_map(|op| reduce(op, &values_read))
+        .filter_map(|op| searchable_op(op, &values_read))
         .collect();
     Search::new(&ops).run()
 }
@@ -55,7 +59,7 @@ fn value_read(op: &Operation) -> Option<u64> {
     }
 }
 
-fn reduce<'a>(op: &'a Operation, values_read: &HashSet<u64>) -> Option<Op<'a>> {
+fn searchable_op<'a>(op: &'a Operation, values_read: &HashSet<u64>) -> Option<Op<'a>> {
     let (write, read, is_outcome_known) = match (op.call, op.outcome) {
         (RegisterCall::Write(value), Outcome::Written) => (Some(value), None, true),
         // An unknown write whose value was never read can be ignored.
@@ -77,14 +81,14 @@ fn reduce<'a>(op: &'a Operation, values_read: &HashSet<u64>) -> Option<Op<'a>> {
 /// The start or the end of an operation. At equal times starts sort first, so that either order is
 /// possible.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Event {
+struct OpBoundary {
     at_us: u64,
     is_end: bool,
     op_index: usize,
 }
 
-/// The decision to apply an operation, with what is needed to undo it.
-struct Choice {
+/// An operation in the sequential order, with what is needed to undo it.
+struct AppliedOp {
     /// The place of the operation's start in the list.
     place: usize,
     value_before: Option<u64>,
@@ -108,51 +112,51 @@ impl OpSet {
     }
 }
 
-/// Starts and ends in order of time, as a doubly linked list. A *place* is an index of `events`, `next` and
-/// `prev`. Place 0 is the head of the list, and belongs to no operation.
+/// Starts and ends in order of time, as a doubly linked list. A *place* is an index of `boundaries`, `next` and
+/// `prev`.
 struct Search<'a> {
     ops: &'a [Op<'a>],
-    events: Vec<Event>,
+    boundaries: Vec<OpBoundary>,
     next: Vec<usize>,
     prev: Vec<usize>,
-    /// The place of the end of each operation, 0 for none.
+    /// The place of the end of each operation, or [`NO_END`].
     end_of: Vec<usize>,
 }
 
 impl<'a> Search<'a> {
     fn new(ops: &'a [Op<'a>]) -> Self {
-        let head = Event {
+        let head = OpBoundary {
             at_us: 0,
             is_end: false,
             op_index: usize::MAX,
         };
-        let mut events = vec![head];
+        let mut boundaries = vec![head];
         for (op_index, op) in ops.iter().enumerate() {
-            events.push(Event {
+            boundaries.push(OpBoundary {
                 at_us: op.from_us,
                 is_end: false,
                 op_index,
             });
-            events.extend(op.to_us.map(|at_us| Event {
+            boundaries.extend(op.to_us.map(|at_us| OpBoundary {
                 at_us,
                 is_end: true,
                 op_index,
             }));
         }
-        events[1..].sort_unstable();
-        let mut end_of = vec![0; ops.len()];
-        for (place, event) in events.iter().enumerate() {
-            if event.is_end {
-                end_of[event.op_index] = place;
+        boundaries[1..].sort_unstable();
+        let mut end_of = vec![NO_END; ops.len()];
+        for (place, boundary) in boundaries.iter().enumerate() {
+            if boundary.is_end {
+                end_of[boundary.op_index] = place;
             }
         }
-        let n = events.len();
+        let n = boundaries.len();
         Self {
             ops,
             // The list is circular.
             next: (1..=n).map(|place| place % n).collect(),
             prev: (0..n).map(|place| (place + n - 1) % n).collect(),
-            events,
+            boundaries,
             end_of,
         }
     }
@@ -162,10 +166,10 @@ impl<'a> Search<'a> {
         let mut n_unapplied = self.ops.iter().filter(|op| op.to_us.is_some()).count();
         let mut applied = OpSet::empty(self.ops.len());
         // The cache: each set of applied operations that was tried, with the value of the register after it.
-        let mut seen: HashSet<(OpSet, Option<u64>)> = HashSet::new();
-        let mut choices: Vec<Choice> = Vec::new();
+        let mut tried_states: HashSet<(OpSet, Option<u64>)> = HashSet::new();
+        let mut order: Vec<AppliedOp> = Vec::new();
         let mut value = None;
-        let mut place = self.next[0];
+        let mut place = self.next[HEAD];
         // The operation that blocked the longest order so far is reported if no order is found.
         let mut longest_order = 0;
         let mut blocking_op: usize = 0;
@@ -175,24 +179,24 @@ impl<'a> Search<'a> {
             if steps > STEPS_MAX {
                 return SearchResult::Undecided;
             }
-            let Event {
+            let OpBoundary {
                 op_index, is_end, ..
-            } = self.events[place];
+            } = self.boundaries[place];
             // At the end of the list, or of an operation that was not applied, backtrack.
-            if place == 0 || is_end {
-                if is_end && choices.len() >= longest_order {
-                    longest_order = choices.len();
+            if place == HEAD || is_end {
+                if is_end && order.len() >= longest_order {
+                    longest_order = order.len();
                     blocking_op = op_index;
                 }
-                let Some(choice) = choices.pop() else {
-                    return SearchResult::Not(self.ops[blocking_op].original.clone());
+                let Some(last_applied) = order.pop() else {
+                    return SearchResult::NotLinearizable(self.ops[blocking_op].original.clone());
                 };
-                let undone_op = self.events[choice.place].op_index;
+                let undone_op = self.boundaries[last_applied.place].op_index;
                 applied.remove(undone_op);
-                n_unapplied += usize::from(self.end_of[undone_op] != 0);
-                value = choice.value_before;
-                self.put_back(choice.place, undone_op);
-                place = self.next[choice.place];
+                n_unapplied += usize::from(self.end_of[undone_op] != NO_END);
+                value = last_applied.value_before;
+                self.relink_op(last_applied.place, undone_op);
+                place = self.next[last_applied.place];
                 continue;
             }
             let op = &self.ops[op_index];
@@ -200,15 +204,16 @@ impl<'a> Search<'a> {
             if fits {
                 let value_after = op.write.or(value);
                 applied.insert(op_index);
-                if seen.insert((applied.clone(), value_after)) {
-                    choices.push(Choice {
+                let is_new_state = tried_states.insert((applied.clone(), value_after));
+                if is_new_state {
+                    order.push(AppliedOp {
                         place,
                         value_before: value,
                     });
                     value = value_after;
-                    n_unapplied -= usize::from(self.end_of[op_index] != 0);
-                    self.take_out(place, op_index);
-                    place = self.next[0];
+                    n_unapplied -= usize::from(self.end_of[op_index] != NO_END);
+                    self.unlink_op(place, op_index);
+                    place = self.next[HEAD];
                     continue;
                 }
                 applied.remove(op_index);
@@ -218,15 +223,15 @@ impl<'a> Search<'a> {
         SearchResult::Linearizable
     }
 
-    fn take_out(&mut self, place: usize, op_index: usize) {
+    fn unlink_op(&mut self, place: usize, op_index: usize) {
         self.unlink(place);
-        if self.end_of[op_index] != 0 {
+        if self.end_of[op_index] != NO_END {
             self.unlink(self.end_of[op_index]);
         }
     }
 
-    fn put_back(&mut self, place: usize, op_index: usize) {
-        if self.end_of[op_index] != 0 {
+    fn relink_op(&mut self, place: usize, op_index: usize) {
+        if self.end_of[op_index] != NO_END {
             self.link(self.end_of[op_index]);
         }
         self.link(place);
@@ -257,7 +262,7 @@ mod tests {
     }
 
     fn is_not(history: &[Operation]) -> bool {
-        matches!(answer(history), SearchResult::Not(_))
+        matches!(answer(history), SearchResult::NotLinearizable(_))
     }
 
     #[test]
@@ -343,6 +348,9 @@ mod tests {
             digest: 0,
             start: None,
         };
-        assert_eq!(answer(&plain), SearchResult::Not(plain[2_001].clone()));
+        assert_eq!(
+            answer(&plain),
+            SearchResult::NotLinearizable(plain[2_001].clone())
+        );
     }
 }

@@ -43,11 +43,11 @@ pub struct LinkCounters {
     /// Bytes that were lost.
     pub lost_bytes: AtomicU64,
     /// Bytes that were delayed.
-    pub late_bytes: AtomicU64,
+    pub delayed_bytes: AtomicU64,
     /// Connections that were reset.
     pub resets: AtomicU64,
     /// Connections that were blocked.
-    pub silenced: AtomicU64,
+    pub blocked_connections: AtomicU64,
 }
 
 impl LinkCounters {
@@ -56,22 +56,22 @@ impl LinkCounters {
     pub fn values(&self) -> [u64; 4] {
         [
             self.lost_bytes.load(Relaxed),
-            self.late_bytes.load(Relaxed),
+            self.delayed_bytes.load(Relaxed),
             self.resets.load(Relaxed),
-            self.silenced.load(Relaxed),
+            self.blocked_connections.load(Relaxed),
         ]
     }
-}
 
-impl LinkCounters {
     /// Counts one blocked connection if `is_affected`. For a simulated network, which has no proxies.
     pub fn count_blocked(&self, is_affected: bool) {
-        self.silenced.fetch_add(u64::from(is_affected), Relaxed);
+        self.blocked_connections
+            .fetch_add(u64::from(is_affected), Relaxed);
     }
 
     /// Counts a delay as one byte if `is_affected`. For a simulated network, which has no proxies.
     pub fn count_delayed(&self, is_affected: bool) {
-        self.late_bytes.fetch_add(u64::from(is_affected), Relaxed);
+        self.delayed_bytes
+            .fetch_add(u64::from(is_affected), Relaxed);
     }
 }
 
@@ -110,13 +110,15 @@ impl Links {
         let links = Arc::clone(self);
         let proxy = tokio::spawn(async move {
             loop {
-                let Ok((from, peer)) = listener.accept().await else {
+                let Ok((inbound, peer)) = listener.accept().await else {
                     // Out of descriptors for a moment.
                     tokio::time::sleep(Duration::from_millis(10)).await;
                     continue;
                 };
                 let links = Arc::clone(&links);
-                tokio::spawn(async move { links.proxy_connection(from, peer, to, target).await });
+                tokio::spawn(
+                    async move { links.proxy_connection(inbound, peer, to, target).await },
+                );
             }
         });
         lock(&self.proxies).push(proxy);
@@ -148,12 +150,12 @@ impl Links {
     /// Forwards one accepted connection to the master `to` at `target`, unless a rule resets or blocks it.
     async fn proxy_connection(
         self: Arc<Self>,
-        from: TcpStream,
+        inbound: TcpStream,
         peer: SocketAddr,
         to: u64,
         target: SocketAddr,
     ) {
-        let Ok(proxy) = from.local_addr() else {
+        let Ok(proxy) = inbound.local_addr() else {
             return;
         };
         let caller = Caller::new(Arc::clone(&self), peer, proxy.port());
@@ -176,7 +178,7 @@ impl Links {
                 }
                 (LinkRule::Lose, _) | (_, LinkRule::Lose) => {
                     // A packet that opens a connection, or its answer, is lost. The caller waits.
-                    self.struck.silenced.fetch_add(1, Relaxed);
+                    self.struck.blocked_connections.fetch_add(1, Relaxed);
                     let is_healed = |rules: &Rules| {
                         !matches!(link_rules(rules), (LinkRule::Lose, _) | (_, LinkRule::Lose))
                     };
@@ -191,17 +193,17 @@ impl Links {
             return;
         };
         // Messages are small, and sensitive to latency.
-        if from
+        if inbound
             .set_nodelay(true)
             .and(upstream.set_nodelay(true))
             .is_err()
         {
             return;
         }
-        let (from_read, from_write) = from.into_split();
-        let (onward_read, onward_write) = upstream.into_split();
-        let forward = self.pump(from_read, onward_write, &caller, |caller| (caller, to));
-        let backward = self.pump(onward_read, from_write, &caller, |caller| (to, caller));
+        let (inbound_read, inbound_write) = inbound.into_split();
+        let (upstream_read, upstream_write) = upstream.into_split();
+        let forward = self.pump(inbound_read, upstream_write, &caller, |caller| (caller, to));
+        let backward = self.pump(upstream_read, inbound_write, &caller, |caller| (to, caller));
         // The end of one connection closes the other one, as if the process had died.
         tokio::select! {
             () = forward => {}
@@ -260,7 +262,7 @@ impl Links {
                     continue;
                 }
                 LinkRule::Delay(delay) => {
-                    self.struck.late_bytes.fetch_add(n as u64, Relaxed);
+                    self.struck.delayed_bytes.fetch_add(n as u64, Relaxed);
                     tokio::time::sleep(delay).await;
                 }
                 LinkRule::Pass | LinkRule::Reset => {}
@@ -276,7 +278,7 @@ impl Links {
         if !peer.ip().is_loopback() {
             return lock(&self.addresses).get(&peer.ip()).copied();
         }
-        let inode = (0..TABLE_READS_MAX).find_map(|_| inode_of(peer.port(), proxy_port))?;
+        let inode = (0..TABLE_READS_MAX).find_map(|_| socket_inode(peer.port(), proxy_port))?;
         let socket_name = format!("socket:[{inode}]");
         let pids = lock(&self.pids).clone();
         pids.into_iter()
@@ -332,7 +334,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 /// The inode of the socket that connects these two ports of the loopback. Connections to different destinations may
 /// have the same local port (`IP_BIND_ADDRESS_NO_PORT` in ip(7)), so that alone does not identify it.
-fn inode_of(local_port: u16, remote_port: u16) -> Option<u64> {
+fn socket_inode(local_port: u16, remote_port: u16) -> Option<u64> {
     let table = std::fs::read_to_string("/proc/net/tcp").ok()?;
     // `0100007F` is 127.0.0.1 as the table writes it.
     let [local, remote] = [local_port, remote_port].map(|port| format!("0100007F:{port:04X}"));
@@ -340,7 +342,10 @@ fn inode_of(local_port: u16, remote_port: u16) -> Option<u64> {
         let fields: Vec<&str> = line.split_whitespace().collect();
         // Columns 1 to 3 are both addresses and the state, where 01 is ESTABLISHED. Column 9 is the inode.
         let is_match = fields.get(1..4)? == [&*local, &*remote, "01"];
-        is_match.then(|| fields.get(9)?.parse().ok()).flatten()
+        if !is_match {
+            return None;
+        }
+        fields.get(9)?.parse().ok()
     })
 }
 
@@ -406,7 +411,7 @@ mod tests {
         links.set_rules([((2, 1), LinkRule::Lose)]);
         assert_no_response(&mut stream, &links.struck.lost_bytes, 4).await;
         let mut new = TcpStream::connect(proxy).await.expect("a proxy");
-        assert_no_response(&mut new, &links.struck.silenced, 1).await;
+        assert_no_response(&mut new, &links.struck.blocked_connections, 1).await;
 
         links.set_rules([]);
         let mut fresh = TcpStream::connect(proxy).await.expect("a proxy");
@@ -434,7 +439,7 @@ mod tests {
             sockets.push((listener, stream.expect("a listener"), port));
         }
         for (_, _, port) in &sockets {
-            let lookups = std::iter::repeat_with(|| inode_of(local.port(), *port));
+            let lookups = std::iter::repeat_with(|| socket_inode(local.port(), *port));
             inodes.push(
                 lookups
                     .take(TABLE_READS_MAX)

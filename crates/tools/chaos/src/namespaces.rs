@@ -26,7 +26,7 @@ const BRIDGE_MAC: &str = "02:00:00:00:00:fe";
 pub struct Namespaces {
     bridge: String,
     subnet: u8,
-    n: u16,
+    count: u16,
 }
 
 /// The veth interface that connects the namespace of a master to the bridge.
@@ -51,24 +51,26 @@ impl Namespaces {
     ///
     /// # Errors
     /// When this machine has no `ip`, or the process may not create namespaces.
-    pub fn create(n: u16) -> anyhow::Result<Self> {
+    pub fn create(count: u16) -> anyhow::Result<Self> {
         remove_stale()?;
-        let taken = ip(&["-o", "-4", "address"])?;
+        let used_addresses = ip(&["-o", "-4", "address"])?;
         // The search for a free third octet begins at the low byte of the pid, so that parallel runs rarely collide.
         let start = std::process::id() as u8;
-        let subnet = (0..=u8::MAX).map(|n| n.wrapping_add(start));
-        let subnet = subnet
-            .into_iter()
-            .find(|subnet| !taken.contains(&format!(" {}.{}.{subnet}.", RANGE[0], RANGE[1])));
-        let all = Self {
+        let subnet = (0..=u8::MAX)
+            .map(|offset| offset.wrapping_add(start))
+            .find(|subnet| {
+                !used_addresses.contains(&format!(" {}.{}.{subnet}.", RANGE[0], RANGE[1]))
+            });
+        let namespaces = Self {
             // Names of interfaces have 15 bytes at most.
             bridge: format!("{PREFIX}{:x}", std::process::id()),
             subnet: subnet.context("no free network range")?,
-            n,
+            count,
         };
-        all.set_up()
+        namespaces
+            .set_up()
             .context("cannot create network namespaces; needs root and iproute2")?;
-        Ok(all)
+        Ok(namespaces)
     }
 
     fn set_up(&self) -> anyhow::Result<()> {
@@ -79,7 +81,7 @@ impl Namespaces {
         let own = format!("{}/24", self.bridge_address());
         ip(&["address", "add", &own, "dev", bridge])?;
         ip(&["link", "set", bridge, "up"])?;
-        for number in 1..=self.n {
+        for number in 1..=self.count {
             let name = self.name(number);
             let address = format!("{}/24", self.address(number));
             ip(&["netns", "add", &name])?;
@@ -100,7 +102,7 @@ impl Namespaces {
     /// The number of namespaces.
     #[must_use]
     pub fn count(&self) -> u16 {
-        self.n
+        self.count
     }
 
     /// The name of a namespace, and of its interface on the host.
@@ -144,21 +146,22 @@ impl Namespaces {
         let path = self.path(number);
         let address = self.address(number);
         // A socket stays in the namespace where it was created; the thread that entered it ends.
-        let made = std::thread::spawn(move || -> anyhow::Result<TcpListener> {
+        let binding = std::thread::spawn(move || -> anyhow::Result<TcpListener> {
             let namespace = std::fs::File::open(&path)
                 .with_context(|| format!("{} does not exist", path.display()))?;
             setns(namespace.as_fd(), CloneFlags::CLONE_NEWNET)
                 .context("cannot enter the network namespace")?;
             Ok(TcpListener::bind((address, 0))?)
         });
-        let made = made.join();
-        made.map_err(|_| anyhow::anyhow!("a thread panicked"))?
+        binding
+            .join()
+            .map_err(|_| anyhow::anyhow!("a thread panicked"))?
     }
 }
 
 impl Drop for Namespaces {
     fn drop(&mut self) {
-        for number in 1..=self.n {
+        for number in 1..=self.count {
             // An error means that it does not exist. A namespace may outlive its name, and the next
             // `create` of this process needs the name of its interface.
             let _ = ip(&["link", "delete", &self.name(number)]);
@@ -266,23 +269,23 @@ mod tests {
         if !prerequisites::has_programs(&["ip"]) {
             return;
         }
-        let all = match Namespaces::create(2) {
-            Ok(all) => all,
+        let namespaces = match Namespaces::create(2) {
+            Ok(namespaces) => namespaces,
             Err(error) => {
                 // The reason that a run reports.
                 assert!(format!("{error:#}").contains("root"), "{error:#}");
                 return prerequisites::not_checked(error);
             }
         };
-        let listener = all.listen(1).expect("a port");
+        let listener = namespaces.listen(1).expect("a port");
         let mut here = TcpStream::connect(listener.local_addr().expect("bound")).expect("a way");
         let (mut there, _) = listener.accept().expect("a connection");
         let limit = Some(Duration::from_millis(300));
         here.set_read_timeout(limit).expect("a limit");
-        let cable = all.network_link(1);
+        let cable = namespaces.network_link(1);
         let before = cable.packets_sent().expect("a number");
         let pulled = cable.disconnect().expect("it can be pulled");
-        let bridge = ip(&["-o", "link", "show", &all.bridge]).expect("a bridge");
+        let bridge = ip(&["-o", "link", "show", &namespaces.bridge]).expect("a bridge");
         assert!(bridge.contains(BRIDGE_MAC), "{bridge}");
         there.write_all(b"x").expect("it is sent");
         let mut one = [0];
@@ -291,8 +294,8 @@ mod tests {
         drop(pulled);
         here.set_read_timeout(Some(PATIENCE)).expect("a limit");
         here.read_exact(&mut one).expect("it is sent again");
-        let bridge = all.bridge.clone();
-        drop(all);
+        let bridge = namespaces.bridge.clone();
+        drop(namespaces);
         assert!(
             !ip(&["-o", "link"])
                 .expect("links")

@@ -55,12 +55,13 @@ pub fn per_fault(faults: &[InjectedFault], history: &History, end_us: u64) -> Ve
     write_times.sort_unstable();
     // Later outages may be caused by the next fault.
     let next_starts = faults.iter().skip(1).map(|fault| fault.from_us);
-    let faults_with_limits = faults.iter().zip(next_starts.chain([end_us]));
-    let faults_with_limits = faults_with_limits.filter(|(fault, _)| fault.had_effect());
-    let outages = faults_with_limits.map(|(fault, next_us)| {
-        let since_us = match leaves_majority(fault.nemesis) {
-            true => fault.from_us,
-            false => fault.to_us,
+    let faults_with_next_start = faults.iter().zip(next_starts.chain([end_us]));
+    let faults_with_next_start = faults_with_next_start.filter(|(fault, _)| fault.had_effect());
+    let outages = faults_with_next_start.map(|(fault, next_us)| {
+        let since_us = if leaves_majority(fault.nemesis) {
+            fault.from_us
+        } else {
+            fault.to_us
         };
         Outage {
             nemesis: fault.nemesis,
@@ -92,12 +93,12 @@ fn longest_gap(write_times: &[u64], since: u64, until: u64, end: u64) -> u64 {
 /// Median, 90th percentile and maximum as text. None without outages.
 #[must_use]
 pub fn summarize<'a>(outages: impl Iterator<Item = &'a Outage>) -> Option<String> {
-    let mut all: Vec<u64> = outages.map(|outage| outage.ms).collect();
-    all.sort_unstable();
-    let last = all.len().checked_sub(1)?;
-    let median = all[last / 2];
-    let p90 = all[last * 9 / 10];
-    let longest = all[last];
+    let mut durations_ms: Vec<u64> = outages.map(|outage| outage.ms).collect();
+    durations_ms.sort_unstable();
+    let last = durations_ms.len().checked_sub(1)?;
+    let median = durations_ms[last / 2];
+    let p90 = durations_ms[last * 9 / 10];
+    let longest = durations_ms[last];
     Some(format!(
         "median {median} ms, 90 % up to {p90} ms, longest {longest} ms"
     ))

@@ -17,12 +17,12 @@ const CLEAR_LINE: &str = "\r\x1b[2K";
 pub struct ProgressDisplay {
     record: Arc<Recorder>,
     /// The simulator prints only its result.
-    silent: bool,
-    terminal: bool,
+    is_silent: bool,
+    is_terminal: bool,
     /// Number of responses in each of the last intervals.
     response_counts: Vec<u64>,
     /// Total number of responses at the end of the last interval.
-    answered_before: u64,
+    total_responses: u64,
     /// The current fault.
     current_fault: String,
 }
@@ -33,29 +33,29 @@ impl ProgressDisplay {
     pub fn new(record: Arc<Recorder>) -> Self {
         Self {
             record,
-            silent: regency_runtime::simulated(),
-            terminal: !regency_runtime::simulated() && std::io::stdout().is_terminal(),
+            is_silent: regency_runtime::simulated(),
+            is_terminal: !regency_runtime::simulated() && std::io::stdout().is_terminal(),
             response_counts: Vec::new(),
-            answered_before: 0,
+            total_responses: 0,
             current_fault: "none".to_owned(),
         }
     }
 
     /// Prints a line with the time, above the status line.
     pub fn print_line(&mut self, text: &str) {
-        if self.silent {
+        if self.is_silent {
             return;
         }
         let seconds = self.record.now_us() as f64 / 1e6;
-        let clear = if self.terminal { CLEAR_LINE } else { "" };
+        let clear = if self.is_terminal { CLEAR_LINE } else { "" };
         write(&format!("{clear}{seconds:8.3} {text}\n"));
-        self.draw();
+        self.draw_status_line();
     }
 
     /// Shows the start of a fault.
     pub fn fault_started(&mut self, text: &str) {
         self.current_fault = text.to_owned();
-        self.draw();
+        self.draw_status_line();
     }
 
     /// Prints the effect of a fault that has ended.
@@ -74,16 +74,16 @@ impl ProgressDisplay {
     /// Ends an interval, and redraws the status line.
     pub fn tick(&mut self) {
         let answered = self.record.answered.load(Relaxed);
-        self.response_counts.push(answered - self.answered_before);
-        self.answered_before = answered;
+        self.response_counts.push(answered - self.total_responses);
+        self.total_responses = answered;
         if self.response_counts.len() > INTERVALS_MAX {
             self.response_counts.remove(0);
         }
-        self.draw();
+        self.draw_status_line();
     }
 
-    fn draw(&self) {
-        if !self.terminal {
+    fn draw_status_line(&self) {
+        if !self.is_terminal {
             return;
         }
         let leader = {
@@ -110,13 +110,13 @@ impl ProgressDisplay {
         let n_failed = self.record.unanswered.load(Relaxed);
         write(&format!(
             "{CLEAR_LINE}{leader} | {bars} | {} responses, {n_failed} failed | fault: {}",
-            self.answered_before, self.current_fault
+            self.total_responses, self.current_fault
         ));
     }
 
     /// Clears the status line.
     pub fn close(&mut self) {
-        if self.terminal {
+        if self.is_terminal {
             write(CLEAR_LINE);
         }
     }

@@ -27,8 +27,7 @@ pub struct Recorder {
     pub answered: AtomicU64,
     /// Number of operations that failed, or whose outcome is unknown.
     pub unanswered: AtomicU64,
-    /// The last value for registers; none is used twice.
-    values: AtomicU64,
+    last_register_value: AtomicU64,
 }
 
 /// A master that clients know.
@@ -37,7 +36,7 @@ pub struct KnownMaster {
     /// Its `host:port`.
     pub http: String,
     /// Number of restarts of the master.
-    pub start: u32,
+    pub n_restarts: u32,
     /// Whether it runs the older of two programs.
     pub old: bool,
 }
@@ -46,7 +45,7 @@ impl KnownMaster {
     fn new(http: String) -> Self {
         Self {
             http,
-            start: 0,
+            n_restarts: 0,
             old: false,
         }
     }
@@ -68,7 +67,7 @@ impl Recorder {
             ),
             answered: AtomicU64::new(0),
             unanswered: AtomicU64::new(0),
-            values: AtomicU64::new(0),
+            last_register_value: AtomicU64::new(0),
         }
     }
 
@@ -105,7 +104,7 @@ impl Recorder {
         self.lock_masters().clone()
     }
 
-    /// Their addresses.
+    /// The HTTP addresses of the known masters.
     #[must_use]
     pub fn addresses(&self) -> Vec<String> {
         self.lock_masters()
@@ -125,7 +124,7 @@ impl Recorder {
     /// Records that a master is about to be restarted.
     pub fn count_restart(&self, id: u64) {
         if let Some(master) = self.lock_masters().get_mut(&id) {
-            master.start += 1;
+            master.n_restarts += 1;
         }
     }
 
@@ -158,8 +157,8 @@ impl Recorder {
     }
 
     /// A value that no register ever had.
-    pub fn next_value(&self) -> u64 {
-        self.values.fetch_add(1, Relaxed) + 1
+    pub fn unique_register_value(&self) -> u64 {
+        self.last_register_value.fetch_add(1, Relaxed) + 1
     }
 
     /// Records a finished operation.
@@ -209,8 +208,8 @@ impl Recorder {
     pub fn add_framework_event(&self, kind: FrameworkEventKind) {
         let at_us = self.now_us();
         self.history()
-            .framework
-            .push(FrameworkEvent { at_us, what: kind });
+            .framework_events
+            .push(FrameworkEvent { at_us, kind });
     }
 }
 

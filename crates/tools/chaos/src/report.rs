@@ -208,8 +208,10 @@ impl Report {
 #[must_use]
 pub fn terms_led(leaders: &[LeaderObservation]) -> [usize; 2] {
     [true, false].map(|old| {
-        let led = leaders.iter().filter(|one| one.master.is_some());
-        let terms = led.filter(|one| one.old == old).map(|one| one.term);
+        let led = leaders.iter().filter(|leader| leader.master.is_some());
+        let terms = led
+            .filter(|leader| leader.old == old)
+            .map(|leader| leader.term);
         terms.collect::<BTreeSet<_>>().len()
     })
 }
@@ -220,8 +222,8 @@ pub fn buckets(history: &History, ran_ms: u64) -> Vec<TimeBucket> {
     let n = usize::try_from(ran_ms / BUCKET_MS + 1).unwrap_or_default();
     let mut buckets = vec![TimeBucket::default(); n];
     for operation in &history.operations {
-        let place = usize::try_from(operation.to_us / 1000 / BUCKET_MS).unwrap_or(usize::MAX);
-        let Some(bucket) = buckets.get_mut(place) else {
+        let index = usize::try_from(operation.to_us / 1000 / BUCKET_MS).unwrap_or(usize::MAX);
+        let Some(bucket) = buckets.get_mut(index) else {
             continue;
         };
         match (operation.call, operation.outcome) {

@@ -7,7 +7,7 @@ use rand::seq::SliceRandom;
 use rand::{Rng, SeedableRng};
 use serde::{Deserialize, Serialize};
 
-use crate::scenario::{DurationRange, Nemesis, Scenario};
+use crate::scenario::{DurationRange, FaultSpec, Nemesis, Scenario};
 
 /// One scheduled fault.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,7 +19,8 @@ pub struct Step {
     /// Its duration.
     pub lasts_ms: u64,
     /// A random number for its other choices, such as the victim.
-    pub pick: u64,
+    #[serde(rename = "pick")]
+    pub random_bits: u64,
 }
 
 /// Draws all steps of a run from the seed.
@@ -35,21 +36,16 @@ pub fn draw(scenario: &Scenario, seed: u64, run_for: Duration) -> Vec<Step> {
     required.shuffle(&mut rng);
     optional.shuffle(&mut rng);
     let mut first_round = required.into_iter().chain(optional);
-    let weights: u32 = scenario.nemesis.iter().map(|fault| fault.weight).sum();
+    let total_weight: u32 = scenario.nemesis.iter().map(|fault| fault.weight).sum();
     let mut steps = Vec::new();
     let mut at = scenario.first_after;
     loop {
-        let fault = first_round.next().unwrap_or_else(|| {
-            let mut ticket = rng.random_range(0..weights);
-            let chosen = scenario.nemesis.iter().find(|fault| {
-                let is_hit = ticket < fault.weight;
-                ticket = ticket.saturating_sub(fault.weight);
-                is_hit
-            });
-            chosen.unwrap_or(&scenario.nemesis[0])
-        });
+        let fault = match first_round.next() {
+            Some(fault) => fault,
+            None => fault_with_ticket(&scenario.nemesis, rng.random_range(0..total_weight)),
+        };
         let lasts = random_duration(fault.lasts, &mut rng);
-        let pick = rng.random();
+        let random_bits = rng.random();
         if at + lasts > run_for {
             return steps;
         }
@@ -57,11 +53,22 @@ pub fn draw(scenario: &Scenario, seed: u64, run_for: Duration) -> Vec<Step> {
             at_ms: ms(at),
             nemesis: fault.kind,
             lasts_ms: ms(lasts),
-            pick,
+            random_bits,
         });
         // Never 0, so that the loop ends.
         at += lasts + random_duration(scenario.between, &mut rng) + Duration::from_millis(1);
     }
+}
+
+/// A weighted choice: each fault owns as many consecutive tickets as its weight.
+fn fault_with_ticket(faults: &[FaultSpec], mut ticket: u32) -> &FaultSpec {
+    for fault in faults {
+        if ticket < fault.weight {
+            return fault;
+        }
+        ticket -= fault.weight;
+    }
+    &faults[0]
 }
 
 fn random_duration(range: DurationRange, rng: &mut StdRng) -> Duration {

@@ -35,17 +35,16 @@ pub(super) struct PassThrough {
 
 /// The inode numbers and open files that the kernel refers to.
 struct FileTables {
-    numbers: InodeTable,
+    inodes: InodeTable,
     open: HashMap<u64, Arc<File>>,
-    /// The last file handle that was given out.
-    next: u64,
+    last_handle: u64,
 }
 
 impl FileTables {
     fn add_handle(&mut self, file: File) -> FileHandle {
-        self.next += 1;
-        self.open.insert(self.next, Arc::new(file));
-        FileHandle(self.next)
+        self.last_handle += 1;
+        self.open.insert(self.last_handle, Arc::new(file));
+        FileHandle(self.last_handle)
     }
 }
 
@@ -55,9 +54,9 @@ impl PassThrough {
             root: root.to_owned(),
             switch,
             tables: Mutex::new(FileTables {
-                numbers: InodeTable::new(root),
+                inodes: InodeTable::new(root),
                 open: HashMap::new(),
-                next: 0,
+                last_handle: 0,
             }),
         }
     }
@@ -66,9 +65,9 @@ impl PassThrough {
         self.tables.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn path(&self, number: INodeNo) -> Result<PathBuf, Errno> {
+    fn path(&self, inode: INodeNo) -> Result<PathBuf, Errno> {
         let tables = self.tables();
-        let path = tables.numbers.path(number.0).ok_or(Errno::ENOENT)?;
+        let path = tables.inodes.path(inode.0).ok_or(Errno::ENOENT)?;
         Ok(path.to_owned())
     }
 
@@ -84,36 +83,32 @@ impl PassThrough {
     /// Attributes of a path.
     fn attr(&self, path: &Path) -> Result<FileAttr, Errno> {
         let metadata = std::fs::symlink_metadata(path)?;
-        let number = self.tables().numbers.inode_for(path);
-        Ok(attr(number, &metadata))
+        let inode = self.tables().inodes.inode_for(path);
+        Ok(attr(inode, &metadata))
     }
 
     /// Attributes of an inode; through the handle if there is one, because the file may have been unlinked.
-    fn attr_by_inode(
-        &self,
-        number: INodeNo,
-        handle: Option<FileHandle>,
-    ) -> Result<FileAttr, Errno> {
+    fn attr_by_inode(&self, inode: INodeNo, handle: Option<FileHandle>) -> Result<FileAttr, Errno> {
         if let Some(handle) = handle {
-            return Ok(attr(number.0, &self.file(handle)?.metadata()?));
+            return Ok(attr(inode.0, &self.file(handle)?.metadata()?));
         }
         Ok(attr(
-            number.0,
-            &std::fs::symlink_metadata(self.path(number)?)?,
+            inode.0,
+            &std::fs::symlink_metadata(self.path(inode)?)?,
         ))
     }
 
-    fn resize(&self, number: INodeNo, handle: Option<FileHandle>, size: u64) -> Result<(), Errno> {
+    fn resize(&self, inode: INodeNo, handle: Option<FileHandle>, size: u64) -> Result<(), Errno> {
         let file = match handle {
             Some(handle) => self.file(handle)?,
-            None => Arc::new(OpenOptions::new().write(true).open(self.path(number)?)?),
+            None => Arc::new(OpenOptions::new().write(true).open(self.path(inode)?)?),
         };
         let space = if size > file.metadata()?.len() {
             FreeSpace::Needed
         } else {
             FreeSpace::NotNeeded
         };
-        self.switch.check_change(space)?;
+        self.switch.fail_change_if_faulty(space)?;
         Ok(file.set_len(size)?)
     }
 
@@ -123,22 +118,22 @@ impl PassThrough {
         name: &OsStr,
         unlink: impl FnOnce(&Path) -> std::io::Result<()>,
     ) -> Result<(), Errno> {
-        self.switch.check_change(FreeSpace::NotNeeded)?;
+        self.switch.fail_change_if_faulty(FreeSpace::NotNeeded)?;
         let path = self.child_path(dir, name)?;
         unlink(&path)?;
-        self.tables().numbers.remove(&path);
+        self.tables().inodes.remove(&path);
         Ok(())
     }
 }
 
 /// Converts metadata to FUSE attributes with our inode number.
-fn attr(number: u64, metadata: &Metadata) -> FileAttr {
+fn attr(inode: u64, metadata: &Metadata) -> FileAttr {
     let ctime = Duration::new(
         u64::try_from(metadata.ctime()).unwrap_or_default(),
         u32::try_from(metadata.ctime_nsec()).unwrap_or_default(),
     );
     FileAttr {
-        ino: INodeNo(number),
+        ino: INodeNo(inode),
         size: metadata.len(),
         blocks: metadata.blocks(),
         atime: metadata.accessed().unwrap_or(UNIX_EPOCH),
@@ -202,16 +197,18 @@ impl Filesystem for PassThrough {
         _flags: Option<fuser::BsdFileFlags>,
         reply: ReplyAttr,
     ) {
-        let sized = size.map_or(Ok(()), |size| self.resize(ino, fh, size));
-        let result = sized.and_then(|()| match mode {
-            None => Ok(()),
-            Some(mode) => {
-                self.switch.check_change(FreeSpace::NotNeeded)?;
-                let mode = std::fs::Permissions::from_mode(mode);
-                Ok(std::fs::set_permissions(self.path(ino)?, mode)?)
+        let change = || {
+            if let Some(size) = size {
+                self.resize(ino, fh, size)?;
             }
-        });
-        match result.and_then(|()| self.attr_by_inode(ino, fh)) {
+            if let Some(mode) = mode {
+                self.switch.fail_change_if_faulty(FreeSpace::NotNeeded)?;
+                let permissions = std::fs::Permissions::from_mode(mode);
+                std::fs::set_permissions(self.path(ino)?, permissions)?;
+            }
+            self.attr_by_inode(ino, fh)
+        };
+        match change() {
             Ok(attr) => reply.attr(&TTL, &attr),
             Err(error) => reply.error(error),
         }
@@ -227,7 +224,7 @@ impl Filesystem for PassThrough {
         reply: ReplyEntry,
     ) {
         let create = || {
-            self.switch.check_change(FreeSpace::Needed)?;
+            self.switch.fail_change_if_faulty(FreeSpace::Needed)?;
             let path = self.child_path(parent, name)?;
             std::fs::DirBuilder::new()
                 .mode(mode & !umask)
@@ -251,7 +248,7 @@ impl Filesystem for PassThrough {
         reply: ReplyCreate,
     ) {
         let create = || {
-            self.switch.check_change(FreeSpace::Needed)?;
+            self.switch.fail_change_if_faulty(FreeSpace::Needed)?;
             let path = self.child_path(parent, name)?;
             let file = OpenOptions::new()
                 .read(true)
@@ -299,11 +296,11 @@ impl Filesystem for PassThrough {
             return reply.error(Errno::EINVAL);
         }
         let rename = || {
-            self.switch.check_change(FreeSpace::NotNeeded)?;
+            self.switch.fail_change_if_faulty(FreeSpace::NotNeeded)?;
             let from = self.child_path(parent, name)?;
             let to = self.child_path(newparent, newname)?;
             std::fs::rename(&from, &to)?;
-            self.tables().numbers.rename(&from, &to);
+            self.tables().inodes.rename(&from, &to);
             Ok(())
         };
         send_reply(reply, rename());
@@ -389,7 +386,7 @@ impl Filesystem for PassThrough {
             } else {
                 FreeSpace::NotNeeded
             };
-            self.switch.check_change(space)?;
+            self.switch.fail_change_if_faulty(space)?;
             Ok::<_, Errno>(file.write_all_at(data, offset)?)
         };
         match write() {
@@ -406,9 +403,10 @@ impl Filesystem for PassThrough {
     fn fsync(&self, _: &Request, _: INodeNo, fh: FileHandle, only_data: bool, reply: ReplyEmpty) {
         self.switch.handle_sync(reply, || {
             let file = self.file(fh)?;
-            let result = match only_data {
-                true => file.sync_data(),
-                false => file.sync_all(),
+            let result = if only_data {
+                file.sync_data()
+            } else {
+                file.sync_all()
             };
             result.map_err(Errno::from)
         });
@@ -432,10 +430,10 @@ impl Filesystem for PassThrough {
             let mut entries = Vec::new();
             for entry in std::fs::read_dir(&dir)? {
                 let entry = entry?;
-                let number = self.tables().numbers.inode_for(&entry.path());
-                entries.push((number, file_type(entry.file_type()?), entry.file_name()));
+                let inode = self.tables().inodes.inode_for(&entry.path());
+                entries.push((inode, file_type(entry.file_type()?), entry.file_name()));
             }
-            entries.sort_unstable_by_key(|(number, ..)| *number);
+            entries.sort_unstable_by_key(|(inode, ..)| *inode);
             Ok::<_, Errno>(entries)
         };
         let names = match list() {
@@ -444,13 +442,14 @@ impl Filesystem for PassThrough {
         };
         let dot_entries = [(ino.0, "."), (ROOT, "..")];
         let dot_entries =
-            dot_entries.map(|(number, name)| (number, FileType::Directory, name.into()));
+            dot_entries.map(|(inode, name)| (inode, FileType::Directory, name.into()));
         // Inode numbers only grow, so an entry keeps its offset while others are added.
         let from = usize::try_from(offset).unwrap_or(usize::MAX);
-        for (nth, (number, kind, name)) in
+        for (nth, (inode, kind, name)) in
             dot_entries.into_iter().chain(names).enumerate().skip(from)
         {
-            if reply.add(INodeNo(number), nth as u64 + 1, kind, name) {
+            let is_full = reply.add(INodeNo(inode), nth as u64 + 1, kind, name);
+            if is_full {
                 break;
             }
         }
@@ -491,7 +490,7 @@ impl Filesystem for PassThrough {
         reply: ReplyEmpty,
     ) {
         let allocate = || {
-            self.switch.check_change(FreeSpace::Needed)?;
+            self.switch.fail_change_if_faulty(FreeSpace::Needed)?;
             let (from, bytes) = match (offset.try_into(), length.try_into()) {
                 (Ok(from), Ok(bytes)) => (from, bytes),
                 _ => return Err(Errno::EFBIG),

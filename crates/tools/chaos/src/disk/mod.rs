@@ -51,7 +51,7 @@ struct StalledSync {
 #[derive(Debug, Default)]
 struct FaultState {
     fault: DiskFault,
-    held: Vec<StalledSync>,
+    stalled_syncs: Vec<StalledSync>,
 }
 
 /// The current fault of a disk, shared with the file system.
@@ -59,7 +59,7 @@ struct FaultState {
 struct FaultSwitch {
     state: Mutex<FaultState>,
     /// The number of calls that a fault has failed, delayed or falsified.
-    struck: AtomicU64,
+    n_affected_calls: AtomicU64,
 }
 
 impl FaultSwitch {
@@ -73,29 +73,29 @@ impl FaultSwitch {
 
     /// Counts a call that the fault affected.
     fn count_affected_call(&self) {
-        self.struck.fetch_add(1, SeqCst);
+        self.n_affected_calls.fetch_add(1, SeqCst);
     }
 
     /// Fails a change if the current fault requires that.
-    fn check_change(&self, space: FreeSpace) -> Result<(), Errno> {
-        let refused = match self.fault() {
+    fn fail_change_if_faulty(&self, space: FreeSpace) -> Result<(), Errno> {
+        let errno = match self.fault() {
             DiskFault::Full if space == FreeSpace::Needed => Errno::ENOSPC,
             DiskFault::Error => Errno::EIO,
             _ => return Ok(()),
         };
         self.count_affected_call();
-        Err(refused)
+        Err(errno)
     }
 
     /// Runs a sync, and replies immediately or at the end of a stall.
     fn handle_sync(&self, reply: ReplyEmpty, sync: impl FnOnce() -> Result<(), Errno>) {
         let outcome = self
-            .check_change(FreeSpace::NotNeeded)
+            .fail_change_if_faulty(FreeSpace::NotNeeded)
             .and_then(|()| sync());
         let mut state = self.state();
         if state.fault == DiskFault::Stall {
             self.count_affected_call();
-            state.held.push(StalledSync { reply, outcome });
+            state.stalled_syncs.push(StalledSync { reply, outcome });
             return;
         }
         drop(state);
@@ -103,15 +103,15 @@ impl FaultSwitch {
     }
 
     fn set(&self, fault: DiskFault) {
-        let held = {
+        let stalled_syncs = {
             let mut state = self.state();
             state.fault = fault;
             match fault {
                 DiskFault::Stall => Vec::new(),
-                _ => std::mem::take(&mut state.held),
+                _ => std::mem::take(&mut state.stalled_syncs),
             }
         };
-        for StalledSync { reply, outcome } in held {
+        for StalledSync { reply, outcome } in stalled_syncs {
             send_reply(reply, outcome);
         }
     }
@@ -128,7 +128,7 @@ fn send_reply(reply: ReplyEmpty, outcome: Result<(), Errno>) {
 #[derive(Debug)]
 pub struct FaultyDisk {
     switch: Arc<FaultSwitch>,
-    at: PathBuf,
+    mount_point: PathBuf,
     session: Option<BackgroundSession>,
 }
 
@@ -136,35 +136,35 @@ impl FaultyDisk {
     /// Returns the reason why disks cannot be mounted here, if any. Tries a mount in a directory below `scratch`.
     #[must_use]
     pub fn unavailable(scratch: &Path) -> Option<String> {
-        let tried = || -> anyhow::Result<()> {
-            let files = scratch.join("try-files");
-            let at = scratch.join("try-disk");
-            Self::mount(&files, &at)?.unmount()?;
-            std::fs::remove_dir_all(&files)?;
-            std::fs::remove_dir(&at)?;
+        let try_mount = || -> anyhow::Result<()> {
+            let backing_dir = scratch.join("try-files");
+            let mount_point = scratch.join("try-disk");
+            Self::mount(&backing_dir, &mount_point)?.unmount()?;
+            std::fs::remove_dir_all(&backing_dir)?;
+            std::fs::remove_dir(&mount_point)?;
             Ok(())
         };
-        tried().err().map(|error| format!("{error:#}"))
+        try_mount().err().map(|error| format!("{error:#}"))
     }
 
     /// Mounts one directory at another; both are created if necessary.
     ///
     /// # Errors
     /// When there is no /dev/fuse or no right to mount.
-    pub fn mount(files: &Path, at: &Path) -> anyhow::Result<Self> {
-        for dir in [files, at] {
+    pub fn mount(backing_dir: &Path, mount_point: &Path) -> anyhow::Result<Self> {
+        for dir in [backing_dir, mount_point] {
             std::fs::create_dir_all(dir)
                 .with_context(|| format!("cannot create {}", dir.display()))?;
         }
         let switch = Arc::new(FaultSwitch::default());
         let mut config = Config::default();
         config.mount_options = vec![MountOption::FSName("regency-chaos".to_owned())];
-        let mounted = PassThrough::new(files, Arc::clone(&switch));
-        let session = fuser::spawn_mount(mounted, at, &config)
+        let file_system = PassThrough::new(backing_dir, Arc::clone(&switch));
+        let session = fuser::spawn_mount(file_system, mount_point, &config)
             .context("cannot mount a FUSE file system; needs root and /dev/fuse")?;
         Ok(Self {
             switch,
-            at: at.to_owned(),
+            mount_point: mount_point.to_owned(),
             session: Some(session),
         })
     }
@@ -177,7 +177,7 @@ impl FaultyDisk {
     /// The number of calls that faults have affected since the mount.
     #[must_use]
     pub fn affected_calls(&self) -> u64 {
-        self.switch.struck.load(SeqCst)
+        self.switch.n_affected_calls.load(SeqCst)
     }
 
     /// Unmounts the disk. Its users must have exited.
@@ -193,7 +193,7 @@ impl FaultyDisk {
         match session.umount_and_join() {
             // The kernel sometimes returns this to the server of an unmounted file system.
             Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {
-                std::fs::read_dir(&self.at).context("still mounted")?;
+                std::fs::read_dir(&self.mount_point).context("still mounted")?;
                 Ok(())
             }
             unmounted => unmounted.context("cannot unmount"),
@@ -205,7 +205,7 @@ impl FaultyDisk {
     /// call with `MNT_EXPIRE` only marks an idle mount, and fails with EAGAIN (umount(2)).
     fn wait_until_idle(&self) {
         let deadline = Instant::now() + BUSY_TIMEOUT;
-        while umount2(&self.at, MntFlags::MNT_EXPIRE) == Err(nix::Error::EBUSY)
+        while umount2(&self.mount_point, MntFlags::MNT_EXPIRE) == Err(nix::Error::EBUSY)
             && Instant::now() < deadline
         {
             std::thread::sleep(BUSY_TIMEOUT / 500);

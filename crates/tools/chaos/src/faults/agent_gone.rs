@@ -17,20 +17,20 @@ use crate::workload::read_task_run_counts;
 /// Timeout of one `MARK_AGENT_GONE` call.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for a required response, including retries at later leaders.
-const ANSWERED_WITHIN: Duration = Duration::from_secs(60);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout for a refused agent to kill its tasks and exit.
-const ENDS_WITHIN: Duration = Duration::from_secs(30);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl<D: Driver> FaultInjector<'_, D> {
     /// Kills an agent, marks it gone, and kills the leader. Then restarts the agent with its old work
-    /// directory, which must be refused, and with an empty one, which must get a new id. The random number `pick`
-    /// chooses the agent, and `lasts` is how long the leader stays down.
-    pub(super) async fn remove_agent(
+    /// directory, which must be refused, and with an empty one, which must get a new id. `random_bits`
+    /// chooses the agent, and `duration` is how long the leader stays down.
+    pub(super) async fn mark_agent_gone_and_restart(
         &mut self,
-        pick: u64,
-        lasts: Duration,
+        random_bits: u64,
+        duration: Duration,
     ) -> anyhow::Result<FaultEffect> {
-        let victim = self.pick(Kind::Agent, pick, 1);
+        let victim = self.choose_members(Kind::Agent, random_bits, 1);
         let Some(victim) = victim.first().copied() else {
             return Ok(FaultEffect::none("no agent"));
         };
@@ -44,9 +44,10 @@ impl<D: Driver> FaultInjector<'_, D> {
         let gone = self.wait_for_state(victim, ProcessState::Gone).await?;
         anyhow::ensure!(gone, "{victim} is still running");
         self.mark_gone(&agent).await?;
-        let since_index = self.sample_agents().await?.index;
+        let gone_since_index = self.sample_agents().await?.index;
         if let Some(status) = self.wait_for_leader().await {
-            self.kill(&[Member::master(status.node_id)], lasts).await?;
+            self.kill_and_restart(&[Member::master(status.node_id)], duration)
+                .await?;
         }
         // Each task appends its id to the ledger file when it starts. By now, the file has every task that started
         // before the agent died.
@@ -55,12 +56,12 @@ impl<D: Driver> FaultInjector<'_, D> {
             .ledger_dir()
             .map(|dir| read_task_run_counts(&dir));
 
-        self.start(victim).await?;
+        self.start_and_wait(victim).await?;
         let exit_message = self.wait_for_exit(victim).await?;
         // An agent that keeps running is a finding, and must not disturb the next steps.
         self.driver.kill(victim).await?;
         anyhow::ensure!(remove_all_below(&dir)?, "{} is not empty", dir.display());
-        self.start(victim).await?;
+        self.start_and_wait(victim).await?;
         let new_id = self.wait_for_registration(&address, Some(&agent)).await?;
         let evidence = format!(
             "{agent} was marked gone; {}; with an empty work directory it registered as {new_id}",
@@ -69,17 +70,17 @@ impl<D: Driver> FaultInjector<'_, D> {
                 None => "when it returned, it kept running".to_owned(),
             }
         );
-        self.record.history().removals.push(AgentRemoval {
+        self.record.history().gone_agents.push(AgentRemoval {
             agent,
             address,
-            since_index,
-            signed: task_runs,
-            refused: exit_message,
-            became: new_id,
+            gone_since_index,
+            task_runs_at_removal: task_runs,
+            exit_message,
+            new_id,
         });
         Ok(FaultEffect {
             targets: vec![victim.to_string()],
-            confirmed: 1,
+            n_observed_effects: 1,
             evidence,
         })
     }
@@ -91,7 +92,7 @@ impl<D: Driver> FaultInjector<'_, D> {
             "mark_agent_gone": {"agent_id": {"value": agent}},
         });
         let request = Request::v1_call(&call, CALL_TIMEOUT);
-        let deadline = Instant::now() + ANSWERED_WITHIN;
+        let deadline = Instant::now() + RETRY_TIMEOUT;
         let mut message = "no leader".to_owned();
         while Instant::now() < deadline {
             let masters = self.record.masters();
@@ -105,12 +106,12 @@ impl<D: Driver> FaultInjector<'_, D> {
             }
             sleep(super::POLL_INTERVAL).await;
         }
-        anyhow::bail!("cannot mark {agent} gone within {ANSWERED_WITHIN:?}: {message}")
+        anyhow::bail!("cannot mark {agent} gone within {RETRY_TIMEOUT:?}: {message}")
     }
 
     /// The agents as any master lists them; also recorded.
     pub(super) async fn sample_agents(&self) -> anyhow::Result<StateSample> {
-        let deadline = Instant::now() + ANSWERED_WITHIN;
+        let deadline = Instant::now() + RETRY_TIMEOUT;
         while Instant::now() < deadline {
             for (master, at) in self.record.masters() {
                 let from_us = self.record.now_us();
@@ -125,13 +126,13 @@ impl<D: Driver> FaultInjector<'_, D> {
                         consistent: true,
                         content,
                     };
-                    self.record.history().pictures.push(sample.clone());
+                    self.record.history().state_samples.push(sample.clone());
                     return Ok(sample);
                 }
             }
             sleep(super::POLL_INTERVAL).await;
         }
-        anyhow::bail!("no master listed the agents within {ANSWERED_WITHIN:?}")
+        anyhow::bail!("no master listed the agents within {RETRY_TIMEOUT:?}")
     }
 
     /// Waits until an agent is registered at an address under an id other than `other_than`, and returns the id. On a
@@ -141,7 +142,7 @@ impl<D: Driver> FaultInjector<'_, D> {
         address: &str,
         other_than: Option<&str>,
     ) -> anyhow::Result<String> {
-        let deadline = Instant::now() + ANSWERED_WITHIN;
+        let deadline = Instant::now() + RETRY_TIMEOUT;
         let mut found = None;
         while Instant::now() < deadline {
             if let SampleContent::Agents(agents) = self.sample_agents().await?.content
@@ -159,7 +160,7 @@ impl<D: Driver> FaultInjector<'_, D> {
 
     /// Waits until an agent has exited; returns its exit status with the end of its log, or `None` on a timeout.
     async fn wait_for_exit(&mut self, victim: Member) -> anyhow::Result<Option<String>> {
-        let deadline = Instant::now() + ENDS_WITHIN;
+        let deadline = Instant::now() + EXIT_TIMEOUT;
         while self.driver.observe(victim).await? != ProcessState::Gone {
             if Instant::now() >= deadline {
                 return Ok(None);

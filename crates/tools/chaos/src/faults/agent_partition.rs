@@ -18,37 +18,37 @@ const UNREACHABLE_WITHIN: Duration = Duration::from_secs(90);
 const LIST_INTERVAL: Duration = Duration::from_millis(250);
 
 impl<D: Driver> FaultInjector<'_, D> {
-    /// Cuts off some or all agents. `lasts` counts from when they are unreachable.
+    /// Cuts off some or all agents. `duration` counts from when they are unreachable.
     pub(super) async fn partition_agents(
         &mut self,
-        pick: u64,
-        lasts: Duration,
+        random_bits: u64,
+        duration: Duration,
     ) -> anyhow::Result<FaultEffect> {
         let links = Arc::clone(self.driver.agent_links().context("no proxies for agents")?);
-        if self.wait_for_registrations().await?.is_none() {
+        if self.wait_until_all_connected().await?.is_none() {
             return Ok(FaultEffect::none("the cluster was not whole before"));
         }
         let n_agents = self.members_of_kind(Kind::Agent).len() as u64;
-        // The random number `pick` decides first how many agents are cut off, and then which.
-        let n_victims = usize::try_from(1 + pick % n_agents)?;
-        let victims = self.pick(Kind::Agent, pick / n_agents, n_victims);
+        // `random_bits` decides first how many agents are cut off, and then which.
+        let n_victims = usize::try_from(1 + random_bits % n_agents)?;
+        let victims = self.choose_members(Kind::Agent, random_bits / n_agents, n_victims);
         let directions = victims
             .iter()
             .flat_map(|agent| [(agent.id, ANY_MASTER), (ANY_MASTER, agent.id)]);
         links.set_rules(directions.map(|direction| (direction, LinkRule::Lose)));
         let unreachable = self.wait_until_unreachable(&victims).await;
-        sleep(lasts).await;
+        sleep(duration).await;
         links.set_rules([]);
         if !unreachable? {
             return Ok(FaultEffect::none("the agents were not marked unreachable"));
         }
-        let have_returned = self.wait_for_registrations().await?.is_some();
+        let have_returned = self.wait_until_all_connected().await?.is_some();
         expect(have_returned, || {
             "agents did not return after a partition".to_owned()
         })?;
         Ok(FaultEffect {
             targets: victims.iter().map(Member::to_string).collect(),
-            confirmed: victims.len() as u64,
+            n_observed_effects: victims.len() as u64,
             evidence: format!(
                 "{} of {n_agents} agents were unreachable, and returned",
                 victims.len()

@@ -16,20 +16,22 @@ use crate::history::{Corruption, CorruptionReaction};
 const REACTS_WITHIN: Duration = Duration::from_secs(30);
 
 impl<D: Driver> FaultInjector<'_, D> {
-    /// Kills a follower for the time `lasts`, flips a bit in one of its files, and observes its reaction. The random
-    /// number `pick` chooses follower and bit. The follower is replaced in any case: damage in data that it has not
+    /// Kills a follower for `duration`, flips a bit in one of its files, and observes its reaction.
+    /// `random_bits` chooses follower and bit. The follower is replaced in any case: damage in data that it has not
     /// read yet would be found during another fault.
     pub(super) async fn corrupt_follower(
         &mut self,
-        pick: u64,
-        lasts: Duration,
+        random_bits: u64,
+        duration: Duration,
     ) -> anyhow::Result<FaultEffect> {
         let Some(leader) = self.wait_for_leader().await else {
             return Ok(FaultEffect::none("no leader"));
         };
         // All masters, in random order.
-        let masters = self.pick(Kind::Master, pick, usize::MAX);
-        let victim = masters.into_iter().find(|it| it.id != leader.node_id);
+        let masters = self.choose_members(Kind::Master, random_bits, usize::MAX);
+        let victim = masters
+            .into_iter()
+            .find(|master| master.id != leader.node_id);
         let Some(victim) = victim else {
             return Ok(FaultEffect::none("no master besides the leader"));
         };
@@ -39,15 +41,15 @@ impl<D: Driver> FaultInjector<'_, D> {
             self.wait_for_state(victim, ProcessState::Gone).await?,
             "{victim} is still running"
         );
-        sleep(lasts).await;
-        let description = flip_bit(&dir, pick)?;
+        sleep(duration).await;
+        let description = flip_bit(&dir, random_bits)?;
         self.record.count_restart(victim.id);
         self.driver.start(victim).await?;
         let reaction = self.wait_for_reaction(victim).await?;
         let evidence = format!("{description}: {reaction}");
-        self.record.history().damages.push(Corruption {
+        self.record.history().corruptions.push(Corruption {
             master: victim.id,
-            what: description,
+            description,
             reaction,
         });
         if self.driver.observe(victim).await? != ProcessState::Gone {
@@ -56,7 +58,7 @@ impl<D: Driver> FaultInjector<'_, D> {
         self.replace_master(victim.id).await?;
         Ok(FaultEffect {
             targets: vec![victim.to_string()],
-            confirmed: 1,
+            n_observed_effects: 1,
             evidence,
         })
     }
@@ -93,9 +95,10 @@ impl<D: Driver> FaultInjector<'_, D> {
             sleep(super::POLL_INTERVAL).await;
         }
         // No digest could be compared in time.
-        Ok(match is_following {
-            true => CorruptionReaction::Unseen,
-            false => CorruptionReaction::Silent,
+        Ok(if is_following {
+            CorruptionReaction::Unseen
+        } else {
+            CorruptionReaction::Silent
         })
     }
 
@@ -107,9 +110,10 @@ impl<D: Driver> FaultInjector<'_, D> {
         self.record.add_crashes(&others);
         let message: Vec<String> = victim_exits.iter().map(ProcessExit::to_string).collect();
         let message = message.join("; ");
-        Ok(match victim_exits.iter().all(ProcessExit::is_orderly) {
-            true => CorruptionReaction::Refused { message },
-            false => CorruptionReaction::Crashed { message },
+        Ok(if victim_exits.iter().all(ProcessExit::is_orderly) {
+            CorruptionReaction::Refused { message }
+        } else {
+            CorruptionReaction::Crashed { message }
         })
     }
 }
@@ -125,22 +129,23 @@ fn compare_digests(
     let own_hash = own_hash.filter(|hash| hash.index > newer_than)?;
     let others = statuses
         .iter()
-        .filter(|it| it.node_id != victim_status.node_id);
-    let mut hashes = others.filter_map(|it| it.state_hash.as_ref());
+        .filter(|status| status.node_id != victim_status.node_id);
+    let mut hashes = others.filter_map(|status| status.state_hash.as_ref());
     let other = hashes.find(|hash| hash.index == own_hash.index)?;
-    Some(match other.digest == own_hash.digest {
-        true => CorruptionReaction::Repaired,
-        false => CorruptionReaction::Differs {
+    Some(if other.digest == own_hash.digest {
+        CorruptionReaction::Repaired
+    } else {
+        CorruptionReaction::Differs {
             digests: format!(
                 "{} at index {}; other masters have {}",
                 own_hash.digest, own_hash.index, other.digest
             ),
-        },
+        }
     })
 }
 
-/// Flips a bit in a file below `dir`, and describes which. The random number `pick` chooses file and bit.
-fn flip_bit(dir: &Path, pick: u64) -> anyhow::Result<String> {
+/// Flips a bit in a file below `dir`, and describes which. `random_bits` chooses file and bit.
+fn flip_bit(dir: &Path, random_bits: u64) -> anyhow::Result<String> {
     let mut files = Vec::new();
     collect_files(dir, &mut files)?;
     files.sort();
@@ -149,7 +154,7 @@ fn flip_bit(dir: &Path, pick: u64) -> anyhow::Result<String> {
         "{} has no files with data",
         dir.display()
     );
-    let path = &files[usize::try_from(pick % files.len() as u64)?];
+    let path = &files[usize::try_from(random_bits % files.len() as u64)?];
     let mut bytes =
         std::fs::read(path).with_context(|| format!("cannot access {}", path.display()))?;
     // Space that was reserved and never written holds nothing that could be damaged.
@@ -157,7 +162,7 @@ fn flip_bit(dir: &Path, pick: u64) -> anyhow::Result<String> {
         .iter()
         .rposition(|byte| *byte != 0)
         .map_or(1, |last| last + 1);
-    let bit = pick / files.len() as u64 % (n_used as u64 * 8);
+    let bit = random_bits / files.len() as u64 % (n_used as u64 * 8);
     let offset = usize::try_from(bit / 8)?;
     bytes[offset] ^= 1 << (bit % 8);
     std::fs::write(path, &bytes).with_context(|| format!("cannot write {}", path.display()))?;
@@ -172,8 +177,9 @@ fn collect_files(dir: &Path, files: &mut Vec<PathBuf>) -> anyhow::Result<()> {
     for entry in
         std::fs::read_dir(dir).with_context(|| format!("cannot access {}", dir.display()))?
     {
-        let (entry, path) = entry.map(|entry| (entry.metadata(), entry.path()))?;
-        let metadata = entry?;
+        let entry = entry?;
+        let metadata = entry.metadata()?;
+        let path = entry.path();
         if metadata.is_dir() {
             collect_files(&path, files)?;
         } else if metadata.is_file() && metadata.len() > 0 {
@@ -224,8 +230,8 @@ mod tests {
         let path = dir.path().join("below/log");
         let before = vec![7_u8; 1000];
         std::fs::write(&path, &before).expect("a file");
-        for pick in [0, 1, 77_777, u64::MAX] {
-            let message = flip_bit(dir.path(), pick).expect("a file to damage");
+        for random_bits in [0, 1, 77_777, u64::MAX] {
+            let message = flip_bit(dir.path(), random_bits).expect("a file to damage");
             assert!(message.contains("below/log"), "{message}");
             let now = std::fs::read(&path).expect("a file");
             let differ = now.iter().zip(&before).map(|(a, b)| (a ^ b).count_ones());

@@ -34,7 +34,7 @@ const STORM_TIMEOUT: Duration = Duration::from_secs(2);
 impl<D: Driver> FaultInjector<'_, D> {
     /// Clients that request much data and never read it: half of them subscribe to events, half request the
     /// whole state repeatedly. Their receive buffers are tiny, so the data waits in the masters.
-    pub(super) async fn slow_readers(&mut self, lasts: Duration) -> anyhow::Result<FaultEffect> {
+    pub(super) async fn slow_readers(&mut self, duration: Duration) -> anyhow::Result<FaultEffect> {
         let n_closed_before = self.total_slow_streams_closed().await;
         let mut streams = Vec::new();
         for address in self.record.addresses() {
@@ -52,7 +52,7 @@ impl<D: Driver> FaultInjector<'_, D> {
                 }
             }
         }
-        let framework_report = self.run_slow_framework(lasts).await;
+        let framework_report = self.run_slow_framework(duration).await;
         let mut n_full_buffers = 0;
         for stream in &streams {
             let mut buffer = [0; RECEIVE_BYTES as usize];
@@ -68,7 +68,7 @@ impl<D: Driver> FaultInjector<'_, D> {
         Ok(FaultEffect {
             targets: self.record.addresses(),
             // Masters with large buffers may have closed no stream. Then clients with full buffers are the proof.
-            confirmed: if n_closed > 0 {
+            n_observed_effects: if n_closed > 0 {
                 n_closed
             } else {
                 n_full_buffers
@@ -82,8 +82,8 @@ impl<D: Driver> FaultInjector<'_, D> {
     }
 
     /// A framework that sends requests during the fault and never reads the responses.
-    async fn run_slow_framework(&self, lasts: Duration) -> String {
-        let until = Instant::now() + lasts;
+    async fn run_slow_framework(&self, duration: Duration) -> String {
+        let until = Instant::now() + duration;
         let masters = self.record.masters();
         let leader = self.wait_for_leader().await;
         let leader = leader.and_then(|status| masters.get(&status.node_id));
@@ -115,8 +115,11 @@ impl<D: Driver> FaultInjector<'_, D> {
     }
 
     /// Connects many clients at the same time, repeatedly.
-    pub(super) async fn reconnect_storm(&mut self, lasts: Duration) -> anyhow::Result<FaultEffect> {
-        let until = Instant::now() + lasts;
+    pub(super) async fn reconnect_storm(
+        &mut self,
+        duration: Duration,
+    ) -> anyhow::Result<FaultEffect> {
+        let until = Instant::now() + duration;
         let mut n_connected = 0;
         let mut n_refused = 0;
         while Instant::now() < until {
@@ -141,7 +144,7 @@ impl<D: Driver> FaultInjector<'_, D> {
         }
         Ok(FaultEffect {
             targets: self.record.addresses(),
-            confirmed: n_connected,
+            n_observed_effects: n_connected,
             evidence: format!("{n_connected} connections, {n_refused} refused"),
         })
     }
@@ -151,9 +154,10 @@ impl<D: Driver> FaultInjector<'_, D> {
 pub(super) async fn connect_with_small_buffer(address: &str) -> anyhow::Result<TcpStream> {
     let mut addresses = tokio::net::lookup_host(address).await?;
     let address = addresses.next().context("no such host")?;
-    let socket = match address.is_ipv4() {
-        true => TcpSocket::new_v4()?,
-        false => TcpSocket::new_v6()?,
+    let socket = if address.is_ipv4() {
+        TcpSocket::new_v4()?
+    } else {
+        TcpSocket::new_v6()?
     };
     socket.set_recv_buffer_size(RECEIVE_BYTES)?;
     setsockopt(&socket, TcpMaxSeg, &SEGMENT_BYTES)?;

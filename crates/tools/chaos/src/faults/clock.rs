@@ -20,12 +20,12 @@ impl<D: Driver> FaultInjector<'_, D> {
     /// Moves the clock of the leader or of any master by an hour, ahead or back, and later restores it.
     pub(super) async fn jump_clock(
         &mut self,
-        pick: u64,
-        lasts: Duration,
+        random_bits: u64,
+        duration: Duration,
     ) -> anyhow::Result<FaultEffect> {
-        // The lowest bit of the random number `pick` chooses the direction. The next one chooses between the
+        // The lowest bit of `random_bits` chooses the direction. The next one chooses between the
         // leader and a random master, which the remaining bits select.
-        let offset = if pick.is_multiple_of(2) {
+        let offset = if random_bits.is_multiple_of(2) {
             JUMP_SECS
         } else {
             -JUMP_SECS
@@ -33,10 +33,10 @@ impl<D: Driver> FaultInjector<'_, D> {
         let Some(status) = self.wait_for_leader().await else {
             return Ok(FaultEffect::none("no leader"));
         };
-        let victim = match pick / 2 % 2 {
+        let victim = match random_bits / 2 % 2 {
             0 => Member::master(status.node_id),
             _ => {
-                let candidates = self.pick(Kind::Master, pick / 4, 1);
+                let candidates = self.choose_members(Kind::Master, random_bits / 4, 1);
                 *candidates.first().context("no master")?
             }
         };
@@ -44,7 +44,7 @@ impl<D: Driver> FaultInjector<'_, D> {
         let file = file.with_context(|| format!("cannot change the clock of {victim}"))?;
         write_offset(&file, offset)?;
         let observed_ms = self.wait_for_clock_offset(victim, offset).await;
-        sleep(lasts).await;
+        sleep(duration).await;
         write_offset(&file, 0)?;
         let restored_ms = self.wait_for_clock_offset(victim, 0).await;
         anyhow::ensure!(
@@ -53,7 +53,7 @@ impl<D: Driver> FaultInjector<'_, D> {
         );
         let effect = FaultEffect {
             targets: vec![victim.to_string()],
-            confirmed: u64::from(observed_ms.is_some()),
+            n_observed_effects: u64::from(observed_ms.is_some()),
             evidence: match observed_ms {
                 Some(ms) => {
                     format!("the clock of {victim} was off by {ms} ms, and then correct again")
@@ -61,9 +61,10 @@ impl<D: Driver> FaultInjector<'_, D> {
                 None => format!("the clock of {victim} did not jump"),
             },
         };
-        Ok(match victim.id == status.node_id {
-            true => with_leader_term(effect, &status),
-            false => effect,
+        Ok(if victim.id == status.node_id {
+            with_leader_term(effect, &status)
+        } else {
+            effect
         })
     }
 

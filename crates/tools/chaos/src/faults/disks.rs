@@ -24,7 +24,7 @@ impl<D: Driver> FaultInjector<'_, D> {
     pub(super) async fn inject_disk_fault(
         &mut self,
         step: &Step,
-        lasts: Duration,
+        duration: Duration,
     ) -> anyhow::Result<FaultEffect> {
         let (fault, victim) = match step.nemesis {
             // A stall matters most on the leader, which still sends heartbeats.
@@ -37,7 +37,7 @@ impl<D: Driver> FaultInjector<'_, D> {
                     Nemesis::DiskFull => DiskFault::Full,
                     _ => DiskFault::Error,
                 };
-                let victim = self.pick(Kind::Master, step.pick, 1);
+                let victim = self.choose_members(Kind::Master, step.random_bits, 1);
                 (fault, *victim.first().context("no master")?)
             }
         };
@@ -50,7 +50,7 @@ impl<D: Driver> FaultInjector<'_, D> {
         let was_leader =
             self.wait_for_leader().await.map(|status| status.node_id) == Some(victim.id);
         let n_affected_before = self.set_disk_fault(victim, fault)?;
-        sleep(lasts).await;
+        sleep(duration).await;
         let n_affected = self.set_disk_fault(victim, DiskFault::None)? - n_affected_before;
         let mut evidence = match fault {
             DiskFault::Stall => format!("{n_affected} syncs stalled"),
@@ -67,7 +67,7 @@ impl<D: Driver> FaultInjector<'_, D> {
             match reaction {
                 // Any exit is expected here, and no crash.
                 CorruptionReaction::Refused { .. } | CorruptionReaction::Crashed { .. } => {
-                    self.start(victim).await?
+                    self.start_and_wait(victim).await?
                 }
                 CorruptionReaction::Differs { digests } => {
                     let what = format!("{victim} continued after disk errors with {digests}");
@@ -80,7 +80,7 @@ impl<D: Driver> FaultInjector<'_, D> {
         }
         Ok(FaultEffect {
             targets: vec![victim.to_string()],
-            confirmed: u64::from(n_affected > 0),
+            n_observed_effects: u64::from(n_affected > 0),
             evidence,
         })
     }

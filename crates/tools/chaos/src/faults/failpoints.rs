@@ -19,7 +19,7 @@ impl<D: Driver> FaultInjector<'_, D> {
     pub(super) async fn die_before_send(
         &mut self,
         nemesis: Nemesis,
-        lasts: Duration,
+        duration: Duration,
     ) -> anyhow::Result<FaultEffect> {
         let point = nemesis.failpoint().context("no failpoint")?;
         let Some(status) = self.wait_for_leader().await else {
@@ -33,7 +33,8 @@ impl<D: Driver> FaultInjector<'_, D> {
         while file.exists() && Instant::now() < deadline {
             sleep(super::POLL_INTERVAL).await;
         }
-        if disarm(&file)? {
+        let was_still_armed = disarm(&file)?;
+        if was_still_armed {
             return Ok(FaultEffect::none(format!(
                 "{victim} did not reach failpoint '{point}'"
             )));
@@ -42,21 +43,20 @@ impl<D: Driver> FaultInjector<'_, D> {
         let is_gone = self.wait_for_state(victim, ProcessState::Gone).await?;
         // Its exit is expected, and no crash.
         self.take_expected_exit(victim)?;
-        sleep(lasts).await;
-        self.start(victim).await?;
+        sleep(duration).await;
+        self.start_and_wait(victim).await?;
         let effect = FaultEffect {
             targets: vec![victim.to_string()],
-            confirmed: u64::from(is_gone),
-            evidence: match is_gone {
-                true => format!("{victim} died with '{point}' committed and not sent"),
-                false => format!("{victim} reached failpoint '{point}', but did not die"),
+            n_observed_effects: u64::from(is_gone),
+            evidence: if is_gone {
+                format!("{victim} died with '{point}' committed and not sent")
+            } else {
+                format!("{victim} reached failpoint '{point}', but did not die")
             },
         };
         Ok(with_leader_term(effect, &status))
     }
-}
 
-impl<D: Driver> FaultInjector<'_, D> {
     /// Returns the expected exit of a member as text. Exits of other members are recorded as crashes.
     pub(super) fn take_expected_exit(&mut self, member: Member) -> anyhow::Result<String> {
         let prefix = format!("{member} ");

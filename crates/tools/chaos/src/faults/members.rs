@@ -1,7 +1,6 @@
 //! Membership faults: leadership transfers, replaced masters, and lost data directories.
 //!
-//! `pick` is a random number that selects the master to act on. In a `FaultEffect`, `confirmed` counts the effects that
-//! were observed. A `Finding` is an error that blames the cluster, not this tool.
+//! A `Finding` is an error that blames the cluster, not this tool.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -20,7 +19,7 @@ use crate::finding::Finding;
 /// Timeout of one request to change the members.
 const CALL_TIMEOUT: Duration = Duration::from_secs(15);
 /// Timeout of a membership change, including all retries.
-const CHANGE_WITHIN: Duration = Duration::from_secs(60);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Pause before a change is retried.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -32,7 +31,7 @@ impl<D: Driver> FaultInjector<'_, D> {
         };
         let transfer = MemberChange::TransferLeader(TransferLeader { to: None });
         let result = self.send_member_change(&transfer).await;
-        let deadline = Instant::now() + super::SETTLES_WITHIN;
+        let deadline = Instant::now() + super::STATE_CHANGE_TIMEOUT;
         while Instant::now() < deadline {
             if let Some(leader) = self.wait_for_leader().await
                 && leader.term > old_leader.term
@@ -40,7 +39,7 @@ impl<D: Driver> FaultInjector<'_, D> {
                 let has_moved = leader.node_id != old_leader.node_id;
                 return Ok(FaultEffect {
                     targets: vec![format!("master {}", old_leader.node_id)],
-                    confirmed: u64::from(has_moved),
+                    n_observed_effects: u64::from(has_moved),
                     evidence: format!(
                         "from master {} in term {} to master {} in term {}",
                         old_leader.node_id, old_leader.term, leader.node_id, leader.term
@@ -68,16 +67,16 @@ impl<D: Driver> FaultInjector<'_, D> {
         }
     }
 
-    /// Retries a membership change until it succeeds. One that is refused for too long is a finding.
+    /// Retries a membership change until it succeeds. A change that is refused for too long is a finding.
     pub(super) async fn change_members(&self, change: &MemberChange) -> anyhow::Result<()> {
-        let deadline = Instant::now() + CHANGE_WITHIN;
+        let deadline = Instant::now() + CHANGE_TIMEOUT;
         loop {
             match self.send_member_change(change).await {
                 Ok(()) => return Ok(()),
                 Err(error) if Instant::now() >= deadline => {
                     let message = format!("POST {} with {}", change.route(), json!(change));
                     let message =
-                        format!("{message} was still refused after {CHANGE_WITHIN:?}: {error}");
+                        format!("{message} was still refused after {CHANGE_TIMEOUT:?}: {error}");
                     return Err(Finding(message).into());
                 }
                 Err(_) => sleep(RETRY_INTERVAL).await,
@@ -111,15 +110,18 @@ impl<D: Driver> FaultInjector<'_, D> {
     }
 
     /// Replaces a healthy master.
-    pub(super) async fn churn_membership(&mut self, pick: u64) -> anyhow::Result<FaultEffect> {
-        let old = self.pick(Kind::Master, pick, 1);
+    pub(super) async fn churn_membership(
+        &mut self,
+        random_bits: u64,
+    ) -> anyhow::Result<FaultEffect> {
+        let old = self.choose_members(Kind::Master, random_bits, 1);
         let Some(old) = old.first() else {
             return Ok(FaultEffect::none("no master"));
         };
         let new = self.replace_master(old.id).await?;
         Ok(FaultEffect {
             targets: vec![old.to_string()],
-            confirmed: 1,
+            n_observed_effects: 1,
             evidence: format!("master {} replaced {old}", new.id),
         })
     }
@@ -127,22 +129,26 @@ impl<D: Driver> FaultInjector<'_, D> {
     /// Kills a master, deletes its data, and replaces it by a new one.
     pub(super) async fn delete_data_dir(
         &mut self,
-        pick: u64,
-        lasts: Duration,
+        random_bits: u64,
+        duration: Duration,
     ) -> anyhow::Result<FaultEffect> {
-        let old = self.pick(Kind::Master, pick, 1);
+        let old = self.choose_members(Kind::Master, random_bits, 1);
         let Some(old) = old.first().copied() else {
             return Ok(FaultEffect::none("no master"));
         };
         let dir = self.driver.data_dir(old).context("no data directory")?;
         self.driver.kill(old).await?;
         let is_gone = self.wait_for_state(old, ProcessState::Gone).await?;
-        let is_deleted = is_gone && remove_all_below(&dir)?;
-        sleep(lasts).await;
+        let is_deleted = if is_gone {
+            remove_all_below(&dir)?
+        } else {
+            false
+        };
+        sleep(duration).await;
         let new = self.replace_master(old.id).await?;
         Ok(FaultEffect {
             targets: vec![old.to_string()],
-            confirmed: u64::from(is_deleted),
+            n_observed_effects: u64::from(is_deleted),
             evidence: format!("data directory deleted; replaced by master {}", new.id),
         })
     }
@@ -154,9 +160,10 @@ pub(super) fn remove_all_below(dir: &Path) -> anyhow::Result<bool> {
         || std::fs::read_dir(dir).with_context(|| format!("cannot access {}", dir.display()));
     for entry in list()? {
         let path = entry?.path();
-        let result = match path.is_dir() {
-            true => std::fs::remove_dir_all(&path),
-            false => std::fs::remove_file(&path),
+        let result = if path.is_dir() {
+            std::fs::remove_dir_all(&path)
+        } else {
+            std::fs::remove_file(&path)
         };
         result.with_context(|| format!("cannot remove {}", path.display()))?;
     }

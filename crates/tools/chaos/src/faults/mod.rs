@@ -1,7 +1,7 @@
 //! The fault injector: injects the fault of each step, confirms that it took effect, and undoes it.
 //!
-//! Each fault is undone before the next one starts. Its random choices come from the step's `pick` and from the current
-//! leader. The submodules implement the faults.
+//! Each fault is undone before the next one starts. Its random choices come from the step's `random_bits` and from the
+//! current leader. The submodules implement the faults.
 //!
 //! A *nemesis* is a kind of fault, and a *member* is a master or an agent of the cluster.
 
@@ -42,7 +42,7 @@ use crate::status::{leader, poll_masters};
 /// Maximum time that a fault waits for a leader.
 const LEADER_WITHIN: Duration = Duration::from_secs(20);
 /// Timeout for a process to reach an expected state.
-const SETTLES_WITHIN: Duration = Duration::from_secs(15);
+const STATE_CHANGE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Interval at which faults poll for a condition.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -67,7 +67,7 @@ struct FaultEffect {
     /// The affected members or links.
     targets: Vec<String>,
     /// The number of observed effects, such as killed processes; 0 if the fault had none.
-    confirmed: u64,
+    n_observed_effects: u64,
     /// What was observed, as text for the report.
     evidence: String,
 }
@@ -98,51 +98,55 @@ impl<D: Driver> FaultInjector<'_, D> {
             from_us,
             to_us: self.record.now_us(),
             targets: effect.targets,
-            confirmed: effect.confirmed,
+            confirmed: effect.n_observed_effects,
             evidence: effect.evidence,
         })
     }
 
     async fn dispatch(&mut self, step: &Step) -> anyhow::Result<FaultEffect> {
-        let lasts = Duration::from_millis(step.lasts_ms);
+        let duration = Duration::from_millis(step.lasts_ms);
         match step.nemesis {
             Nemesis::LeaderKill => match self.wait_for_leader().await {
                 Some(status) => {
-                    let effect = self.kill(&[Member::master(status.node_id)], lasts).await?;
+                    let effect = self
+                        .kill_and_restart(&[Member::master(status.node_id)], duration)
+                        .await?;
                     Ok(with_leader_term(effect, &status))
                 }
                 None => Ok(FaultEffect::none("no leader")),
             },
             Nemesis::LeaderFreeze => match self.wait_for_leader().await {
                 Some(status) => {
-                    let effect = self.freeze(Member::master(status.node_id), lasts).await?;
+                    let effect = self
+                        .freeze_and_thaw(Member::master(status.node_id), duration)
+                        .await?;
                     Ok(with_leader_term(effect, &status))
                 }
                 None => Ok(FaultEffect::none("no leader")),
             },
             Nemesis::AnyKill => {
-                let victim = self.pick(Kind::Master, step.pick, 1);
-                self.kill(&victim, lasts).await
+                let victim = self.choose_members(Kind::Master, step.random_bits, 1);
+                self.kill_and_restart(&victim, duration).await
             }
             Nemesis::MajorityKill => {
                 let n = self.members_of_kind(Kind::Master).len() / 2 + 1;
-                let victims = self.pick(Kind::Master, step.pick, n);
-                self.kill(&victims, lasts).await
+                let victims = self.choose_members(Kind::Master, step.random_bits, n);
+                self.kill_and_restart(&victims, duration).await
             }
             Nemesis::WholeClusterKill => {
                 let victims = self.members_of_kind(Kind::Master);
-                self.kill(&victims, lasts).await
+                self.kill_and_restart(&victims, duration).await
             }
             Nemesis::AgentKill => {
-                let victim = self.pick(Kind::Agent, step.pick, 1);
+                let victim = self.choose_members(Kind::Agent, step.random_bits, 1);
                 if victim.is_empty() {
                     return Ok(FaultEffect::none("no agent"));
                 }
-                self.kill(&victim, lasts).await
+                self.kill_and_restart(&victim, duration).await
             }
             Nemesis::RestartLoop => {
-                let victim = self.pick(Kind::Master, step.pick, 1);
-                self.restart_loop(&victim, lasts).await
+                let victim = self.choose_members(Kind::Master, step.random_bits, 1);
+                self.restart_loop(&victim, duration).await
             }
             Nemesis::LeaderTransfer => self.transfer_leadership().await,
             Nemesis::PartitionAsymmetric
@@ -150,49 +154,60 @@ impl<D: Driver> FaultInjector<'_, D> {
             | Nemesis::PartitionBridge
             | Nemesis::ConnectionDrop
             | Nemesis::Delay
-            | Nemesis::HalfOpen => self.inject_link_fault(step, lasts).await,
+            | Nemesis::HalfOpen => self.inject_link_fault(step, duration).await,
             Nemesis::DiskFull | Nemesis::DiskStall | Nemesis::DiskError => {
-                self.inject_disk_fault(step, lasts).await
+                self.inject_disk_fault(step, duration).await
             }
             Nemesis::DieBeforeOffer
             | Nemesis::DieBeforeLaunch
             | Nemesis::DieBeforeKill
             | Nemesis::DieBeforeUpdate
             | Nemesis::DieBeforeAcknowledgement
-            | Nemesis::DieBeforeReportsCommitted => self.die_before_send(step.nemesis, lasts).await,
-            Nemesis::AgentGone => self.remove_agent(step.pick, lasts).await,
-            Nemesis::PartitionAgents => self.partition_agents(step.pick, lasts).await,
+            | Nemesis::DieBeforeReportsCommitted => {
+                self.die_before_send(step.nemesis, duration).await
+            }
+            Nemesis::AgentGone => {
+                self.mark_agent_gone_and_restart(step.random_bits, duration)
+                    .await
+            }
+            Nemesis::PartitionAgents => self.partition_agents(step.random_bits, duration).await,
             Nemesis::SnapshotRestore => self.restore(step).await,
-            Nemesis::CablePull | Nemesis::PacketLoss => self.lose_packets(step, lasts).await,
-            Nemesis::ClockJump => self.jump_clock(step.pick, lasts).await,
-            Nemesis::CpuStarvation => self.starve_cpus(lasts).await,
-            Nemesis::Overload => self.overload(lasts).await,
-            Nemesis::SlowReader => self.slow_readers(lasts).await,
-            Nemesis::ReconnectStorm => self.reconnect_storm(lasts).await,
+            Nemesis::CablePull | Nemesis::PacketLoss => self.lose_packets(step, duration).await,
+            Nemesis::ClockJump => self.jump_clock(step.random_bits, duration).await,
+            Nemesis::CpuStarvation => self.starve_cpus(duration).await,
+            Nemesis::Overload => self.overload(duration).await,
+            Nemesis::SlowReader => self.slow_readers(duration).await,
+            Nemesis::ReconnectStorm => self.reconnect_storm(duration).await,
             Nemesis::SnapshotSave => self.save_snapshots(step).await,
-            Nemesis::MembershipChurn => self.churn_membership(step.pick).await,
-            Nemesis::DeletedDataDir => self.delete_data_dir(step.pick, lasts).await,
-            Nemesis::BitFlip => self.corrupt_follower(step.pick, lasts).await,
-            Nemesis::Upgrade => self.upgrade(step.pick).await,
+            Nemesis::MembershipChurn => self.churn_membership(step.random_bits).await,
+            Nemesis::DeletedDataDir => self.delete_data_dir(step.random_bits, duration).await,
+            Nemesis::BitFlip => self.corrupt_follower(step.random_bits, duration).await,
+            Nemesis::Upgrade => self.upgrade(step.random_bits).await,
         }
     }
 
     /// The members of a kind.
     fn members_of_kind(&self, kind: Kind) -> Vec<Member> {
-        let members = self.driver.members().into_iter().map(|place| place.member);
+        let members = self
+            .driver
+            .members()
+            .into_iter()
+            .map(|endpoint| endpoint.member);
         members.filter(|member| member.kind == kind).collect()
     }
 
-    /// Up to `n` members of a kind, chosen by the random number `pick`. Each choice uses the remainder of a
+    /// Up to `n` members of a kind, chosen by `random_bits`. Each choice uses the remainder of a
     /// division, and leaves the quotient to the next: of three members, 5 chooses the third (5 % 3 = 2), and
     /// then the second of the other two (1 % 2 = 1).
-    fn pick(&self, kind: Kind, mut pick: u64, n: usize) -> Vec<Member> {
-        let mut left = self.members_of_kind(kind);
+    fn choose_members(&self, kind: Kind, mut random_bits: u64, n: usize) -> Vec<Member> {
+        let mut candidates = self.members_of_kind(kind);
         let mut chosen = Vec::new();
-        while chosen.len() < n && !left.is_empty() {
-            let among = left.len() as u64;
-            chosen.push(left.remove(usize::try_from(pick % among).unwrap_or_default()));
-            pick /= among;
+        while chosen.len() < n && !candidates.is_empty() {
+            let n_candidates = candidates.len() as u64;
+            chosen.push(
+                candidates.remove(usize::try_from(random_bits % n_candidates).unwrap_or_default()),
+            );
+            random_bits /= n_candidates;
         }
         chosen
     }
@@ -219,7 +234,7 @@ impl<D: Driver> FaultInjector<'_, D> {
         member: Member,
         wanted: ProcessState,
     ) -> anyhow::Result<bool> {
-        let deadline = Instant::now() + SETTLES_WITHIN;
+        let deadline = Instant::now() + STATE_CHANGE_TIMEOUT;
         loop {
             if self.driver.observe(member).await? == wanted {
                 return Ok(true);
@@ -232,7 +247,7 @@ impl<D: Driver> FaultInjector<'_, D> {
     }
 
     /// Restarts a member, and waits until it runs.
-    async fn start(&mut self, member: Member) -> anyhow::Result<()> {
+    async fn start_and_wait(&mut self, member: Member) -> anyhow::Result<()> {
         if member.kind == Kind::Master {
             self.record.count_restart(member.id);
         }

@@ -29,7 +29,7 @@ impl<D: Driver> FaultInjector<'_, D> {
     pub(super) async fn inject_link_fault(
         &mut self,
         step: &Step,
-        lasts: Duration,
+        duration: Duration,
     ) -> anyhow::Result<FaultEffect> {
         let Some(links) = self.driver.links().cloned() else {
             return Ok(FaultEffect::none("no proxies between the masters"));
@@ -39,7 +39,7 @@ impl<D: Driver> FaultInjector<'_, D> {
             .iter()
             .map(|member| member.id)
             .collect();
-        let shuffled = self.pick(Kind::Master, step.pick, ids.len());
+        let shuffled = self.choose_members(Kind::Master, step.random_bits, ids.len());
         let shuffled: Vec<u64> = shuffled.iter().map(|member| member.id).collect();
         if ids.len() < 3 {
             return Ok(FaultEffect::none("fewer than three masters"));
@@ -56,7 +56,7 @@ impl<D: Driver> FaultInjector<'_, D> {
 
         let before = links.struck.values();
         if rule == LinkRule::Reset {
-            let until = Instant::now() + lasts;
+            let until = Instant::now() + duration;
             while Instant::now() < until {
                 links.set_rules(directions.iter().map(|pair| (*pair, rule)));
                 sleep(RESET_EVERY / 3).await;
@@ -65,7 +65,7 @@ impl<D: Driver> FaultInjector<'_, D> {
             }
         } else {
             links.set_rules(directions.iter().map(|pair| (*pair, rule)));
-            sleep(lasts).await;
+            sleep(duration).await;
             links.set_rules([]);
         }
         let after = links.struck.values();
@@ -78,8 +78,11 @@ impl<D: Driver> FaultInjector<'_, D> {
             LinkRule::Pass => false,
         };
         Ok(FaultEffect {
-            targets: directions.iter().map(|(a, b)| format!("{a}→{b}")).collect(),
-            confirmed: u64::from(had_effect),
+            targets: directions
+                .iter()
+                .map(|(from, to)| format!("{from}→{to}"))
+                .collect(),
+            n_observed_effects: u64::from(had_effect),
             evidence: format!(
                 "{description}: {lost} bytes lost, {delayed} bytes delayed, {resets} connections reset, \
                  {blocked} blocked"
@@ -89,7 +92,7 @@ impl<D: Driver> FaultInjector<'_, D> {
 }
 
 /// The fault of a step among the masters `ids`. `shuffled` has the same ids in random order. `step.nemesis` is the
-/// kind of fault, and `step.pick` a random number.
+/// kind of fault.
 fn choose_fault(step: &Step, ids: &[u64], shuffled: &[u64], leader: u64) -> LinkFault {
     let all_directions = || {
         let senders = ids.iter().copied();
@@ -100,7 +103,7 @@ fn choose_fault(step: &Step, ids: &[u64], shuffled: &[u64], leader: u64) -> Link
     let (directions, rule, description): (Vec<(u64, u64)>, LinkRule, String) = match step.nemesis {
         Nemesis::PartitionAsymmetric => {
             // Randomly, the leader's messages or those to the leader are lost.
-            let (from, to) = match step.pick % 2 {
+            let (from, to) = match step.random_bits % 2 {
                 0 => (leader, follower),
                 _ => (follower, leader),
             };
@@ -109,7 +112,7 @@ fn choose_fault(step: &Step, ids: &[u64], shuffled: &[u64], leader: u64) -> Link
         }
         Nemesis::PartitionLeader => (
             all_directions()
-                .filter(|(a, b)| *a == leader || *b == leader)
+                .filter(|(from, to)| *from == leader || *to == leader)
                 .collect(),
             LinkRule::Lose,
             format!("the leader, master {leader}, is partitioned"),
@@ -117,18 +120,20 @@ fn choose_fault(step: &Step, ids: &[u64], shuffled: &[u64], leader: u64) -> Link
         Nemesis::PartitionBridge => {
             let (bridge, halves) = shuffled.split_first().unwrap_or((&leader, &[]));
             let first_half = &halves[..halves.len() / 2];
-            let are_separated = |a: &u64, b: &u64| {
-                a != bridge && b != bridge && first_half.contains(a) != first_half.contains(b)
+            let are_separated = |from: &u64, to: &u64| {
+                from != bridge
+                    && to != bridge
+                    && first_half.contains(from) != first_half.contains(to)
             };
             let description =
                 format!("masters {first_half:?} reach the others only through master {bridge}");
             let directions = all_directions()
-                .filter(|(a, b)| are_separated(a, b))
+                .filter(|(from, to)| are_separated(from, to))
                 .collect();
             (directions, LinkRule::Lose, description)
         }
         Nemesis::Delay => {
-            let delay = Duration::from_millis(10 + step.pick % DELAY_MAX_MS);
+            let delay = Duration::from_millis(10 + step.random_bits % DELAY_MAX_MS);
             let description = format!("all messages are delayed by {} ms", delay.as_millis());
             (
                 all_directions().collect(),
@@ -138,7 +143,9 @@ fn choose_fault(step: &Step, ids: &[u64], shuffled: &[u64], leader: u64) -> Link
         }
         Nemesis::HalfOpen => (
             all_directions()
-                .filter(|(a, b)| [*a, *b].contains(&leader) && [*a, *b].contains(&follower))
+                .filter(|(from, to)| {
+                    [*from, *to].contains(&leader) && [*from, *to].contains(&follower)
+                })
                 .collect(),
             LinkRule::Lose,
             format!("connections between masters {leader} and {follower} carry no data"),

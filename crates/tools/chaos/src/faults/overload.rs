@@ -13,10 +13,10 @@ use crate::history::OverloadOutcome;
 use crate::status::leader;
 
 /// Masters are stopped for longer than a leader's lease, and then run for a ninth of that.
-const STOPPED: Duration = Duration::from_millis(900);
-const RUNNING: Duration = Duration::from_millis(100);
+const FREEZE_DURATION: Duration = Duration::from_millis(900);
+const RUN_DURATION: Duration = Duration::from_millis(100);
 /// Timeout for all masters and agents to reconnect after the overload.
-const WHOLE_WITHIN: Duration = Duration::from_secs(60);
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(60);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Deserialize)]
@@ -35,29 +35,29 @@ struct ListedAgent {
 type Registrations = BTreeMap<String, Option<f64>>;
 
 impl<D: Driver> FaultInjector<'_, D> {
-    pub(super) async fn overload(&mut self, lasts: Duration) -> anyhow::Result<FaultEffect> {
-        let Some(before) = self.wait_for_registrations().await? else {
+    pub(super) async fn overload(&mut self, duration: Duration) -> anyhow::Result<FaultEffect> {
+        let Some(before) = self.wait_until_all_connected().await? else {
             return Ok(FaultEffect::none("the cluster was not whole before"));
         };
         let masters = self.members_of_kind(Kind::Master);
-        let until = Instant::now() + lasts;
+        let until = Instant::now() + duration;
         let mut n_stops = 0;
         while Instant::now() < until {
             for master in &masters {
                 self.driver.freeze(*master).await?;
             }
-            sleep(STOPPED).await;
+            sleep(FREEZE_DURATION).await;
             for master in &masters {
                 n_stops += u64::from(self.driver.observe(*master).await? == ProcessState::Frozen);
             }
             for master in &masters {
                 self.driver.thaw(*master).await?;
             }
-            sleep(RUNNING).await;
+            sleep(RUN_DURATION).await;
         }
         let ended = Instant::now();
-        let after = self.wait_for_registrations().await?;
-        let whole_after_ms = after.as_ref().map(|_| ended.elapsed().as_millis() as u64);
+        let after = self.wait_until_all_connected().await?;
+        let reconnected_after_ms = after.as_ref().map(|_| ended.elapsed().as_millis() as u64);
         let after = after.as_ref().unwrap_or(&before);
         // An agent was marked unreachable if it is missing, or has registered again.
         let marked_unreachable = before
@@ -66,28 +66,32 @@ impl<D: Driver> FaultInjector<'_, D> {
         self.record.history().overloads.push(OverloadOutcome {
             n_agents: before.len() as u64,
             marked_unreachable: marked_unreachable.map(|(id, _)| id.clone()).collect(),
-            whole_after_ms,
+            reconnected_after_ms,
         });
         Ok(FaultEffect {
             targets: masters.iter().map(ToString::to_string).collect(),
-            confirmed: n_stops,
+            n_observed_effects: n_stops,
             evidence: format!(
                 "masters were stopped {n_stops} times for {} ms",
-                STOPPED.as_millis()
+                FREEZE_DURATION.as_millis()
             ),
         })
     }
 
-    /// Waits until all masters follow one leader, to which all agents are attached.
-    pub(super) async fn wait_for_registrations(&self) -> anyhow::Result<Option<Registrations>> {
-        let deadline = Instant::now() + WHOLE_WITHIN;
+    /// Waits until all masters follow one leader, to which all agents are attached; `None` on a timeout.
+    pub(super) async fn wait_until_all_connected(&self) -> anyhow::Result<Option<Registrations>> {
+        let deadline = Instant::now() + RECONNECT_TIMEOUT;
         let masters = self.record.masters();
         let n_agents = self.members_of_kind(Kind::Agent).len() as u64;
         while Instant::now() < deadline {
             let statuses = self.statuses().await;
             if let Some(leader) = leader(&statuses)
                 && leader.agents_attached() >= n_agents
-                && statuses.iter().filter(|s| s.term == leader.term).count() == masters.len()
+                && statuses
+                    .iter()
+                    .filter(|status| status.term == leader.term)
+                    .count()
+                    == masters.len()
                 && let Some(master) = masters.get(&leader.node_id)
                 && let Ok(answer) = self.http.get(&master.http, "/slaves", ANSWER_TIMEOUT).await
                 && answer.status.is_success()
@@ -96,7 +100,9 @@ impl<D: Driver> FaultInjector<'_, D> {
                     serde_json::from_slice(&answer.body).context("invalid answer to /slaves")?;
                 let agents = listed.slaves.into_iter();
                 return Ok(Some(
-                    agents.map(|one| (one.id, one.reregistered_time)).collect(),
+                    agents
+                        .map(|agent| (agent.id, agent.reregistered_time))
+                        .collect(),
                 ));
             }
             sleep(POLL_INTERVAL).await;

@@ -19,25 +19,28 @@ impl<D: Driver> FaultInjector<'_, D> {
     pub(super) async fn lose_packets(
         &mut self,
         step: &Step,
-        lasts: Duration,
+        duration: Duration,
     ) -> anyhow::Result<FaultEffect> {
         let is_total_loss = step.nemesis == Nemesis::CablePull;
-        let victim = match is_total_loss {
-            true => self
-                .wait_for_leader()
+        let victim = if is_total_loss {
+            self.wait_for_leader()
                 .await
-                .map(|status| Member::master(status.node_id)),
-            false => self.pick(Kind::Master, step.pick, 1).first().copied(),
+                .map(|status| Member::master(status.node_id))
+        } else {
+            self.choose_members(Kind::Master, step.random_bits, 1)
+                .first()
+                .copied()
         };
         let Some(victim) = victim else {
             return Ok(FaultEffect::none("no leader"));
         };
         let link = self.driver.network_link(victim);
         let link = link.with_context(|| format!("{victim} has no network namespace"))?;
-        let until = Instant::now() + lasts;
-        let (loss_period, delivery_period) = match is_total_loss {
-            true => (lasts, Duration::ZERO),
-            false => (LOSS_PERIOD, DELIVERY_PERIOD),
+        let until = Instant::now() + duration;
+        let (loss_period, delivery_period) = if is_total_loss {
+            (duration, Duration::ZERO)
+        } else {
+            (LOSS_PERIOD, DELIVERY_PERIOD)
         };
         let mut n_lost = 0;
         while Instant::now() < until {
@@ -50,7 +53,7 @@ impl<D: Driver> FaultInjector<'_, D> {
         }
         Ok(FaultEffect {
             targets: vec![victim.to_string()],
-            confirmed: u64::from(n_lost > 0),
+            n_observed_effects: u64::from(n_lost > 0),
             evidence: format!("{n_lost} packets from {victim} were lost, and packets to it"),
         })
     }

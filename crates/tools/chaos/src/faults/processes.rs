@@ -1,7 +1,4 @@
 //! Process faults: `kill -9`, SIGSTOP, restart loops, and CPU starvation.
-//!
-//! Each returns a `FaultEffect`, whose `confirmed` counts the effects that were observed; 0 means that the fault had
-//! none.
 
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
@@ -21,21 +18,21 @@ const HOGS_PER_CPU: usize = 3;
 
 impl<D: Driver> FaultInjector<'_, D> {
     /// Kills members at the same time, waits, and restarts them.
-    pub(super) async fn kill(
+    pub(super) async fn kill_and_restart(
         &mut self,
         members: &[Member],
-        lasts: Duration,
+        duration: Duration,
     ) -> anyhow::Result<FaultEffect> {
         let mut effect = FaultEffect::default();
         let mut observations = Vec::new();
         for member in members {
             let pid = self.driver.pid(*member);
-            let ran = self.driver.kill(*member).await?;
+            let was_running = self.driver.kill(*member).await?;
             effect.targets.push(member.to_string());
-            if !ran {
+            if !was_running {
                 observations.push(format!("{member} had already exited"));
             } else if self.wait_for_state(*member, ProcessState::Gone).await? {
-                effect.confirmed += 1;
+                effect.n_observed_effects += 1;
                 observations.push(match pid {
                     Some(pid) => format!("{member} (pid {pid}) is gone"),
                     None => format!("{member} is gone"),
@@ -45,35 +42,36 @@ impl<D: Driver> FaultInjector<'_, D> {
             }
         }
         // The fault counts only if all of them were killed.
-        if effect.confirmed < members.len() as u64 {
-            effect.confirmed = 0;
+        if effect.n_observed_effects < members.len() as u64 {
+            effect.n_observed_effects = 0;
         }
         effect.evidence = observations.join(", ");
-        sleep(lasts).await;
+        sleep(duration).await;
         for member in members {
-            self.start(*member).await?;
+            self.start_and_wait(*member).await?;
         }
         Ok(effect)
     }
 
     /// Stops a member, waits, and resumes it.
-    pub(super) async fn freeze(
+    pub(super) async fn freeze_and_thaw(
         &mut self,
         member: Member,
-        lasts: Duration,
+        duration: Duration,
     ) -> anyhow::Result<FaultEffect> {
         self.driver.freeze(member).await?;
         let frozen = self.wait_for_state(member, ProcessState::Frozen).await?;
-        sleep(lasts).await;
+        sleep(duration).await;
         self.driver.thaw(member).await?;
         let runs = self.wait_for_state(member, ProcessState::Runs).await?;
         expect(runs, || format!("{member} did not resume after SIGCONT"))?;
         Ok(FaultEffect {
             targets: vec![member.to_string()],
-            confirmed: u64::from(frozen),
-            evidence: match frozen {
-                true => format!("{member} was stopped for {} ms", lasts.as_millis()),
-                false => format!("{member} was not stopped"),
+            n_observed_effects: u64::from(frozen),
+            evidence: if frozen {
+                format!("{member} was stopped for {} ms", duration.as_millis())
+            } else {
+                format!("{member} was not stopped")
             },
         })
     }
@@ -82,28 +80,28 @@ impl<D: Driver> FaultInjector<'_, D> {
     pub(super) async fn restart_loop(
         &mut self,
         members: &[Member],
-        lasts: Duration,
+        duration: Duration,
     ) -> anyhow::Result<FaultEffect> {
-        let until = Instant::now() + lasts;
+        let until = Instant::now() + duration;
         let mut effect = FaultEffect {
             targets: members.iter().map(Member::to_string).collect(),
             ..FaultEffect::default()
         };
         while Instant::now() < until {
             for member in members {
-                let ran = self.driver.kill(*member).await?;
+                let was_running = self.driver.kill(*member).await?;
                 let gone = self.wait_for_state(*member, ProcessState::Gone).await?;
-                effect.confirmed += u64::from(ran && gone);
-                self.start(*member).await?;
+                effect.n_observed_effects += u64::from(was_running && gone);
+                self.start_and_wait(*member).await?;
             }
             sleep(LOOP_PAUSE).await;
         }
-        effect.evidence = format!("killed {} times", effect.confirmed);
+        effect.evidence = format!("killed {} times", effect.n_observed_effects);
         Ok(effect)
     }
 
     /// Starts CPU hogs on this machine.
-    pub(super) async fn starve_cpus(&mut self, lasts: Duration) -> anyhow::Result<FaultEffect> {
+    pub(super) async fn starve_cpus(&mut self, duration: Duration) -> anyhow::Result<FaultEffect> {
         let cpus = std::thread::available_parallelism().map_or(1, usize::from);
         let mut hogs = CpuHogs(Vec::new());
         for _ in 0..cpus * HOGS_PER_CPU {
@@ -114,7 +112,7 @@ impl<D: Driver> FaultInjector<'_, D> {
                 .context("cannot start a CPU hog")?;
             hogs.0.push(hog);
         }
-        sleep(lasts).await;
+        sleep(duration).await;
         let mut ran = Duration::ZERO;
         let mut waited = Duration::ZERO;
         for hog in &hogs.0 {
@@ -125,7 +123,7 @@ impl<D: Driver> FaultInjector<'_, D> {
         Ok(FaultEffect {
             targets: vec![format!("{cpus} CPUs")],
             // The CPUs were saturated if, on average, more than one hog was waiting.
-            confirmed: u64::from(waited > lasts),
+            n_observed_effects: u64::from(waited > duration),
             evidence: format!(
                 "{} processes used {} ms of CPU time, and waited {} ms for more",
                 hogs.0.len(),

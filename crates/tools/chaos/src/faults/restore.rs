@@ -56,13 +56,43 @@ impl<D: Driver> FaultInjector<'_, D> {
         let backed_up = self.backup(&file).await?;
         self.write_after_backup().await?;
         if let Some(mut apps) = self.stateful_client(&format!("backup-{}", step.at_ms))? {
-            let changed = tokio::time::timeout(WAIT_TIMEOUT, apps.outdate_backup(step.pick)).await;
+            let changed = tokio::time::timeout(
+                WAIT_TIMEOUT,
+                apps.change_apps_after_backup(step.random_bits),
+            )
+            .await;
             changed.context("the deployments after the backup timed out")??;
         }
         let n_masters = self.members_of_kind(Kind::Master).len();
         let old_addresses = self.record.addresses();
 
-        let first = self.driver.restore_cluster(&file).await?;
+        let voters = self.start_restored_masters(&file, n_masters).await?;
+        self.wait_until_restored(&backed_up).await?;
+        sleep(Duration::from_millis(step.lasts_ms)).await;
+        self.confirm_apps_and_maintenance(step).await?;
+        let restored = self.read_content().await?;
+        anyhow::ensure!(
+            restored == backed_up,
+            "the restored cluster has {restored:?}, but the backup was made of {backed_up:?}"
+        );
+        std::fs::remove_file(&file).with_context(|| format!("cannot access {}", file.display()))?;
+        Ok(FaultEffect {
+            targets: old_addresses,
+            n_observed_effects: 1,
+            evidence: format!(
+                "masters {voters:?} run on the backup, with {} agents and all settings",
+                backed_up.agents.len()
+            ),
+        })
+    }
+
+    /// Replaces all masters: the first new master starts from the backup, and the others join it. Returns their ids.
+    async fn start_restored_masters(
+        &mut self,
+        backup: &Path,
+        n_masters: usize,
+    ) -> anyhow::Result<Vec<u64>> {
+        let first = self.driver.restore_cluster(backup).await?;
         self.record = Arc::new(Recorder::new([(first.id, first.http)]));
         let mut voters = vec![first.id];
         let mut others = Vec::new();
@@ -81,23 +111,7 @@ impl<D: Driver> FaultInjector<'_, D> {
                 .await?;
         }
         voters.extend(others);
-        self.wait_until_restored(&backed_up).await?;
-        sleep(Duration::from_millis(step.lasts_ms)).await;
-        self.end_holds(step).await?;
-        let restored = self.read_content().await?;
-        anyhow::ensure!(
-            restored == backed_up,
-            "the restored cluster has {restored:?}, but the backup was made of {backed_up:?}"
-        );
-        std::fs::remove_file(&file).with_context(|| format!("cannot access {}", file.display()))?;
-        Ok(FaultEffect {
-            targets: old_addresses,
-            confirmed: 1,
-            evidence: format!(
-                "masters {voters:?} run on the backup, with {} agents and all settings",
-                backed_up.agents.len()
-            ),
-        })
+        Ok(voters)
     }
 
     /// Saves a snapshot; returns the content of the cluster, which was the same right before and after.
@@ -169,12 +183,12 @@ impl<D: Driver> FaultInjector<'_, D> {
     }
 
     /// Follows the runbook: applies the current definitions, and then releases the maintenance schedule.
-    async fn end_holds(&self, step: &Step) -> anyhow::Result<()> {
+    async fn confirm_apps_and_maintenance(&self, step: &Step) -> anyhow::Result<()> {
         if let Some(mut apps) = self.stateful_client(&format!("restore-{}", step.at_ms))? {
             let applied = tokio::time::timeout(WAIT_TIMEOUT, apps.apply_again()).await;
             applied.context("applying the apps after the restore timed out")??;
         }
-        if !self.restore_waits().await?.is_empty() {
+        if !self.subjects_awaited_by_restore().await?.is_empty() {
             self.snapshot_command("release", &[]).await?;
         }
         Ok(())
@@ -182,13 +196,13 @@ impl<D: Driver> FaultInjector<'_, D> {
 
     /// What the restored cluster still waits for, according to its problem report: `"cluster"` while it awaits agents,
     /// and each machine whose maintenance is held.
-    async fn restore_waits(&self) -> anyhow::Result<Vec<String>> {
+    async fn subjects_awaited_by_restore(&self) -> anyhow::Result<Vec<String>> {
         let report: ProblemReport = serde_json::from_value(self.consistent_get(PROBLEMS).await?)?;
         let waits = report
             .problems
             .into_iter()
-            .filter(|it| it.runbook == "restore-waits");
-        Ok(waits.map(|it| it.subject).collect())
+            .filter(|problem| problem.runbook == "restore-waits");
+        Ok(waits.map(|problem| problem.subject).collect())
     }
 
     /// Reads the content of the cluster from any master.
@@ -237,7 +251,13 @@ impl<D: Driver> FaultInjector<'_, D> {
                     && statuses.len() == n_masters
                     && statuses.iter().all(|status| status.term == leader.term)
             });
-            if are_all_connected && !self.restore_waits().await?.iter().any(|it| it == "cluster") {
+            if are_all_connected
+                && !self
+                    .subjects_awaited_by_restore()
+                    .await?
+                    .iter()
+                    .any(|subject| subject == "cluster")
+            {
                 return Ok(());
             }
             anyhow::ensure!(

@@ -72,8 +72,8 @@ impl SlowFramework {
     }
 
     /// Reconciles unknown tasks until the time is over or the master closes the stream. Returns their number.
-    pub(super) async fn reconcile_unknown_tasks(&self, http: &Http, lasts: Duration) -> usize {
-        let until = Instant::now() + lasts;
+    pub(super) async fn reconcile_unknown_tasks(&self, http: &Http, duration: Duration) -> usize {
+        let until = Instant::now() + duration;
         let tasks = (0..TASKS_PER_CALL)
             .map(|n| json!({"task_id": {"value": format!("chaos-nothing-{n}")}}));
         let call = json!({

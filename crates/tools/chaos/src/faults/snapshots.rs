@@ -36,8 +36,8 @@ impl<D: Driver> FaultInjector<'_, D> {
             };
             std::fs::write(&file, &answer)
                 .with_context(|| format!("cannot write {}", file.display()))?;
-            effect.confirmed += 1;
-            match verify(&self.program, &file).await? {
+            effect.n_observed_effects += 1;
+            match find_defect(&self.program, &file).await? {
                 None => evidence.push(format!("{address}: {} bytes, valid", answer.len())),
                 Some(defect) => {
                     let finding = format!("damaged snapshot from {address}: {defect}");
@@ -55,7 +55,7 @@ impl<D: Driver> FaultInjector<'_, D> {
 }
 
 /// Runs `snapshot verify`; returns the defect that it reports, if any.
-async fn verify(program: &Path, file: &Path) -> anyhow::Result<Option<String>> {
+async fn find_defect(program: &Path, file: &Path) -> anyhow::Result<Option<String>> {
     let mut verify = tokio::process::Command::new(program);
     verify
         .args(["snapshot", "verify"])
@@ -64,9 +64,10 @@ async fn verify(program: &Path, file: &Path) -> anyhow::Result<Option<String>> {
         .kill_on_drop(true);
     let output = tokio::time::timeout(TIMEOUT, verify.output()).await;
     let output = output.context("'snapshot verify' timed out")??;
-    Ok(match output.status.success() {
-        true => None,
-        false => Some(String::from_utf8_lossy(&output.stderr).trim().to_owned()),
+    Ok(if output.status.success() {
+        None
+    } else {
+        Some(String::from_utf8_lossy(&output.stderr).trim().to_owned())
     })
 }
 
@@ -114,11 +115,11 @@ mod tests {
             at_ms: 1,
             nemesis: Nemesis::SnapshotSave,
             lasts_ms: 0,
-            pick: 0,
+            random_bits: 0,
         };
         let effect = injector.save_snapshots(&step).await.expect("it is tried");
         let findings = injector.record.history().findings.clone();
-        (effect.confirmed, findings)
+        (effect.n_observed_effects, findings)
     }
 
     #[tokio::test]

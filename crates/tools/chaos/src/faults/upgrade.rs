@@ -13,7 +13,7 @@ type OldAndNew = (Vec<Member>, Vec<Member>);
 
 impl<D: Driver> FaultInjector<'_, D> {
     /// Upgrades a member, or returns a master to the old program while another one still runs it.
-    pub(super) async fn upgrade(&mut self, pick: u64) -> anyhow::Result<FaultEffect> {
+    pub(super) async fn upgrade(&mut self, random_bits: u64) -> anyhow::Result<FaultEffect> {
         let by_program = |members: Vec<Member>| -> OldAndNew {
             members
                 .into_iter()
@@ -21,7 +21,7 @@ impl<D: Driver> FaultInjector<'_, D> {
         };
         let masters = by_program(self.members_of_kind(Kind::Master));
         let agents = by_program(self.members_of_kind(Kind::Agent));
-        let Some((member, to_old)) = choose_restart(&masters, &agents, pick) else {
+        let Some((member, to_old)) = choose_restart(&masters, &agents, random_bits) else {
             return Ok(FaultEffect::none("all members run the new program"));
         };
         let pid = self.driver.pid(member);
@@ -37,28 +37,28 @@ impl<D: Driver> FaultInjector<'_, D> {
         })?;
         Ok(FaultEffect {
             targets: vec![member.to_string()],
-            confirmed: u64::from(self.driver.pid(member) != pid),
+            n_observed_effects: u64::from(self.driver.pid(member) != pid),
             evidence: format!("{member} now runs the {program} program"),
         })
     }
 }
 
 /// Chooses the member to restart, and whether it gets the old program. Each decision uses a remainder of
-/// the random number `pick`, and leaves the quotient to the next.
+/// `random_bits`, and leaves the quotient to the next.
 fn choose_restart(
     (old_masters, new_masters): &OldAndNew,
     (old_agents, _): &OldAndNew,
-    pick: u64,
+    random_bits: u64,
 ) -> Option<(Member, bool)> {
-    let prefers_agent = pick.is_multiple_of(3);
-    let pick = pick / 3;
+    let prefers_agent = random_bits.is_multiple_of(3);
+    let random_bits = random_bits / 3;
     if prefers_agent && !old_agents.is_empty() {
         // Agents never go back: an older one cannot read newer checkpoints.
         let to_old = false;
-        return one_of(old_agents, pick).map(|agent| (agent, to_old));
+        return one_of(old_agents, random_bits).map(|agent| (agent, to_old));
     }
     let is_last_old_master = old_masters.len() == 1 && !new_masters.is_empty();
-    let to_old = is_last_old_master && !pick.is_multiple_of(LAST_UPGRADE_ONE_OF);
+    let to_old = is_last_old_master && !random_bits.is_multiple_of(LAST_UPGRADE_ONE_OF);
     let candidates = if to_old {
         new_masters
     } else if old_masters.is_empty() {
@@ -66,13 +66,13 @@ fn choose_restart(
     } else {
         old_masters
     };
-    let pick = pick / LAST_UPGRADE_ONE_OF;
-    one_of(candidates, pick).map(|member| (member, to_old))
+    let random_bits = random_bits / LAST_UPGRADE_ONE_OF;
+    one_of(candidates, random_bits).map(|member| (member, to_old))
 }
 
-fn one_of(all: &[Member], pick: u64) -> Option<Member> {
+fn one_of(all: &[Member], random_bits: u64) -> Option<Member> {
     let n = all.len() as u64;
-    let nth = usize::try_from(pick.checked_rem(n)?).ok()?;
+    let nth = usize::try_from(random_bits.checked_rem(n)?).ok()?;
     all.get(nth).copied()
 }
 

@@ -9,7 +9,7 @@ pub(super) fn check(history: &History) -> Verdict {
         verdict.count_check();
     }
     for crash in &history.crashes {
-        verdict.violated(crash.clone());
+        verdict.add_violation(crash.clone());
     }
     verdict
 }

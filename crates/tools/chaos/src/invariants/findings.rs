@@ -11,7 +11,7 @@ pub(super) fn check(history: &History) -> Verdict {
     );
     verdict.count_check();
     for finding in &history.findings {
-        verdict.violated(finding.clone());
+        verdict.add_violation(finding.clone());
     }
     verdict
 }

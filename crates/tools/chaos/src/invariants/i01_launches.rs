@@ -16,8 +16,8 @@ pub(super) fn check(history: &History) -> Verdict {
     let mut launched = BTreeSet::new();
     // The state and uuid of the terminal updates of each task; a repeated update has the same uuid.
     let mut terminal_updates: BTreeMap<&str, BTreeSet<(&str, &str)>> = BTreeMap::new();
-    for event in &history.framework {
-        match &event.what {
+    for event in &history.framework_events {
+        match &event.kind {
             FrameworkEventKind::Launched { task } => {
                 launched.insert(task.as_str());
             }
@@ -41,9 +41,9 @@ pub(super) fn check(history: &History) -> Verdict {
         match terminal_updates.get(task) {
             // The cluster did not recover, which invariant I16 reports.
             None if history.healed_after_ms.is_none() => {}
-            None => verdict.violated(format!("no terminal update for {task}")),
+            None => verdict.add_violation(format!("no terminal update for {task}")),
             Some(ends) if ends.len() > 1 => {
-                verdict.violated(format!("{task} has several terminal states: {ends:?}"));
+                verdict.add_violation(format!("{task} has several terminal states: {ends:?}"));
             }
             Some(_) => {}
         }
@@ -51,7 +51,7 @@ pub(super) fn check(history: &History) -> Verdict {
     for (task, starts) in history.ledger.iter().flatten() {
         verdict.count_check();
         if *starts > 1 {
-            verdict.violated(format!("{task} ran {starts} times"));
+            verdict.add_violation(format!("{task} ran {starts} times"));
         }
     }
     verdict

@@ -1,6 +1,6 @@
 //! Invariant I2: an offer is used at most once, and sent once per stream.
 //!
-//! To test this, the framework launches some tasks with a *spent* offer, which it has used before. Such a task must
+//! To test this, the framework launches some tasks with an offer that it has used before. Such a task must
 //! neither be reported as started nor appear in the *ledger*, the file to which each task appends its id.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,54 +25,62 @@ pub(super) fn check(history: &History) -> Verdict {
         "An offer is accepted at most once, sent once per stream, and not sent again after it was \
          used",
     );
-    let mut tasks_with_spent_offer = BTreeSet::new();
+    let mut tasks_with_reused_offer = BTreeSet::new();
     // Each offer whose launch was answered, with the number of the subscription at that time.
-    let mut used: BTreeMap<&str, u64> = BTreeMap::new();
+    let mut subscription_by_used_offer: BTreeMap<&str, u64> = BTreeMap::new();
     let mut offer_of_task: BTreeMap<&str, &str> = BTreeMap::new();
     let mut subscription = 0;
     let mut sent_on_stream = BTreeSet::new();
-    for event in &history.framework {
-        match &event.what {
+    for event in &history.framework_events {
+        match &event.kind {
             FrameworkEventKind::Subscribed { .. } => {
                 subscription += 1;
                 sent_on_stream.clear();
             }
             FrameworkEventKind::Launching {
-                task, offer, spent, ..
+                task,
+                offer,
+                reuses_offer,
+                ..
             } => {
                 offer_of_task.insert(task, offer);
-                if *spent {
-                    tasks_with_spent_offer.insert(task.as_str());
+                if *reuses_offer {
+                    tasks_with_reused_offer.insert(task.as_str());
                     verdict.count_check();
                 }
             }
             FrameworkEventKind::Launched { task } => {
                 if let Some(offer) = offer_of_task.get(task.as_str()) {
-                    used.entry(offer).or_insert(subscription);
+                    subscription_by_used_offer
+                        .entry(offer)
+                        .or_insert(subscription);
                 }
             }
             FrameworkEventKind::Offered { offer, .. } => {
                 verdict.count_check();
-                if !sent_on_stream.insert(offer) {
-                    verdict.violated(format!("offer {offer} was sent twice on a stream"));
+                let is_repeated = !sent_on_stream.insert(offer);
+                if is_repeated {
+                    verdict.add_violation(format!("offer {offer} was sent twice on a stream"));
                 }
-                let used = used.get(offer.as_str());
-                if used.is_some_and(|used_in| *used_in + SUBSCRIPTIONS_IN_FLIGHT < subscription) {
-                    verdict.violated(format!("offer {offer} was sent again after it was used"));
+                if let Some(used_in) = subscription_by_used_offer.get(offer.as_str())
+                    && *used_in + SUBSCRIPTIONS_IN_FLIGHT < subscription
+                {
+                    verdict
+                        .add_violation(format!("offer {offer} was sent again after it was used"));
                 }
             }
             FrameworkEventKind::Updated { task, state, .. }
-                if tasks_with_spent_offer.contains(task.as_str())
+                if tasks_with_reused_offer.contains(task.as_str())
                     && STARTED_STATES.contains(&state.as_str()) =>
             {
-                verdict.violated(format!("{task} is {state}, launched with a used offer"));
+                verdict.add_violation(format!("{task} is {state}, launched with a used offer"));
             }
             _ => {}
         }
     }
     for (task, _) in history.ledger.iter().flatten() {
-        if tasks_with_spent_offer.contains(task.as_str()) {
-            verdict.violated(format!("{task} ran, launched with a used offer"));
+        if tasks_with_reused_offer.contains(task.as_str()) {
+            verdict.add_violation(format!("{task} ran, launched with a used offer"));
         }
     }
     verdict
@@ -86,7 +94,7 @@ mod tests {
     fn offered() -> FrameworkEventKind {
         FrameworkEventKind::Offered {
             offer: "o".to_owned(),
-            of: "S1".to_owned(),
+            content: "S1".to_owned(),
         }
     }
 

@@ -8,7 +8,7 @@ pub(super) fn check(history: &History) -> Verdict {
         "I3",
         "Used and offered resources of an agent never exceed its total",
     );
-    for sample in &history.pictures {
+    for sample in &history.state_samples {
         let SampleContent::Agents(agents) = &sample.content else {
             continue;
         };
@@ -19,7 +19,7 @@ pub(super) fn check(history: &History) -> Verdict {
                 verdict.count_check();
             }
             for (resource, excess) in overcommitted(agent) {
-                verdict.violated(format!(
+                verdict.add_violation(format!(
                     "{} thousandths of {resource} too many on {} at index {} of master {}",
                     excess, agent.id, sample.index, sample.master
                 ));
@@ -62,7 +62,7 @@ mod tests {
             ..AgentSample::default()
         };
         History {
-            pictures: vec![sample_at(0, 1, SampleContent::Agents(vec![agent]))],
+            state_samples: vec![sample_at(0, 1, SampleContent::Agents(vec![agent]))],
             ..History::default()
         }
     }

@@ -23,8 +23,8 @@ pub(super) fn check(history: &History) -> Verdict {
     let mut unacknowledged: BTreeMap<&str, (&str, u64)> = BTreeMap::new();
     let mut ended_tasks: BTreeSet<&str> = BTreeSet::new();
     let mut subscription = 0;
-    for event in &history.framework {
-        match &event.what {
+    for event in &history.framework_events {
+        match &event.kind {
             FrameworkEventKind::Subscribed { .. } => subscription += 1,
             FrameworkEventKind::Acknowledged { uuid, .. } => {
                 acknowledged.entry(uuid).or_insert(subscription);
@@ -41,7 +41,7 @@ pub(super) fn check(history: &History) -> Verdict {
                 let is_too_late = acknowledged_in
                     .is_some_and(|number| *number + SUBSCRIPTIONS_IN_FLIGHT < subscription);
                 if is_too_late {
-                    verdict.violated(format!(
+                    verdict.add_violation(format!(
                         "{state} of {task} ({uuid}) was sent again after it was acknowledged"
                     ));
                 }
@@ -49,7 +49,7 @@ pub(super) fn check(history: &History) -> Verdict {
                     unacknowledged.insert(uuid, (task, subscription));
                 }
                 if ended_tasks.contains(task.as_str()) && !*terminal {
-                    verdict.violated(format!("{task} is {state} after a terminal state"));
+                    verdict.add_violation(format!("{task} is {state} after a terminal state"));
                 }
                 if *terminal {
                     ended_tasks.insert(task);
@@ -61,7 +61,7 @@ pub(super) fn check(history: &History) -> Verdict {
     for (uuid, (task, received_in)) in unacknowledged {
         // If the cluster has not recovered, the update may still be on its way.
         if received_in < subscription && history.healed_after_ms.is_some() {
-            verdict.violated(format!(
+            verdict.add_violation(format!(
                 "an unacknowledged update of {task} ({uuid}) was not sent again"
             ));
         }

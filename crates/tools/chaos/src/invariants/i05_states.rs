@@ -13,10 +13,10 @@ pub(super) fn check(history: &History) -> Verdict {
     let mut seen_uuids: BTreeSet<&str> = BTreeSet::new();
     // The last state of each task, with its rank.
     let mut last: BTreeMap<&str, (&str, u8)> = BTreeMap::new();
-    for event in &history.framework {
+    for event in &history.framework_events {
         let FrameworkEventKind::Updated {
             task, state, uuid, ..
-        } = &event.what
+        } = &event.kind
         else {
             continue;
         };
@@ -26,19 +26,19 @@ pub(super) fn check(history: &History) -> Verdict {
         }
         verdict.count_check();
         let Some(rank) = rank(state) else {
-            verdict.violated(format!("{task} has the unknown state {state}"));
+            verdict.add_violation(format!("{task} has the unknown state {state}"));
             continue;
         };
         match last.get(task.as_str()) {
             Some((ended, RANK_TERMINAL)) if *ended != state => {
-                verdict.violated(format!(
+                verdict.add_violation(format!(
                     "{task} is {state} after the terminal state {ended}"
                 ));
             }
             // An agent that was unreachable may report any state.
             Some((_, RANK_UNREACHABLE)) | None => {}
             Some((before, rank_before)) if rank < *rank_before && rank != RANK_UNREACHABLE => {
-                verdict.violated(format!("{task} is {state} after {before}"));
+                verdict.add_violation(format!("{task} is {state} after {before}"));
             }
             Some(_) => {}
         }

@@ -17,25 +17,29 @@ pub(super) fn check(history: &History) -> Verdict {
 
 /// Checks the agents and frameworks that masters listed, in the order of the log.
 fn check_listed_ids(history: &History, verdict: &mut Verdict) {
-    let mut samples: Vec<&StateSample> = history.pictures.iter().collect();
+    let mut samples: Vec<&StateSample> = history.state_samples.iter().collect();
     samples.sort_by_key(|sample| sample.index);
     let mut address_by_agent: BTreeMap<&str, &str> = BTreeMap::new();
     let mut agent_by_address: BTreeMap<&str, &str> = BTreeMap::new();
     let mut ended: BTreeSet<&str> = BTreeSet::new();
-    let removals = history.removals.iter();
-    let gone_agents: BTreeSet<&str> = removals.map(|removal| removal.agent.as_str()).collect();
+    let gone_agents: BTreeSet<&str> = history
+        .gone_agents
+        .iter()
+        .map(|removal| removal.agent.as_str())
+        .collect();
     for sample in samples {
         match &sample.content {
             SampleContent::Agents(agents) => {
                 let mut listed_ids = BTreeSet::new();
                 for agent in agents {
                     verdict.count_check();
-                    if !listed_ids.insert(&agent.id) {
-                        verdict.violated(format!("{} is listed twice", agent.id));
+                    let is_duplicate = !listed_ids.insert(&agent.id);
+                    if is_duplicate {
+                        verdict.add_violation(format!("{} is listed twice", agent.id));
                     }
                     let address = *address_by_agent.entry(&agent.id).or_insert(&agent.address);
                     if address != agent.address {
-                        verdict.violated(format!(
+                        verdict.add_violation(format!(
                             "{} moved from {address} to {}",
                             agent.id, agent.address
                         ));
@@ -46,7 +50,7 @@ fn check_listed_ids(history: &History, verdict: &mut Verdict) {
                         *id = &agent.id;
                     }
                     if *id != agent.id {
-                        verdict.violated(format!(
+                        verdict.add_violation(format!(
                             "the agent at {} changed its id from {id} to {}",
                             agent.address, agent.id
                         ));
@@ -60,11 +64,12 @@ fn check_listed_ids(history: &History, verdict: &mut Verdict) {
                 let mut listed_ids = BTreeSet::new();
                 for id in known {
                     verdict.count_check();
-                    if !listed_ids.insert(id) {
-                        verdict.violated(format!("{id} is listed twice"));
+                    let is_duplicate = !listed_ids.insert(id);
+                    if is_duplicate {
+                        verdict.add_violation(format!("{id} is listed twice"));
                     }
                     if ended.contains(id.as_str()) || completed.contains(id) {
-                        verdict.violated(format!("{id} is listed after it was removed"));
+                        verdict.add_violation(format!("{id} is listed after it was removed"));
                     }
                 }
                 ended.extend(completed.iter().map(String::as_str));
@@ -79,22 +84,23 @@ fn check_listed_ids(history: &History, verdict: &mut Verdict) {
 fn check_received_ids(history: &History, verdict: &mut Verdict) {
     let mut first_id = None;
     let mut offers: BTreeMap<&str, &str> = BTreeMap::new();
-    for event in &history.framework {
-        match &event.what {
+    for event in &history.framework_events {
+        match &event.kind {
             FrameworkEventKind::Subscribed { framework, .. } => {
                 verdict.count_check();
                 let first = *first_id.get_or_insert(framework);
                 if first != framework {
-                    verdict.violated(format!(
+                    verdict.add_violation(format!(
                         "the framework id changed from {first} to {framework}"
                     ));
                 }
             }
-            FrameworkEventKind::Offered { offer, of: content } => {
+            FrameworkEventKind::Offered { offer, content } => {
                 verdict.count_check();
                 let first = *offers.entry(offer).or_insert(content);
                 if first != content {
-                    verdict.violated(format!("offer {offer} changed from {first} to {content}"));
+                    verdict
+                        .add_violation(format!("offer {offer} changed from {first} to {content}"));
                 }
             }
             _ => {}
@@ -128,7 +134,7 @@ mod tests {
     fn n_violations(content: Vec<SampleContent>) -> u64 {
         let samples = content.into_iter().zip(1..);
         let history = History {
-            pictures: samples
+            state_samples: samples
                 .map(|(content, index)| sample_at(0, index, content))
                 .collect(),
             ..History::default()
@@ -157,16 +163,16 @@ mod tests {
             let samples = ids.iter().zip(1..);
             let samples = samples.map(|(id, index)| sample_at(0, index, agents(&[(id, "a:1")])));
             let mut history = History {
-                pictures: samples.collect(),
+                state_samples: samples.collect(),
                 ..History::default()
             };
-            history.removals.push(AgentRemoval {
+            history.gone_agents.push(AgentRemoval {
                 agent: "S1".to_owned(),
                 address: "a:1".to_owned(),
-                since_index: 2,
-                signed: None,
-                refused: None,
-                became: "S2".to_owned(),
+                gone_since_index: 2,
+                task_runs_at_removal: None,
+                exit_message: None,
+                new_id: "S2".to_owned(),
             });
             check(&history).n_violations
         };
@@ -200,7 +206,7 @@ mod tests {
     fn an_offer_that_is_made_again_is_the_same() {
         let offered = |offer: &str, of: &str| FrameworkEventKind::Offered {
             offer: offer.to_owned(),
-            of: of.to_owned(),
+            content: of.to_owned(),
         };
         let same = [
             offered("o1", "S1"),

@@ -14,17 +14,17 @@ pub(super) fn check(history: &History) -> Verdict {
         "A term has one leader, and the masters know all tasks that ran",
     );
     let mut leader_of: BTreeMap<u64, u64> = BTreeMap::new();
-    for (term, master) in &history.led {
+    for (term, master) in &history.leadership_claims {
         verdict.count_check();
         let first = *leader_of.entry(*term).or_insert(*master);
         if first != *master {
-            verdict.violated(format!("masters {first} and {master} both led term {term}"));
+            verdict.add_violation(format!("masters {first} and {master} both led term {term}"));
         }
     }
     let reported_tasks: BTreeSet<&str> = history
-        .framework
+        .framework_events
         .iter()
-        .filter_map(|event| match &event.what {
+        .filter_map(|event| match &event.kind {
             FrameworkEventKind::Updated { task, .. } => Some(task.as_str()),
             _ => None,
         })
@@ -34,7 +34,7 @@ pub(super) fn check(history: &History) -> Verdict {
         verdict.count_check();
         // Without recovery, tasks may be unreported; I16 reports that.
         if history.healed_after_ms.is_some() && !reported_tasks.contains(task.as_str()) {
-            verdict.violated(format!("{task} ran, but no master reported it"));
+            verdict.add_violation(format!("{task} ran, but no master reported it"));
         }
     }
     verdict
@@ -47,7 +47,7 @@ mod tests {
 
     fn history_with_leaders(all: &[(u64, u64)]) -> History {
         History {
-            led: all.iter().copied().collect(),
+            leadership_claims: all.iter().copied().collect(),
             ..History::default()
         }
     }

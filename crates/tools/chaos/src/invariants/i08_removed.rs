@@ -9,16 +9,16 @@ pub(super) fn check(history: &History) -> Verdict {
         "An agent that was marked gone is refused and returns only under a new id, and none of its \
          tasks starts any more",
     );
-    for removal in &history.removals {
+    for removal in &history.gone_agents {
         verdict.count_check();
         let agent = &removal.agent;
-        if removal.refused.is_none() {
-            verdict.violated(format!(
+        if removal.exit_message.is_none() {
+            verdict.add_violation(format!(
                 "{agent} returned after it was marked gone, and kept running"
             ));
         }
-        if removal.became == *agent {
-            verdict.violated(format!(
+        if removal.new_id == *agent {
+            verdict.add_violation(format!(
                 "{agent} registered under its old id with an empty work directory"
             ));
         }
@@ -30,18 +30,18 @@ pub(super) fn check(history: &History) -> Verdict {
 
 /// No master that has applied the removal lists the agent.
 fn check_not_listed(history: &History, removal: &AgentRemoval, verdict: &mut Verdict) {
-    for sample in &history.pictures {
+    for sample in &history.state_samples {
         let SampleContent::Agents(agents) = &sample.content else {
             continue;
         };
-        if sample.index < removal.since_index {
+        if sample.index < removal.gone_since_index {
             continue;
         }
         verdict.count_check();
         if agents.iter().any(|agent| agent.id == removal.agent) {
-            verdict.violated(format!(
+            verdict.add_violation(format!(
                 "master {} lists {} at index {}, but it was marked gone before index {}",
-                sample.master, removal.agent, sample.index, removal.since_index
+                sample.master, removal.agent, sample.index, removal.gone_since_index
             ));
         }
     }
@@ -50,11 +50,13 @@ fn check_not_listed(history: &History, removal: &AgentRemoval, verdict: &mut Ver
 /// Each task appends its id to the ledger when it starts. For the agent's tasks, the final ledger must have
 /// no more entries than the copy that was taken at the removal.
 fn check_no_task_started(history: &History, removal: &AgentRemoval, verdict: &mut Verdict) {
-    let (Some(ledger_at_removal), Some(final_ledger)) = (&removal.signed, &history.ledger) else {
+    let (Some(ledger_at_removal), Some(final_ledger)) =
+        (&removal.task_runs_at_removal, &history.ledger)
+    else {
         return;
     };
-    for event in &history.framework {
-        let FrameworkEventKind::Launching { task, agent, .. } = &event.what else {
+    for event in &history.framework_events {
+        let FrameworkEventKind::Launching { task, agent, .. } = &event.kind else {
             continue;
         };
         if *agent != removal.agent {
@@ -65,7 +67,7 @@ fn check_no_task_started(history: &History, removal: &AgentRemoval, verdict: &mu
             ledger.get(task).copied().unwrap_or_default()
         };
         if n_runs(final_ledger) > n_runs(ledger_at_removal) {
-            verdict.violated(format!("{task} started after {agent} was marked gone"));
+            verdict.add_violation(format!("{task} started after {agent} was marked gone"));
         }
     }
 }
@@ -82,18 +84,18 @@ mod tests {
             task: "t1".to_owned(),
             offer: "o".to_owned(),
             agent: "S1".to_owned(),
-            spent: false,
+            reuses_offer: false,
         }]);
         history.ledger = Some([("t1".to_owned(), 1), ("t2".to_owned(), 1)].into());
-        history.removals.push(AgentRemoval {
+        history.gone_agents.push(AgentRemoval {
             agent: "S1".to_owned(),
             address: "a:1".to_owned(),
-            since_index: 10,
-            signed: Some([("t1".to_owned(), 1)].into()),
-            refused: Some("removed".to_owned()),
-            became: "S2".to_owned(),
+            gone_since_index: 10,
+            task_runs_at_removal: Some([("t1".to_owned(), 1)].into()),
+            exit_message: Some("removed".to_owned()),
+            new_id: "S2".to_owned(),
         });
-        history.pictures = vec![sample_with_agent(9, "S1"), sample_with_agent(10, "S2")];
+        history.state_samples = vec![sample_with_agent(9, "S1"), sample_with_agent(10, "S2")];
         change(&mut history);
         check(&history).n_violations
     }
@@ -110,20 +112,21 @@ mod tests {
     fn a_gone_agent_that_returns_is_a_violation() {
         assert_eq!(violations_after(|_| {}), 0);
         assert_eq!(
-            violations_after(|history| history.removals[0].refused = None),
+            violations_after(|history| history.gone_agents[0].exit_message = None),
             1
         );
-        let same = |history: &mut History| history.removals[0].became = "S1".to_owned();
+        let same = |history: &mut History| history.gone_agents[0].new_id = "S1".to_owned();
         assert_eq!(violations_after(same), 1);
         assert_eq!(
-            violations_after(|history| history.pictures.push(sample_with_agent(10, "S1"))),
+            violations_after(|history| history.state_samples.push(sample_with_agent(10, "S1"))),
             1
         );
     }
 
     #[test]
     fn a_task_that_starts_on_a_gone_agent_is_a_violation() {
-        let late = |history: &mut History| history.removals[0].signed = Some([].into());
+        let late =
+            |history: &mut History| history.gone_agents[0].task_runs_at_removal = Some([].into());
         assert_eq!(violations_after(late), 1);
     }
 }

@@ -8,11 +8,11 @@ pub(super) fn check(history: &History) -> Verdict {
         "I9",
         "No task is lost or unreachable: no fault disconnects an agent for as long as its timeout",
     );
-    for event in &history.framework {
-        if let FrameworkEventKind::Updated { task, state, .. } = &event.what {
+    for event in &history.framework_events {
+        if let FrameworkEventKind::Updated { task, state, .. } = &event.kind {
             verdict.count_check();
             if matches!(state.as_str(), "TASK_LOST" | "TASK_UNREACHABLE") {
-                verdict.violated(format!("{task} is {state}"));
+                verdict.add_violation(format!("{task} is {state}"));
             }
         }
     }

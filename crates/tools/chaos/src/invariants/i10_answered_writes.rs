@@ -20,9 +20,8 @@ pub(super) fn check(history: &History) -> Verdict {
     verdict
 }
 
-/// An acknowledged write.
 #[derive(Clone, Copy)]
-struct Write {
+struct AcknowledgedWrite {
     value: u64,
     from_us: u64,
     to_us: u64,
@@ -31,11 +30,11 @@ struct Write {
 /// The write that started last among those that were acknowledged by `at_us`.
 struct NewestWrite {
     at_us: u64,
-    write: Write,
+    write: AcknowledgedWrite,
 }
 
 /// The newest write at the time of each acknowledgement, in order of time.
-fn newest_writes(mut writes: Vec<Write>) -> Vec<NewestWrite> {
+fn newest_writes(mut writes: Vec<AcknowledgedWrite>) -> Vec<NewestWrite> {
     writes.sort_by_key(|write| write.to_us);
     let mut timeline: Vec<NewestWrite> = Vec::new();
     for write in writes {
@@ -61,7 +60,7 @@ fn check_register(key: &str, operations: &[&Operation], verdict: &mut Verdict) {
         };
         match operation.outcome {
             Outcome::Written => {
-                acknowledged.push(Write {
+                acknowledged.push(AcknowledgedWrite {
                     value,
                     from_us: operation.from_us,
                     to_us: operation.to_us,
@@ -87,7 +86,7 @@ fn check_register(key: &str, operations: &[&Operation], verdict: &mut Verdict) {
         let newest = newest_write.value;
         let master = read.master;
         match value {
-            None => verdict.violated(format!(
+            None => verdict.add_violation(format!(
                 "{key} = {newest} was acknowledged at {} us, but at {} us master {master} returned \
                  nothing",
                 newest_write.to_us, read.from_us
@@ -95,11 +94,11 @@ fn check_register(key: &str, operations: &[&Operation], verdict: &mut Verdict) {
             Some(value) => {
                 let to_us = end_by_value.get(&value).copied();
                 if to_us.is_none() {
-                    verdict.violated(format!(
+                    verdict.add_violation(format!(
                         "master {master} returned {key} = {value}, which was never written"
                     ));
                 } else if to_us.is_some_and(|to_us| to_us < newest_write.from_us) {
-                    verdict.violated(format!(
+                    verdict.add_violation(format!(
                         "{key} = {newest} was acknowledged at {} us, but at {} us master {master} \
                          returned {value}",
                         newest_write.to_us, read.from_us

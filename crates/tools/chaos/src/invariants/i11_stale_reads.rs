@@ -20,7 +20,7 @@ pub(super) fn check(history: &History) -> Verdict {
         let Outcome::Read {
             index,
             digest,
-            start,
+            start: n_restarts,
             ..
         } = operation.outcome
         else {
@@ -30,7 +30,7 @@ pub(super) fn check(history: &History) -> Verdict {
         if let RegisterCall::ReadStale(index_min) = operation.call
             && index < index_min
         {
-            verdict.violated(format!(
+            verdict.add_violation(format!(
                 "master {} returned index {index} instead of at least {index_min}",
                 operation.master
             ));
@@ -39,14 +39,14 @@ pub(super) fn check(history: &History) -> Verdict {
             .entry(index)
             .or_insert((digest, operation.master));
         if first_digest != digest {
-            verdict.violated(format!(
+            verdict.add_violation(format!(
                 "masters {master} and {} have different data at index {index}",
                 operation.master
             ));
         }
-        if let Some(start) = start {
+        if let Some(n_restarts) = n_restarts {
             let reads = reads_by_process
-                .entry((operation.master, start))
+                .entry((operation.master, n_restarts))
                 .or_default();
             reads.push((operation, index));
         }
@@ -73,7 +73,7 @@ fn check_monotonic(master: u64, mut reads: Vec<(&Operation, u64)>, verdict: &mut
             highest = highest.max(earlier_index);
         }
         if index < highest {
-            verdict.violated(format!(
+            verdict.add_violation(format!(
                 "master {master} went back from index {highest} to {index} at {} us",
                 read.from_us
             ));

@@ -2,7 +2,7 @@
 //! resumed.
 //!
 //! Each event has a *position* in the log, such as `17.2`, and is compared by the digest of its content. A stream
-//! is either *fresh*, and starts with the whole state, or resumed after a position.
+//! either begins with the whole state, or is resumed after a position.
 
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included};
@@ -17,18 +17,6 @@ type Position = (u64, u64);
 struct FirstCopy {
     digest: u64,
     master: u64,
-}
-
-fn position(text: &str) -> Option<Position> {
-    let (index, part) = match text.split_once('.') {
-        None => (text, None),
-        Some((index, part)) => (index, Some(part)),
-    };
-    let part = match part {
-        None => u64::MAX,
-        Some(part) => part.parse().ok()?,
-    };
-    Some((index.parse().ok()?, part))
 }
 
 pub(super) fn check(history: &History) -> Verdict {
@@ -51,7 +39,7 @@ pub(super) fn check(history: &History) -> Verdict {
             });
             if first.digest != *digest {
                 let (index, part) = at;
-                verdict.violated(format!(
+                verdict.add_violation(format!(
                     "masters {} and {} sent different events at {index}.{part}",
                     first.master, stream.master
                 ));
@@ -62,7 +50,7 @@ pub(super) fn check(history: &History) -> Verdict {
         check_complete(stream, events, &all_events, &mut verdict);
     }
     if !history.streams.iter().any(was_resumed) {
-        // Fresh streams prove nothing about resuming, so the invariant counts as not tested.
+        // Without a resumed stream, the invariant counts as not tested.
         verdict.checked = 0;
     }
     verdict
@@ -78,8 +66,8 @@ fn check_complete(
     let (Some((first, _)), Some((last, _))) = (events.first(), events.last()) else {
         return;
     };
-    let begin = match position(&stream.after) {
-        Some(after) if !stream.fresh => after,
+    let begin = match parse_position(&stream.after) {
+        Some(after) if !stream.began_with_state => after,
         _ => *first,
     };
     if *last <= begin {
@@ -91,7 +79,7 @@ fn check_complete(
     for (at, copy) in all_events.range((Excluded(begin), Included(*last))) {
         if positions.binary_search(at).is_err() {
             let (index, part) = at;
-            verdict.violated(format!(
+            verdict.add_violation(format!(
                 "reader {} did not get {index}.{part} from master {}, but master {} sent it",
                 stream.reader, stream.master, copy.master
             ));
@@ -101,24 +89,24 @@ fn check_complete(
 
 /// Whether a stream was resumed where another one had ended.
 fn was_resumed(stream: &RecordedStream) -> bool {
-    !stream.fresh && position(&stream.after).is_some_and(|(index, _)| index > 0)
+    !stream.began_with_state && parse_position(&stream.after).is_some_and(|(index, _)| index > 0)
 }
 
 /// Checks that the positions of a stream rise. Returns the position and the digest of each event.
 fn check_order(stream: &RecordedStream, verdict: &mut Verdict) -> Vec<(Position, u64)> {
-    let mut last = position(&stream.after).filter(|_| !stream.fresh);
+    let mut last = parse_position(&stream.after).filter(|_| !stream.began_with_state);
     let mut events = Vec::new();
     for (text, digest) in &stream.events {
         verdict.count_check();
-        let Some(at) = position(text) else {
-            verdict.violated(format!(
+        let Some(at) = parse_position(text) else {
+            verdict.add_violation(format!(
                 "invalid position '{text}' from master {}",
                 stream.master
             ));
             continue;
         };
         if last.is_some_and(|last| at <= last) {
-            verdict.violated(format!(
+            verdict.add_violation(format!(
                 "reader {} got {text} from master {} after {last:?}",
                 stream.reader, stream.master
             ));
@@ -127,6 +115,14 @@ fn check_order(stream: &RecordedStream, verdict: &mut Verdict) -> Vec<(Position,
         events.push((at, *digest));
     }
     events
+}
+
+fn parse_position(text: &str) -> Option<Position> {
+    let (index, part) = match text.split_once('.') {
+        None => (text, u64::MAX),
+        Some((index, part)) => (index, part.parse().ok()?),
+    };
+    Some((index.parse().ok()?, part))
 }
 
 #[cfg(test)]
@@ -167,7 +163,7 @@ mod tests {
         let other = stream(2, "6.1", &[("7.0", 71)]);
         assert_eq!(n_violations(&[whole.clone(), other]), 1);
         let mut fresh = stream(2, "", &[("7.0", 70)]);
-        fresh.fresh = true;
+        fresh.began_with_state = true;
         assert_eq!(
             n_violations(&[whole, fresh]),
             0,
@@ -178,7 +174,7 @@ mod tests {
     #[test]
     fn streams_that_are_never_resumed_prove_nothing() {
         let mut fresh = stream(1, "6.0", &[("7.0", 70)]);
-        fresh.fresh = true;
+        fresh.began_with_state = true;
         let went_on = stream(1, "7.0", &[("8.0", 80)]);
         let mut history = History {
             streams: vec![fresh],

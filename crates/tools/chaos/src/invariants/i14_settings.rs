@@ -8,31 +8,31 @@ use crate::history::{History, SampleContent, SettingChange, StateSample};
 
 pub(super) fn check(history: &History) -> Verdict {
     let mut verdict = Verdict::new("I14", "Quotas and maintenance schedules survive failovers");
-    for sample in &history.pictures {
-        let (what, observed) = match sample.content {
+    for sample in &history.state_samples {
+        let (name, observed) = match sample.content {
             SampleContent::Quota(observed) => ("quota", observed),
             SampleContent::Schedule(observed) => ("schedule", observed),
             SampleContent::Agents(_) | SampleContent::Frameworks { .. } => continue,
         };
-        let mut changes = history.settings.iter().filter(|change| change.what == what);
+        let mut changes = history.settings.iter().filter(|change| change.name == name);
         // The last setting that was acknowledged before the read.
         let answered = changes
             .clone()
             .filter(|change| change.to_us.is_some_and(|to| to < sample.from_us));
-        let last_acknowledged = answered.map(|setting| setting.value).max();
+        let last_acknowledged = answered.map(|change| change.value).max();
         verdict.count_check();
         let is_valid = match observed {
-            // Before the first acknowledged setting, there may be one of an earlier run.
+            // Before the first acknowledged setting, the value may be left from an earlier run.
             Some(value) => {
                 last_acknowledged.is_none()
                     || changes
-                        .any(|setting| may_be_visible(setting, value, last_acknowledged, sample))
+                        .any(|change| may_be_visible(change, value, last_acknowledged, sample))
             }
             None => last_acknowledged.is_none(),
         };
         if !is_valid {
-            verdict.violated(format!(
-                "{what} is {observed:?} at index {} of master {}, but {last_acknowledged:?} was set",
+            verdict.add_violation(format!(
+                "{name} is {observed:?} at index {} of master {}, but {last_acknowledged:?} was set",
                 sample.index, sample.master
             ));
         }
@@ -40,17 +40,17 @@ pub(super) fn check(history: &History) -> Verdict {
     verdict
 }
 
-/// Whether the returned value can be this setting: started by then, and not replaced by an acknowledged one.
-/// An unanswered one may take effect at any time.
+/// Whether this change explains the observed value: it began before the sample ended, and no acknowledged change
+/// replaced it. An unanswered change may take effect at any time.
 fn may_be_visible(
-    setting: &SettingChange,
+    change: &SettingChange,
     observed: u64,
     last_acknowledged: Option<u64>,
     sample: &StateSample,
 ) -> bool {
-    setting.value == observed
-        && setting.from_us < sample.to_us
-        && (setting.to_us.is_none()
+    change.value == observed
+        && change.from_us < sample.to_us
+        && (change.to_us.is_none()
             || last_acknowledged.is_none_or(|last_acknowledged| observed >= last_acknowledged))
 }
 
@@ -61,7 +61,7 @@ mod tests {
 
     fn read_is_valid(at_us: u64, observed: Option<u64>) -> bool {
         let set = |value, from_us, to_us| SettingChange {
-            what: "quota".to_owned(),
+            name: "quota".to_owned(),
             value,
             from_us,
             to_us,
@@ -73,7 +73,7 @@ mod tests {
                 set(3, 50, Some(60)),
                 set(4, 90, Some(99)),
             ],
-            pictures: vec![sample_at(at_us, 1, SampleContent::Quota(observed))],
+            state_samples: vec![sample_at(at_us, 1, SampleContent::Quota(observed))],
             ..History::default()
         };
         check(&history).holds()

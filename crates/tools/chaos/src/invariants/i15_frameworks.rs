@@ -21,7 +21,7 @@ pub(super) fn check(history: &History) -> Verdict {
     for visit in &history.visits {
         visits.entry(&visit.framework).or_default().push(visit);
     }
-    for sample in &history.pictures {
+    for sample in &history.state_samples {
         let SampleContent::Frameworks { known, ended } = &sample.content else {
             continue;
         };
@@ -35,7 +35,7 @@ pub(super) fn check(history: &History) -> Verdict {
                 .timeout_end_us()
                 .is_none_or(|end_us| sample.to_us < end_us);
             if is_too_early {
-                verdict.violated(format!(
+                verdict.add_violation(format!(
                     "{id} was removed {} ms after it subscribed, before its failover timeout",
                     (sample.to_us - visit.from_us) / 1000
                 ));
@@ -45,7 +45,7 @@ pub(super) fn check(history: &History) -> Verdict {
             verdict.count_check();
             let deadline_us = removal_deadline_us(history, visit, sample.from_us);
             if deadline_us.is_some_and(|deadline_us| deadline_us < sample.from_us) {
-                verdict.violated(format!(
+                verdict.add_violation(format!(
                     "{id} was not removed {} ms after it disconnected, although a master led long \
                      enough",
                     (sample.from_us - visit.left_us.unwrap_or_default()) / 1000
@@ -60,14 +60,15 @@ pub(super) fn check(history: &History) -> Verdict {
 /// or the framework is connected. Each new leader starts its grace period again, and cluster time stops
 /// without a leader, so only the last term counts.
 fn removal_deadline_us(history: &History, visit: &FrameworkVisit, at_us: u64) -> Option<u64> {
-    let n_until = history
+    let n_observed = history
         .leaders
         .partition_point(|leadership| leadership.at_us <= at_us);
-    let leadership = history.leaders[..n_until].last()?;
-    leadership.master?;
-    let awaited_ms = history.framework_grace_ms + visit.timeout_ms;
+    let leadership = history.leaders[..n_observed]
+        .last()
+        .filter(|observation| observation.master.is_some())?;
+    let grace_and_timeout_ms = history.framework_grace_ms + visit.timeout_ms;
     let waiting_since_us = visit.left_us?.max(leadership.at_us);
-    Some(waiting_since_us + awaited_ms * 1000 + REMOVAL_SLACK_US)
+    Some(waiting_since_us + grace_and_timeout_ms * 1000 + REMOVAL_SLACK_US)
 }
 
 impl FrameworkVisit {
@@ -93,15 +94,16 @@ mod tests {
             left_us,
         };
         let ids = vec!["F1".to_owned()];
-        let content = match over {
-            true => SampleContent::Frameworks {
+        let content = if over {
+            SampleContent::Frameworks {
                 known: Vec::new(),
                 ended: ids,
-            },
-            false => SampleContent::Frameworks {
+            }
+        } else {
+            SampleContent::Frameworks {
                 known: ids,
                 ended: Vec::new(),
-            },
+            }
         };
         let leadership = |at_us, master| LeaderObservation {
             at_us,
@@ -120,7 +122,7 @@ mod tests {
                 visit(1_000_000, Some(2_000_000)),
                 visit(5_000_000, Some(6_000_000)),
             ],
-            pictures: vec![sample_at(at_us, 1, content)],
+            state_samples: vec![sample_at(at_us, 1, content)],
             ..History::default()
         };
         check(&history).n_violations

@@ -12,7 +12,7 @@ pub(super) fn check(history: &History) -> Verdict {
     for outage in &history.outages {
         verdict.count_check();
         if outage.ms > history.write_within_ms {
-            verdict.violated(format!(
+            verdict.add_violation(format!(
                 "{}: write outage of {} ms at {} s, although a majority was available",
                 outage.nemesis.name(),
                 outage.ms,
@@ -22,10 +22,13 @@ pub(super) fn check(history: &History) -> Verdict {
     }
     if history.healed_after_ms.is_some() {
         verdict.count_check();
-    } else if !history.not_healed.is_empty() {
+    } else if !history.unrecovered_parts.is_empty() {
         // An empty list means that the run did not get that far.
         verdict.count_check();
-        verdict.violated(format!("not recovered: {}", history.not_healed.join("; ")));
+        verdict.add_violation(format!(
+            "not recovered: {}",
+            history.unrecovered_parts.join("; ")
+        ));
     }
     verdict
 }
@@ -44,9 +47,9 @@ mod tests {
         };
         assert!(check(&history).holds());
         history.healed_after_ms = None;
-        history.not_healed.push("no leader".to_owned());
+        history.unrecovered_parts.push("no leader".to_owned());
         assert_eq!(check(&history).violations, ["not recovered: no leader"]);
-        history.not_healed.clear();
+        history.unrecovered_parts.clear();
         assert_eq!(check(&history).checked, 0, "nobody looked");
     }
 

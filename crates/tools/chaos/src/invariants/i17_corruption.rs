@@ -9,24 +9,24 @@ pub(super) fn check(history: &History) -> Verdict {
         "Corruption is detected before data is served: the master exits with the reason, or \
          recovers",
     );
-    for damage in &history.damages {
-        if damage.reaction == CorruptionReaction::Unseen {
+    for corruption in &history.corruptions {
+        if corruption.reaction == CorruptionReaction::Unseen {
             continue;
         }
         verdict.count_check();
-        let description = format!("master {}, {}", damage.master, damage.what);
-        match &damage.reaction {
+        let description = format!("master {}, {}", corruption.master, corruption.description);
+        match &corruption.reaction {
             CorruptionReaction::Refused { .. }
             | CorruptionReaction::Repaired
             | CorruptionReaction::Unseen => {}
             CorruptionReaction::Crashed { message } => {
-                verdict.violated(format!("{description}: {message}"))
+                verdict.add_violation(format!("{description}: {message}"))
             }
             CorruptionReaction::Differs { digests } => {
-                verdict.violated(format!("{description}: serves {digests}"))
+                verdict.add_violation(format!("{description}: serves {digests}"))
             }
             CorruptionReaction::Silent => {
-                verdict.violated(format!(
+                verdict.add_violation(format!(
                     "{description}: neither exits with a reason nor follows"
                 ));
             }
@@ -42,28 +42,31 @@ mod tests {
 
     #[test]
     fn a_replica_that_serves_damage_is_found() {
-        let damage = |reaction| History {
-            damages: vec![Corruption {
+        let corruption = |reaction| History {
+            corruptions: vec![Corruption {
                 master: 2,
-                what: "bit 3".to_owned(),
+                description: "bit 3".to_owned(),
                 reaction,
             }],
             ..History::default()
         };
-        assert!(check(&damage(CorruptionReaction::Repaired)).holds());
+        assert!(check(&corruption(CorruptionReaction::Repaired)).holds());
         let message = "checksum".to_owned();
-        assert!(check(&damage(CorruptionReaction::Refused { message })).holds());
+        assert!(check(&corruption(CorruptionReaction::Refused { message })).holds());
         let digests = "a, not b".to_owned();
         assert_eq!(
-            check(&damage(CorruptionReaction::Differs { digests })).n_violations,
+            check(&corruption(CorruptionReaction::Differs { digests })).n_violations,
             1
         );
-        assert_eq!(check(&damage(CorruptionReaction::Silent)).n_violations, 1);
+        assert_eq!(
+            check(&corruption(CorruptionReaction::Silent)).n_violations,
+            1
+        );
         let message = "exit status: 101".to_owned();
         assert_eq!(
-            check(&damage(CorruptionReaction::Crashed { message })).n_violations,
+            check(&corruption(CorruptionReaction::Crashed { message })).n_violations,
             1
         );
-        assert_eq!(check(&damage(CorruptionReaction::Unseen)).checked, 0);
+        assert_eq!(check(&corruption(CorruptionReaction::Unseen)).checked, 0);
     }
 }

@@ -5,14 +5,14 @@ use crate::history::History;
 
 pub(super) fn check(history: &History) -> Verdict {
     let mut verdict = Verdict::new("I18", "No master uses more memory than memory_max_mib");
-    for seen in &history.memory {
+    for peak in &history.memory {
         verdict.count_check();
-        if seen.bytes > history.memory_max_bytes {
-            verdict.violated(format!(
+        if peak.bytes > history.memory_max_bytes {
+            verdict.add_violation(format!(
                 "master {} used {} MiB before {} s",
-                seen.master,
-                seen.bytes >> 20,
-                seen.at_us / 1_000_000
+                peak.master,
+                peak.bytes >> 20,
+                peak.at_us / 1_000_000
             ));
         }
     }

@@ -12,10 +12,10 @@ pub(super) fn check(history: &History) -> Verdict {
     for overload in &history.overloads {
         verdict.checked += 1 + overload.n_agents;
         for agent in &overload.marked_unreachable {
-            verdict.violated(format!("agent {agent} was alive and marked unreachable"));
+            verdict.add_violation(format!("agent {agent} was alive and marked unreachable"));
         }
-        if overload.whole_after_ms.is_none() {
-            verdict.violated("the cluster was not whole a minute after the load".to_owned());
+        if overload.reconnected_after_ms.is_none() {
+            verdict.add_violation("the cluster was not whole a minute after the load".to_owned());
         }
     }
     verdict
@@ -28,11 +28,11 @@ mod tests {
 
     #[test]
     fn a_marked_agent_and_a_cluster_that_stays_broken_are_found() {
-        let of = |marked: &[&str], whole_after_ms| {
+        let of = |marked: &[&str], reconnected_after_ms| {
             let overloads = vec![OverloadOutcome {
                 n_agents: 2,
                 marked_unreachable: marked.iter().map(ToString::to_string).collect(),
-                whole_after_ms,
+                reconnected_after_ms,
             }];
             check(&History {
                 overloads,

@@ -2,31 +2,31 @@
 //!
 //! The *ledger* is a file with a line for each start of a task, and for the ends that other jobs wait for. A
 //! *trigger* is a due time or a submission, and starts this workflow: `CHILD` and `SLOW` follow both indexes of
-//! `ROOT`. `SLOW` always times out, so `CLEANUP` must run after it, and `UNREACHABLE` must not.
+//! `ROOT`. `SLOW` always times out, so `CLEANUP` must run after it, and `NEVER_RUN` must not.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, UNIX_EPOCH};
 
 use super::Verdict;
 use crate::history::History;
-use crate::job_history::{CHILD, CLEANUP, JobHistory, LedgerLine, ROOT, SLOW, TASKS, UNREACHABLE};
+use crate::job_history::{
+    CHILD, CLEANUP, JobHistory, LedgerLine, NEVER_RUN, ROOT, SLOW, TASKS_PER_TRIGGER,
+};
 
 /// The difference of clocks that the masters tolerate.
 const EARLY_MAX: Duration = Duration::from_secs(30);
 
 /// Checks all four; returns no verdicts for a run without jobs.
 pub(super) fn check(history: &History) -> Vec<Verdict> {
-    let checks = [
-        check_not_doubled,
-        check_not_missed,
-        check_order,
-        check_timeouts,
-    ];
-    history
-        .jobs
-        .iter()
-        .flat_map(|jobs| checks.map(|check| check(jobs)))
-        .collect()
+    let Some(jobs) = &history.jobs else {
+        return Vec::new();
+    };
+    vec![
+        check_not_doubled(jobs),
+        check_not_missed(jobs),
+        check_order(jobs),
+        check_timeouts(jobs),
+    ]
 }
 
 fn starts(jobs: &JobHistory) -> impl Iterator<Item = &LedgerLine> {
@@ -43,9 +43,11 @@ fn check_not_doubled(jobs: &JobHistory) -> Verdict {
         "No due time or submission of a job starts a task twice, also across a restore",
     );
     let mut started = BTreeSet::new();
-    for line in starts(jobs).filter(|line| line.job != UNREACHABLE) {
-        let is_expected = TASKS.contains(&(line.job.as_str(), line.index, line.attempt));
-        verdict.require(is_expected && started.insert(line.task()), || {
+    for line in starts(jobs).filter(|line| line.job != NEVER_RUN) {
+        let is_expected =
+            TASKS_PER_TRIGGER.contains(&(line.job.as_str(), line.index, line.attempt));
+        let is_first_start = started.insert(line.task());
+        verdict.require(is_expected && is_first_start, || {
             format!("{} is one too many", describe(line.task()))
         });
     }
@@ -57,9 +59,9 @@ fn check_not_missed(jobs: &JobHistory) -> Verdict {
         "J2",
         "Each due time and each acknowledged submission starts all its tasks",
     );
-    verdict.checked = (jobs.triggers.len() * TASKS.len()) as u64;
-    for task in jobs.missing() {
-        verdict.violated(format!("{} never started", describe(task)));
+    verdict.checked = (jobs.triggers.len() * TASKS_PER_TRIGGER.len()) as u64;
+    for task in jobs.unstarted_tasks() {
+        verdict.add_violation(format!("{} never started", describe(task)));
     }
     verdict
 }
@@ -99,13 +101,13 @@ fn check_timeouts(jobs: &JobHistory) -> Verdict {
         "J4",
         "A run that timed out is no success, even if it exits with 0",
     );
-    for line in starts(jobs).filter(|line| [CLEANUP, UNREACHABLE].contains(&line.job.as_str())) {
+    for line in starts(jobs).filter(|line| [CLEANUP, NEVER_RUN].contains(&line.job.as_str())) {
         verdict.require(line.job == CLEANUP, || {
             format!("{SLOW} succeeded for {}", line.trigger)
         });
     }
     if jobs.slow_succeeded > 0 {
-        verdict.violated(format!(
+        verdict.add_violation(format!(
             "the masters count {} successes of {SLOW}",
             jobs.slow_succeeded
         ));

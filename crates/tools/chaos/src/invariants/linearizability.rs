@@ -13,7 +13,7 @@ pub(super) fn check(history: &History) -> Verdict {
         verdict.count_check();
         match search(&operations) {
             SearchResult::Linearizable => {}
-            SearchResult::Not(read) => verdict.violated(format!(
+            SearchResult::NotLinearizable(read) => verdict.add_violation(format!(
                 "{read:?} is not linearizable among the {} operations of {key}",
                 operations.len()
             )),

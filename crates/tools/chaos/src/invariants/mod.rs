@@ -1,6 +1,6 @@
 //! The invariants, one per file, checked on the recorded history.
 //!
-//! Each counts its checks: one without any was not tested.
+//! Each invariant counts its checks. An invariant without any check was not tested.
 
 mod crashes;
 mod findings;
@@ -72,18 +72,18 @@ impl Verdict {
     }
 
     /// Records a violation.
-    fn violated(&mut self, how: String) {
+    fn add_violation(&mut self, description: String) {
         self.n_violations += 1;
         if self.violations.len() < LISTED_MAX {
-            self.violations.push(how);
+            self.violations.push(description);
         }
     }
 
     /// Counts a check, and records a violation unless it holds.
-    fn require(&mut self, holds: bool, how: impl FnOnce() -> String) {
+    fn require(&mut self, holds: bool, description: impl FnOnce() -> String) {
         self.count_check();
         if !holds {
-            self.violated(how());
+            self.add_violation(description());
         }
     }
 
@@ -176,8 +176,8 @@ pub(crate) mod fixtures {
     pub(crate) fn framework(events: impl IntoIterator<Item = FrameworkEventKind>) -> History {
         let events = events.into_iter().zip(0..);
         History {
-            framework: events
-                .map(|(what, at_us)| FrameworkEvent { at_us, what })
+            framework_events: events
+                .map(|(kind, at_us)| FrameworkEvent { at_us, kind })
                 .collect(),
             healed_after_ms: Some(0),
             ..History::default()
@@ -195,13 +195,13 @@ pub(crate) mod fixtures {
         }
     }
 
-    pub(crate) fn launched(task: &str, offer: &str, spent: bool) -> [FrameworkEventKind; 2] {
+    pub(crate) fn launched(task: &str, offer: &str, reuses_offer: bool) -> [FrameworkEventKind; 2] {
         [
             FrameworkEventKind::Launching {
                 task: task.to_owned(),
                 offer: offer.to_owned(),
                 agent: "S1".to_owned(),
-                spent,
+                reuses_offer,
             },
             FrameworkEventKind::Launched {
                 task: task.to_owned(),

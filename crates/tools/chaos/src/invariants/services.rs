@@ -36,7 +36,10 @@ fn check_healthy_capacity(history: &History) -> Verdict {
         "A deployment never takes the healthy instances below minimumHealthCapacity",
     );
     // Nothing is checked if an agent was marked gone, since that may reduce the healthy instances.
-    for app in history.apps.iter().filter(|_| history.removals.is_empty()) {
+    if !history.gone_agents.is_empty() {
+        return verdict;
+    }
+    for app in &history.apps {
         let id = &app.id;
         let min = app.healthy_min;
         // Revision 0 creates the app, so it begins without healthy instances.
@@ -52,7 +55,11 @@ fn check_healthy_capacity(history: &History) -> Verdict {
         for (event, task) in &app.ledger {
             if event == "healthy" {
                 healthy.insert(task);
-            } else if event == "stop" && healthy.remove(task) {
+            } else if event == "stop" {
+                let was_healthy = healthy.remove(task);
+                if !was_healthy {
+                    continue;
+                }
                 verdict.require(healthy.len() >= min, || {
                     format!(
                         "{task} was stopped with {} others healthy, not {min}",
@@ -83,7 +90,8 @@ fn check_instance_limit(history: &History) -> Verdict {
         }
         let mut started = BTreeSet::new();
         for (_, task) in app.ledger.iter().filter(|(event, _)| event == "start") {
-            verdict.require(started.insert(task), || format!("{task} started twice"));
+            let is_first_start = started.insert(task);
+            verdict.require(is_first_start, || format!("{task} started twice"));
         }
     }
     verdict
@@ -111,22 +119,26 @@ fn check_deployments_continue(history: &History) -> Verdict {
         "A new leader finishes the deployments of the one before",
     );
     // In reverse, so that the map keeps the earliest observation of each term.
-    let led = history
+    let leaderships = history
         .leaders
         .iter()
         .rev()
         .filter(|leader| leader.master.is_some());
-    let term_starts: BTreeMap<_, _> = led.map(|leader| (leader.term, leader.at_us)).collect();
+    let term_starts: BTreeMap<_, _> = leaderships
+        .map(|leader| (leader.term, leader.at_us))
+        .collect();
     for (term, at_us) in term_starts.into_iter().skip(1) {
         let all = history.apps.iter().flat_map(|app| &app.deployments);
         let mut in_progress = all
-            .filter(|deployment| (deployment.from_us..deployment.running_us).contains(&at_us))
+            .filter(|deployment| {
+                (deployment.from_us..deployment.last_in_progress_us).contains(&at_us)
+            })
             .peekable();
         if in_progress.peek().is_some() {
             // An unfinished deployment is a violation only if the run waited in vain for the cluster to recover;
-            // `not_healed` then lists what did not. An aborted run does not wait.
-            let holds =
-                history.not_healed.is_empty() || in_progress.all(|deployment| deployment.finished);
+            // an aborted run does not wait.
+            let holds = history.unrecovered_parts.is_empty()
+                || in_progress.all(|deployment| deployment.has_expected_outcome);
             verdict.require(holds, || {
                 format!("a deployment from before term {term} never finished")
             });
@@ -141,11 +153,10 @@ fn check_single_instance(history: &History) -> Verdict {
         "Two processes of a single-instance app never run together",
     );
     // The process on a lost agent may never write its `stop` line.
-    for app in history
-        .apps
-        .iter()
-        .filter(|app| app.is_single && history.removals.is_empty())
-    {
+    if !history.gone_agents.is_empty() {
+        return verdict;
+    }
+    for app in history.apps.iter().filter(|app| app.is_single) {
         let mut running = None;
         for (event, task) in &app.ledger {
             if event == "start" {
@@ -153,8 +164,8 @@ fn check_single_instance(history: &History) -> Verdict {
                 verdict.require(other.is_none(), || {
                     format!("{task} started beside {other:?}")
                 });
-            } else if event == "stop" {
-                running.take_if(|current| *current == task);
+            } else if event == "stop" && running == Some(task) {
+                running = None;
             }
         }
     }
@@ -191,8 +202,8 @@ mod tests {
     fn broken_by(change: impl FnOnce(&mut App)) -> Vec<String> {
         let deployment = |revision, healthy| Deployment {
             from_us: 0,
-            running_us: 9,
-            finished: true,
+            last_in_progress_us: 9,
+            has_expected_outcome: true,
             is_broken: false,
             has_ended: true,
             reads: vec![AppRead {
@@ -229,7 +240,7 @@ mod tests {
                     old: false,
                 })
                 .into(),
-            not_healed: vec!["something".to_owned()],
+            unrecovered_parts: vec!["something".to_owned()],
             ..History::default()
         };
         check(&history)
@@ -263,7 +274,10 @@ mod tests {
             broken_by(|app| app.deployments[0].reads[0].revision = None),
             ["S3"]
         );
-        assert_eq!(broken_by(|app| app.deployments[1].finished = false), ["S4"]);
+        assert_eq!(
+            broken_by(|app| app.deployments[1].has_expected_outcome = false),
+            ["S4"]
+        );
         assert_eq!(broken_by(|app| app.is_single = true), ["S5"]);
         assert_eq!(broken_by(|app| app.deployments[1].is_broken = true), ["S6"]);
     }

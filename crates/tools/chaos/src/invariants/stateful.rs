@@ -48,9 +48,10 @@ fn check_data(history: &StatefulHistory) -> Verdict {
             return;
         }
         let is_start = matches!(event, LedgerEvent::Start(_));
-        let expected = match is_start {
-            true => app.idle_volumes.last().map_or(NO_DATA, String::as_str),
-            false => note.task.as_str(),
+        let expected = if is_start {
+            app.idle_volumes.last().map_or(NO_DATA, String::as_str)
+        } else {
+            note.task.as_str()
         };
         verdict.require(note.data == expected, || {
             format!(
@@ -138,10 +139,10 @@ fn check_holds(history: &StatefulHistory) -> Verdict {
         match event {
             LedgerEvent::Restore => verdict.count_check(),
             LedgerEvent::Start(note) if state.is_after_restore => {
-                verdict.violated(format!("a restore started {}", note.task));
+                verdict.add_violation(format!("a restore started {}", note.task));
             }
             LedgerEvent::Stop(note) if state.is_after_restore => {
-                verdict.violated(format!("a restore stopped {}", note.task));
+                verdict.add_violation(format!("a restore stopped {}", note.task));
             }
             _ => {}
         }

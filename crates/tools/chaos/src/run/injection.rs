@@ -91,8 +91,8 @@ pub(super) fn count_master_kills(injected: &[InjectedFault]) -> u64 {
 /// Records the peak memory of masters since their start, if available.
 fn record_memory<D: Driver>(driver: &D, record: &Recorder) {
     let at_us = record.now_us();
-    for place in driver.members() {
-        let member = place.member;
+    for endpoint in driver.members() {
+        let member = endpoint.member;
         let bytes = driver.pid(member).and_then(peak_bytes);
         if let (Kind::Master, Some(bytes)) = (member.kind, bytes) {
             let master = member.id;
@@ -176,8 +176,8 @@ pub(super) async fn undo_interrupted_fault<D: Driver>(
     if let Some(links) = driver.links() {
         links.set_rules([]);
     }
-    for place in driver.members() {
-        if let Some(disk) = driver.disk(place.member) {
+    for endpoint in driver.members() {
+        if let Some(disk) = driver.disk(endpoint.member) {
             disk.set(DiskFault::None);
         }
     }

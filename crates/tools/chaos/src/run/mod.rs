@@ -106,7 +106,7 @@ pub async fn run<D: Driver>(plan: &Plan, driver: &mut D) -> Report {
             harness_errors.push(format!("{error:#}"));
         }
     }
-    let has_recovered = record.history().not_healed.is_empty();
+    let has_recovered = record.history().unrecovered_parts.is_empty();
     if busy.is_none() && !has_recovered {
         busy = busy_machine();
     }
@@ -173,11 +173,11 @@ fn new_recorder<D: Driver>(plan: &Plan, driver: &D) -> Recorder {
     let masters = driver
         .members()
         .into_iter()
-        .filter(|place| place.member.kind == Kind::Master)
-        .map(|place| (place.member.id, place.http));
+        .filter(|endpoint| endpoint.member.kind == Kind::Master)
+        .map(|endpoint| (endpoint.member.id, endpoint.http));
     let record = Recorder::new(masters).with_http(driver.http());
-    for place in driver.members() {
-        record.set_old_program(place.member, driver.is_old(place.member));
+    for endpoint in driver.members() {
+        record.set_old_program(endpoint.member, driver.is_old(endpoint.member));
     }
     {
         let mut history = record.history();
@@ -206,7 +206,7 @@ fn record_ledgers<D: Driver>(
 
 /// The work directories of the agents, as far as they are accessible.
 fn agent_work_dirs<D: Driver>(driver: &D) -> Vec<PathBuf> {
-    let members = driver.members().into_iter().map(|place| place.member);
+    let members = driver.members().into_iter().map(|endpoint| endpoint.member);
     let agents = members.filter(|member| member.kind == Kind::Agent);
     agents.filter_map(|agent| driver.data_dir(agent)).collect()
 }

@@ -37,7 +37,7 @@ pub(super) async fn wait_for_recovery<D: Driver>(
         }
         if Instant::now() >= deadline {
             progress.print_line(&format!("not recovered: {}", problems.join("; ")));
-            record.history().not_healed = problems;
+            record.history().unrecovered_parts = problems;
             return Ok(());
         }
         sleep(Duration::from_millis(BUCKET_MS)).await;
@@ -54,14 +54,14 @@ async fn unrecovered_parts<D: Driver>(
 ) -> anyhow::Result<Vec<String>> {
     let mut problems = Vec::new();
     let members = driver.members();
-    for place in &members {
-        if driver.observe(place.member).await? != ProcessState::Runs {
-            problems.push(format!("{} is down", place.member));
+    for endpoint in &members {
+        if driver.observe(endpoint.member).await? != ProcessState::Runs {
+            problems.push(format!("{} is down", endpoint.member));
         }
     }
     let n_agents = members
         .iter()
-        .filter(|place| place.member.kind == Kind::Agent)
+        .filter(|endpoint| endpoint.member.kind == Kind::Agent)
         .count() as u64;
     let statuses = poll_masters(http, record.addresses()).await;
     if statuses.len() < record.masters().len() {
@@ -77,7 +77,7 @@ async fn unrecovered_parts<D: Driver>(
     if clients.is_deploying() {
         problems.push("a deployment has not finished".to_owned());
     }
-    if clients.awaits_jobs() {
+    if clients.has_unstarted_job_tasks() {
         problems.push("a run of a job has not started".to_owned());
     }
     let open = clients.open.borrow().clone();

@@ -25,7 +25,7 @@ struct AppProfile {
     healthy_min: usize,
     instances_max: usize,
     /// It has no health check, and every second revision fails.
-    breaks: bool,
+    has_broken_revisions: bool,
 }
 
 /// Assigned to apps round-robin.
@@ -34,31 +34,31 @@ const PROFILES: [AppProfile; 5] = [
         instances: 4,
         healthy_min: 4,
         instances_max: 5,
-        breaks: false,
+        has_broken_revisions: false,
     },
     AppProfile {
         instances: 4,
         healthy_min: 2,
         instances_max: 4,
-        breaks: false,
+        has_broken_revisions: false,
     },
     AppProfile {
         instances: 4,
         healthy_min: 3,
         instances_max: 6,
-        breaks: false,
+        has_broken_revisions: false,
     },
     AppProfile {
         instances: 1,
         healthy_min: 0,
         instances_max: 1,
-        breaks: false,
+        has_broken_revisions: false,
     },
     AppProfile {
         instances: 2,
         healthy_min: 2,
         instances_max: 4,
-        breaks: true,
+        has_broken_revisions: true,
     },
 ];
 /// The script of each instance. It is not healthy at first and does not end immediately, so that a
@@ -72,7 +72,7 @@ pub(super) struct Deployer {
     record: Arc<Recorder>,
     client: RetryingClient,
     /// Index of its app in the history.
-    number: usize,
+    app_index: usize,
     id: String,
     profile: AppProfile,
     ledger: Option<PathBuf>,
@@ -81,9 +81,9 @@ pub(super) struct Deployer {
 impl Deployer {
     pub(super) fn new(record: &Arc<Recorder>, run: &str, ledger_dir: Option<&PathBuf>) -> Self {
         let mut history = record.history();
-        let number = history.apps.len();
-        let id = format!("{run}-app-{number}");
-        let profile = PROFILES[number % PROFILES.len()];
+        let app_index = history.apps.len();
+        let id = format!("{run}-app-{app_index}");
+        let profile = PROFILES[app_index % PROFILES.len()];
         history.apps.push(App {
             id: id.clone(),
             healthy_min: profile.healthy_min,
@@ -93,8 +93,8 @@ impl Deployer {
         });
         Self {
             record: Arc::clone(record),
-            client: RetryingClient::new(record, &id, number),
-            number,
+            client: RetryingClient::new(record, &id, app_index),
+            app_index,
             ledger: ledger_dir.map(|dir| dir.join(format!("{id}.ledger"))),
             id,
             profile,
@@ -111,20 +111,24 @@ impl Deployer {
                 is_broken: self.is_broken(revision),
                 ..Deployment::default()
             };
-            self.record.history().apps[self.number]
+            self.record.history().apps[self.app_index]
                 .deployments
                 .push(deployment);
-            while !self.has_finished(revision).await? {
+            loop {
+                let has_expected_outcome = self.poll_deployment(revision).await?;
+                if has_expected_outcome {
+                    break;
+                }
                 sleep(PAUSE).await;
             }
-            self.read_ledger()?;
+            self.record_ledger()?;
             revision += 1;
         }
         self.change(Method::DELETE, String::new()).await
     }
 
     fn is_broken(&self, revision: usize) -> bool {
-        self.profile.breaks && revision % 2 == 1
+        self.profile.has_broken_revisions && revision % 2 == 1
     }
 
     fn definition(&self, revision: usize) -> String {
@@ -132,7 +136,7 @@ impl Deployer {
             instances,
             healthy_min,
             instances_max,
-            breaks,
+            has_broken_revisions,
         } = self.profile;
         let share = |n: usize| n as f64 / instances as f64;
         let ledger = self
@@ -143,13 +147,18 @@ impl Deployer {
             "protocol": "COMMAND", "command": {"value": r#"test -e "$MESOS_SANDBOX/healthy""#},
             "delaySeconds": 0, "intervalSeconds": 1,
         });
+        let health_checks = if has_broken_revisions {
+            json!([])
+        } else {
+            json!([check])
+        };
         let definition = json!({
             "cmd": if self.is_broken(revision) { "exit 1" } else { COMMAND },
             "instances": instances, "cpus": 0.1, "mem": 32, "portDefinitions": [], "taskKillGracePeriodSeconds": 60,
             "env": {"LEDGER": ledger, "REVISION": revision.to_string()},
             "labels": {"MARATHON_SINGLE_INSTANCE_APP": (instances_max == 1).to_string()},
             "upgradeStrategy": {"minimumHealthCapacity": share(healthy_min), "maximumOverCapacity": share(instances_max - instances)},
-            "healthChecks": (!breaks).then_some(check).as_slice(),
+            "healthChecks": health_checks,
         });
         definition.to_string()
     }
@@ -159,7 +168,7 @@ impl Deployer {
         let path = format!(
             "/v2/apps/{}?embed=app.condition&force={}",
             self.id,
-            self.profile.breaks || method == Method::DELETE
+            self.profile.has_broken_revisions || method == Method::DELETE
         );
         self.client.request(method, &path, body).await
     }
@@ -179,17 +188,18 @@ impl Deployer {
     }
 
     /// Reads the app, records the result, and returns whether the deployment has reached its expected end.
-    async fn has_finished(&mut self, revision: usize) -> anyhow::Result<bool> {
+    async fn poll_deployment(&mut self, revision: usize) -> anyhow::Result<bool> {
         let begun_us = self.record.now_us();
         let answer = self.request(Method::GET, String::new()).await;
         let app = serde_json::from_slice::<Value>(&answer.body)?["app"].take();
         let tasks = app["tasks"].as_array().map_or(&[][..], Vec::as_slice);
         let is_broken = self.is_broken(revision);
         let is_healthy = |task: &&Value| {
-            let passes = match self.profile.breaks {
+            let passes = if self.profile.has_broken_revisions {
                 // Without a health check, every task counts but those of the broken revision.
-                true => !is_broken || task["version"] != app["version"],
-                false => task["healthCheckResults"][0]["alive"] == true,
+                !is_broken || task["version"] != app["version"]
+            } else {
+                task["healthCheckResults"][0]["alive"] == true
             };
             task["state"] == "TASK_RUNNING" && passes
         };
@@ -202,12 +212,12 @@ impl Deployer {
         };
         let is_deploying = app["deployments"][0].is_object();
         let mut history = self.record.history();
-        let deployment = &mut history.apps[self.number].deployments[revision];
+        let deployment = &mut history.apps[self.app_index].deployments[revision];
         if deployment.reads.last() != Some(&read) {
             deployment.reads.push(read);
         }
         if is_deploying {
-            deployment.running_us = begun_us;
+            deployment.last_in_progress_us = begun_us;
         }
         let fully_deployed = AppRead {
             revision: Some(revision),
@@ -215,25 +225,24 @@ impl Deployer {
             healthy: self.profile.instances,
         };
         deployment.has_ended = !is_deploying;
-        deployment.finished = match is_broken {
-            true => !is_deploying || app["condition"]["status"] == "failing",
-            false => {
-                !is_deploying
-                    && read == fully_deployed
-                    && tasks.iter().all(|task| task["version"] == app["version"])
-            }
+        deployment.has_expected_outcome = if is_broken {
+            !is_deploying || app["condition"]["status"] == "failing"
+        } else {
+            !is_deploying
+                && read == fully_deployed
+                && tasks.iter().all(|task| task["version"] == app["version"])
         };
-        Ok(deployment.finished)
+        Ok(deployment.has_expected_outcome)
     }
 
-    fn read_ledger(&self) -> anyhow::Result<()> {
+    fn record_ledger(&self) -> anyhow::Result<()> {
         if let Some(path) = &self.ledger {
             let text = std::fs::read_to_string(path)?;
             let lines = text.lines().filter_map(|line| line.split_once(' '));
             let lines = lines
                 .map(|(what, task)| (what.to_owned(), task.to_owned()))
                 .collect();
-            self.record.history().apps[self.number].ledger = lines;
+            self.record.history().apps[self.app_index].ledger = lines;
         }
         Ok(())
     }

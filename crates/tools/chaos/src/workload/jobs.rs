@@ -19,14 +19,14 @@ use tokio::time::sleep;
 use super::Phase;
 use super::requests::{PAUSE, RetryingClient};
 use crate::finding::expect;
-use crate::job_history::{CHILD, CLEANUP, LedgerLine, ROOT, SLOW, UNREACHABLE};
+use crate::job_history::{CHILD, CLEANUP, LedgerLine, NEVER_RUN, ROOT, SLOW};
 use crate::recorder::Recorder;
 use crate::stateful_ledger::complete_lines;
 
 /// The interval between two due times; a divisor of 60.
 const PERIOD_SECS: u64 = 3;
 /// A shell function that appends a line to the ledger.
-const SIGN: &str = r#"sign() {
+const LEDGER_FUNCTION: &str = r#"sign() {
     echo "$1 ${SUBMISSION:-$REGENCY_DUE} $REGENCY_JOB $REGENCY_INDEX $REGENCY_ATTEMPT $(date +%s)" >> "$LEDGER"
 }
 "#;
@@ -47,10 +47,10 @@ pub(super) struct JobClient {
 impl JobClient {
     pub(super) fn new(record: &Arc<Recorder>, run: &str, pool: Option<&'static str>) -> Self {
         let name = format!("{run}-jobs");
-        let first_turn = 0;
+        let first_attempt = 0;
         Self {
             record: Arc::clone(record),
-            client: RetryingClient::new(record, &name, first_turn),
+            client: RetryingClient::new(record, &name, first_attempt),
             name,
             pool,
         }
@@ -84,7 +84,11 @@ impl JobClient {
             .get_or_insert_default()
             .triggers
             .extend(due);
-        while !self.is_complete(&ledger).await? {
+        loop {
+            let have_all_started = self.record_progress(&ledger).await?;
+            if have_all_started {
+                break;
+            }
             sleep(PAUSE).await;
         }
         Ok(())
@@ -125,7 +129,7 @@ impl JobClient {
 
     /// Records the ledger, and how many runs of the slow job the masters count as succeeded. Returns whether no task is
     /// missing from the ledger.
-    async fn is_complete(&mut self, ledger: &Path) -> anyhow::Result<bool> {
+    async fn record_progress(&mut self, ledger: &Path) -> anyhow::Result<bool> {
         let lines = complete_lines(ledger)?.into_iter().map(|line| {
             LedgerLine::parse(&line).with_context(|| format!("invalid line in ledger: {line}"))
         });
@@ -137,16 +141,16 @@ impl JobClient {
         let mut history = self.record.history();
         let jobs = history.jobs.get_or_insert_default();
         (jobs.ledger, jobs.slow_succeeded) = (lines, slow.summary.succeeded_runs);
-        Ok(jobs.missing().is_empty())
+        Ok(jobs.unstarted_tasks().is_empty())
     }
 
     async fn request(
         &mut self,
         method: Method,
-        below: &str,
+        subpath: &str,
         body: String,
     ) -> anyhow::Result<Answer> {
-        let path = format!("/regency/jobs{below}");
+        let path = format!("/regency/jobs{subpath}");
         let answer = self.client.request(method.clone(), &path, body).await;
         expect(answer.status.is_success(), || {
             format!("{method} {path}: {} {}", answer.status, answer.text())
@@ -157,7 +161,7 @@ impl JobClient {
 
 fn definitions(ledger: &Path, pool: Option<&str>) -> Value {
     let job = |id: &str, command: &str, dependencies: Value| {
-        let mut run = json!({"cmd": format!("{SIGN}{command}"), "cpus": 0.01, "mem": 32, "env": {"LEDGER": ledger}});
+        let mut run = json!({"cmd": format!("{LEDGER_FUNCTION}{command}"), "cpus": 0.01, "mem": 32, "env": {"LEDGER": ledger}});
         if let Some(pool) = pool {
             run["pools"] = json!([pool]);
         }
@@ -179,7 +183,7 @@ fn definitions(ledger: &Path, pool: Option<&str>) -> Value {
             "sign start",
             json!([{"id": SLOW, "condition": "failed"}])
         ),
-        job(UNREACHABLE, "sign start", json!([{"id": SLOW}])),
+        job(NEVER_RUN, "sign start", json!([{"id": SLOW}])),
     ])
 }
 

@@ -49,7 +49,7 @@ enum Phase {
 pub struct Clients {
     phase: watch::Sender<Phase>,
     /// The clients that poll the masters, change settings, and write and read registers.
-    running: Vec<JoinHandle<()>>,
+    endless_clients: Vec<JoinHandle<()>>,
     /// Frameworks that subscribe and disconnect again.
     visitors: Vec<JoinHandle<anyhow::Result<()>>>,
     deployers: Vec<JoinHandle<anyhow::Result<()>>>,
@@ -58,29 +58,29 @@ pub struct Clients {
     /// Tasks without a terminal state.
     pub open: watch::Receiver<Vec<String>>,
     /// Readers of the operator event stream.
-    watching: Vec<JoinHandle<()>>,
+    event_watchers: Vec<JoinHandle<()>>,
 }
 
 impl Clients {
-    /// Starts the clients that `workload` defines. `addresses` are those of the masters, and `ledger` is a directory.
+    /// Starts the clients that `workload` defines. `addresses` are those of the masters.
     #[must_use]
     pub fn start(
         record: &Arc<Recorder>,
         workload: &Workload,
         seed: u64,
         addresses: Vec<String>,
-        ledger: Option<PathBuf>,
+        ledger_dir: Option<PathBuf>,
     ) -> Self {
         let (phase, phase_receiver) = watch::channel(Phase::Running);
         let mut rng = StdRng::seed_from_u64(seed);
         let run = format!("chaos-{:08x}", rng.random::<u32>());
-        let mut running = vec![
+        let mut endless_clients = vec![
             tokio::spawn(observer::observe(Arc::clone(record))),
             tokio::spawn(sampler::sample_masters(Arc::clone(record), run.clone())),
         ];
         if workload.settings {
             let rng = StdRng::seed_from_u64(rng.random());
-            running.push(tokio::spawn(settings::change_settings(
+            endless_clients.push(tokio::spawn(settings::change_settings(
                 Arc::clone(record),
                 run.clone(),
                 rng,
@@ -98,17 +98,17 @@ impl Clients {
         for client in 0..workload.writers + workload.readers {
             let client = registers::RegisterClient {
                 id: client,
-                writes: client < workload.writers,
+                is_writer: client < workload.writers,
                 record: Arc::clone(record),
-                keys: workload.keys,
+                n_registers: workload.keys,
                 pause: workload.pause,
                 run: run.clone(),
                 rng: StdRng::seed_from_u64(rng.random()),
-                seen: 0,
+                highest_index_read: 0,
             };
-            running.push(tokio::spawn(client.run()));
+            endless_clients.push(tokio::spawn(client.run()));
         }
-        let watching = (0..workload.watchers)
+        let event_watchers = (0..workload.watchers)
             .map(|reader| {
                 let rng = StdRng::seed_from_u64(rng.random());
                 tokio::spawn(watchers::watch(Arc::clone(record), reader, rng))
@@ -117,7 +117,8 @@ impl Clients {
         let mut deployers: Vec<_> = (0..workload.apps)
             .map(|_| {
                 tokio::spawn(
-                    apps::Deployer::new(record, &run, ledger.as_ref()).run(phase_receiver.clone()),
+                    apps::Deployer::new(record, &run, ledger_dir.as_ref())
+                        .run(phase_receiver.clone()),
                 )
             })
             .collect();
@@ -125,7 +126,7 @@ impl Clients {
             let client = stateful::run(
                 Arc::clone(record),
                 run.clone(),
-                ledger.clone(),
+                ledger_dir.clone(),
                 phase_receiver.clone(),
             );
             deployers.push(tokio::spawn(client));
@@ -135,16 +136,16 @@ impl Clients {
             let pool = workload.stateful.then_some(stateful::JOB_POOL);
             tokio::spawn(
                 jobs::JobClient::new(record, &run, pool)
-                    .run(ledger.clone(), phase_receiver.clone()),
+                    .run(ledger_dir.clone(), phase_receiver.clone()),
             )
         });
         let (open_tasks, open) = watch::channel(Vec::new());
         let framework = workload.tasks.then(|| {
             let rng = StdRng::seed_from_u64(rng.random());
             let record = Arc::clone(record);
-            let options = tasks::Options {
+            let options = tasks::TaskOptions {
                 addresses,
-                ledger,
+                ledger_dir,
                 kills: workload.kills,
             };
             tokio::spawn(tasks::run(
@@ -158,13 +159,13 @@ impl Clients {
         });
         Self {
             phase,
-            running,
+            endless_clients,
             visitors,
             deployers,
             jobs,
             framework,
             open,
-            watching,
+            event_watchers,
         }
     }
 
@@ -187,7 +188,7 @@ impl Clients {
 
     /// Whether a task of a job has still to start.
     #[must_use]
-    pub fn awaits_jobs(&self) -> bool {
+    pub fn has_unstarted_job_tasks(&self) -> bool {
         !self.jobs.iter().all(JoinHandle::is_finished)
     }
 
@@ -196,10 +197,10 @@ impl Clients {
     pub async fn end(self) -> Vec<anyhow::Error> {
         self.phase.send_replace(Phase::Over);
         let mut errors = Vec::new();
-        for task in self.running.iter().chain(&self.watching) {
+        for task in self.endless_clients.iter().chain(&self.event_watchers) {
             task.abort();
         }
-        for task in self.running.into_iter().chain(self.watching) {
+        for task in self.endless_clients.into_iter().chain(self.event_watchers) {
             errors.extend(client_error(task.await.map(Ok)));
         }
         for client in self

@@ -39,7 +39,7 @@ pub(super) async fn observe(record: Arc<Recorder>) {
             // This includes a deposed leader that has not noticed yet: it reports its own, earlier term.
             if status.role == Role::Leader {
                 let leadership = (status.term, status.node_id);
-                record.history().led.insert(leadership);
+                record.history().leadership_claims.insert(leadership);
             }
             if let Some(hash) = status.state_hash {
                 let digest = StateDigest {
@@ -47,7 +47,8 @@ pub(super) async fn observe(record: Arc<Recorder>) {
                     master: status.node_id,
                     digest: hash.digest,
                 };
-                if digests.insert(digest.clone()) {
+                let is_new = digests.insert(digest.clone());
+                if is_new {
                     record.history().digests.push(digest);
                 }
             }

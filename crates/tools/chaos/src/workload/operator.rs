@@ -19,19 +19,20 @@ pub(crate) async fn write(
     first: u64,
     call: &serde_json::Value,
 ) -> (Outcome, u64) {
-    let Some(at) = record.masters().remove(&first) else {
+    let Some(first_master) = record.masters().remove(&first) else {
         return (Outcome::Failed, first);
     };
-    let mut master = first;
-    let is_known = |address: &str| {
+    let mut last_master = first;
+    // Only a redirect to a known master is followed.
+    let follow_redirect = |address: &str| {
         let target = record.master_at(address);
-        master = target.unwrap_or(master);
+        last_master = target.unwrap_or(last_master);
         target.is_some()
     };
-    let outcome = match write_once(http, &at.http, call, TIMEOUT, is_known).await {
+    let outcome = match write_once(http, &first_master.http, call, TIMEOUT, follow_redirect).await {
         WriteOutcome::Committed => Outcome::Written,
         WriteOutcome::NotApplied => Outcome::Failed,
         WriteOutcome::Unknown => Outcome::Unknown,
     };
-    (outcome, master)
+    (outcome, last_master)
 }

@@ -25,24 +25,33 @@ const STALE_ONE_OF: u32 = 3;
 /// A writer or reader.
 pub(super) struct RegisterClient {
     pub(super) id: u32,
-    pub(super) writes: bool,
+    pub(super) is_writer: bool,
     pub(super) record: Arc<Recorder>,
     /// The number of registers in use at the same time.
-    pub(super) keys: u32,
+    pub(super) n_registers: u32,
     pub(super) pause: Duration,
     /// The name of the run, with which the names of its registers begin.
     pub(super) run: String,
     pub(super) rng: StdRng,
-    /// The highest log index that its reads have returned.
-    pub(super) seen: u64,
+    pub(super) highest_index_read: u64,
 }
 
 /// An operation in flight, recorded on drop. If its client is stopped before the response, its outcome is unknown.
-struct PendingOperation<'a>(Option<Operation>, &'a Recorder);
+struct PendingOperation<'a> {
+    operation: Option<Operation>,
+    record: &'a Recorder,
+}
 
-impl PendingOperation<'_> {
+impl<'a> PendingOperation<'a> {
+    fn new(operation: Operation, record: &'a Recorder) -> Self {
+        Self {
+            operation: Some(operation),
+            record,
+        }
+    }
+
     fn finish(mut self, master: u64, outcome: Outcome) {
-        if let Some(operation) = &mut self.0 {
+        if let Some(operation) = &mut self.operation {
             operation.master = master;
             operation.outcome = outcome;
         }
@@ -51,9 +60,9 @@ impl PendingOperation<'_> {
 
 impl Drop for PendingOperation<'_> {
     fn drop(&mut self) {
-        if let Some(mut operation) = self.0.take() {
-            operation.to_us = self.1.now_us();
-            self.1.add_operation(operation);
+        if let Some(mut operation) = self.operation.take() {
+            operation.to_us = self.record.now_us();
+            self.record.add_operation(operation);
         }
     }
 }
@@ -75,13 +84,13 @@ impl RegisterClient {
             let key = format!(
                 "{}-{}-{}",
                 self.run,
-                self.rng.random_range(0..self.keys),
+                self.rng.random_range(0..self.n_registers),
                 from_us / KEY_LIFE_US
             );
             let call = self.choose_call();
-            let start = self.restart_count(master);
-            let pending = PendingOperation(
-                Some(Operation {
+            let restarts_before = self.restart_count(master);
+            let pending = PendingOperation::new(
+                Operation {
                     client: self.id,
                     key: key.clone(),
                     call,
@@ -89,24 +98,29 @@ impl RegisterClient {
                     from_us,
                     to_us: from_us,
                     outcome: Outcome::Unknown,
-                }),
+                },
                 &record,
             );
-            let (outcome, at) = match call {
+            let (outcome, last_master) = match call {
                 RegisterCall::Write(value) => self.write(&http, master, &key, value).await,
-                RegisterCall::Read => (self.read(&http, master, &key, None, start).await, master),
+                RegisterCall::Read => (
+                    self.read(&http, master, &key, None, restarts_before).await,
+                    master,
+                ),
                 RegisterCall::ReadStale(min) => {
-                    let read_result = self.read(&http, master, &key, Some(min), start).await;
+                    let read_result = self
+                        .read(&http, master, &key, Some(min), restarts_before)
+                        .await;
                     (read_result, master)
                 }
             };
-            pending.finish(at, outcome);
+            pending.finish(last_master, outcome);
             let mut pause = self.pause;
             match outcome {
                 // Writers stay at the master they were redirected to; readers use all masters.
-                Outcome::Written => master = at,
+                Outcome::Written => master = last_master,
                 Outcome::Read { index, .. } => {
-                    self.seen = self.seen.max(index);
+                    self.highest_index_read = self.highest_index_read.max(index);
                     master = self.random_master();
                 }
                 Outcome::Failed | Outcome::Unknown => {
@@ -119,13 +133,13 @@ impl RegisterClient {
     }
 
     fn choose_call(&mut self) -> RegisterCall {
-        if self.writes {
-            RegisterCall::Write(self.record.next_value())
+        if self.is_writer {
+            RegisterCall::Write(self.record.unique_register_value())
         } else if self.rng.random_range(0..STALE_ONE_OF) > 0 {
             RegisterCall::Read
         } else if self.rng.random() {
             // The argument is the lowest log index that the master must have applied; 0 sets no bound.
-            RegisterCall::ReadStale(self.seen)
+            RegisterCall::ReadStale(self.highest_index_read)
         } else {
             RegisterCall::ReadStale(0)
         }
@@ -138,11 +152,14 @@ impl RegisterClient {
     }
 
     fn restart_count(&self, master: u64) -> Option<u32> {
-        Some(self.record.masters().get(&master)?.start)
+        Some(self.record.masters().get(&master)?.n_restarts)
     }
 
     fn address(&self, master: u64) -> Option<String> {
-        self.record.masters().get(&master).map(|at| at.http.clone())
+        self.record
+            .masters()
+            .get(&master)
+            .map(|known| known.http.clone())
     }
 
     /// Writes a register, beginning at the master `first`. Also returns the master to which redirects led.
@@ -154,15 +171,15 @@ impl RegisterClient {
         operator::write(http, &self.record, first, &body).await
     }
 
-    /// Reads a register from `/weights`: consistently without `min_index`, otherwise possibly stale. `start` is the
-    /// master's number of restarts before the read; the outcome omits it if that changed during the read.
+    /// Reads a register from `/weights`: consistently without `min_index`, otherwise possibly stale. The outcome
+    /// omits the master's number of restarts if that changed during the read.
     async fn read(
         &self,
         http: &Http,
         master: u64,
         key: &str,
         min_index: Option<u64>,
-        start: Option<u32>,
+        restarts_before: Option<u32>,
     ) -> Outcome {
         let Some(address) = self.address(master) else {
             return Outcome::Failed;
@@ -190,19 +207,20 @@ impl RegisterClient {
                 value: None,
                 index: 0,
                 digest: xxh3_64(&answer.body),
-                start,
+                start: restarts_before,
             };
         };
         let weight_by_role: BTreeMap<&str, f64> = weights
             .iter()
-            .map(|one| (one.role.as_str(), one.weight))
+            .map(|entry| (entry.role.as_str(), entry.weight))
             .collect();
-        let is_same_process = start.is_some() && self.restart_count(master) == start;
+        let is_same_process =
+            restarts_before.is_some() && self.restart_count(master) == restarts_before;
         Outcome::Read {
             value: weight_by_role.get(key).map(|weight| *weight as u64),
             index,
             digest: xxh3_64(&answer.body),
-            start: start.filter(|_| is_same_process),
+            start: restarts_before.filter(|_| is_same_process),
         }
     }
 }
@@ -223,10 +241,14 @@ mod tests {
             to_us: 0,
             outcome: Outcome::Unknown,
         };
-        PendingOperation(Some(write(1)), &record).finish(2, Outcome::Written);
-        drop(PendingOperation(Some(write(2)), &record));
+        PendingOperation::new(write(1), &record).finish(2, Outcome::Written);
+        drop(PendingOperation::new(write(2), &record));
         let history = record.history();
-        let outcomes: Vec<Outcome> = history.operations.iter().map(|one| one.outcome).collect();
+        let outcomes: Vec<Outcome> = history
+            .operations
+            .iter()
+            .map(|entry| entry.outcome)
+            .collect();
         assert_eq!(outcomes, [Outcome::Written, Outcome::Unknown]);
     }
 }

@@ -23,19 +23,22 @@ fn is_retryable(status: StatusCode) -> bool {
 pub(super) struct RetryingClient {
     record: Arc<Recorder>,
     http: Http,
-    /// Makes its idempotency keys unique.
-    name: String,
+    idempotency_prefix: String,
     /// Counts attempts, and so selects the next master.
-    turn: usize,
+    attempt: usize,
 }
 
 impl RetryingClient {
-    pub(super) fn new(record: &Arc<Recorder>, name: &str, first_turn: usize) -> Self {
+    pub(super) fn new(
+        record: &Arc<Recorder>,
+        idempotency_prefix: &str,
+        first_attempt: usize,
+    ) -> Self {
         Self {
             record: Arc::clone(record),
             http: record.http(),
-            name: name.to_owned(),
-            turn: first_turn,
+            idempotency_prefix: idempotency_prefix.to_owned(),
+            attempt: first_attempt,
         }
     }
 
@@ -50,15 +53,15 @@ impl RetryingClient {
 
     /// Repeats a request with one idempotency key until the response is neither a server error nor 429.
     pub(super) async fn request(&mut self, method: Method, path: &str, body: String) -> Answer {
-        let key = format!("{}-{}", self.name, self.turn);
+        let key = format!("{}-{}", self.idempotency_prefix, self.attempt);
         let headers = [
             ("content-type", "application/json"),
             ("idempotency-key", &key),
         ];
         loop {
             let masters = self.record.addresses();
-            self.turn += 1;
-            let master = &masters[self.turn % masters.len()];
+            self.attempt += 1;
+            let master = &masters[self.attempt % masters.len()];
             let request = self.http.request(
                 method.clone(),
                 master,

@@ -54,7 +54,7 @@ pub(super) async fn sample_masters(record: Arc<Recorder>, run: String) {
             let before = last.insert((*id, kind), content.clone());
             if consistent || before.as_ref() != Some(&content) {
                 let to_us = record.now_us();
-                record.history().pictures.push(StateSample {
+                record.history().state_samples.push(StateSample {
                     from_us,
                     to_us,
                     master: *id,

@@ -29,15 +29,16 @@ pub(super) async fn change_settings(record: Arc<Recorder>, run: String, mut rng:
     // No value is set twice, because an unanswered change may take effect late.
     for value in 1_u64.. {
         let is_quota = value % 2 == 0;
-        let (what, call) = match is_quota {
-            true => ("quota", quota_call(&role(&run), value)),
-            false => ("schedule", schedule_call(value)),
+        let (name, call) = if is_quota {
+            ("quota", quota_call(&role(&run), value))
+        } else {
+            ("schedule", schedule_call(value))
         };
         let change_index = {
             let from_us = record.now_us();
             let mut history = record.history();
             history.settings.push(SettingChange {
-                what: what.to_owned(),
+                name: name.to_owned(),
                 value,
                 from_us,
                 to_us: None,

@@ -68,18 +68,21 @@ pub(super) async fn run(
 impl StatefulClient {
     /// `name` must be unique in the run.
     pub(crate) fn new(record: &Arc<Recorder>, name: &str, ledger: StatefulLedger) -> Self {
-        let first_turn = 0;
+        let first_attempt = 0;
         Self {
-            client: RetryingClient::new(record, &format!("{name}-stateful"), first_turn),
+            client: RetryingClient::new(record, &format!("{name}-stateful"), first_attempt),
             ledger,
         }
     }
 
-    /// Creates a database, and changes the first app and those that the bits of `pick` choose until each has a new
+    /// Creates a database, and changes the first app and those that the bits of `random_bits` choose until each has a new
     /// revision. The restore must follow.
-    pub(crate) async fn outdate_backup(&mut self, pick: u64) -> anyhow::Result<()> {
+    pub(crate) async fn change_apps_after_backup(
+        &mut self,
+        random_bits: u64,
+    ) -> anyhow::Result<()> {
         let saved = self.apps()?;
-        let is_chosen = |index: usize| index == 0 || pick & (1 << index) != 0;
+        let is_chosen = |index: usize| index == 0 || random_bits & (1 << index) != 0;
         let mut orders = Vec::new();
         if saved.len() < APPS_MAX {
             orders.push(first_order(AppKind::Database, saved.len()));

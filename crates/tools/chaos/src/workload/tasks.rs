@@ -1,8 +1,8 @@
 //! The workload's framework: launches tasks, and records offers and status updates. Each task appends its id to the
 //! ledger, if there is one. Most are short; some run until the framework kills them.
 //!
-//! The *ledger* is a file that shows which tasks really ran. A task is *open* until its terminal update arrives. An
-//! offer is *spent* once a launch has used it; the framework sometimes uses it again, which masters must refuse.
+//! The *ledger* is a file that shows which tasks really ran. A task is *open* until its terminal update arrives. The
+//! framework sometimes uses an offer a second time, which masters must refuse.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -29,7 +29,7 @@ pub const TASK_PREFIX: &str = "chaos-";
 /// Limit of open tasks.
 const OPEN_MAX: usize = 12;
 /// One of this many offers is used a second time, which must be refused.
-const SPENT_ONE_OF: u32 = 4;
+const REUSED_ONE_OF: u32 = 4;
 /// Declined and unused resources are not offered again for one second.
 const REFUSE_FILTER: Filters = Filters {
     refuse_seconds: Some(1.0),
@@ -55,10 +55,10 @@ enum CallOutcome {
 }
 
 /// A task to launch.
-struct Launch {
+struct PlannedLaunch {
     task: String,
     /// Whether its offer was used before, so that the launch must be refused.
-    spent: bool,
+    reuses_offer: bool,
 }
 
 /// The state of the framework.
@@ -74,21 +74,21 @@ struct TaskScheduler {
     awaiting_kill: BTreeSet<String>,
     /// Offers that were accepted or declined. A new leader may send one again while that call is pending; the repeated
     /// offer is ignored.
-    used: BTreeSet<String>,
+    answered_offers: BTreeSet<String>,
     /// UUIDs of updates whose acknowledgement is in flight or done. If it fails, the update is delivered again.
     acknowledged: BTreeSet<String>,
     /// Calls in flight.
     calls: JoinSet<CallOutcome>,
-    ledger: Option<PathBuf>,
+    ledger_dir: Option<PathBuf>,
 }
 
 /// Options of the framework.
-pub(super) struct Options {
+pub(super) struct TaskOptions {
     /// Addresses of the masters.
     pub(super) addresses: Vec<String>,
     /// The directory of the ledger that tasks append to.
-    pub(super) ledger: Option<PathBuf>,
-    /// Whether some run until they are killed.
+    pub(super) ledger_dir: Option<PathBuf>,
+    /// Whether some tasks run until they are killed.
     pub(super) kills: bool,
 }
 
@@ -96,7 +96,7 @@ pub(super) struct Options {
 pub(super) async fn run(
     record: Arc<Recorder>,
     name: String,
-    options: Options,
+    options: TaskOptions,
     rng: StdRng,
     mut phase: watch::Receiver<Phase>,
     open: watch::Sender<Vec<String>>,
@@ -117,10 +117,10 @@ pub(super) async fn run(
         open: BTreeSet::new(),
         kills: options.kills,
         awaiting_kill: BTreeSet::new(),
-        used: BTreeSet::new(),
+        answered_offers: BTreeSet::new(),
         acknowledged: BTreeSet::new(),
         calls: JoinSet::new(),
-        ledger: options.ledger,
+        ledger_dir: options.ledger_dir,
     };
     loop {
         tokio::select! {
@@ -175,7 +175,7 @@ impl TaskScheduler {
                     self.record
                         .add_framework_event(FrameworkEventKind::Offered {
                             offer: offer.id.value.clone(),
-                            of: describe_offer(&offer),
+                            content: describe_offer(&offer),
                         });
                     self.on_offer(offer, stopping);
                 }
@@ -213,15 +213,17 @@ impl TaskScheduler {
         if terminal {
             self.open.remove(&task);
         }
-        if self.awaiting_kill.remove(&task) && !terminal {
-            self.kill(status.task_id.clone());
+        let needs_kill = self.awaiting_kill.remove(&task);
+        if needs_kill && !terminal {
+            self.kill_after_delay(status.task_id.clone());
         }
-        if !uuid.is_empty() && self.acknowledged.insert(uuid.clone()) {
+        if !uuid.is_empty() && !self.acknowledged.contains(&uuid) {
+            self.acknowledged.insert(uuid.clone());
             let record = Arc::clone(&self.record);
             let framework = self.framework.clone();
-            let after = self.rng.random_range(0..ACKNOWLEDGED_AFTER_MAX_MS);
+            let delay = self.rng.random_range(0..ACKNOWLEDGED_AFTER_MAX_MS);
             self.calls.spawn(async move {
-                tokio::time::sleep(Duration::from_millis(after)).await;
+                tokio::time::sleep(Duration::from_millis(delay)).await;
                 if framework.acknowledge(&status).await.is_err() {
                     return CallOutcome::NotAcknowledged(uuid);
                 }
@@ -232,12 +234,13 @@ impl TaskScheduler {
     }
 
     fn on_offer(&mut self, offer: Offer, stopping: bool) {
-        if !self.used.insert(offer.id.value.clone()) {
+        let is_repeated = !self.answered_offers.insert(offer.id.value.clone());
+        if is_repeated {
             return;
         }
         let record = Arc::clone(&self.record);
         let framework = self.framework.clone();
-        if stopping || self.open.len() >= OPEN_MAX || !fits(&offer) {
+        if stopping || self.open.len() >= OPEN_MAX || !has_room_for_task(&offer) {
             self.calls.spawn(async move {
                 // An offer that is gone is no error.
                 let _ = framework.decline([offer.id], Some(REFUSE_FILTER)).await;
@@ -246,42 +249,50 @@ impl TaskScheduler {
             return;
         }
         let first = self.next_task_id();
-        let again = (self.rng.random_range(0..SPENT_ONE_OF) == 0).then(|| self.next_task_id());
-        let runs_ms = match self.kills && self.rng.random_range(0..KILLED_ONE_OF) == 0 {
-            true => LONG_RUNNING_MS,
-            false => self.rng.random_range(0..RUNS_MS_MAX),
+        let task_reusing_offer = if self.rng.random_range(0..REUSED_ONE_OF) == 0 {
+            Some(self.next_task_id())
+        } else {
+            None
+        };
+        let runs_ms = if self.kills && self.rng.random_range(0..KILLED_ONE_OF) == 0 {
+            LONG_RUNNING_MS
+        } else {
+            self.rng.random_range(0..RUNS_MS_MAX)
         };
         if runs_ms == LONG_RUNNING_MS {
             self.awaiting_kill.insert(first.clone());
         }
-        // Only the first task is awaited: a launch with a spent offer may be refused without an update.
+        // Only the first task is awaited: a launch with a reused offer may be refused without an update.
         self.open.insert(first.clone());
         let launches = [
-            Some(Launch {
+            Some(PlannedLaunch {
                 task: first,
-                spent: false,
+                reuses_offer: false,
             }),
-            again.map(|task| Launch { task, spent: true }),
+            task_reusing_offer.map(|task| PlannedLaunch {
+                task,
+                reuses_offer: true,
+            }),
         ];
-        let ledger = self.ledger.clone();
+        let ledger_dir = self.ledger_dir.clone();
         self.calls.spawn(async move {
-            for Launch { task, spent } in launches.into_iter().flatten() {
+            for PlannedLaunch { task, reuses_offer } in launches.into_iter().flatten() {
                 record.add_framework_event(FrameworkEventKind::Launching {
                     task: task.clone(),
                     offer: offer.id.value.clone(),
                     agent: offer.agent_id.value.clone(),
-                    spent,
+                    reuses_offer,
                 });
-                let info = task_builder(&task, runs_ms, ledger.as_ref()).on(&offer);
-                match launch(&framework, &offer, &info).await {
-                    Ok(()) if !spent => {
-                        record.add_framework_event(FrameworkEventKind::Launched { task })
-                    }
-                    Ok(()) => {}
-                    // The first launch failed, so the offer is not spent, and the second is skipped.
-                    Err(_) if !spent => return CallOutcome::NotLaunched(task),
-                    Err(_) => {}
+                let info = task_builder(&task, runs_ms, ledger_dir.as_ref()).on(&offer);
+                let answer = launch(&framework, &offer, &info).await;
+                if reuses_offer {
+                    continue;
                 }
+                if answer.is_err() {
+                    // The offer is still unused, so the second launch is skipped.
+                    return CallOutcome::NotLaunched(task);
+                }
+                record.add_framework_event(FrameworkEventKind::Launched { task });
             }
             CallOutcome::Done
         });
@@ -289,11 +300,11 @@ impl TaskScheduler {
 
     /// Kills a task after a while. The call is retried only until it is answered, so a kill that the masters then lose
     /// leaves the task running.
-    fn kill(&mut self, task: TaskId) {
+    fn kill_after_delay(&mut self, task: TaskId) {
         let framework = self.framework.clone();
-        let after = Duration::from_millis(self.rng.random_range(0..KILLED_AFTER_MAX_MS));
+        let delay = Duration::from_millis(self.rng.random_range(0..KILLED_AFTER_MAX_MS));
         self.calls.spawn(async move {
-            tokio::time::sleep(after).await;
+            tokio::time::sleep(delay).await;
             while let Err(CallError::Unanswered { .. }) = framework.kill(task.clone(), None).await {
             }
             CallOutcome::Done
@@ -317,7 +328,7 @@ async fn launch(framework: &Framework, offer: &Offer, info: &TaskInfo) -> Result
     }
 }
 
-fn fits(offer: &Offer) -> bool {
+fn has_room_for_task(offer: &Offer) -> bool {
     offer.cpus() >= 0.1 && offer.mem_mb() >= 32.0
 }
 
@@ -329,9 +340,9 @@ fn describe_offer(offer: &Offer) -> String {
     format!("{agent} cpus:{cpus:.3} mem:{mem:.3}")
 }
 
-fn task_builder(id: &str, runs_ms: u32, ledger: Option<&PathBuf>) -> TaskBuilder {
+fn task_builder(id: &str, runs_ms: u32, ledger_dir: Option<&PathBuf>) -> TaskBuilder {
     let sleep = format!("sleep {}.{:03}", runs_ms / 1000, runs_ms % 1000);
-    let task = match ledger {
+    let task = match ledger_dir {
         Some(dir) => {
             let line = format!("echo \"$TASK\" >> \"$DIR/ledger\"; {sleep}");
             TaskBuilder::shell(id, line).env("DIR", dir.to_string_lossy())

@@ -33,12 +33,12 @@ pub(super) async fn visit(
 ) -> anyhow::Result<()> {
     let mut id: Option<FrameworkId> = None;
     loop {
-        let stays = Duration::from_millis(rng.random_range(CONNECTED_MS));
-        let reusable_id = one_visit(&record, &run, &addresses, id, stays).await?;
+        let connected_for = Duration::from_millis(rng.random_range(CONNECTED_MS));
+        let reusable_id = one_visit(&record, &run, &addresses, id, connected_for).await?;
         // Half of the visitors return with their id; the others are replaced by a new framework.
         id = reusable_id.filter(|_| rng.random());
-        let away = Duration::from_millis(rng.random_range(DISCONNECTED_MS));
-        tokio::time::sleep(away).await;
+        let disconnected_for = Duration::from_millis(rng.random_range(DISCONNECTED_MS));
+        tokio::time::sleep(disconnected_for).await;
     }
 }
 
@@ -48,7 +48,7 @@ async fn one_visit(
     run: &str,
     addresses: &[String],
     id: Option<FrameworkId>,
-    stays: Duration,
+    connected_for: Duration,
 ) -> anyhow::Result<Option<FrameworkId>> {
     let mut builder = Framework::builder(format!("{run}-visitor"))
         .masters(addresses.iter().cloned())
@@ -62,7 +62,7 @@ async fn one_visit(
     let mut visit_index = None;
     let mut leaves_at = None;
     loop {
-        let over = async {
+        let end_of_visit = async {
             match leaves_at {
                 Some(at) => tokio::time::sleep_until(at).await,
                 None => std::future::pending().await,
@@ -71,8 +71,10 @@ async fn one_visit(
         tokio::select! {
             event = events.next() => match event.context("the event stream of a visiting framework ended")? {
                 Event::Subscribed { framework_id, .. } => {
-                    visit_index.get_or_insert_with(|| record_visit_start(record, &framework_id));
-                    leaves_at.get_or_insert(tokio::time::Instant::now() + stays);
+                    if visit_index.is_none() {
+                        visit_index = Some(record_visit_start(record, &framework_id));
+                    }
+                    leaves_at.get_or_insert(tokio::time::Instant::now() + connected_for);
                 }
                 Event::Offers(offers) => {
                     let ids = offers.into_iter().map(|offer| offer.id);
@@ -86,16 +88,16 @@ async fn one_visit(
                 }
                 _ => {}
             },
-            () = over => break,
+            () = end_of_visit => break,
         }
     }
-    let known = framework.id();
+    let reusable_id = framework.id();
     drop((framework, events));
     if let Some(visit_index) = visit_index {
         let now_us = record.now_us();
         record.history().visits[visit_index].left_us = Some(now_us);
     }
-    Ok(known)
+    Ok(reusable_id)
 }
 
 /// Records the start of a visit, and returns its index in the history.

@@ -40,7 +40,7 @@ pub(super) async fn watch(record: Arc<Recorder>, reader: u32, mut rng: StdRng) {
                 reader,
                 master: *id,
                 after: after.clone(),
-                fresh: stream.state.is_some(),
+                began_with_state: stream.state.is_some(),
                 events: Vec::new(),
             });
             history.streams.len() - 1

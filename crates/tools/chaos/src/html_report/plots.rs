@@ -1,0 +1,259 @@
+//! The SVG plots of the HTML report: leaders, faults and writes over time.
+//!
+//! A *nemesis* is a kind of fault, and a *strike* is one injection of it.
+
+use std::collections::BTreeMap;
+
+use maud::{Markup, html};
+
+use super::seconds;
+use crate::history::LeaderObservation;
+use crate::report::{BUCKET_MS, Report, TimeBucket};
+
+/// Dimensions of the SVG plots.
+const WIDTH: f64 = 1000.0;
+const LANE_HEIGHT: f64 = 18.0;
+const PLOT_HEIGHT: f64 = 120.0;
+/// Maximum number of bars in a plot.
+const BARS_MAX: usize = 2_000;
+/// Maximum number of masters with their own lane in the timeline.
+const LEADERS_MAX: usize = 12;
+/// Width of the labels to the left of a plot.
+const LABEL_WIDTH: f64 = 185.0;
+
+/// A plot with a lane for each leader, one for times without a leader, and one for each kind of fault.
+pub(super) fn timeline(report: &Report) -> Markup {
+    let masters_by_lane = leader_lanes(&report.history.leaders);
+    let mut lanes: Vec<String> = masters_by_lane
+        .iter()
+        .map(|ids| match &ids[..] {
+            [id] => format!("leader {id}"),
+            [first, .., last] => format!("leaders {first} … {last}"),
+            [] => String::new(),
+        })
+        .collect();
+    lanes.push("no leader".to_owned());
+    let first_fault_lane = lanes.len();
+    let mut kinds: Vec<&str> = report
+        .strikes
+        .iter()
+        .map(|fault| fault.nemesis.name())
+        .collect();
+    kinds.sort_unstable();
+    kinds.dedup();
+    lanes.extend(kinds.iter().map(|kind| (*kind).to_owned()));
+    let height = LANE_HEIGHT * (lanes.len() as f64 + 1.5);
+    let y = |lane: usize| LANE_HEIGHT * lane as f64 + 4.0;
+    let ends = report
+        .history
+        .leaders
+        .iter()
+        .skip(1)
+        .map(|leader| leader.at_us);
+    let ends = ends.chain([report.ran_ms * 1000]);
+    let led = report.history.leaders.iter().zip(ends);
+    html! {
+        svg viewBox={ "0 0 " (WIDTH) " " (height) } role="img" aria-label="leaders and faults over time" {
+            @for (lane, name) in lanes.iter().enumerate() {
+                text x="0" y=(y(lane) + 11.0) { (name) }
+                line class="grid" x1=(LABEL_WIDTH) x2=(WIDTH) y1=(y(lane) + LANE_HEIGHT - 3.0) y2=(y(lane) + LANE_HEIGHT - 3.0) {}
+            }
+            @for (leader, to) in led {
+                @let lane = leader.master.and_then(|id| masters_by_lane.iter().position(|ids| ids.contains(&id))).unwrap_or(first_fault_lane - 1);
+                // The classes serve only as colors here: grey, blue and green.
+                @let class = match (leader.master, leader.old) { (None, _) => "none", (_, true) => "old", _ => "written" };
+                @let program = if leader.old { " with the old program" } else { "" };
+                (bar(report, lane, (leader.at_us, to), class,
+                    &match leader.master {
+                        Some(id) => format!("master {id} leads term {}{program} from {}", leader.term, seconds(leader.at_us)),
+                        None => format!("no leader from {}", seconds(leader.at_us)),
+                    }))
+            }
+            @for fault in &report.strikes {
+                @let kind = kinds.binary_search(&fault.nemesis.name()).unwrap_or_default();
+                (bar(report, first_fault_lane + kind, (fault.from_us, fault.to_us),
+                    if fault.had_effect() { "fault" } else { "none" },
+                    &format!("{} at {}: {}", fault.nemesis.name(), seconds(fault.from_us), fault.evidence)))
+            }
+            (axis(report, height))
+        }
+    }
+}
+
+/// The x coordinate of a time.
+fn x_at_time(report: &Report, us: u64) -> f64 {
+    let all = (report.ran_ms * 1000).max(1) as f64;
+    LABEL_WIDTH + (WIDTH - LABEL_WIDTH) * (us as f64 / all).min(1.0)
+}
+
+/// Leaders by lanes of the timeline: one lane per master, or, if there are too many because masters were
+/// replaced, shared lanes for masters that led one after the other.
+fn leader_lanes(leaders: &[LeaderObservation]) -> Vec<Vec<u64>> {
+    // For each master, the indexes of the first and the last observation in which it led.
+    let mut led: BTreeMap<u64, (usize, usize)> = BTreeMap::new();
+    for (nth, leader) in leaders.iter().enumerate() {
+        if let Some(id) = leader.master {
+            led.entry(id).or_insert((nth, nth)).1 = nth;
+        }
+    }
+    let shares_lanes = led.len() > LEADERS_MAX;
+    let mut led: Vec<_> = led.into_iter().collect();
+    if shares_lanes {
+        led.sort_by_key(|(_, (first, _))| *first);
+    }
+    // For each lane, the index of its last observation, and its masters.
+    let mut lanes: Vec<(usize, Vec<u64>)> = Vec::new();
+    for (id, (first, last)) in led {
+        match lanes
+            .iter_mut()
+            .find(|(end, _)| shares_lanes && *end < first)
+        {
+            Some((end, ids)) => {
+                *end = last;
+                ids.push(id);
+            }
+            None => lanes.push((last, vec![id])),
+        }
+    }
+    lanes.into_iter().map(|(_, ids)| ids).collect()
+}
+
+fn bar(report: &Report, lane: usize, (from, to): (u64, u64), class: &str, title: &str) -> Markup {
+    let from = x_at_time(report, from);
+    let to = x_at_time(report, to);
+    html! {
+        rect class=(class) x=(px(from)) width=(px((to - from).max(1.5))) y=(LANE_HEIGHT * lane as f64 + 4.0) height=(LANE_HEIGHT - 6.0) {
+            title { (title) }
+        }
+    }
+}
+
+/// The time axis below a plot.
+fn axis(report: &Report, height: f64) -> Markup {
+    const MARKS: u64 = 8;
+    html! {
+        @for mark in 0..=MARKS {
+            @let us = report.ran_ms * 1000 * mark / MARKS;
+            @let anchor = if mark == MARKS { "end" } else { "middle" };
+            text x=(px(x_at_time(report, us))) y=(height - 4.0) text-anchor=(anchor) { (seconds(us)) }
+        }
+    }
+}
+
+/// Merges buckets until a plot can show them. Returns how many were merged into each, and the result.
+fn merge_buckets(buckets: &[TimeBucket]) -> (usize, Vec<TimeBucket>) {
+    let n = buckets.len().div_ceil(BARS_MAX).max(1);
+    let merged = buckets.chunks(n).map(|group| {
+        let mut all = TimeBucket::default();
+        for piece in group {
+            all.written += piece.written;
+            all.not_written += piece.not_written;
+            all.read += piece.read;
+            all.slowest_us = all.slowest_us.max(piece.slowest_us);
+        }
+        all
+    });
+    (n, merged.collect())
+}
+
+/// Two plots over time: bars for the number of writes, and below them a line for the slowest write.
+pub(super) fn write_plots(report: &Report) -> Markup {
+    let (n_merged, buckets) = merge_buckets(&report.buckets);
+    let bucket_ms = BUCKET_MS * n_merged as u64;
+    let writes_max = buckets
+        .iter()
+        .map(|bucket| bucket.written + bucket.not_written)
+        .max()
+        .unwrap_or_default()
+        .max(1) as f64;
+    let slowest = buckets
+        .iter()
+        .map(|bucket| bucket.slowest_us)
+        .max()
+        .unwrap_or_default()
+        .max(1);
+    let width = (WIDTH - LABEL_WIDTH) / buckets.len().max(1) as f64;
+    let bucket_x = |n: usize| x_at_time(report, n as u64 * bucket_ms * 1000);
+    // Logarithmic, because latencies span several powers of ten. The scale runs from 100 µs to the slowest write, and
+    // at least to 1 ms.
+    let latency_height = |us: u64| {
+        PLOT_HEIGHT * ((us.max(100) as f64 / 100.0).ln() / (slowest.max(1000) as f64 / 100.0).ln())
+    };
+    let mut line = String::new();
+    for (n, bucket) in buckets.iter().enumerate() {
+        if bucket.slowest_us > 0 {
+            let first = if line.is_empty() { 'M' } else { 'L' };
+            line.push_str(&format!(
+                "{first}{:.1} {:.1}",
+                bucket_x(n),
+                2.0 * PLOT_HEIGHT + 20.0 - latency_height(bucket.slowest_us)
+            ));
+        }
+    }
+    let height = 2.0 * PLOT_HEIGHT + 40.0;
+    html! {
+        svg viewBox={ "0 0 " (WIDTH) " " (height) } role="img" aria-label="writes over time" {
+            text x="0" y="14" { "writes per " (bucket_ms) " ms" }
+            text x="0" y="28" { "max. " (writes_max) }
+            text x="0" y=(PLOT_HEIGHT + 34.0) { "slowest write" }
+            text x="0" y=(PLOT_HEIGHT + 48.0) { "max. " (slowest / 1000) " ms, log" }
+            @for (n, bucket) in buckets.iter().enumerate() {
+                @let (good, bad) = (PLOT_HEIGHT * bucket.written as f64 / writes_max, PLOT_HEIGHT * bucket.not_written as f64 / writes_max);
+                @if good > 0.0 {
+                    rect class="written" x=(px(bucket_x(n))) width=(px(width)) y=(px(PLOT_HEIGHT - good)) height=(px(good)) {}
+                }
+                @if bad > 0.0 {
+                    rect class="lost" x=(px(bucket_x(n))) width=(px(width)) y=(px(PLOT_HEIGHT - good - bad)) height=(px(bad)) {}
+                }
+            }
+            line class="grid" x1=(LABEL_WIDTH) x2=(WIDTH) y1=(PLOT_HEIGHT) y2=(PLOT_HEIGHT) {}
+            path class="latency" d=(line) {}
+            (axis(report, height))
+        }
+        p class="dim" { "Green: acknowledged. Red: failed or unknown." }
+    }
+}
+
+fn px(value: f64) -> String {
+    format!("{value:.1}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_buckets_of_a_long_run_are_merged_without_losing_counts() {
+        let piece = |written, slowest_us| TimeBucket {
+            written,
+            not_written: 1,
+            read: 0,
+            slowest_us,
+        };
+        let night: Vec<TimeBucket> = (0..172_800).map(|n| piece(n % 7, n)).collect();
+        let (n_merged, few) = merge_buckets(&night);
+        assert!(few.len() <= BARS_MAX && n_merged == 87);
+        let written = |all: &[TimeBucket]| all.iter().map(|b| b.written).sum::<u64>();
+        assert_eq!(written(&few), written(&night));
+        assert_eq!((few[0].not_written, few[0].slowest_us), (87, 86));
+        assert_eq!(merge_buckets(&night[..9]).1, night[..9]);
+    }
+
+    #[test]
+    fn masters_share_a_lane_only_where_there_are_many_and_one_led_after_the_other() {
+        let led = |ids: &[u64]| -> Vec<LeaderObservation> {
+            let led = ids.iter().map(|id| LeaderObservation {
+                at_us: 0,
+                master: Some(*id),
+                term: 1,
+                old: false,
+            });
+            led.collect()
+        };
+        assert_eq!(leader_lanes(&led(&[2, 1, 2, 3])), [[1], [2], [3]]);
+        let mut many: Vec<u64> = (1..=20).collect();
+        assert_eq!(leader_lanes(&led(&many)), [many.clone()]);
+        many.push(1);
+        assert_eq!(leader_lanes(&led(&many)), [vec![1], (2..=20).collect()]);
+    }
+}

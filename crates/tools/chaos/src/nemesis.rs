@@ -1,0 +1,225 @@
+//! The kinds of fault, and what each needs of the cluster. *Nemesis* is Jepsen's term for a source of faults.
+
+use serde::{Deserialize, Serialize};
+
+/// A kind of fault.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Nemesis {
+    /// kill -9 of the leader; it is started again afterwards.
+    LeaderKill,
+    /// SIGSTOP of the leader.
+    LeaderFreeze,
+    /// kill -9 of any master.
+    AnyKill,
+    /// kill -9 of a majority of the masters at the same time.
+    MajorityKill,
+    /// kill -9 of all masters at the same time.
+    WholeClusterKill,
+    /// kill -9 of an agent.
+    AgentKill,
+    /// kill -9 of a master as soon as it runs again, several times.
+    RestartLoop,
+    /// Leadership is transferred.
+    LeaderTransfer,
+    /// Messages from one master to another are lost in one direction only.
+    PartitionAsymmetric,
+    /// The leader is partitioned from all other masters.
+    PartitionLeader,
+    /// Two halves are connected only through one master.
+    PartitionBridge,
+    /// Connections between masters are reset repeatedly.
+    ConnectionDrop,
+    /// All messages between masters are delayed.
+    Delay,
+    /// Connections between the leader and another master stay open, but carry no data.
+    HalfOpen,
+    /// CPU hogs on the machine.
+    CpuStarvation,
+    /// Clients that subscribe to events and never read.
+    SlowReader,
+    /// Many clients that connect at the same time, repeatedly.
+    ReconnectStorm,
+    /// A backup is saved and verified during other activity.
+    SnapshotSave,
+    /// A master is replaced by a new one.
+    MembershipChurn,
+    /// A master loses its data directory, and is replaced by a new one.
+    DeletedDataDir,
+    /// One bit is flipped in the files of a stopped master.
+    BitFlip,
+    /// The disk of a master is full.
+    DiskFull,
+    /// Syncs of the leader's disk stall.
+    DiskStall,
+    /// Writes and syncs on the disk of a master fail with EIO.
+    DiskError,
+    /// The leader dies after the commit of an offer, before sending it.
+    DieBeforeOffer,
+    /// The leader dies after the commit of a launch, before sending it.
+    DieBeforeLaunch,
+    /// The leader dies after the commit of a kill, before sending it.
+    DieBeforeKill,
+    /// The leader dies after the commit of an update, before sending it.
+    DieBeforeUpdate,
+    /// The leader dies after the commit of an acknowledgement, before sending it.
+    DieBeforeAcknowledgement,
+    /// The leader dies after the commit of an agent's reports, before confirming them.
+    DieBeforeReportsCommitted,
+    /// The wall clock of a master jumps by an hour, ahead or back, and is later restored.
+    ClockJump,
+    /// An agent dies, is marked gone, and returns: with its old work directory, and with an empty one.
+    AgentGone,
+    /// All masters are lost, and the cluster is restored from a backup.
+    SnapshotRestore,
+    /// Every packet from and to the leader is lost.
+    CablePull,
+    /// Many packets from and to a master are lost.
+    PacketLoss,
+    /// A member is stopped and started with another release.
+    Upgrade,
+    /// All masters are stopped for 90 % of the time.
+    Overload,
+    /// Some or all agents are cut off from the masters until they are unreachable.
+    PartitionAgents,
+}
+
+impl Nemesis {
+    /// All kinds of fault.
+    pub const ALL: [Self; 38] = [
+        Self::LeaderKill,
+        Self::LeaderFreeze,
+        Self::AnyKill,
+        Self::MajorityKill,
+        Self::WholeClusterKill,
+        Self::AgentKill,
+        Self::RestartLoop,
+        Self::LeaderTransfer,
+        Self::PartitionAsymmetric,
+        Self::PartitionLeader,
+        Self::PartitionBridge,
+        Self::ConnectionDrop,
+        Self::Delay,
+        Self::HalfOpen,
+        Self::CpuStarvation,
+        Self::SlowReader,
+        Self::ReconnectStorm,
+        Self::SnapshotSave,
+        Self::MembershipChurn,
+        Self::DeletedDataDir,
+        Self::BitFlip,
+        Self::DiskFull,
+        Self::DiskStall,
+        Self::DiskError,
+        Self::DieBeforeOffer,
+        Self::DieBeforeLaunch,
+        Self::DieBeforeKill,
+        Self::DieBeforeUpdate,
+        Self::DieBeforeAcknowledgement,
+        Self::DieBeforeReportsCommitted,
+        Self::ClockJump,
+        Self::AgentGone,
+        Self::SnapshotRestore,
+        Self::CablePull,
+        Self::PacketLoss,
+        Self::Upgrade,
+        Self::Overload,
+        Self::PartitionAgents,
+    ];
+
+    /// Its name in scenarios and reports.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::LeaderKill => "leader-kill",
+            Self::LeaderFreeze => "leader-freeze",
+            Self::AnyKill => "any-kill",
+            Self::MajorityKill => "majority-kill",
+            Self::WholeClusterKill => "whole-cluster-kill",
+            Self::AgentKill => "agent-kill",
+            Self::RestartLoop => "restart-loop",
+            Self::LeaderTransfer => "leader-transfer",
+            Self::PartitionAsymmetric => "partition-asymmetric",
+            Self::PartitionLeader => "partition-leader",
+            Self::PartitionBridge => "partition-bridge",
+            Self::ConnectionDrop => "connection-drop",
+            Self::Delay => "delay",
+            Self::HalfOpen => "half-open",
+            Self::CpuStarvation => "cpu-starvation",
+            Self::SlowReader => "slow-reader",
+            Self::ReconnectStorm => "reconnect-storm",
+            Self::SnapshotSave => "snapshot-save",
+            Self::MembershipChurn => "membership-churn",
+            Self::DeletedDataDir => "deleted-data-dir",
+            Self::BitFlip => "bit-flip",
+            Self::DiskFull => "disk-full",
+            Self::DiskStall => "disk-stall",
+            Self::DiskError => "disk-error",
+            Self::DieBeforeOffer => "die-before-offer",
+            Self::DieBeforeLaunch => "die-before-launch",
+            Self::DieBeforeKill => "die-before-kill",
+            Self::DieBeforeUpdate => "die-before-update",
+            Self::DieBeforeAcknowledgement => "die-before-acknowledgement",
+            Self::DieBeforeReportsCommitted => "die-before-reports-committed",
+            Self::ClockJump => "clock-jump",
+            Self::AgentGone => "agent-gone",
+            Self::SnapshotRestore => "snapshot-restore",
+            Self::CablePull => "cable-pull",
+            Self::PacketLoss => "packet-loss",
+            Self::Upgrade => "upgrade",
+            Self::Overload => "overload",
+            Self::PartitionAgents => "partition-agents",
+        }
+    }
+
+    /// For a `die-before-*` fault, the name of the place in the master's code at which it dies.
+    #[must_use]
+    pub fn failpoint(self) -> Option<&'static str> {
+        self.name().strip_prefix("die-before-")
+    }
+
+    /// Whether it needs a test build of the masters.
+    #[must_use]
+    pub fn needs_test_build(self) -> bool {
+        self.failpoint().is_some() || self == Self::ClockJump
+    }
+
+    /// Whether it kills masters like `kill -9`.
+    #[must_use]
+    pub fn kills_masters(self) -> bool {
+        matches!(
+            self,
+            Self::LeaderKill
+                | Self::AnyKill
+                | Self::MajorityKill
+                | Self::WholeClusterKill
+                | Self::RestartLoop
+        ) || self.failpoint().is_some()
+    }
+
+    /// Whether it needs masters on disks of [`crate::disk`].
+    #[must_use]
+    pub fn on_disks(self) -> bool {
+        matches!(self, Self::DiskFull | Self::DiskStall | Self::DiskError)
+    }
+
+    /// Whether it needs masters in their own network namespaces.
+    #[must_use]
+    pub fn on_packets(self) -> bool {
+        matches!(self, Self::CablePull | Self::PacketLoss)
+    }
+
+    /// Whether it acts on the links between masters.
+    #[must_use]
+    pub fn on_links(self) -> bool {
+        matches!(
+            self,
+            Self::PartitionAsymmetric
+                | Self::PartitionLeader
+                | Self::PartitionBridge
+                | Self::ConnectionDrop
+                | Self::Delay
+                | Self::HalfOpen
+        )
+    }
+}
