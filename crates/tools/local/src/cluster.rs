@@ -12,7 +12,7 @@ use regency_client::Http;
 use serde::{Deserialize, Serialize};
 
 use crate::config::Config;
-use crate::layout::{Layout, utf8};
+use crate::layout::{Layout, path_as_utf8};
 use crate::member::{Member, MemberExit, MemberInfo, MemberKind};
 use crate::netns::Netns;
 use crate::ports::{MASTERS_MAX, Ports};
@@ -50,9 +50,10 @@ impl ClusterInfo {
     }
 
     pub(crate) fn http(&self, principal: &str) -> anyhow::Result<Http> {
-        match self.uses_tls() {
-            true => security_files::http(&self.dir, principal),
-            false => Ok(Http::default()),
+        if self.uses_tls() {
+            security_files::http(&self.dir, principal)
+        } else {
+            Ok(Http::default())
         }
     }
 
@@ -88,7 +89,11 @@ impl Cluster {
         if config.has_discovery && config.discovery_flags.is_empty() {
             ports.check_discovery()?;
         }
-        let secure = config.tls.then(|| SecurityFiles::create(dir)).transpose()?;
+        let tls_files = if config.tls {
+            Some(SecurityFiles::create(dir)?)
+        } else {
+            None
+        };
         let mut config = config.clone();
         if config.has_keys {
             let flags = security_files::key_flags(dir, config.tls, &config.master_flags)?;
@@ -102,16 +107,17 @@ impl Cluster {
             dir,
             config: &config,
             ports: &ports,
-            secure: secure.as_ref(),
+            security_files: tls_files.as_ref(),
         };
         let masters = (1..=config.masters).map(|id| layout.master(id));
         let masters = masters.collect::<anyhow::Result<_>>()?;
         let agents = (1..=config.agents).map(|id| layout.agent(id));
         let agents = agents.collect::<anyhow::Result<_>>()?;
-        let discovery = config
-            .has_discovery
-            .then(|| layout.discovery())
-            .transpose()?;
+        let discovery = if config.has_discovery {
+            Some(layout.discovery()?)
+        } else {
+            None
+        };
         Ok(Self {
             dir: dir.to_owned(),
             masters,
@@ -177,10 +183,10 @@ impl Cluster {
         let mut argv = template.launch.argv.clone();
         argv.retain(|arg| arg != "--bootstrap");
         // Replace the prefix that enters the first master's network namespace. It is empty without namespaces.
-        let enter = self.netns.enter(slot);
-        argv.splice(0..enter.len(), enter);
+        let nsenter_prefix = self.netns.nsenter_prefix(slot);
+        argv.splice(0..nsenter_prefix.len(), nsenter_prefix);
         let host = self.netns.host(slot).to_owned();
-        let spec = format!(
+        let peer = format!(
             "{id}={host}:{}:{http}:{}",
             raft_proxy.unwrap_or(raft),
             agent_proxy.unwrap_or(agents)
@@ -193,11 +199,11 @@ impl Cluster {
             ("--raft-port", raft.to_string()),
             ("--agent-port", agents.to_string()),
             ("--external-log-file", log.to_string_lossy().into_owned()),
-            ("--peers", spec),
+            ("--peers", peer),
         ] {
-            let place = argv.iter().position(|arg| arg == flag);
-            let place = place.with_context(|| format!("a master without {flag}"))?;
-            argv[place + 1] = value;
+            let flag_index = argv.iter().position(|arg| arg == flag);
+            let flag_index = flag_index.with_context(|| format!("a master without {flag}"))?;
+            argv[flag_index + 1] = value;
         }
         self.masters.push(Member {
             tls: false,
@@ -219,10 +225,10 @@ impl Cluster {
     pub fn set_program(&mut self, kind: MemberKind, id: u16, program: &Path) -> anyhow::Result<()> {
         let program_position = match kind {
             // The program follows the prefix that enters a namespace, whose length is the same for all masters.
-            MemberKind::Master => self.netns.enter(1).len(),
+            MemberKind::Master => self.netns.nsenter_prefix(1).len(),
             MemberKind::Agent | MemberKind::Discovery => 0,
         };
-        let program = utf8(program)?.to_owned();
+        let program = path_as_utf8(program)?.to_owned();
         let member = self.member_mut(kind, id);
         let member = member.with_context(|| format!("unknown {} {id}", kind.name()))?;
         member.launch.argv[program_position] = program;
@@ -232,7 +238,7 @@ impl Cluster {
     /// Returns an unexpected exit, if any; the member then counts as not running.
     pub fn next_exit(&mut self) -> anyhow::Result<Option<MemberExit>> {
         for member in self.members_mut() {
-            if let Some(exit) = member.exit()? {
+            if let Some(exit) = member.take_exit()? {
                 return Ok(Some(exit));
             }
         }
@@ -270,8 +276,8 @@ impl Cluster {
             }
         }
         let dir = self.dir.clone();
-        let left = tokio::task::spawn_blocking(move || reap::destroy_all(&dir)).await?;
-        anyhow::ensure!(left.is_empty(), "cannot kill processes {left:?}");
+        let survivors = tokio::task::spawn_blocking(move || reap::destroy_all(&dir)).await?;
+        anyhow::ensure!(survivors.is_empty(), "cannot kill processes {survivors:?}");
         Ok(())
     }
 }

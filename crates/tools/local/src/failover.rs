@@ -78,7 +78,7 @@ impl Failover {
     }
 
     /// Whether a new leader took over.
-    pub(crate) fn is_over(&self) -> bool {
+    pub(crate) fn has_new_leader(&self) -> bool {
         self.first_commit_ms.is_some()
     }
 }
@@ -105,14 +105,14 @@ pub(crate) struct FailoverMeasurement<'a> {
     pub(crate) killed: u16,
     pub(crate) frozen: bool,
     pub(crate) fault_at: Instant,
-    /// The term it led.
+    /// The term of the failed leader.
     pub(crate) term: u64,
     /// `host:port` of the surviving masters.
     pub(crate) survivors: Vec<String>,
     /// Number of running agents.
     pub(crate) n_agents: u64,
     /// The observations of the demo framework; absent if there is no demo framework.
-    pub(crate) times: Option<watch::Receiver<SubscriptionTimes>>,
+    pub(crate) subscription_times: Option<watch::Receiver<SubscriptionTimes>>,
 }
 
 impl FailoverMeasurement<'_> {
@@ -131,22 +131,25 @@ impl FailoverMeasurement<'_> {
         };
         // The index of the new leader in `survivors`. Only it knows its agents, so it alone is polled for as long as it
         // responds as leader: a slow follower must not delay the next request.
-        let mut successor: Option<usize> = None;
+        let mut new_leader_index: Option<usize> = None;
         while self.fault_at.elapsed() < limit {
             for (index, address) in self.survivors.iter().enumerate() {
-                if successor.is_some_and(|leader_index| leader_index != index) {
+                if new_leader_index.is_some_and(|leader_index| leader_index != index) {
                     continue;
                 }
-                successor = None;
+                new_leader_index = None;
                 if let Ok(status) =
                     MasterStatus::get(self.http, address, status_timeout(self.fault_at)).await
                 {
                     record_status(&mut failover, &self, &status, ms(self.fault_at.elapsed()));
-                    successor = (status.term > self.term && status.leads()).then_some(index);
+                    if status.term > self.term && status.leads() {
+                        new_leader_index = Some(index);
+                    }
                 }
             }
             self.record_first_offer(&mut failover);
-            let offers_seen = self.times.is_none() || failover.first_offer_ms.is_some();
+            let offers_seen =
+                self.subscription_times.is_none() || failover.first_offer_ms.is_some();
             if failover.agents_back_ms.is_some() && offers_seen {
                 break;
             }
@@ -156,12 +159,14 @@ impl FailoverMeasurement<'_> {
     }
 
     fn record_first_offer(&mut self, failover: &mut Failover) {
-        let Some(times) = &mut self.times else {
+        let Some(subscription_times) = &mut self.subscription_times else {
             return;
         };
-        let times = *times.borrow_and_update();
-        if let (Some(subscribed), Some(offers)) = (times.subscribed_at, times.first_offers_at)
-            && subscribed > self.fault_at
+        let subscription_times = *subscription_times.borrow_and_update();
+        if let (Some(subscribed), Some(offers)) = (
+            subscription_times.subscribed_at,
+            subscription_times.first_offers_at,
+        ) && subscribed > self.fault_at
         {
             let after = ms(offers.duration_since(self.fault_at));
             failover.first_offer_ms.get_or_insert(after);
@@ -196,11 +201,11 @@ fn record_status(
     }
     if is_later_term && status.leads() {
         // The leader reports how long it has served, which is more exact than the time of this poll.
-        let since = now_ms.saturating_sub(status.serving_ms.unwrap_or_default());
-        let first_commit = *failover.first_commit_ms.get_or_insert(since);
+        let serving_since_ms = now_ms.saturating_sub(status.serving_ms.unwrap_or_default());
+        let first_commit = *failover.first_commit_ms.get_or_insert(serving_since_ms);
         // Earlier steps may have been polled late.
-        for before in [&mut failover.detection_ms, &mut failover.election_ms] {
-            *before = before.map(|ms| ms.min(first_commit));
+        for earlier_step in [&mut failover.detection_ms, &mut failover.election_ms] {
+            *earlier_step = earlier_step.map(|ms| ms.min(first_commit));
         }
         if status.agents_attached >= measurement.n_agents {
             failover.agents_back_ms.get_or_insert(now_ms);
@@ -231,7 +236,7 @@ mod tests {
             term: 5,
             survivors: vec!["a".into(), "b".into()],
             n_agents: 2,
-            times: None,
+            subscription_times: None,
         };
         let mut failover = Failover {
             killed: 1,

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context;
 
 use crate::config::Config;
+use crate::flags::flag_value;
 use crate::member::{Member, MemberKind};
 use crate::ports::{HOST, Ports};
 use crate::process::LaunchSpec;
@@ -15,7 +16,7 @@ pub(crate) struct Layout<'a> {
     pub(crate) dir: &'a Path,
     pub(crate) config: &'a Config,
     pub(crate) ports: &'a Ports,
-    pub(crate) secure: Option<&'a SecurityFiles>,
+    pub(crate) security_files: Option<&'a SecurityFiles>,
 }
 
 impl Layout<'_> {
@@ -36,9 +37,10 @@ impl Layout<'_> {
         let raft = self.ports.master_raft(id);
         let agents = self.ports.master_agents(id);
         let host = self.config.netns.host(id);
-        let (dir, mut launch) = self.member(MemberKind::Master, id)?;
-        // Prepends the command that enters the master's network namespace, if it has one.
-        launch.argv.splice(0..0, self.config.netns.enter(id));
+        let (dir, mut launch) = self.create_dir_and_base_command(MemberKind::Master, id)?;
+        launch
+            .argv
+            .splice(0..0, self.config.netns.nsenter_prefix(id));
         launch.argv.extend(
             [
                 ["--id", &id.to_string()],
@@ -62,9 +64,11 @@ impl Layout<'_> {
             launch.argv.extend(["--zk-facade-port".to_owned(), port]);
         }
         launch.argv.extend(self.config.timing_flags.clone());
-        launch
-            .argv
-            .extend(self.last_flags(MemberKind::Master, id, &self.config.master_flags)?);
+        launch.argv.extend(self.tls_and_user_flags(
+            MemberKind::Master,
+            id,
+            &self.config.master_flags,
+        )?);
         Ok(Member {
             tls: self.config.tls,
             kind: MemberKind::Master,
@@ -94,9 +98,10 @@ impl Layout<'_> {
             return self.config.agent_resources.clone();
         }
         // If another local cluster offers the usual task ports, these come from this cluster's own block of ports.
-        let ports = match self.config.has_neighbour {
-            true => self.ports.block_task_ports(id, self.config.agents),
-            false => self.ports.task_ports(id, self.config.agents),
+        let ports = if self.config.has_neighbour {
+            self.ports.block_task_ports(id, self.config.agents)
+        } else {
+            self.ports.task_ports(id, self.config.agents)
         };
         format!("{configured};ports:[{}-{}]", ports.start(), ports.end())
     }
@@ -111,7 +116,7 @@ impl Layout<'_> {
             .collect();
         let host = self.config.agent_ip.as_str();
         let http = self.ports.agent_http(id);
-        let (dir, mut launch) = self.member(MemberKind::Agent, id)?;
+        let (dir, mut launch) = self.create_dir_and_base_command(MemberKind::Agent, id)?;
         launch.argv.extend(
             [
                 ["--master", &masters.join(",")],
@@ -124,9 +129,11 @@ impl Layout<'_> {
             .into_iter()
             .map(str::to_owned),
         );
-        launch
-            .argv
-            .extend(self.last_flags(MemberKind::Agent, id, &self.config.agent_flags)?);
+        launch.argv.extend(self.tls_and_user_flags(
+            MemberKind::Agent,
+            id,
+            &self.config.agent_flags,
+        )?);
         Ok(Member {
             tls: self.config.tls,
             kind: MemberKind::Agent,
@@ -152,21 +159,22 @@ impl Layout<'_> {
                 )
             })
             .collect();
-        let given = &self.config.discovery_flags;
-        let (dir, mut launch) = self.member(MemberKind::Discovery, 1)?;
-        // Returns the user's value of a flag. Without one, it adds the default to the command line and returns that.
-        let mut setting = |flag: &str, default: String| match flag_value(given, flag) {
-            Some(value) => value.to_owned(),
-            None => {
-                launch.argv.extend([flag.to_owned(), default.clone()]);
-                default
-            }
-        };
-        setting("--masters", masters.join(","));
-        let dir = setting("--work-dir", dir.to_string_lossy().into_owned());
-        let ips = setting("--ip", HOST.to_owned());
-        let dns = setting("--dns-port", self.ports.discovery_dns().to_string());
-        let http = setting("--http-port", self.ports.discovery_http().to_string());
+        let user_flags = &self.config.discovery_flags;
+        let (dir, mut launch) = self.create_dir_and_base_command(MemberKind::Discovery, 1)?;
+        let mut user_value_or_add_default =
+            |flag: &str, default: String| match flag_value(user_flags, flag) {
+                Some(value) => value.to_owned(),
+                None => {
+                    launch.argv.extend([flag.to_owned(), default.clone()]);
+                    default
+                }
+            };
+        user_value_or_add_default("--masters", masters.join(","));
+        let dir = user_value_or_add_default("--work-dir", dir.to_string_lossy().into_owned());
+        let ips = user_value_or_add_default("--ip", HOST.to_owned());
+        let dns = user_value_or_add_default("--dns-port", self.ports.discovery_dns().to_string());
+        let http =
+            user_value_or_add_default("--http-port", self.ports.discovery_http().to_string());
         let ip = ips.split(',').next().unwrap_or_default();
         let host = if ip.contains(':') {
             format!("[{ip}]")
@@ -175,7 +183,7 @@ impl Layout<'_> {
         };
         launch
             .argv
-            .extend(self.last_flags(MemberKind::Discovery, 1, given)?);
+            .extend(self.tls_and_user_flags(MemberKind::Discovery, 1, user_flags)?);
         Ok(Member {
             tls: false,
             kind: MemberKind::Discovery,
@@ -191,30 +199,32 @@ impl Layout<'_> {
         })
     }
 
-    /// The flags for `--tls`, followed by the user's `given` ones.
-    fn last_flags(
+    fn tls_and_user_flags(
         &self,
         kind: MemberKind,
         id: u16,
-        given: &[String],
+        user_flags: &[String],
     ) -> anyhow::Result<Vec<String>> {
-        let mut flags = match self.secure {
-            Some(secure) => secure.flags(kind, id, given)?,
+        let mut flags = match self.security_files {
+            Some(security_files) => security_files.issue_member_flags(kind, id, user_flags)?,
             None => Vec::new(),
         };
-        flags.extend_from_slice(given);
+        flags.extend_from_slice(user_flags);
         Ok(flags)
     }
 
-    /// Creates the directory of a member, and returns it with the first part of the command line.
-    fn member(&self, kind: MemberKind, id: u16) -> anyhow::Result<(PathBuf, LaunchSpec)> {
+    fn create_dir_and_base_command(
+        &self,
+        kind: MemberKind,
+        id: u16,
+    ) -> anyhow::Result<(PathBuf, LaunchSpec)> {
         let name = format!("{}-{id}", kind.name());
         let dir = self.dir.join(&name);
         std::fs::create_dir_all(&dir)
             .with_context(|| format!("cannot create {}", dir.display()))?;
         let format = self.config.log_format.to_string();
         let argv = [
-            utf8(&self.config.program)?,
+            path_as_utf8(&self.config.program)?,
             "--log-format",
             &format,
             "--log-filter",
@@ -229,14 +239,7 @@ impl Layout<'_> {
     }
 }
 
-/// The value of `--flag=VALUE` or `--flag VALUE`.
-fn flag_value<'a>(args: &'a [String], flag: &str) -> Option<&'a str> {
-    let mut words = args.iter().flat_map(|arg| arg.splitn(2, '='));
-    words.find(|word| *word == flag)?;
-    words.next()
-}
-
-pub(crate) fn utf8(program: &Path) -> anyhow::Result<&str> {
+pub(crate) fn path_as_utf8(program: &Path) -> anyhow::Result<&str> {
     let text = program.to_str();
     text.with_context(|| format!("the path {} is not UTF-8", program.display()))
 }

@@ -26,6 +26,7 @@ mod config;
 mod demo;
 mod event;
 mod failover;
+mod flags;
 mod layout;
 mod machines;
 mod member;

@@ -9,6 +9,8 @@ use std::path::Path;
 
 use anyhow::Context as _;
 
+use crate::flags::has_flag;
+
 const EXAMPLE: &str = include_str!("../../../../deploy/local-machines");
 const SETTINGS: &str = r#"#!/bin/sh
 MACHINES_DIR=$(dirname "$0")/machines
@@ -16,8 +18,12 @@ MACHINES_REGENCY=$(readlink "$(dirname "$0")/regency")
 "#;
 
 /// Writes the program into the directory of a cluster. Returns the flags with which masters use it, except those that
-/// the user has already set in `given`.
-pub(crate) fn install(dir: &Path, regency: &Path, given: &[String]) -> anyhow::Result<Vec<String>> {
+/// the user has already set in `user_flags`.
+pub(crate) fn install(
+    dir: &Path,
+    regency: &Path,
+    user_flags: &[String],
+) -> anyhow::Result<Vec<String>> {
     let path = dir.join("machine-program");
     symlink(regency, dir.join("regency"))
         .and_then(|()| fs::write(&path, [SETTINGS, EXAMPLE].concat()))
@@ -30,7 +36,7 @@ pub(crate) fn install(dir: &Path, regency: &Path, given: &[String]) -> anyhow::R
     ];
     let missing = flags
         .into_iter()
-        .filter(|(flag, _)| given.iter().all(|it| it.split('=').next() != Some(flag)));
+        .filter(|(flag, _)| !has_flag(user_flags, flag));
     Ok(missing
         .map(|(flag, value)| format!("{flag}={value}"))
         .collect())

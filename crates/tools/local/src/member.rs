@@ -177,8 +177,8 @@ impl Member {
         let Some(mut process) = self.process.take() else {
             return Ok(None);
         };
-        let exit = self.ended(process.kill().await?);
-        Ok((!exit.killed).then_some(exit))
+        let exit = self.describe_exit(process.kill().await?);
+        Ok(if exit.killed { None } else { Some(exit) })
     }
 
     /// Sends SIGTERM, then SIGKILL after `grace`. Returns the exit status.
@@ -190,18 +190,18 @@ impl Member {
     }
 
     /// Returns its exit, once, if its process has ended. Does not wait.
-    pub(crate) fn exit(&mut self) -> anyhow::Result<Option<MemberExit>> {
+    pub(crate) fn take_exit(&mut self) -> anyhow::Result<Option<MemberExit>> {
         let Some(process) = &mut self.process else {
             return Ok(None);
         };
-        let Some(status) = process.ended()? else {
+        let Some(status) = process.try_wait()? else {
             return Ok(None);
         };
         self.process = None;
-        Ok(Some(self.ended(status)))
+        Ok(Some(self.describe_exit(status)))
     }
 
-    fn ended(&self, status: ExitStatus) -> MemberExit {
+    fn describe_exit(&self, status: ExitStatus) -> MemberExit {
         MemberExit {
             kind: self.kind,
             id: self.id,
@@ -263,7 +263,10 @@ mod tests {
             };
             let status = Command::new("/bin/sh").args(["-c", script]).status();
             let mut state = RunState::new(cluster, None);
-            state.record(0, Event::Died(master.ended(status.expect("a shell"))));
+            state.record(
+                0,
+                Event::Died(master.describe_exit(status.expect("a shell"))),
+            );
             assert_eq!(state.crashes, n_crashes, "{script}");
         }
     }

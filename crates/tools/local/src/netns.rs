@@ -22,15 +22,15 @@ pub struct Namespace {
 impl Netns {
     /// The address of the master of a slot; slots are counted from 1.
     pub fn host(&self, slot: u16) -> &str {
-        self.for_slot(slot).map_or(HOST, |place| &place.host)
+        self.for_slot(slot).map_or(HOST, |netns| &netns.host)
     }
 
     /// The start of the command line: a program that enters the namespace and executes the next one.
-    pub(crate) fn enter(&self, slot: u16) -> Vec<String> {
-        let Some(place) = self.for_slot(slot) else {
+    pub(crate) fn nsenter_prefix(&self, slot: u16) -> Vec<String> {
+        let Some(netns) = self.for_slot(slot) else {
             return Vec::new();
         };
-        let namespace = format!("--net={}", place.namespace.display());
+        let namespace = format!("--net={}", netns.namespace.display());
         vec!["nsenter".to_owned(), namespace]
     }
 

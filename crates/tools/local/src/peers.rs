@@ -8,7 +8,7 @@ use serde_json::json;
 
 use crate::cluster::Cluster;
 use crate::config::Config;
-use crate::ports::BLOCK;
+use crate::ports::PORTS_PER_BLOCK;
 
 /// The names of the clusters, in their order.
 pub const CLUSTER_NAMES: [&str; 4] = ["east", "west", "north", "south"];
@@ -19,7 +19,7 @@ pub fn lay_out_peers(dir: &Path, config: &Config, count: u16) -> anyhow::Result<
     for flag in config
         .master_flags
         .iter()
-        .filter_map(|it| it.split('=').next())
+        .filter_map(|arg| arg.split('=').next())
     {
         ensure!(
             !matches!(flag, "--cluster" | "--peer-clusters"),
@@ -29,9 +29,9 @@ pub fn lay_out_peers(dir: &Path, config: &Config, count: u16) -> anyhow::Result<
     ensure!(
         config
             .port_base
-            .checked_add(BLOCK.saturating_mul(count))
+            .checked_add(PORTS_PER_BLOCK.saturating_mul(count))
             .is_some(),
-        "--port-base {} is too high: each cluster takes {BLOCK} ports",
+        "--port-base {} is too high: each cluster takes {PORTS_PER_BLOCK} ports",
         config.port_base
     );
     let file = dir.join("peer-clusters.json");
@@ -40,10 +40,10 @@ pub fn lay_out_peers(dir: &Path, config: &Config, count: u16) -> anyhow::Result<
     for (position, name) in (0..count).zip(CLUSTER_NAMES) {
         let mut config = config.clone();
         if config.port_base != 0 {
-            config.port_base += position * BLOCK;
+            config.port_base += position * PORTS_PER_BLOCK;
         }
         config.has_neighbour = position > 0;
-        // Two would compete for the stable ports of apps.
+        // Only the first cluster runs the discovery: two would compete for the stable ports of apps.
         config.has_discovery &= position == 0;
         config.master_flags.extend([
             format!("--cluster={name}"),
@@ -52,7 +52,7 @@ pub fn lay_out_peers(dir: &Path, config: &Config, count: u16) -> anyhow::Result<
         let folder = dir.join(name);
         fs::create_dir(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
         let cluster = Cluster::new(&folder, &config).with_context(|| format!("cluster {name}"))?;
-        let masters: Vec<_> = cluster.masters.iter().map(|it| &it.http).collect();
+        let masters: Vec<_> = cluster.masters.iter().map(|master| &master.http).collect();
         peers.push(json!({"name": name, "masters": masters}));
         clusters.push(cluster);
     }

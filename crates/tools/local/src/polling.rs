@@ -7,7 +7,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 /// Interval at which masters are polled while waiting for a change.
-pub(crate) const AWAIT_PAUSE: Duration = Duration::from_millis(20);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const STATUS_TIMEOUT_MIN: Duration = Duration::from_millis(500);
 const STATUS_TIMEOUT_MAX: Duration = Duration::from_secs(4);
 
@@ -47,7 +47,7 @@ pub(crate) async fn await_leader(http: &Http, addresses: &[String]) -> MasterSta
         if let Some(leader) = leaders.max_by_key(|status| status.term) {
             return leader;
         }
-        sleep(AWAIT_PAUSE).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 

@@ -20,42 +20,45 @@ const MASTER_ZK: u16 = 25;
 const AGENT_HTTP: u16 = 30;
 /// The block's last port, held open while the cluster runs: it keeps other clusters that look
 /// for a free block out of this one, also while one of its masters is dead.
-const ANCHOR: u16 = 255;
+const BLOCK_LOCK: u16 = 255;
 /// The number of ports in a block.
-pub(crate) const BLOCK: u16 = 256;
+pub(crate) const PORTS_PER_BLOCK: u16 = 256;
 /// The most masters that a block has ports for, without the ZooKeeper facade.
 pub const MASTERS_MAX: u16 = MASTER_RAFT - MASTER_HTTP;
 /// The most agents that a block has ports for.
-pub const AGENTS_MAX: u16 = ANCHOR - AGENT_HTTP;
+pub const AGENTS_MAX: u16 = BLOCK_LOCK - AGENT_HTTP;
 
 /// The range searched for free blocks: above the ports of common services, and below the system's ephemeral ports (a
 /// dead master's port must still be free when it restarts) and the ports that agents offer to tasks.
 const SEARCH_RANGE: Range<u16> = 10_240..30_976;
 
 /// The ports that agents of Mesos offer to tasks by default.
-const USUAL_TASK_PORTS: RangeInclusive<u16> = 31_000..=32_000;
-/// The offsets that agents share out among their tasks, in a cluster that does not get the usual ones.
-const BLOCK_TASK_PORTS: Range<u16> = 55..ANCHOR;
+const DEFAULT_TASK_PORTS: RangeInclusive<u16> = 31_000..=32_000;
+/// The offsets that agents share out among their tasks, in a cluster that does not get the default ports.
+const BLOCK_TASK_PORTS: Range<u16> = 55..BLOCK_LOCK;
 
 /// The ports of one cluster.
 #[derive(Debug)]
 pub(crate) struct Ports {
     base: u16,
-    /// Holds the [`ANCHOR`] port; `None` with a fixed `--port-base`.
-    anchor: Option<TcpListener>,
+    /// Holds the [`BLOCK_LOCK`] port; `None` with a fixed `--port-base`.
+    block_lock: Option<TcpListener>,
 }
 
 impl Ports {
     /// The block that begins at `base`, or any free one when that is 0.
     pub(crate) fn claim(base: u16, n_masters: u16, n_agents: u16) -> anyhow::Result<Self> {
         if base == 0 {
-            return Self::search(n_masters, n_agents);
+            return Self::claim_free_block(n_masters, n_agents);
         }
-        let ports = Self { base, anchor: None };
+        let ports = Self {
+            base,
+            block_lock: None,
+        };
         if base.checked_add(AGENT_HTTP + n_agents).is_none() {
             anyhow::bail!("--port-base {base} is too high: the last port would exceed 65535");
         }
-        match ports.first_taken(n_masters, n_agents) {
+        match ports.first_port_in_use(n_masters, n_agents) {
             None => Ok(ports),
             Some((port, owner)) => Err(anyhow::anyhow!(
                 "port {port} ({owner}) is in use; choose another --port-base than {base}, or \
@@ -64,29 +67,31 @@ impl Ports {
         }
     }
 
-    fn search(n_masters: u16, n_agents: u16) -> anyhow::Result<Self> {
-        for base in SEARCH_RANGE.step_by(usize::from(BLOCK)) {
-            let Ok(anchor) = listen(base + ANCHOR) else {
+    fn claim_free_block(n_masters: u16, n_agents: u16) -> anyhow::Result<Self> {
+        for base in SEARCH_RANGE.step_by(usize::from(PORTS_PER_BLOCK)) {
+            let Ok(block_lock) = listen(base + BLOCK_LOCK) else {
                 continue;
             };
             let ports = Self {
                 base,
-                anchor: Some(anchor),
+                block_lock: Some(block_lock),
             };
-            if ports.first_taken(n_masters, n_agents).is_none() && ports.is_free_for_discovery() {
+            if ports.first_port_in_use(n_masters, n_agents).is_none()
+                && ports.is_free_for_discovery()
+            {
                 return Ok(ports);
             }
         }
         anyhow::bail!(
-            "no {BLOCK} consecutive free ports between {} and {}; choose them with --port-base",
+            "no {PORTS_PER_BLOCK} consecutive free ports between {} and {}; choose them with --port-base",
             SEARCH_RANGE.start,
             SEARCH_RANGE.end
         )
     }
 
     /// The first port of a master or agent that is in use, and its purpose in words.
-    fn first_taken(&self, n_masters: u16, n_agents: u16) -> Option<(u16, String)> {
-        let of_masters = (1..=n_masters).flat_map(|id| {
+    fn first_port_in_use(&self, n_masters: u16, n_agents: u16) -> Option<(u16, String)> {
+        let master_ports = (1..=n_masters).flat_map(|id| {
             [
                 (self.master_http(id), format!("HTTP of master {id}")),
                 (self.master_raft(id), format!("raft port of master {id}")),
@@ -97,10 +102,10 @@ impl Ports {
                 ),
             ]
         });
-        let of_agents =
+        let agent_ports =
             (1..=n_agents).map(|id| (self.agent_http(id), format!("HTTP of agent {id}")));
-        of_masters
-            .chain(of_agents)
+        master_ports
+            .chain(agent_ports)
             .find(|(port, _)| listen(*port).is_err())
     }
 
@@ -149,24 +154,24 @@ impl Ports {
     }
 
     /// The ports that an agent offers. A cluster that found the first block taken runs beside another, and so uses
-    /// ports of its own block, if its agents leave them free. In the first block the agents divide the usual ports. With a
+    /// ports of its own block, if its agents leave them free. In the first block the agents divide the default ports. With a
     /// fixed `--port-base` each offers all of them, so that a task with fixed ports fits on any agent.
     pub(crate) fn task_ports(&self, id: u16, n_agents: u16) -> RangeInclusive<u16> {
-        let has_fixed_base = self.anchor.is_none();
+        let has_fixed_base = self.block_lock.is_none();
         if has_fixed_base || id > n_agents {
-            USUAL_TASK_PORTS
+            DEFAULT_TASK_PORTS
         } else if self.base == SEARCH_RANGE.start {
-            share_of_usual_ports(id, n_agents)
+            share_of_default_ports(id, n_agents)
         } else {
             self.block_task_ports(id, n_agents)
         }
     }
 
     /// An agent's equal share of the block's task ports: of two agents, the first gets the offsets 55 to 154 and the second
-    /// 155 to 254. An agent gets the usual ports instead if it has no share, or if the agents' HTTP ports reach that far.
+    /// 155 to 254. An agent gets the default ports instead if it has no share, or if the agents' HTTP ports reach that far.
     pub(crate) fn block_task_ports(&self, id: u16, n_agents: u16) -> RangeInclusive<u16> {
         if id > n_agents || AGENT_HTTP + n_agents > BLOCK_TASK_PORTS.start {
-            return USUAL_TASK_PORTS;
+            return DEFAULT_TASK_PORTS;
         }
         let share = (BLOCK_TASK_PORTS.end - BLOCK_TASK_PORTS.start) / n_agents;
         let first = self.base + BLOCK_TASK_PORTS.start + (id - 1) * share;
@@ -174,9 +179,9 @@ impl Ports {
     }
 }
 
-/// An agent's equal share of the usual ports. The last agent also gets the remainder.
-fn share_of_usual_ports(id: u16, n_agents: u16) -> RangeInclusive<u16> {
-    let (start, end) = USUAL_TASK_PORTS.into_inner();
+/// An agent's equal share of the default ports. The last agent also gets the remainder.
+fn share_of_default_ports(id: u16, n_agents: u16) -> RangeInclusive<u16> {
+    let (start, end) = DEFAULT_TASK_PORTS.into_inner();
     let share = (end - start + 1) / n_agents;
     let first = start + (id - 1) * share;
     let last = if id == n_agents {
@@ -201,9 +206,9 @@ mod tests {
     fn no_port_has_two_owners() {
         let ports = Ports {
             base: 1000,
-            anchor: None,
+            block_lock: None,
         };
-        let of_masters = (1..=5).flat_map(|id| {
+        let master_ports = (1..=5).flat_map(|id| {
             [
                 ports.master_http(id),
                 ports.master_raft(id),
@@ -211,13 +216,20 @@ mod tests {
                 ports.master_zk(id),
             ]
         });
-        let of_agents = (1..=AGENTS_MAX).map(|id| ports.agent_http(id));
-        let all: Vec<u16> = of_masters
-            .chain(of_agents)
-            .chain([ports.discovery_dns(), ports.discovery_http(), 1000 + ANCHOR])
+        let agent_ports = (1..=AGENTS_MAX).map(|id| ports.agent_http(id));
+        let all: Vec<u16> = master_ports
+            .chain(agent_ports)
+            .chain([
+                ports.discovery_dns(),
+                ports.discovery_http(),
+                1000 + BLOCK_LOCK,
+            ])
             .collect();
         assert_eq!(all.iter().collect::<BTreeSet<_>>().len(), all.len());
-        assert!(all.iter().all(|port| (1000..1000 + BLOCK).contains(port)));
+        assert!(
+            all.iter()
+                .all(|port| (1000..1000 + PORTS_PER_BLOCK).contains(port))
+        );
     }
 
     #[test]
@@ -246,8 +258,8 @@ mod tests {
     #[test]
     fn each_usual_port_belongs_to_one_agent() {
         for n_agents in 1..=AGENTS_MAX {
-            let offered = (1..=n_agents).flat_map(|id| share_of_usual_ports(id, n_agents));
-            assert!(offered.eq(USUAL_TASK_PORTS), "{n_agents} agents");
+            let offered = (1..=n_agents).flat_map(|id| share_of_default_ports(id, n_agents));
+            assert!(offered.eq(DEFAULT_TASK_PORTS), "{n_agents} agents");
         }
     }
 

@@ -49,7 +49,7 @@ pub(crate) struct Process {
 impl LaunchSpec {
     pub(crate) fn start(&self, kind: MemberKind) -> anyhow::Result<Process> {
         let (program, args) = self.argv.split_first().context("empty command line")?;
-        let log = append(&self.log)?;
+        let log = open_for_append(&self.log)?;
         let mut command = Command::new(program);
         if kind == MemberKind::Discovery {
             for variable in CLIENT_VARIABLES {
@@ -107,7 +107,7 @@ impl Process {
     }
 
     /// The exit status, if it has exited.
-    pub(crate) fn ended(&mut self) -> anyhow::Result<Option<ExitStatus>> {
+    pub(crate) fn try_wait(&mut self) -> anyhow::Result<Option<ExitStatus>> {
         Ok(self.child.try_wait()?)
     }
 }
@@ -117,7 +117,7 @@ pub(crate) fn was_killed(status: ExitStatus) -> bool {
     status.signal() == Some(Signal::SIGKILL as i32)
 }
 
-fn append(path: &Path) -> anyhow::Result<File> {
+fn open_for_append(path: &Path) -> anyhow::Result<File> {
     OpenOptions::new()
         .create(true)
         .append(true)

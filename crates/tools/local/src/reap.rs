@@ -21,7 +21,7 @@ const KILL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Pause between two scans of the process table.
 const PAUSE: Duration = Duration::from_millis(5);
 /// The subcommands of members, each with a spelling of the required flag that names its directory.
-const MEMBERS: [(&str, &str); 3] = [
+const MEMBER_DIR_FLAGS: [(&str, &str); 3] = [
     ("master", "--data-dir"),
     ("agent", "--work-dir"),
     ("agent", "--work_dir"),
@@ -30,16 +30,16 @@ const MEMBERS: [(&str, &str); 3] = [
 /// Kills the tasks, with everything they started, of all agents whose work directory is `root` or
 /// inside of it.
 pub fn destroy_tasks(root: &Path) {
-    destroy(root, is_shim);
+    kill_matching(root, is_shim);
 }
 
 /// Kills every task, agent and master that works in `root` or below. Returns the pids of processes that could
 /// not be killed.
 pub(crate) fn destroy_all(root: &Path) -> Vec<i32> {
     // Agents first, so that no new tasks start.
-    let mut left = destroy(root, is_member);
-    left.extend(destroy(root, is_shim));
-    left
+    let mut survivors = kill_matching(root, is_member);
+    survivors.extend(kill_matching(root, is_shim));
+    survivors
 }
 
 /// Selects the processes that belong to a directory.
@@ -49,7 +49,7 @@ type ProcessFilter = fn(&ProcessEntry, &Path) -> bool;
 /// escapes while it is alive.
 ///
 /// Returns the pids of the matching processes that are left after `KILL_TIMEOUT`.
-fn destroy(root: &Path, belongs: ProcessFilter) -> Vec<i32> {
+fn kill_matching(root: &Path, belongs: ProcessFilter) -> Vec<i32> {
     let root = root.canonicalize().unwrap_or_else(|_| root.to_owned());
     let deadline = Instant::now() + KILL_TIMEOUT;
     loop {
@@ -86,7 +86,7 @@ fn is_shim(process: &ProcessEntry, root: &Path) -> bool {
 fn is_member(process: &ProcessEntry, root: &Path) -> bool {
     // The program may have any name. The arguments of a wrapper and global flags may come before the subcommand.
     let args = process.args.get(1..).unwrap_or_default();
-    MEMBERS.iter().any(|(subcommand, flag)| {
+    MEMBER_DIR_FLAGS.iter().any(|(subcommand, flag)| {
         args.iter()
             .position(|arg| arg.as_bytes() == subcommand.as_bytes())
             .is_some_and(|start| has_path_flag(&args[start..], flag, root))
@@ -133,11 +133,15 @@ impl ProcessTable {
         self.0.values()
     }
 
-    fn descendants(&self, of: i32) -> Vec<i32> {
-        let mut found = vec![of];
+    fn descendants(&self, ancestor: i32) -> Vec<i32> {
+        let mut found = vec![ancestor];
         let mut next = 0;
         while let Some(parent) = found.get(next).copied() {
-            found.extend(self.all().filter(|p| p.parent == parent).map(|p| p.pid));
+            found.extend(
+                self.all()
+                    .filter(|process| process.parent == parent)
+                    .map(|process| process.pid),
+            );
             next += 1;
         }
         found.split_off(1)
@@ -145,7 +149,7 @@ impl ProcessTable {
 }
 
 impl ProcessEntry {
-    /// Nothing when it is gone or a zombie.
+    /// `None` if the process is gone or a zombie.
     fn read(pid: i32) -> Option<Self> {
         let folder = PathBuf::from(format!("/proc/{pid}"));
         let line = std::fs::read(folder.join("cmdline")).ok()?;

@@ -70,14 +70,16 @@ pub async fn run(
     tokio::pin!(interrupt);
     let http = cluster.info().admin_http()?;
     let demo_http = cluster.info().http(security_files::DEMO)?;
-    // It is `Ok(false)` if a signal came before the cluster was ready.
+    // `is_ready` is `Ok(false)` if a signal came before the cluster was ready.
     let is_ready = tokio::select! {
         startup = cluster.start(&http) => startup.map(|()| true),
         signal = &mut interrupt => signal.map(|_| false).map_err(Into::into),
     };
     if !matches!(is_ready, Ok(true)) {
         let stop_result = cluster.stop().await;
-        return is_ready.and(stop_result).map(|()| Verdict::Clean);
+        is_ready?;
+        stop_result?;
+        return Ok(Verdict::Clean);
     }
     let info = cluster.info();
     let monitor = Arc::new(Monitor::start(&info, options.run_for, reporter));
@@ -87,31 +89,32 @@ pub async fn run(
         .map(|master| master.http.clone())
         .collect();
     let mut background = BackgroundTasks(vec![
-        tokio::spawn(supervisor::observe(
+        tokio::spawn(supervisor::track_leader(
             http.clone(),
             addresses.clone(),
             Arc::clone(&monitor),
         )),
         tokio::spawn(refresh(Arc::clone(&monitor))),
     ]);
-    let mut demo = match options.no_demo {
-        true => None,
-        false => Some(RunningDemo::start(
+    let mut demo = if options.no_demo {
+        None
+    } else {
+        Some(RunningDemo::start(
             addresses,
             demo_http,
             &info.dir,
             &monitor,
             &mut background,
-        )?),
+        )?)
     };
     let mut supervisor = Supervisor {
         cluster,
         http,
         monitor: Arc::clone(&monitor),
-        times: demo.as_ref().map(|demo| demo.times.clone()),
+        subscription_times: demo.as_ref().map(|demo| demo.subscription_times.clone()),
         no_restart: options.no_restart,
-        waiting: VecDeque::new(),
-        frozen: None,
+        unhandled_exits: VecDeque::new(),
+        frozen_master: None,
     };
 
     let started_at = Instant::now();
@@ -142,12 +145,12 @@ pub async fn run(
     let stop_result = supervisor.cluster.stop().await;
     supervision?;
     stop_result?;
-    let demo = settlement?;
-    if demo.is_none() && !options.no_demo {
+    let demo_result = settlement?;
+    if demo_result.is_none() && !options.no_demo {
         // The accounts were not settled, so there is no result.
         return Ok(Verdict::Clean);
     }
-    Ok(report_summary(&monitor, seconds, demo))
+    Ok(report_summary(&monitor, seconds, demo_result))
 }
 
 /// Decides the verdict of a run that lasted `seconds`, and emits the summary as its last event.
@@ -156,11 +159,12 @@ fn report_summary(monitor: &Monitor, seconds: u64, demo: Option<accounts::DemoRe
         let state = monitor.state();
         (state.failovers.clone(), state.crashes)
     };
-    let verdict = match &demo {
-        _ if crashes > 0 => Verdict::Failed,
-        Some(demo) if !demo.is_clean() => Verdict::Failed,
-        Some(demo) if demo.late > 0 => Verdict::TooBusy,
-        _ => Verdict::Clean,
+    let verdict = if crashes > 0 || demo.is_some_and(|result| !result.is_clean()) {
+        Verdict::Failed
+    } else if demo.is_some_and(|result| result.late > 0) {
+        Verdict::TooBusy
+    } else {
+        Verdict::Clean
     };
     monitor.emit(Event::Summary(Summary {
         ok: verdict == Verdict::Clean,
@@ -189,7 +193,7 @@ struct RunningDemo {
     task: JoinHandle<anyhow::Result<RunEnding>>,
     /// Stops launches, and sets how long open tasks may take to end.
     stop: watch::Sender<Option<Duration>>,
-    times: watch::Receiver<demo::SubscriptionTimes>,
+    subscription_times: watch::Receiver<demo::SubscriptionTimes>,
     accounts: Arc<std::sync::Mutex<accounts::Accounts>>,
     ledger: std::path::PathBuf,
 }
@@ -207,15 +211,15 @@ impl RunningDemo {
         let notify = move |event| events.emit(Event::from_demo(event));
         let demo = Demo::start(masters, http, ledger.clone(), notify)?;
         let accounts = demo.accounts();
-        let times = demo.times();
+        let subscription_times = demo.subscription_times();
         let (stop, stop_receiver) = watch::channel(None);
-        let report = tokio::spawn(report(Arc::clone(&accounts), Arc::clone(monitor)));
-        background.0.push(report);
+        let reporting = tokio::spawn(report_totals(Arc::clone(&accounts), Arc::clone(monitor)));
+        background.0.push(reporting);
         let task = tokio::spawn(demo.run(stop_receiver));
         Ok(Self {
             task,
             stop,
-            times,
+            subscription_times,
             accounts,
             ledger,
         })
@@ -257,7 +261,7 @@ async fn wait_for_run_end(run_for: Option<Duration>) {
 }
 
 /// Reports the totals of the demo framework. Never returns.
-async fn report(accounts: Arc<std::sync::Mutex<accounts::Accounts>>, monitor: Arc<Monitor>) {
+async fn report_totals(accounts: Arc<std::sync::Mutex<accounts::Accounts>>, monitor: Arc<Monitor>) {
     let mut tick = interval(PROGRESS_INTERVAL);
     loop {
         tick.tick().await;

@@ -12,6 +12,7 @@ use regency_tls::issue::{Authority, Validity};
 use regency_tls::{Identity, Mode, Tls};
 use serde_json::{Value, json};
 
+use crate::flags::has_flag;
 use crate::member::MemberKind;
 use crate::ports::HOST;
 
@@ -20,7 +21,7 @@ pub(crate) const DEMO: &str = "demo";
 /// The subdirectory of the run that holds the files.
 const DIR: &str = "tls";
 /// The validity of all certificates.
-const DAYS: u16 = 365;
+const VALIDITY_DAYS: u16 = 365;
 
 /// The certificate authority and the secret files of a run.
 #[derive(Debug)]
@@ -32,23 +33,25 @@ pub(crate) struct SecurityFiles {
 impl SecurityFiles {
     pub(crate) fn create(run_dir: &Path) -> anyhow::Result<Self> {
         let dir = run_dir.join(DIR);
-        let authority = Authority::create(&dir, "local", Validity::days(DAYS))?;
-        let secure = Self { dir, authority };
+        let authority = Authority::create(&dir, "local", Validity::days(VALIDITY_DAYS))?;
+        let files = Self { dir, authority };
         for principal in [ADMIN, DEMO] {
-            secure
-                .authority
-                .issue(&client(principal), &[], Validity::days(DAYS))?;
+            files.authority.issue(
+                &client_identity(principal),
+                &[],
+                Validity::days(VALIDITY_DAYS),
+            )?;
         }
-        let token = secret();
-        let credential = json!({"principal": ADMIN, "secret": secret()});
-        secure.write("credentials.json", json!({"credentials": [credential]}))?;
-        secure.write("admin.credential", credential)?;
-        secure.write(
+        let token = random_secret();
+        let credential = json!({"principal": ADMIN, "secret": random_secret()});
+        files.write("credentials.json", json!({"credentials": [credential]}))?;
+        files.write("admin.credential", credential)?;
+        files.write(
             "tokens.json",
             json!({"tokens": [{"principal": ADMIN, "token": token}]}),
         )?;
-        secure.write("admin.token", token)?;
-        secure.write("acls.json", acls())?;
+        files.write("admin.token", token)?;
+        files.write("acls.json", acls())?;
         let variables = [
             ("CA", "ca.pem"),
             ("CERT", "client-admin.pem"),
@@ -57,19 +60,19 @@ impl SecurityFiles {
         .map(|(name, file)| {
             format!(
                 "export REGENCY_TLS_{name}={}",
-                quoted(&secure.dir.join(file))
+                shell_quoted(&files.dir.join(file))
             )
         });
-        secure.write("admin.env", variables.join("\n"))?;
-        Ok(secure)
+        files.write("admin.env", variables.join("\n"))?;
+        Ok(files)
     }
 
-    /// Makes the certificate of a member, and returns its flags but for those that the user has `given`.
-    pub(crate) fn flags(
+    /// Makes the certificate of a member, and returns its flags except those in `user_flags`.
+    pub(crate) fn issue_member_flags(
         &self,
         kind: MemberKind,
         id: u16,
-        given: &[String],
+        user_flags: &[String],
     ) -> anyhow::Result<Vec<String>> {
         let file = |flag: &str, name: &str| format!("--{flag}={}", self.dir.join(name).display());
         let mut flags = vec![
@@ -89,7 +92,7 @@ impl SecurityFiles {
             }
             MemberKind::Agent => {
                 let key = format!("agent-{id}.jwt");
-                self.write(&key, secret() + &secret())?;
+                self.write(&key, random_secret() + &random_secret())?;
                 flags.extend([
                     "--authenticate-http-executors".to_owned(),
                     file("jwt-secret-key", &key),
@@ -106,14 +109,10 @@ impl SecurityFiles {
         let hosts = [HOST, "localhost"].map(str::to_owned);
         flags.extend(
             self.authority
-                .issue(&identity, &hosts, Validity::days(DAYS))?
+                .issue(&identity, &hosts, Validity::days(VALIDITY_DAYS))?
                 .flags(),
         );
-        flags.retain(|flag| {
-            given
-                .iter()
-                .all(|it| it.split('=').next() != flag.split('=').next())
-        });
+        flags.retain(|flag| !has_flag(user_flags, flag));
         Ok(flags)
     }
 
@@ -124,16 +123,16 @@ impl SecurityFiles {
     }
 }
 
-/// Makes the key for the secrets of the run in `run_dir`. Returns the masters' flags for keys, without those that are `given`.
+/// Makes the key for the secrets of the run in `run_dir`. Returns the masters' flags for keys, without those in `user_flags`.
 pub(crate) fn key_flags(
     run_dir: &Path,
     has_tls: bool,
-    given: &[String],
+    user_flags: &[String],
 ) -> anyhow::Result<Vec<String>> {
     let key = run_dir.join("secrets.key");
     write_atomically(
         &key,
-        format!("{}{}\n", secret(), secret()).as_bytes(),
+        format!("{}{}\n", random_secret(), random_secret()).as_bytes(),
         OWNER_FILE,
     )
     .with_context(|| format!("cannot write {}", key.display()))?;
@@ -143,7 +142,7 @@ pub(crate) fn key_flags(
     }
     let missing = flags
         .into_iter()
-        .filter(|(flag, _)| given.iter().all(|it| it.split('=').next() != Some(flag)));
+        .filter(|(flag, _)| !has_flag(user_flags, flag));
     Ok(missing
         .map(|(flag, path)| format!("{flag}={}", path.display()))
         .collect())
@@ -151,30 +150,31 @@ pub(crate) fn key_flags(
 
 /// A client with the certificate of `principal` of the run in `run_dir`.
 pub(crate) fn http(run_dir: &Path, principal: &str) -> anyhow::Result<Http> {
-    let files = Authority::at(&run_dir.join(DIR)).files(&client(principal));
+    let files = Authority::at(&run_dir.join(DIR)).files(&client_identity(principal));
     Ok(Http::new(&Tls::client(Mode::Require, files)?))
 }
 
 /// The path of a certificate or secret of the run in `run_dir`, such as `admin.env`, quoted for a shell.
 #[must_use]
 pub fn quoted_tls_file(run_dir: &Path, name: &str) -> String {
-    quoted(&run_dir.join(DIR).join(name))
+    shell_quoted(&run_dir.join(DIR).join(name))
 }
 
-fn quoted(path: &Path) -> String {
+fn shell_quoted(path: &Path) -> String {
     let text = path.to_string_lossy();
     let is_plain = |it: char| it.is_alphanumeric() || "/._-".contains(it);
-    match text.chars().all(is_plain) {
-        true => text.into_owned(),
-        false => format!("'{}'", text.replace('\'', r"'\''")),
+    if text.chars().all(is_plain) {
+        text.into_owned()
+    } else {
+        format!("'{}'", text.replace('\'', r"'\''"))
     }
 }
 
-fn client(principal: &str) -> Identity {
+fn client_identity(principal: &str) -> Identity {
     Identity::Client(principal.to_owned())
 }
 
-fn secret() -> String {
+fn random_secret() -> String {
     format!("{:032x}", rand::random::<u128>())
 }
 

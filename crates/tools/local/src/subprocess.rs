@@ -36,7 +36,7 @@ pub struct LocalProcess {
 struct EventLog {
     lines: Vec<String>,
     /// The last pid of each process of the cluster that was restarted, by its kind and id.
-    restarted: BTreeMap<(MemberKind, u64), i32>,
+    restarted_pids: BTreeMap<(MemberKind, u64), i32>,
 }
 
 impl LocalProcess {
@@ -64,12 +64,12 @@ impl LocalProcess {
             .stdout
             .take()
             .context("the output of regency local is not a pipe")?;
-        let (sender, first) = oneshot::channel();
+        let (sender, first_line) = oneshot::channel();
         let events = Arc::clone(&local.events);
         std::thread::spawn(move || read_output(stdout, sender, &events));
-        let first = first.await.ok().context("the cluster did not start")?;
-        let info = serde_json::from_str(&first)
-            .with_context(|| format!("its first line is no announcement: {first}"))?;
+        let first_line = first_line.await.ok().context("the cluster did not start")?;
+        let info = serde_json::from_str(&first_line)
+            .with_context(|| format!("its first line is no announcement: {first_line}"))?;
         Ok((local, info))
     }
 
@@ -88,7 +88,7 @@ impl LocalProcess {
     /// The new process id of a member, if `regency local` has restarted it.
     #[must_use]
     pub fn restarted_pid(&self, kind: MemberKind, id: u64) -> Option<i32> {
-        lock(&self.events).restarted.get(&(kind, id)).copied()
+        lock(&self.events).restarted_pids.get(&(kind, id)).copied()
     }
 
     /// Its exit status, if it has exited.
@@ -119,19 +119,19 @@ impl Drop for LocalProcess {
 }
 
 /// Sends the first line, and adds the others to `events` until the pipe is closed.
-fn read_output(stdout: ChildStdout, first: oneshot::Sender<String>, events: &Mutex<EventLog>) {
+fn read_output(stdout: ChildStdout, first_line: oneshot::Sender<String>, events: &Mutex<EventLog>) {
     let mut lines = BufReader::new(stdout).lines().map_while(Result::ok);
     let Some(line) = lines.next() else {
         return;
     };
     // The caller may have given up.
-    let _ = first.send(line);
+    let _ = first_line.send(line);
     for line in lines {
         // Events of other releases need not be readable.
         let event = serde_json::from_str(&line);
         let mut events = lock(events);
         if let Ok(Event::Started { kind, id, pid }) = event {
-            events.restarted.insert((kind, id.into()), pid);
+            events.restarted_pids.insert((kind, id.into()), pid);
         }
         events.lines.push(line);
     }

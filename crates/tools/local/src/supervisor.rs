@@ -16,7 +16,7 @@ use crate::event::Event;
 use crate::failover::FailoverMeasurement;
 use crate::member::{Member, MemberExit, MemberKind};
 use crate::monitor::Monitor;
-use crate::polling::{AWAIT_PAUSE, await_leader, poll_statuses, status_timeout};
+use crate::polling::{POLL_INTERVAL, await_leader, poll_statuses, status_timeout};
 
 /// Interval at which masters are polled for the view.
 const STATUS_INTERVAL: Duration = Duration::from_millis(250);
@@ -67,18 +67,22 @@ pub(crate) struct Supervisor {
     pub(crate) http: Http,
     pub(crate) monitor: Arc<Monitor>,
     /// The observations of the demo framework; absent if there is no demo framework.
-    pub(crate) times: Option<watch::Receiver<SubscriptionTimes>>,
+    pub(crate) subscription_times: Option<watch::Receiver<SubscriptionTimes>>,
     /// Do not restart killed members.
     pub(crate) no_restart: bool,
     /// Members that exited while another one was handled.
-    pub(crate) waiting: VecDeque<MemberExit>,
+    pub(crate) unhandled_exits: VecDeque<MemberExit>,
     /// The master that is stopped with SIGSTOP.
-    pub(crate) frozen: Option<u16>,
+    pub(crate) frozen_master: Option<u16>,
 }
 
 /// Waits until a leader serves with all agents.
 pub(crate) async fn await_ready(cluster: &mut Cluster, http: &Http) -> anyhow::Result<()> {
-    let addresses: Vec<String> = cluster.masters.iter().map(|m| m.http.clone()).collect();
+    let addresses: Vec<String> = cluster
+        .masters
+        .iter()
+        .map(|master| master.http.clone())
+        .collect();
     let n_agents = cluster.agents.len() as u64;
     let started = Instant::now();
     loop {
@@ -107,10 +111,10 @@ pub(crate) async fn await_ready(cluster: &mut Cluster, http: &Http) -> anyhow::R
                 cluster
                     .masters
                     .first()
-                    .map_or("", |m| m.dir.to_str().unwrap_or_default())
+                    .map_or("", |master| master.dir.to_str().unwrap_or_default())
             )));
         }
-        sleep(AWAIT_PAUSE).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -141,7 +145,7 @@ impl Supervisor {
                     next_fault = Some(((due_at + schedule.interval).max(earliest), schedule));
                 }
                 _ = exits.tick() => {
-                    let exit = match self.waiting.pop_front() {
+                    let exit = match self.unhandled_exits.pop_front() {
                         Some(exit) => Some(exit),
                         None => self.cluster.next_exit()?,
                     };
@@ -167,7 +171,7 @@ impl Supervisor {
                 let pid = master
                     .send(Signal::SIGSTOP)
                     .context("the leader is not running")?;
-                self.frozen = Some(id);
+                self.frozen_master = Some(id);
                 self.monitor.emit(Event::Frozen { id, pid });
             }
             LeaderFault::Kill => {
@@ -182,12 +186,13 @@ impl Supervisor {
                 }
             }
         }
-        self.recover(id, fault_at, leader.term).await
+        self.measure_failover_and_revive(id, fault_at, leader.term)
+            .await
     }
 
     /// Resumes the frozen master. Returns its id, unless there is none or it was killed from outside.
     pub(crate) fn thaw(&mut self) -> Option<u16> {
-        let id = self.frozen.take()?;
+        let id = self.frozen_master.take()?;
         let master = self.cluster.member_mut(MemberKind::Master, id)?;
         let pid = master.send(Signal::SIGCONT)?;
         self.monitor.emit(Event::Thawed { id, pid });
@@ -197,7 +202,7 @@ impl Supervisor {
     /// The masters that are neither dead nor frozen.
     fn live_masters(&self) -> impl Iterator<Item = &Member> {
         let masters = self.cluster.masters.iter();
-        masters.filter(|master| master.pid().is_some() && self.frozen != Some(master.id))
+        masters.filter(|master| master.pid().is_some() && self.frozen_master != Some(master.id))
     }
 
     async fn on_exit(&mut self, exit: MemberExit) -> anyhow::Result<()> {
@@ -209,23 +214,34 @@ impl Supervisor {
         if self.no_restart {
             return Ok(());
         }
-        match leader.filter(|leader| kind == MemberKind::Master && leader.node_id == u64::from(id))
+        if kind == MemberKind::Master
+            && let Some(leader) = leader
+            && leader.node_id == u64::from(id)
         {
-            Some(leader) => self.recover(id, died_at, leader.term).await,
-            None => {
-                sleep(RESTART_DELAY).await;
-                self.restart(kind, id).await
-            }
+            return self
+                .measure_failover_and_revive(id, died_at, leader.term)
+                .await;
         }
+        sleep(RESTART_DELAY).await;
+        self.restart_and_await_rejoin(kind, id).await
     }
 
     /// Measures the failover after the death or freeze of the leader `id`, and then restarts or thaws that master.
-    async fn recover(&mut self, id: u16, fault_at: Instant, term: u64) -> anyhow::Result<()> {
-        let frozen = self.frozen.is_some();
+    async fn measure_failover_and_revive(
+        &mut self,
+        id: u16,
+        fault_at: Instant,
+        term: u64,
+    ) -> anyhow::Result<()> {
+        let frozen = self.frozen_master.is_some();
         // Without a majority there is no failover, so the dead masters are then restarted early.
-        let mut restarted = self.restart_majority().await?;
+        let mut was_majority_lost = self.restart_masters_if_no_majority().await?;
         let http = self.http.clone();
-        let agents = self.cluster.agents.iter().filter(|one| one.pid().is_some());
+        let agents = self
+            .cluster
+            .agents
+            .iter()
+            .filter(|member| member.pid().is_some());
         let measurement = FailoverMeasurement {
             http: &http,
             killed: id,
@@ -237,7 +253,7 @@ impl Supervisor {
                 .map(|master| master.http.clone())
                 .collect(),
             n_agents: agents.count() as u64,
-            times: self.times.clone(),
+            subscription_times: self.subscription_times.clone(),
         };
         let measuring = measurement.run(FAILOVER_LIMIT);
         tokio::pin!(measuring);
@@ -245,15 +261,15 @@ impl Supervisor {
         let failover = loop {
             tokio::select! {
                 failover = &mut measuring => break failover,
-                _ = exits.tick() => restarted |= self.restart_majority().await?,
+                _ = exits.tick() => was_majority_lost |= self.restart_masters_if_no_majority().await?,
             }
         };
         // An unfinished failover is an error, unless the majority was lost and masters had to be restarted.
-        if failover.is_over() {
+        if failover.has_new_leader() {
             self.monitor.emit(Event::Failover(failover));
         } else {
             anyhow::ensure!(
-                restarted,
+                was_majority_lost,
                 Timeout(format!(
                     "no new leader within {} s",
                     FAILOVER_LIMIT.as_secs()
@@ -267,28 +283,28 @@ impl Supervisor {
                 None => Ok(()),
             };
         }
-        if restarted {
+        if was_majority_lost {
             return Ok(());
         }
         sleep_until(fault_at + RESTART_DELAY).await;
-        self.restart(MemberKind::Master, id).await
+        self.restart_and_await_rejoin(MemberKind::Master, id).await
     }
 
     /// Restarts all dead masters if the live ones cannot elect a leader. Returns whether it did.
-    async fn restart_majority(&mut self) -> anyhow::Result<bool> {
+    async fn restart_masters_if_no_majority(&mut self) -> anyhow::Result<bool> {
         while let Some(exit) = self.cluster.next_exit()? {
-            self.waiting.push_back(exit);
+            self.unhandled_exits.push_back(exit);
         }
         let masters = &self.cluster.masters;
-        let dead = masters.iter().filter(|one| one.pid().is_none());
+        let dead = masters.iter().filter(|member| member.pid().is_none());
         let dead: Vec<u16> = dead.map(|master| master.id).collect();
         if self.live_masters().count() > masters.len() / 2 {
             return Ok(false);
         }
-        let (exits, others) = std::mem::take(&mut self.waiting)
+        let (exits, others) = std::mem::take(&mut self.unhandled_exits)
             .into_iter()
             .partition::<VecDeque<_>, _>(|exit| exit.kind == MemberKind::Master);
-        self.waiting = others;
+        self.unhandled_exits = others;
         for exit in exits {
             self.monitor.emit(Event::Died(exit));
         }
@@ -300,7 +316,7 @@ impl Supervisor {
     }
 
     /// Starts a member again; a master is waited for until it has caught up.
-    async fn restart(&mut self, kind: MemberKind, id: u16) -> anyhow::Result<()> {
+    async fn restart_and_await_rejoin(&mut self, kind: MemberKind, id: u16) -> anyhow::Result<()> {
         self.start_again(kind, id)?;
         if kind != MemberKind::Master {
             return Ok(());
@@ -310,7 +326,7 @@ impl Supervisor {
 
     async fn await_rejoin(&mut self, id: u16) -> anyhow::Result<()> {
         let since = Instant::now();
-        timeout(REJOIN_LIMIT, self.caught_up(id))
+        timeout(REJOIN_LIMIT, self.wait_until_caught_up(id))
             .await
             .with_context(|| {
                 let seconds = REJOIN_LIMIT.as_secs();
@@ -327,15 +343,15 @@ impl Supervisor {
             .member_mut(kind, id)
             .context("an unknown member")?;
         let pid = member.start()?;
-        if kind == MemberKind::Master && self.frozen == Some(id) {
-            self.frozen = None;
+        if kind == MemberKind::Master && self.frozen_master == Some(id) {
+            self.frozen_master = None;
         }
         self.monitor.emit(Event::Started { kind, id, pid });
         Ok(())
     }
 
     /// Waits until a master has applied all that the leader has applied now. If it exits, it is started again.
-    async fn caught_up(&mut self, id: u16) -> anyhow::Result<()> {
+    async fn wait_until_caught_up(&mut self, id: u16) -> anyhow::Result<()> {
         let committed = self.find_leader().await?.applied_index;
         let master = self
             .cluster
@@ -358,8 +374,8 @@ impl Supervisor {
                     sleep(RESTART_DELAY).await;
                     self.start_again(MemberKind::Master, id)?;
                 }
-                Some(exit) => self.waiting.push_back(exit),
-                None => sleep(AWAIT_PAUSE).await,
+                Some(exit) => self.unhandled_exits.push_back(exit),
+                None => sleep(POLL_INTERVAL).await,
             }
         }
     }
@@ -387,9 +403,9 @@ async fn wait_until_due(next: Option<(Instant, FaultSchedule)>) -> (Instant, Fau
 }
 
 /// Updates the statuses, and reports new leaders. Never returns.
-pub(crate) async fn observe(http: Http, addresses: Vec<String>, monitor: Arc<Monitor>) {
+pub(crate) async fn track_leader(http: Http, addresses: Vec<String>, monitor: Arc<Monitor>) {
     // The term and id of the leader that was reported last.
-    let mut known: Option<(u64, u64)> = None;
+    let mut last_reported: Option<(u64, u64)> = None;
     let mut last_response = Instant::now();
     loop {
         let statuses = poll_statuses(&http, &addresses, last_response).await;
@@ -402,9 +418,9 @@ pub(crate) async fn observe(http: Http, addresses: Vec<String>, monitor: Arc<Mon
             state.leader().cloned()
         };
         if let Some(leader) = leader
-            && known.is_none_or(|(term, id)| leader.term > term || leader.node_id != id)
+            && last_reported.is_none_or(|(term, id)| leader.term > term || leader.node_id != id)
         {
-            known = Some((leader.term, leader.node_id));
+            last_reported = Some((leader.term, leader.node_id));
             let address = leader.leader.map(|leader| leader.http).unwrap_or_default();
             let scheme = if http.uses_tls() { "https" } else { "http" };
             monitor.emit(Event::Leader {

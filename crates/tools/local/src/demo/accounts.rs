@@ -85,17 +85,17 @@ pub(crate) struct LostTask {
 
 impl Accounts {
     /// A task is about to be launched.
-    pub(crate) fn launching(&mut self, task: &str, now: Instant) {
+    pub(crate) fn record_launch(&mut self, task: &str, now: Instant) {
         self.tasks.entry(task.to_owned()).or_default().launched_at = Some(now);
     }
 
-    /// The master has accepted it.
-    pub(crate) fn accepted(&mut self, task: &str) {
+    /// The master has accepted the launch of a task.
+    pub(crate) fn record_acceptance(&mut self, task: &str) {
         self.tasks.entry(task.to_owned()).or_default().accepted = true;
     }
 
-    /// The master certainly never saw it.
-    pub(crate) fn never_sent(&mut self, task: &str) {
+    /// The master certainly never saw the launch of a task.
+    pub(crate) fn forget_unsent_launch(&mut self, task: &str) {
         if self
             .tasks
             .get(task)
@@ -106,7 +106,7 @@ impl Accounts {
     }
 
     /// Records a status update, which may be a repetition. Returns the task if this update shows that it is lost.
-    pub(crate) fn update(&mut self, status: &TaskStatus) -> Option<LostTask> {
+    pub(crate) fn record_update(&mut self, status: &TaskStatus) -> Option<LostTask> {
         let task = self.tasks.entry(status.task_id.value.clone()).or_default();
         // An update implies that the launch was accepted, whatever the response to the call was.
         task.accepted = true;
@@ -137,12 +137,12 @@ impl Accounts {
         }
     }
 
-    pub(crate) fn offers(&mut self) -> &mut OfferCounts {
+    pub(crate) fn offer_counts_mut(&mut self) -> &mut OfferCounts {
         &mut self.offers
     }
 
     /// Number of tasks without a terminal state.
-    pub(crate) fn n_open(&self) -> usize {
+    pub(crate) fn n_open_tasks(&self) -> usize {
         self.tasks
             .values()
             .filter(|task| task.end.is_none())
@@ -342,8 +342,8 @@ mod tests {
     fn launched(tasks: &[&str]) -> Accounts {
         let mut accounts = Accounts::default();
         for task in tasks {
-            accounts.launching(task, Instant::now());
-            accounts.accepted(task);
+            accounts.record_launch(task, Instant::now());
+            accounts.record_acceptance(task);
         }
         accounts
     }
@@ -351,11 +351,11 @@ mod tests {
     #[test]
     fn a_task_that_ran_once_and_finished_is_clean_however_often_it_is_reported() {
         let mut accounts = launched(&["a"]);
-        accounts.update(&status("a", TaskState::TaskRunning, "1"));
+        accounts.record_update(&status("a", TaskState::TaskRunning, "1"));
         assert_eq!(accounts.totals(Instant::now()).running, 1);
         for _ in 0..2 {
             assert_eq!(
-                accounts.update(&status("a", TaskState::TaskFinished, "2")),
+                accounts.record_update(&status("a", TaskState::TaskFinished, "2")),
                 None
             );
         }
@@ -368,7 +368,7 @@ mod tests {
     fn each_kind_of_loss_or_duplicate_is_counted_separately() {
         let finished = |task| {
             let mut accounts = launched(&[task]);
-            accounts.update(&status(task, TaskState::TaskFinished, "1"));
+            accounts.record_update(&status(task, TaskState::TaskFinished, "1"));
             accounts
         };
         let twice = finished("a").settle(RunEnding::Drained, ["a", "a"]);
@@ -391,18 +391,18 @@ mod tests {
 
         let mut accounts = launched(&["a"]);
         let lost = accounts
-            .update(&status("a", TaskState::TaskLost, "1"))
+            .record_update(&status("a", TaskState::TaskLost, "1"))
             .expect("lost");
         assert_eq!(
             (lost.task.as_str(), lost.state.as_str()),
             ("a", "TASK_LOST")
         );
-        accounts.update(&status("a", TaskState::TaskFinished, "2"));
+        accounts.record_update(&status("a", TaskState::TaskFinished, "2"));
         let result = accounts.settle(RunEnding::Drained, ["a"]);
         assert_eq!((result.tasks_lost, result.ended_twice), (1, 1));
 
         let mut accounts = finished("a");
-        accounts.offers().lost += 1;
+        accounts.offer_counts_mut().lost += 1;
         assert!(!accounts.settle(RunEnding::Drained, ["a"]).is_clean());
     }
 
@@ -413,18 +413,18 @@ mod tests {
         assert_eq!(accounts.totals(now).overdue, 0);
         let later = now + OVERDUE * 2;
         assert_eq!(accounts.totals(later).overdue, 1);
-        accounts.update(&status("a", TaskState::TaskFinished, "1"));
+        accounts.record_update(&status("a", TaskState::TaskFinished, "1"));
         assert_eq!(accounts.totals(later).overdue, 0);
     }
 
     #[test]
     fn a_launch_that_was_never_sent_is_not_counted() {
         let mut accounts = Accounts::default();
-        accounts.launching("a", Instant::now());
-        assert_eq!(accounts.n_open(), 1);
-        accounts.never_sent("a");
-        assert_eq!(accounts.n_open(), 0);
-        accounts.launching("b", Instant::now());
+        accounts.record_launch("a", Instant::now());
+        assert_eq!(accounts.n_open_tasks(), 1);
+        accounts.forget_unsent_launch("a");
+        assert_eq!(accounts.n_open_tasks(), 0);
+        accounts.record_launch("b", Instant::now());
         assert!(
             accounts.settle(RunEnding::Drained, []).is_clean(),
             "its call was never answered, and it never ran"

@@ -20,7 +20,7 @@ pub(crate) struct Drain {
     /// The last time at which a task ended, or a probe was slow or failed.
     quiet_since: Duration,
     /// Start time of the last probe that was committed promptly.
-    prompt_until: Duration,
+    last_fast_probe_at: Duration,
 }
 
 impl Drain {
@@ -29,18 +29,18 @@ impl Drain {
         Self {
             limit,
             quiet_since: Duration::ZERO,
-            prompt_until: Duration::ZERO,
+            last_fast_probe_at: Duration::ZERO,
         }
     }
 
-    pub(crate) fn task_ended(&mut self, at: Duration) {
+    pub(crate) fn record_task_end(&mut self, at: Duration) {
         self.quiet_since = at;
     }
 
     /// A probe was committed, or failed.
-    pub(crate) fn probed(&mut self, began: Duration, ended: Duration, was_committed: bool) {
+    pub(crate) fn record_probe(&mut self, began: Duration, ended: Duration, was_committed: bool) {
         if was_committed && ended - began <= COMMIT_LATENCY_MAX {
-            self.prompt_until = began;
+            self.last_fast_probe_at = began;
         } else {
             self.quiet_since = ended;
         }
@@ -48,10 +48,13 @@ impl Drain {
 
     /// Returns the outcome of the wait for open tasks, if the wait ends now.
     pub(crate) fn ending(&self, now: Duration) -> Option<RunEnding> {
-        if self.prompt_until >= self.quiet_since + self.limit {
+        if self.last_fast_probe_at >= self.quiet_since + self.limit {
             return Some(RunEnding::Drained);
         }
-        (now >= self.limit * TIMEOUT_FACTOR).then_some(RunEnding::Late)
+        if now >= self.limit * TIMEOUT_FACTOR {
+            return Some(RunEnding::Late);
+        }
+        None
     }
 }
 
@@ -65,9 +68,9 @@ mod tests {
         let ended = (0..).find_map(|second| {
             let now = Duration::from_secs(second);
             if second == task_ends_at {
-                drain.task_ended(now);
+                drain.record_task_end(now);
             }
-            drain.probed(now, now + Duration::from_millis(probe_ms(second)), true);
+            drain.record_probe(now, now + Duration::from_millis(probe_ms(second)), true);
             Some((second, drain.ending(now)?))
         });
         ended.expect("it ends")

@@ -33,7 +33,7 @@ const TASKS_PER_OFFER_MAX: usize = 4;
 /// Number of *open* tasks (launched, and not known to have ended) at which no more are launched.
 const TASKS_OPEN_MAX: usize = 200;
 /// For how long an offer is held before it is used.
-const HOLD: Duration = Duration::from_millis(400);
+const OFFER_HOLD_TIME: Duration = Duration::from_millis(400);
 /// Maximum time from the first event of a new subscription until a held offer is resent.
 const RESEND_GRACE: Duration = Duration::from_secs(3);
 /// Number of most recently used offers that are remembered.
@@ -83,7 +83,7 @@ pub(crate) struct Demo {
     ledger: PathBuf,
     notify: Box<dyn Fn(DemoEvent) + Send>,
     accounts: Arc<Mutex<Accounts>>,
-    times: watch::Sender<SubscriptionTimes>,
+    subscription_times: watch::Sender<SubscriptionTimes>,
     held_offers: BTreeMap<String, HeldOffer>,
     /// Offers that a call was made with. Until its call is answered an offer may be sent again
     /// after a change of leader; that call will use it.
@@ -100,10 +100,9 @@ pub(crate) struct Demo {
 /// An offer that is held before it is used.
 struct HeldOffer {
     offer: Offer,
-    /// The time at which it first arrived.
-    since: Instant,
-    /// The time at which it last arrived. A new leader sends outstanding offers again.
-    sent_at: Instant,
+    first_received_at: Instant,
+    /// A new leader sends outstanding offers again.
+    last_received_at: Instant,
     /// Whether it first arrived on an earlier subscription.
     carried_over: bool,
 }
@@ -132,7 +131,7 @@ impl Demo {
             ledger,
             notify: Box::new(notify),
             accounts: Arc::default(),
-            times: watch::Sender::default(),
+            subscription_times: watch::Sender::default(),
             held_offers: BTreeMap::new(),
             used_offers: VecDeque::new(),
             calls: JoinSet::new(),
@@ -148,8 +147,8 @@ impl Demo {
     }
 
     /// Times for measuring a failover.
-    pub(crate) fn times(&self) -> watch::Receiver<SubscriptionTimes> {
-        self.times.subscribe()
+    pub(crate) fn subscription_times(&self) -> watch::Receiver<SubscriptionTimes> {
+        self.subscription_times.subscribe()
     }
 
     /// Launches tasks until `stop` has a value; then waits for open tasks, with that limit (see [`Drain`]), and
@@ -162,7 +161,7 @@ impl Demo {
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let limit = loop {
             tokio::select! {
-                followed = self.handle_next() => followed?,
+                handled = self.handle_next() => handled?,
                 _ = tick.tick() => self.use_offers(),
                 Ok(()) = stop.changed() => if let Some(limit) = *stop.borrow() { break limit },
             }
@@ -187,32 +186,33 @@ impl Demo {
     }
 
     async fn drain(&mut self, mut drain: Drain) -> anyhow::Result<RunEnding> {
-        let begun = Instant::now();
+        let drain_start = Instant::now();
         let framework = self.framework.clone();
         // A DECLINE of nothing is committed like any other call.
         let probe = || async {
             sleep(PROBE_INTERVAL).await;
-            let began = begun.elapsed();
+            let probe_start = drain_start.elapsed();
             let was_committed = framework.decline([], None).await.is_ok();
-            (began, begun.elapsed(), was_committed)
+            (probe_start, drain_start.elapsed(), was_committed)
         };
         let mut probing = Box::pin(probe());
-        let mut n_open = lock(&self.accounts).n_open();
-        while n_open > 0 {
-            if let Some(ending) = drain.ending(begun.elapsed()) {
+        let mut n_open_tasks = lock(&self.accounts).n_open_tasks();
+        while n_open_tasks > 0 {
+            if let Some(ending) = drain.ending(drain_start.elapsed()) {
                 return Ok(ending);
             }
             tokio::select! {
-                followed = self.handle_next() => followed?,
-                (began, ended, was_committed) = &mut probing => {
-                    drain.probed(began, ended, was_committed);
+                handled = self.handle_next() => handled?,
+                (probe_start, ended, was_committed) = &mut probing => {
+                    drain.record_probe(probe_start, ended, was_committed);
                     probing.set(probe());
                 }
                 () = sleep(TICK) => {}
             }
-            let n_before = std::mem::replace(&mut n_open, lock(&self.accounts).n_open());
-            if n_open < n_before {
-                drain.task_ended(begun.elapsed());
+            let n_before = n_open_tasks;
+            n_open_tasks = lock(&self.accounts).n_open_tasks();
+            if n_open_tasks < n_before {
+                drain.record_task_end(drain_start.elapsed());
             }
         }
         Ok(RunEnding::Drained)
@@ -228,7 +228,7 @@ impl Demo {
             } => {
                 let now = Instant::now();
                 (self.subscribed_at, self.first_event_at) = (Some(now), None);
-                self.times.send_replace(SubscriptionTimes {
+                self.subscription_times.send_replace(SubscriptionTimes {
                     subscribed_at: Some(now),
                     first_offers_at: None,
                 });
@@ -242,12 +242,13 @@ impl Demo {
             }
             SchedulerEvent::Offers(offers) => self.on_offers(offers),
             SchedulerEvent::Rescinded(id) => {
-                if self.held_offers.remove(&id.value).is_some() {
-                    lock(&self.accounts).offers().rescinded += 1;
+                let was_held = self.held_offers.remove(&id.value).is_some();
+                if was_held {
+                    lock(&self.accounts).offer_counts_mut().rescinded += 1;
                 }
             }
             SchedulerEvent::Update(status) => {
-                let lost = lock(&self.accounts).update(&status);
+                let lost = lock(&self.accounts).record_update(&status);
                 if let Some(lost) = lost {
                     (self.notify)(DemoEvent::Lost(lost));
                 }
@@ -267,24 +268,25 @@ impl Demo {
 
     fn on_offers(&mut self, offers: Vec<Offer>) {
         let now = Instant::now();
-        self.times.send_if_modified(|times| {
-            let first = times.first_offers_at.is_none();
-            times.first_offers_at.get_or_insert(now);
-            first
-        });
+        self.subscription_times
+            .send_if_modified(|subscription_times| {
+                let first = subscription_times.first_offers_at.is_none();
+                subscription_times.first_offers_at.get_or_insert(now);
+                first
+            });
         for offer in offers {
             match self.held_offers.get_mut(&offer.id.value) {
                 Some(held) => {
-                    held.sent_at = now;
+                    held.last_received_at = now;
                     held.carried_over = true;
                 }
                 None if self.used_offers.contains(&offer.id.value) => {}
                 None => {
-                    lock(&self.accounts).offers().received += 1;
+                    lock(&self.accounts).offer_counts_mut().received += 1;
                     let held = HeldOffer {
                         offer,
-                        since: now,
-                        sent_at: now,
+                        first_received_at: now,
+                        last_received_at: now,
                         carried_over: false,
                     };
                     self.held_offers.insert(held.offer.id.value.clone(), held);
@@ -302,19 +304,23 @@ impl Demo {
         let is_resend_over = self
             .first_event_at
             .is_some_and(|at| now > at + RESEND_GRACE);
-        let accounts = Arc::clone(&self.accounts);
-        self.held_offers.retain(|_, held| {
-            let lost = held.sent_at < subscribed_at && is_resend_over;
-            lock(&accounts).offers().lost += u64::from(lost);
-            !lost
-        });
-        if lock(&self.accounts).n_open() >= TASKS_OPEN_MAX {
+        if is_resend_over {
+            let n_before = self.held_offers.len();
+            self.held_offers
+                .retain(|_, held| held.last_received_at >= subscribed_at);
+            let n_lost = n_before - self.held_offers.len();
+            lock(&self.accounts).offer_counts_mut().lost += n_lost as u64;
+        }
+        if lock(&self.accounts).n_open_tasks() >= TASKS_OPEN_MAX {
             return;
         }
         let due_ids: Vec<String> = self
             .held_offers
             .iter()
-            .filter(|(_, held)| held.since + HOLD <= now && held.sent_at >= subscribed_at)
+            .filter(|(_, held)| {
+                held.first_received_at + OFFER_HOLD_TIME <= now
+                    && held.last_received_at >= subscribed_at
+            })
             .map(|(id, _)| id.clone())
             .collect();
         let due_offers: Vec<HeldOffer> = due_ids
@@ -341,7 +347,9 @@ impl Demo {
         {
             let now = std::time::Instant::now();
             let mut accounts = lock(&self.accounts);
-            ids.iter().for_each(|id| accounts.launching(id, now));
+            for id in &ids {
+                accounts.record_launch(id, now);
+            }
         }
         let framework = self.framework.clone();
         let accounts = Arc::clone(&self.accounts);
@@ -359,8 +367,10 @@ impl Demo {
             let mut accounts = lock(&accounts);
             match answer {
                 Ok(()) => {
-                    ids.iter().for_each(|id| accounts.accepted(id));
-                    accounts.offers().carried_over += u64::from(held.carried_over);
+                    for id in &ids {
+                        accounts.record_acceptance(id);
+                    }
+                    accounts.offer_counts_mut().carried_over += u64::from(held.carried_over);
                 }
                 // The call may have been committed, so its tasks stay open.
                 Err(CallError::Unanswered { sent: true, .. }) => {
@@ -368,7 +378,9 @@ impl Demo {
                 }
                 Err(error) => {
                     tracing::warn!(%error, "ACCEPT failed");
-                    ids.iter().for_each(|id| accounts.never_sent(id));
+                    for id in &ids {
+                        accounts.forget_unsent_launch(id);
+                    }
                 }
             }
         });
