@@ -25,9 +25,10 @@ impl DeferredRecords {
                 .chunks(2)
                 .all(|pair| matches!(pair, [Record::CommandSeq(_), Record::Acknowledged { .. }]));
         self.0.append(&mut records);
-        match can_wait && self.0.len() < RECORDS_MAX {
-            true => Vec::new(),
-            false => std::mem::take(&mut self.0),
+        if can_wait && self.0.len() < RECORDS_MAX {
+            Vec::new()
+        } else {
+            std::mem::take(&mut self.0)
         }
     }
 }

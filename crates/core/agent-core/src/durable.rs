@@ -2,274 +2,30 @@
 //!
 //! [`DurableState::apply`] is the only code that changes it, so a restart rebuilds exactly what the running agent had.
 //!
-//! A *launch* is one run of a task id. Its *shim* is the process that starts and watches its command, and its
-//! *members* are its init steps and sidecars. The *head* of its updates is the oldest unacknowledged one. Commands
-//! from the masters are numbered by `command_seq`, and reports to them by `report_seq`.
+//! A *launch* is one run of a task id. Commands from the masters are numbered by `command_seq`, and
+//! reports to them by `report_seq`.
 //!
 //! Executors have ids of the same type as launches, and the two never collide. So some records apply to either.
 
-use std::collections::{BTreeMap, VecDeque};
+mod record;
+mod task;
+
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use regency_types::digest::{Digest, DigestBuilder};
 use regency_types::{
     AgentId, BootId, ClusterId, DurationMs, ExecutorId, FrameworkId, Generation, TaskId, TaskKey,
-    TaskState, Term, UpdateUuid, WallTime,
+    TaskState, Term, UpdateUuid,
 };
 
-use crate::check::{CheckStatus, KillCause};
 use crate::executor::{Executor, ExecutorPhase, InstanceId, SEEN_UPDATES_MAX};
-use crate::exit::Exit;
 use crate::launch::{Launch, LaunchId};
-use crate::limitation::Limitation;
-use crate::member::{Member, MemberProgress};
 use crate::message::Drain;
-use crate::process::ProcessRef;
-use crate::reason::Reason;
-use crate::update::{Source, Update};
+use crate::update::Update;
 
-/// The stage of a task's launch.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum TaskPhase {
-    /// The launch is checkpointed. Its command has certainly not run.
-    Intended,
-    /// Its shim process is checkpointed and may have been ordered to run the command.
-    Started(ProcessRef),
-    /// Its command does not run: it waits for its members to start, or to end.
-    Waiting,
-    /// Handed to its executor, or on its way there.
-    HandedOver,
-    /// Its terminal update exists.
-    Ended,
-}
-
-/// One launch, from the moment its command is checkpointed until its terminal update is acknowledged.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Task {
-    /// The description of the launch.
-    pub launch: Launch,
-    /// The task's life-cycle phase.
-    pub phase: TaskPhase,
-    /// Set if it has members.
-    pub progress: Option<Box<MemberProgress>>,
-    /// Process that watched or watches it.
-    pub executor_pid: Option<u32>,
-    /// Grace of a kill that was decided.
-    pub kill: Option<DurationMs>,
-    /// The cause of the kill, if the task is being killed.
-    pub kill_cause: KillCause,
-    /// The limit that it is killed for.
-    pub limitation: Option<Limitation>,
-    /// Whether the task's framework is gone, so that the task is no longer reported.
-    pub silent: bool,
-    /// State of the newest update; TASK_STAGING before the first.
-    pub latest_state: TaskState,
-    /// The start time of the task's command.
-    pub started: Option<WallTime>,
-    /// The last reported result of the health check.
-    pub healthy: Option<bool>,
-    /// Whether its health check ever passed.
-    pub was_healthy: bool,
-    /// The last reported result of the general check.
-    pub check_status: Option<CheckStatus>,
-    /// Details of the task's container, as in [`crate::Input::Described`]; empty for most tasks.
-    pub description: Bytes,
-    /// Unacknowledged updates, oldest first.
-    pub updates: VecDeque<Update>,
-    /// Uuids of the newest updates that its executor made, oldest first.
-    pub seen: VecDeque<UpdateUuid>,
-    /// Number of updates ever made.
-    pub n_updates: u64,
-    /// Number of the newest report; 0 before the first.
-    pub report_seq: u64,
-}
-
-impl Task {
-    /// The first bytes of a `description` that contains the command's output. They encode the field `state:
-    /// TASK_FINISHED` of a `TaskStatus`. Any other description begins with field 1.
-    pub const OUTPUT_MARKER: [u8; 2] = [0x10, 0x02];
-
-    /// The newest state that the masters may know. A task that finished with output counts as running until its
-    /// last update is at the head. Otherwise they could learn of the success, and lose the output with this agent.
-    pub(crate) fn reported_state(&self) -> TaskState {
-        let has_output = self.latest_state == TaskState::Finished
-            && self.description.starts_with(&Self::OUTPUT_MARKER);
-        match has_output && self.updates.len() > 1 {
-            true => TaskState::Running,
-            false => self.latest_state,
-        }
-    }
-
-    fn new(launch: Launch) -> Self {
-        let check_status = launch.check;
-        Self {
-            launch,
-            phase: TaskPhase::Intended,
-            progress: None,
-            executor_pid: None,
-            kill: None,
-            kill_cause: KillCause::Requested,
-            limitation: None,
-            silent: false,
-            latest_state: TaskState::Staging,
-            started: None,
-            healthy: None,
-            was_healthy: false,
-            check_status,
-            description: Bytes::new(),
-            updates: VecDeque::new(),
-            seen: VecDeque::new(),
-            n_updates: 0,
-            report_seq: 0,
-        }
-    }
-
-    /// Its newest update, if all are acknowledged. Uuid, reason and message are not kept, and the timestamp is the
-    /// task's start.
-    #[must_use]
-    pub fn last_acknowledged(&self) -> Option<Update> {
-        (self.updates.is_empty() && self.n_updates > 0).then(|| Update {
-            uuid: UpdateUuid(0),
-            task_seq: self.n_updates,
-            state: self.latest_state,
-            source: Source::Executor,
-            reason: None,
-            message: None,
-            healthy: self
-                .healthy
-                .filter(|_| self.latest_state == TaskState::Running),
-            check_status: self.check_status,
-            limitation: Bytes::new(),
-            timestamp: self.started.unwrap_or_default(),
-            status: Bytes::new(),
-        })
-    }
-
-    /// Whether its command or a member runs or may run.
-    #[must_use]
-    pub fn is_started(&self) -> bool {
-        matches!(self.phase, TaskPhase::Started(_) | TaskPhase::Waiting)
-    }
-
-    /// Its init steps, then its sidecars.
-    #[must_use]
-    pub fn members(&self) -> &[Member] {
-        self.progress.as_ref().map_or(&[], |it| &it.members)
-    }
-
-    pub(crate) fn outcome(&self) -> Option<&Update> {
-        self.progress.as_ref()?.outcome.as_ref()
-    }
-}
-
-/// One checkpointed change of the [`DurableState`].
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Record {
-    /// The whole state; replaces all earlier records.
-    Snapshot(Box<DurableState>),
-    /// The agent runs in this boot of its machine.
-    Booted(BootId),
-    /// Attached to this cluster, under this id and term.
-    Attached {
-        /// The cluster.
-        cluster: ClusterId,
-        /// The agent's id in it.
-        agent_id: AgentId,
-        /// The term.
-        term: Term,
-    },
-    /// An executor that the agent shall start.
-    ExecutorLaunched {
-        /// The executor instance.
-        id: InstanceId,
-        /// The executor to start.
-        executor: Executor,
-        /// An encoded `mesos.v1.FrameworkInfo`; empty when not known.
-        framework_info: Bytes,
-    },
-    /// A built-in executor takes tasks.
-    ExecutorReady(InstanceId),
-    /// The shim process of an executor is ready.
-    ExecutorStarted(InstanceId, ProcessRef),
-    /// An executor is to shut down; carries the reason reported for its tasks if the agent itself decided this.
-    ExecutorEnding(InstanceId, Option<Reason>),
-    /// An executor is gone.
-    ExecutorEnded {
-        /// The executor instance.
-        id: InstanceId,
-        /// The exit status of the executor's process.
-        exit: Exit,
-        /// Number of the report that carries this change.
-        report_seq: u64,
-    },
-    /// An executor leaves the table.
-    ExecutorForgotten(InstanceId),
-    /// A task is handed to its executor.
-    HandedOver(LaunchId),
-    /// All commands up to this number are checkpointed.
-    CommandSeq(u64),
-    /// A launch that the agent shall start, or one that it shall never start.
-    Launched {
-        /// The description of the launch.
-        launch: Launch,
-        /// An encoded `mesos.v1.FrameworkInfo`; empty when not known.
-        framework_info: Bytes,
-    },
-    /// The shim process of a launch is ready.
-    Started(LaunchId, ProcessRef),
-    /// A kill was asked for, with this grace.
-    KillRequested(LaunchId, DurationMs),
-    /// A launch has a new status update.
-    Updated {
-        /// The launch.
-        id: LaunchId,
-        /// The update.
-        update: Update,
-        /// Number of the report that carries this change.
-        report_seq: u64,
-    },
-    /// The head of a launch's updates was acknowledged; forgets the launch with its terminal one.
-    Acknowledged {
-        /// The launch.
-        id: LaunchId,
-        /// The acknowledged update.
-        uuid: UpdateUuid,
-        /// Number of the report that carries the new head, if there is one.
-        report_seq: Option<u64>,
-    },
-    /// A launch gets a new report number, so that it is reported again.
-    Renumbered(LaunchId, u64),
-    /// Report numbers continue above this one.
-    ReportSeq(u64),
-    /// A framework is gone: its running tasks are no longer reported and are killed, with this grace period unless they
-    /// have their own kill policy; the rest of its state is dropped.
-    FrameworkGone(FrameworkId, DurationMs),
-    /// A launch leaves the table.
-    Forgotten(LaunchId),
-    /// The agent joins the cluster that continues the state of its former cluster.
-    Adopted {
-        /// The cluster.
-        cluster: ClusterId,
-        /// The agent's id in it.
-        agent_id: AgentId,
-        /// The term.
-        term: Term,
-        /// The number above which command numbers continue.
-        command_seq: u64,
-    },
-    /// The agent itself decided to kill a launch, with this grace.
-    KillDecided(LaunchId, DurationMs, KillCause),
-    /// An operator has the agent drained like this, or not any more.
-    DrainNoted(Option<Drain>),
-    /// The container of a task or an executor exceeded a limit: it is killed.
-    LimitExceeded(LaunchId, Limitation),
-    /// Details of the container of a launch, as in [`crate::Input::Described`].
-    Described(LaunchId, Bytes),
-    /// The members of a launch have come this far.
-    Progressed(LaunchId, MemberProgress),
-    /// A launch enters [`TaskPhase::Waiting`].
-    Waiting(LaunchId),
-}
+pub use record::Record;
+pub use task::{Task, TaskPhase};
 
 /// The agent's state that survives a crash.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -316,7 +72,7 @@ impl DurableState {
                 executor,
                 framework_info,
             } => {
-                self.note_framework(&id.key.framework, framework_info);
+                self.store_framework_info(&id.key.framework, framework_info);
                 self.executors.insert(id.clone(), executor.clone());
             }
             Record::ExecutorReady(id) => {
@@ -347,7 +103,7 @@ impl DurableState {
             }
             Record::ExecutorForgotten(id) => {
                 self.executors.remove(id);
-                self.forget_framework(&id.key.framework);
+                self.forget_framework_if_unused(&id.key.framework);
             }
             Record::HandedOver(id) => {
                 if let Some(task) = self.tasks.get_mut(id) {
@@ -390,7 +146,7 @@ impl DurableState {
                 launch,
                 framework_info,
             } => {
-                self.note_framework(&launch.id.key.framework, framework_info);
+                self.store_framework_info(&launch.id.key.framework, framework_info);
                 self.tasks
                     .insert(launch.id.clone(), Task::new(launch.clone()));
             }
@@ -426,7 +182,7 @@ impl DurableState {
             Record::Renumbered(id, report_seq) => self.set_report_seq(id, *report_seq),
             Record::ReportSeq(seq) => self.report_seq = self.report_seq.max(*seq),
             Record::FrameworkGone(framework, grace) => self.apply_framework_gone(framework, *grace),
-            Record::Forgotten(id) => self.forget(id),
+            Record::Forgotten(id) => self.forget_task(id),
             Record::Adopted {
                 cluster,
                 agent_id,
@@ -442,7 +198,7 @@ impl DurableState {
         }
     }
 
-    fn note_framework(&mut self, id: &FrameworkId, info: &Bytes) {
+    fn store_framework_info(&mut self, id: &FrameworkId, info: &Bytes) {
         if !info.is_empty() {
             self.frameworks.insert(id.clone(), info.clone());
         }
@@ -484,11 +240,11 @@ impl DurableState {
         let Some(task) = self.tasks.get_mut(id) else {
             return;
         };
-        let Some(head) = task.updates.pop_front_if(|head| head.uuid == uuid) else {
+        let Some(oldest) = task.updates.pop_front_if(|oldest| oldest.uuid == uuid) else {
             return;
         };
-        if head.state.is_terminal() {
-            self.forget(id);
+        if oldest.state.is_terminal() {
+            self.forget_task(id);
         } else if let Some(report_seq) = report_seq {
             self.set_report_seq(id, report_seq);
         }
@@ -522,16 +278,16 @@ impl DurableState {
         for (id, executor) in &mut self.executors {
             executor.silent |= id.key.framework == *framework;
         }
-        self.forget_framework(framework);
+        self.forget_framework_if_unused(framework);
     }
 
-    fn forget(&mut self, id: &LaunchId) {
+    fn forget_task(&mut self, id: &LaunchId) {
         self.tasks.remove(id);
-        self.forget_framework(&id.key.framework);
+        self.forget_framework_if_unused(&id.key.framework);
     }
 
     /// Drops a framework's description if none of its tasks and executors is left.
-    fn forget_framework(&mut self, framework: &FrameworkId) {
+    fn forget_framework_if_unused(&mut self, framework: &FrameworkId) {
         let mut remaining_ids = self.tasks.keys().chain(self.executors.keys());
         if !remaining_ids.any(|id| id.key.framework == *framework) {
             self.frameworks.remove(framework);
@@ -544,9 +300,10 @@ impl DurableState {
         if self.tasks.contains_key(id) {
             return None;
         }
-        self.tasks
-            .values()
-            .find_map(|task| Some((task, task.members().iter().position(|it| it.id == *id)?)))
+        self.tasks.values().find_map(|task| {
+            let index = task.members().iter().position(|member| member.id == *id)?;
+            Some((task, index))
+        })
     }
 
     /// The newest launch of a task in that executor.
@@ -574,8 +331,8 @@ impl DurableState {
         let mut digest = DigestBuilder::default();
         for (id, task) in &self.tasks {
             if !task.silent {
-                let head = task.updates.front().map(|update| update.uuid);
-                digest.task(&id.key, id.generation, task.reported_state(), head);
+                let oldest = task.updates.front().map(|update| update.uuid);
+                digest.task(&id.key, id.generation, task.reported_state(), oldest);
             }
         }
         for (id, executor) in &self.executors {

@@ -16,6 +16,10 @@ pub enum Exit {
 }
 
 impl Exit {
+    pub(crate) fn is_success(self) -> bool {
+        matches!(self, Self::Exited(0) | Self::Container(0))
+    }
+
     /// Whether the command is known to have run.
     pub(crate) fn has_run(self) -> bool {
         matches!(

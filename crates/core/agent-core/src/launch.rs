@@ -52,7 +52,7 @@ pub struct Launch {
     pub health: Option<HealthRule>,
     /// The status of its check before the first result, if it has one.
     pub check: Option<CheckStatus>,
-    /// It is killed when it runs longer.
+    /// The task is killed when it has run for this long.
     pub max_completion: Option<DurationMs>,
 }
 
@@ -60,7 +60,11 @@ impl Launch {
     /// Whether the agent itself runs its command: alone, or in a built-in executor.
     #[must_use]
     pub fn has_command(&self) -> bool {
-        self.executor.is_none() || self.parent.is_some()
+        self.executor.is_none() || self.is_in_built_in_executor()
+    }
+
+    pub(crate) fn is_in_built_in_executor(&self) -> bool {
+        self.parent.is_some()
     }
 
     /// Returns the grace period of the task's own kill policy. A policy equal to the default counts as none.

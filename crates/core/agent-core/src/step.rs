@@ -104,7 +104,7 @@ impl Step {
         self.actions.push(action);
     }
 
-    pub(crate) fn destroy(&mut self, volume: Bytes) {
+    pub(crate) fn destroy_volume(&mut self, volume: Bytes) {
         self.destroyed_volumes.push(volume);
     }
 

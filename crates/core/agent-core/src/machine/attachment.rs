@@ -82,37 +82,36 @@ pub(super) fn on_master_message(
             sent_report_seq: applied_report_seq,
             in_flight: ReportsInFlight::default(),
         };
-        return attach(core, attachment, agent_id, adoption, cx);
+        return complete_handshake(core, attachment, agent_id, adoption, cx);
     }
     let Some(attachment) = core.connection.attached_mut() else {
-        return core.disconnect(
-            "the master spoke before it answered the attachment",
-            None,
-            cx,
-        );
+        return core.disconnect("the master spoke before it answered the attachment", cx);
     };
     if attachment.fence != fence {
         let reason = format!(
             "attached to {:?}, but the stream speaks for {fence:?}",
             attachment.fence
         );
-        return core.disconnect(reason, None, cx);
+        return core.disconnect(reason, cx);
     }
     attachment.last_contact_ms = cx.now_ms;
     match message {
         MasterMessage::Commands(batch) => commands::execute_batch(core, batch, cx),
         // The number is not checkpointed: the next attachment repeats it.
         MasterMessage::ReportsCommitted(seq) => {
-            if seq >= attachment.in_flight.last {
+            if seq >= attachment.in_flight.last_report_seq {
                 attachment.in_flight = ReportsInFlight::default();
             }
-            executors::forget_committed(core, seq, cx);
+            executors::forget_committed_exits(core, seq, cx);
         }
-        MasterMessage::Ping { quorum_ack_age } => ping(core, quorum_ack_age, cx),
+        MasterMessage::Ping { quorum_ack_age } => on_ping(core, quorum_ack_age, cx),
         MasterMessage::PingSchedule { interval, timeout } => {
-            (attachment.ping_interval, attachment.ping_timeout) = (interval, timeout);
+            attachment.ping_interval = interval;
+            attachment.ping_timeout = timeout;
         }
-        MasterMessage::ResyncRequest { inventory } => reports::resync(core, stream, inventory, cx),
+        MasterMessage::ResyncRequest { inventory } => {
+            reports::send_resync(core, stream, inventory, cx)
+        }
         MasterMessage::Reservations(encoded) => cx.step.store_reservations(encoded),
         MasterMessage::Shutdown(reason) => removal::on_removed(core, reason, cx),
         MasterMessage::DrainNotice(drain) => {
@@ -133,7 +132,7 @@ pub(super) fn on_master_message(
 
 /// Completes the handshake, unless the master has the wrong cluster, term or agent id. With an `adoption`, the master
 /// declares that its cluster continues the cluster `adoption.former`.
-fn attach(
+fn complete_handshake(
     core: &mut Core,
     attachment: Attachment,
     agent_id: AgentId,
@@ -143,19 +142,19 @@ fn attach(
     let Fence { cluster, term, .. } = attachment.fence;
     let durable = &core.durable;
     let former_cluster = durable.cluster.filter(|own_id| *own_id != cluster);
-    if let (Some(former_cluster), Some(adoption)) = (former_cluster, adoption)
-        && adoption.former == former_cluster
-    {
-        adopt(
+    if let Some(former_cluster) = former_cluster {
+        let Some(adoption) = adoption.filter(|adoption| adoption.former == former_cluster) else {
+            let reason =
+                format!("the master belongs to cluster {cluster}, this agent to another one");
+            return core.disconnect(reason, cx);
+        };
+        join_adopting_cluster(
             core,
             attachment.fence,
             agent_id.clone(),
             adoption.command_seq,
             cx,
         );
-    } else if former_cluster.is_some() {
-        let reason = format!("the master belongs to cluster {cluster}, this agent to another one");
-        return core.disconnect(reason, None, cx);
     }
     let durable = &core.durable;
     if term < durable.highest_term {
@@ -163,7 +162,7 @@ fn attach(
             "the master leads term {term}, lower than {}",
             durable.highest_term
         );
-        return core.disconnect(reason, None, cx);
+        return core.disconnect(reason, cx);
     }
     if durable
         .agent_id
@@ -171,22 +170,28 @@ fn attach(
         .is_some_and(|own_id| *own_id != agent_id)
     {
         let reason = format!("the master takes this agent for {agent_id}");
-        return core.disconnect(reason, None, cx);
+        return core.disconnect(reason, cx);
     }
     checkpoint_term(core, attachment.fence, agent_id, cx);
     // In a new attachment, this is the last report that the masters have applied.
     let applied_seq = attachment.sent_report_seq;
     core.connection = Connection::Attached(attachment);
     if applied_seq > core.durable.report_seq {
-        renumber(core, applied_seq, cx);
+        renumber_reports_above(core, applied_seq, cx);
     } else {
-        executors::forget_committed(core, applied_seq, cx);
+        executors::forget_committed_exits(core, applied_seq, cx);
     }
 }
 
 /// Moves the agent to a cluster that was restored from its own, or is otherwise related to it. The move is durable
 /// before the agent acts for the new cluster.
-fn adopt(core: &mut Core, fence: Fence, agent_id: AgentId, command_seq: u64, cx: &mut Cx<'_>) {
+fn join_adopting_cluster(
+    core: &mut Core,
+    fence: Fence,
+    agent_id: AgentId,
+    command_seq: u64,
+    cx: &mut Cx<'_>,
+) {
     core.record(
         Record::Adopted {
             cluster: fence.cluster,
@@ -200,11 +205,11 @@ fn adopt(core: &mut Core, fence: Fence, agent_id: AgentId, command_seq: u64, cx:
 
 /// Gives all reports new numbers above `applied_seq`, so that they are sent again. The masters applied that number
 /// although this agent never assigned it, so they would skip reports up to it as duplicates.
-fn renumber(core: &mut Core, applied_seq: u64, cx: &mut Cx<'_>) {
+fn renumber_reports_above(core: &mut Core, applied_seq: u64, cx: &mut Cx<'_>) {
     core.record(Record::ReportSeq(applied_seq), cx);
     let ids: Vec<LaunchId> = core.reports.values().cloned().collect();
     for id in ids {
-        let report_seq = core.next_report_seq(&id);
+        let report_seq = core.assign_report_seq(&id);
         core.record(Record::Renumbered(id, report_seq), cx);
     }
 }
@@ -218,38 +223,36 @@ fn on_refused(
     cx: &mut Cx<'_>,
 ) {
     match refusal {
-        Refusal::NotLeader => core.disconnect("the master does not lead", leader, cx),
+        Refusal::NotLeader => {
+            core.disconnect_with_leader_hint("the master does not lead", leader, cx)
+        }
         Refusal::WrongCluster => {
             let reason = format!("the master belongs to another cluster: {message}");
-            core.disconnect(reason, None, cx);
+            core.disconnect(reason, cx);
         }
-        Refusal::Superseded => core.disconnect("a newer attachment took over", None, cx),
+        Refusal::Superseded => core.disconnect("a newer attachment took over", cx),
         Refusal::Retry => {
             let reason = format!("the master asks to retry: {message}");
-            core.disconnect(reason, None, cx);
+            core.disconnect(reason, cx);
         }
         // The remaining refusals stop the agent, so they count only from a master that passes the fence.
-        _ if !may_follow(core, fence) => {
-            core.disconnect(
-                format!("a strange or stale master refuses: {message}"),
-                None,
-                cx,
-            );
+        _ if !passes_fence(core, fence) => {
+            core.disconnect(format!("a strange or stale master refuses: {message}"), cx);
         }
-        Refusal::WrongEpoch => core.stop(StopReason::WrongEpoch(message), cx),
-        Refusal::BadInfo => core.stop(StopReason::BadInfo(message), cx),
+        Refusal::WrongEpoch => core.stop_agent(StopReason::WrongEpoch(message), cx),
+        Refusal::BadInfo => core.stop_agent(StopReason::BadInfo(message), cx),
         Refusal::Gone => {
             if let Some(agent_id) = core.durable.agent_id.clone() {
                 checkpoint_term(core, fence, agent_id, cx);
             }
-            core.disconnect("this agent was removed", None, cx);
+            core.disconnect("this agent was removed", cx);
             removal::on_removed(core, message, cx);
         }
     }
 }
 
 /// Whether the master belongs to this agent's cluster and is not behind a term it attached under.
-fn may_follow(core: &Core, fence: Fence) -> bool {
+fn passes_fence(core: &Core, fence: Fence) -> bool {
     let durable = &core.durable;
     durable.cluster.is_none_or(|own_id| own_id == fence.cluster)
         && fence.term >= durable.highest_term
@@ -273,25 +276,25 @@ fn checkpoint_term(core: &mut Core, fence: Fence, agent_id: AgentId, cx: &mut Cx
 }
 
 /// Answers a ping, or leaves a leader that no majority of the masters has acknowledged for too long.
-fn ping(core: &mut Core, quorum_ack_age: DurationMs, cx: &mut Cx<'_>) {
+fn on_ping(core: &mut Core, quorum_ack_age: DurationMs, cx: &mut Cx<'_>) {
     let command_seq = core.durable.command_seq;
     let Some(attachment) = core.connection.attached() else {
         return;
     };
-    if quorum_ack_age > attachment.proof_age_max() {
+    if quorum_ack_age > attachment.quorum_ack_age_max() {
         let reason = format!("the leader showed no proof of a majority for {quorum_ack_age}");
-        return core.disconnect(reason, None, cx);
+        return core.disconnect(reason, cx);
     }
     let stream = attachment.stream;
     cx.act(Action::Send(stream, AgentMessage::Pong { command_seq }));
 }
 
-pub(super) fn tick(core: &mut Core, cx: &mut Cx<'_>) {
+pub(super) fn disconnect_if_leader_is_silent(core: &mut Core, cx: &mut Cx<'_>) {
     let Some(attachment) = core.connection.attached() else {
         return;
     };
     if cx.now_ms >= attachment.silence_deadline_ms() {
         let reason = format!("the leader was silent for {}", attachment.ping_timeout);
-        core.disconnect(reason, None, cx);
+        core.disconnect(reason, cx);
     }
 }

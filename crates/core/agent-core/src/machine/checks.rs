@@ -17,11 +17,11 @@ use crate::step::{Action, Cx};
 
 /// Check results produce no status update while this many updates of the task are unacknowledged. The next result that
 /// differs is reported once there is room.
-pub(super) const UPDATES_WAITING_MAX: usize = 64;
+pub(super) const UNACKNOWLEDGED_UPDATES_MAX: usize = 64;
 
 /// In the grace period, the message of a failed health check is reported only once the task is this old: most tasks
 /// fail one before they listen.
-const EXPLAIN_AFTER_MS: u64 = 5_000;
+const FAILURE_REPORT_AGE_MIN_MS: u64 = 5_000;
 
 /// Returns how long a task has run, by the wall clock.
 fn age_ms(task: &Task, cx: &Cx<'_>) -> u64 {
@@ -30,11 +30,11 @@ fn age_ms(task: &Task, cx: &Cx<'_>) -> u64 {
 }
 
 /// Starts or resumes the checks and the time limit of a launch whose command runs.
-pub(super) fn begin(core: &mut Core, id: &LaunchId, cx: &mut Cx<'_>) {
+pub(super) fn start_checks_and_time_limit(core: &mut Core, id: &LaunchId, cx: &mut Cx<'_>) {
     let Some(task) = core.durable.tasks.get(id) else {
         return;
     };
-    if !is_checked(task) {
+    if !is_subject_to_checks(task) {
         return;
     }
     let age_ms = age_ms(task, cx);
@@ -60,26 +60,33 @@ pub(super) fn begin(core: &mut Core, id: &LaunchId, cx: &mut Cx<'_>) {
 }
 
 /// Whether checks apply: not to a task that is being killed, or whose framework is gone (`silent`).
-fn is_checked(task: &Task) -> bool {
-    task.is_started() && task.kill.is_none() && task.outcome().is_none() && !task.silent
+fn is_subject_to_checks(task: &Task) -> bool {
+    task.is_started()
+        && !task.is_being_killed()
+        && task.pending_terminal_update().is_none()
+        && !task.silent
 }
 
 pub(super) fn on_check_result(
     core: &mut Core,
     id: &LaunchId,
-    finding: CheckResult,
+    result: CheckResult,
     message: Option<String>,
     cx: &mut Cx<'_>,
 ) {
-    let checked = core.durable.tasks.get(id).filter(|task| is_checked(task));
+    let checked = core
+        .durable
+        .tasks
+        .get(id)
+        .filter(|task| is_subject_to_checks(task));
     // A result from before the task was reported as running would be out of order.
     if checked.is_none_or(|task| task.latest_state != TaskState::Running) {
         return;
     }
-    match finding {
+    match result {
         CheckResult::Health(true) => on_health_check_passed(core, id, cx),
         CheckResult::Health(false) => on_health_check_failed(core, id, message, cx),
-        CheckResult::Check(status) => check_status(core, id, status, cx),
+        CheckResult::Check(status) => on_general_check_result(core, id, status, cx),
     }
 }
 
@@ -87,12 +94,12 @@ fn on_health_check_passed(core: &mut Core, id: &LaunchId, cx: &mut Cx<'_>) {
     if let Some(health) = core.health_checks.get_mut(id) {
         health.failures = 0;
     }
-    let is_news = core
+    let should_report = core
         .durable
         .tasks
         .get(id)
         .is_some_and(|task| task.healthy != Some(true));
-    if is_news {
+    if should_report {
         report_health(core, id, Some(true), None, cx);
     }
 }
@@ -112,10 +119,10 @@ fn on_health_check_failed(
     };
     // In the grace period a failure does not count. A new message is still reported, without a health value.
     if !task.was_healthy && cx.now_ms < health.grace_until_ms {
-        if message != health.last_failure_message && age_ms(task, cx) >= EXPLAIN_AFTER_MS {
+        if message != health.last_failure_message && age_ms(task, cx) >= FAILURE_REPORT_AGE_MIN_MS {
             health.last_failure_message.clone_from(&message);
-            let message =
-                message.map(|it| format!("{it}; in its grace period of {} s", rule.grace.0 / 1000));
+            let message = message
+                .map(|cause| format!("{cause}; in its grace period of {} s", rule.grace.0 / 1000));
             report_health(core, id, None, message, cx);
         }
         return;
@@ -141,7 +148,7 @@ fn report_health(
         .durable
         .tasks
         .get(id)
-        .is_some_and(|task| task.updates.len() < UPDATES_WAITING_MAX);
+        .is_some_and(|task| task.updates.len() < UNACKNOWLEDGED_UPDATES_MAX);
     if has_room {
         let draft = UpdateDraft {
             healthy,
@@ -149,26 +156,26 @@ fn report_health(
             reason: Some(Reason::TaskHealthCheckStatusUpdated),
             ..UpdateDraft::from_executor(TaskState::Running)
         };
-        core.update(id, draft, cx);
+        core.queue_status_update(id, draft, cx);
     }
 }
 
-fn check_status(core: &mut Core, id: &LaunchId, status: CheckStatus, cx: &mut Cx<'_>) {
-    let is_news = core.durable.tasks.get(id).is_some_and(|task| {
-        task.check_status != Some(status) && task.updates.len() < UPDATES_WAITING_MAX
+fn on_general_check_result(core: &mut Core, id: &LaunchId, status: CheckStatus, cx: &mut Cx<'_>) {
+    let should_report = core.durable.tasks.get(id).is_some_and(|task| {
+        task.check_status != Some(status) && task.updates.len() < UNACKNOWLEDGED_UPDATES_MAX
     });
-    if is_news {
+    if should_report {
         let draft = UpdateDraft {
             check_status: Some(status),
             reason: Some(Reason::TaskCheckStatusUpdated),
             ..UpdateDraft::from_executor(TaskState::Running)
         };
-        core.update(id, draft, cx);
+        core.queue_status_update(id, draft, cx);
     }
 }
 
-/// Kills what ran too long.
-pub(super) fn tick(core: &mut Core, cx: &mut Cx<'_>) {
+/// Kills the tasks that have exceeded their `max_completion_time`.
+pub(super) fn kill_overdue_tasks(core: &mut Core, cx: &mut Cx<'_>) {
     let due: Vec<LaunchId> = core
         .time_limits
         .iter()
@@ -177,7 +184,12 @@ pub(super) fn tick(core: &mut Core, cx: &mut Cx<'_>) {
         .collect();
     for id in due {
         core.time_limits.remove(&id);
-        if core.durable.tasks.get(&id).is_some_and(is_checked) {
+        if core
+            .durable
+            .tasks
+            .get(&id)
+            .is_some_and(is_subject_to_checks)
+        {
             kill_started(core, &id, DurationMs(0), KillCause::TooLong, cx);
         }
     }

@@ -29,7 +29,7 @@ pub(super) fn execute_batch(core: &mut Core, batch: Vec<NumberedCommand>, cx: &m
         }
         if seq > last_seq + 1 {
             let reason = format!("command {seq} came after command {last_seq}");
-            return core.disconnect(reason, None, cx);
+            return core.disconnect(reason, cx);
         }
         core.record(Record::CommandSeq(seq), cx);
         execute(core, command, cx);
@@ -64,7 +64,7 @@ fn execute(core: &mut Core, command: Command, cx: &mut Cx<'_>) {
                 group: None,
                 parent: None,
             };
-            start(core, launch, members, framework_info, defect, cx);
+            launch_task(core, launch, members, framework_info, defect, cx);
         }
         Command::LaunchGroup {
             executor,
@@ -77,10 +77,10 @@ fn execute(core: &mut Core, command: Command, cx: &mut Cx<'_>) {
             id,
             max_grace,
             gone,
-        } => drain(core, &id, max_grace, KillCause::Draining { gone }, cx),
+        } => kill_for_drain(core, &id, max_grace, KillCause::Draining { gone }, cx),
         Command::Acknowledge { id, uuid } => acknowledge(core, &id, uuid, cx),
         Command::ShutdownFramework(framework) => shutdown_framework(core, &framework, cx),
-        Command::DestroyVolume(volume) => cx.step.destroy(volume),
+        Command::DestroyVolume(volume) => cx.step.destroy_volume(volume),
         Command::LaunchExecutor {
             id,
             built_in,
@@ -108,20 +108,20 @@ fn execute(core: &mut Core, command: Command, cx: &mut Cx<'_>) {
         Command::ShutdownExecutor(id) => executors::shutdown(core, &id, None, cx),
         Command::DropLaunch(id) => {
             kills::add_tombstone(core, id, update_draft::launch_withdrawn(), cx);
-            executors::end_when_all_idle(core, cx);
+            executors::end_all_idle(core, cx);
         }
         Command::DropGroup(tasks) => {
             for id in tasks {
                 kills::add_tombstone(core, id, update_draft::launch_withdrawn(), cx);
             }
-            executors::end_when_all_idle(core, cx);
+            executors::end_all_idle(core, cx);
         }
     }
 }
 
 /// Records a launch and begins to start it. One with a `defect`, a reason why this agent cannot run it, ends as
 /// TASK_ERROR. `members` are its init steps and sidecars.
-fn start(
+fn launch_task(
     core: &mut Core,
     launch: Launch,
     members: Vec<MemberSpec>,
@@ -142,24 +142,22 @@ fn start(
         },
         cx,
     );
-    match defect {
-        Some(defect) => {
-            let draft = UpdateDraft::from_agent(TaskState::Error, Reason::TaskInvalid, defect);
-            core.update(&id, draft, cx);
-        }
-        None if core.removed.is_some() => {
-            let draft = UpdateDraft::from_agent(
-                TaskState::Dropped,
-                Reason::ExecutorTerminated,
-                "Agent was removed",
-            );
-            core.update(&id, draft, cx);
-        }
-        None => match executor {
-            Some(instance) => subscriptions::queue(core, &id, &instance, cx),
-            None if members.is_empty() => cx.act(Action::Prepare(id)),
-            None => members::launch(core, &id, members, cx),
-        },
+    if let Some(defect) = defect {
+        let draft = UpdateDraft::from_agent(TaskState::Error, Reason::TaskInvalid, defect);
+        core.queue_status_update(&id, draft, cx);
+    } else if core.is_agent_removed() {
+        let draft = UpdateDraft::from_agent(
+            TaskState::Dropped,
+            Reason::ExecutorTerminated,
+            "Agent was removed",
+        );
+        core.queue_status_update(&id, draft, cx);
+    } else if let Some(instance) = executor {
+        subscriptions::deliver_or_queue(core, &id, &instance, cx);
+    } else if members.is_empty() {
+        cx.act(Action::Prepare(id));
+    } else {
+        members::launch(core, &id, members, cx);
     }
 }
 
@@ -174,15 +172,15 @@ fn kill(core: &mut Core, id: &LaunchId, grace: Option<DurationMs>, cx: &mut Cx<'
         }
         TaskPhase::Intended => {
             let executor = task.launch.executor.clone();
-            core.update(id, update_draft::killed_during_launch(), cx);
+            core.queue_status_update(id, update_draft::killed_during_launch(), cx);
             match executor {
-                Some(instance) => executors::end_when_idle(core, &instance, cx),
+                Some(instance) => executors::end_if_idle(core, &instance, cx),
                 None => cx.act(Action::Abort(id.clone())),
             }
         }
         TaskPhase::HandedOver => {
             if let Some(instance) = task.launch.executor.clone() {
-                subscriptions::kill(core, id, &instance, grace, cx);
+                subscriptions::forward_kill(core, id, &instance, grace, cx);
             }
         }
         TaskPhase::Started(_) | TaskPhase::Waiting => {
@@ -194,7 +192,7 @@ fn kill(core: &mut Core, id: &LaunchId, grace: Option<DurationMs>, cx: &mut Cx<'
 
 /// Like [`kill`], but the task's status updates give the cause. The grace period is that of the task's own kill policy,
 /// or `max_grace` if that is shorter or the task has none (Mesos, slave/slave.cpp, `calculateKillPolicy`).
-fn drain(
+fn kill_for_drain(
     core: &mut Core,
     id: &LaunchId,
     max_grace: Option<DurationMs>,
@@ -218,17 +216,15 @@ fn drain(
     let grace_override = max_grace.filter(|max| policy.is_none_or(|policy| *max < policy));
     let grace = grace_override.unwrap_or(task_grace);
     // An earlier cause, such as a failed health check, takes precedence over the drain.
-    let is_first_cause = task.kill.is_none() || task.kill_cause == KillCause::Requested;
-    // `kill` below takes no cause, so it is recorded here.
-    if is_first_cause && !task.is_started() {
+    let is_first_cause = !task.is_being_killed() || task.kill_cause == KillCause::Requested;
+    if is_first_cause {
+        if task.is_started() {
+            return kills::kill_started(core, id, grace, cause, cx);
+        }
+        // `kill` below takes no cause, so the cause is recorded here.
         core.record(Record::KillDecided(id.clone(), grace, cause), cx);
     }
-    match core.durable.tasks.get(id).map(|task| task.phase) {
-        Some(TaskPhase::Started(_) | TaskPhase::Waiting) if is_first_cause => {
-            kills::kill_started(core, id, grace, cause, cx);
-        }
-        _ => kill(core, id, grace_override, cx),
-    }
+    kill(core, id, grace_override, cx);
 }
 
 /// Drops a task's oldest update if it has this uuid. The next update is then reported; after the terminal one the
@@ -237,14 +233,22 @@ fn acknowledge(core: &mut Core, id: &LaunchId, uuid: UpdateUuid, cx: &mut Cx<'_>
     let Some(task) = core.durable.tasks.get(id) else {
         return;
     };
-    let Some(head) = task.updates.front().filter(|head| head.uuid == uuid) else {
+    let Some(oldest_update) = task
+        .updates
+        .front()
+        .filter(|oldest_update| oldest_update.uuid == uuid)
+    else {
         return;
     };
-    let is_terminal = head.state.is_terminal();
+    let is_terminal = oldest_update.state.is_terminal();
     let has_more = task.updates.len() > 1;
     let old_seq = task.report_seq;
     let container = task.launch.container;
-    let report_seq = (has_more && !is_terminal).then(|| core.next_report_seq(id));
+    let report_seq = if has_more && !is_terminal {
+        Some(core.assign_report_seq(id))
+    } else {
+        None
+    };
     let record = Record::Acknowledged {
         id: id.clone(),
         uuid,

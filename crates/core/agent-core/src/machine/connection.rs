@@ -46,8 +46,7 @@ pub(super) struct Attachment {
 /// Reports that were sent and are not known to be committed.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct ReportsInFlight {
-    /// Number of the last one.
-    pub(super) last: u64,
+    pub(super) last_report_seq: u64,
     pub(super) bytes: usize,
     pub(super) messages: usize,
 }
@@ -64,7 +63,7 @@ impl Attachment {
     }
 
     /// The greatest accepted age of the leader's last acknowledgement by a quorum.
-    pub(super) fn proof_age_max(&self) -> DurationMs {
+    pub(super) fn quorum_ack_age_max(&self) -> DurationMs {
         let span = DurationMs(self.ping_interval.0.saturating_mul(PROOF_INTERVALS_MAX));
         span.max(PROOF_AGE_MIN)
     }

@@ -10,7 +10,7 @@ use regency_types::{DurationMs, FrameworkId, TaskState};
 use super::input::RecoveredProcess;
 use super::kills;
 use super::state::Core;
-use super::timing::KillTimer;
+use super::timing::{KillTimer, SubscriptionDeadline};
 use super::update_draft::{self, UpdateDraft};
 use crate::check::KillCause;
 use crate::durable::Record;
@@ -40,8 +40,7 @@ pub(super) fn launch(
         },
         cx,
     );
-    // The masters have removed this agent, so it starts nothing more.
-    if core.removed.is_some() {
+    if core.is_agent_removed() {
         return on_exit(core, &id, Exit::NotStarted, None, cx);
     }
     cx.act(Action::Prepare(id));
@@ -62,7 +61,10 @@ pub(super) fn on_prepared(core: &mut Core, id: &InstanceId, process: ProcessRef,
     let deadline_ms = cx.now_ms.saturating_add(core.timing.registration_timeout.0);
     core.subscription_deadlines.insert(
         id.clone(),
-        (deadline_ms, Reason::ExecutorRegistrationTimeout),
+        SubscriptionDeadline {
+            at_ms: deadline_ms,
+            reason_if_missed: Reason::ExecutorRegistrationTimeout,
+        },
     );
     cx.act(Action::Run(id.clone()));
 }
@@ -76,10 +78,10 @@ pub(super) fn on_ready(core: &mut Core, id: &InstanceId, cx: &mut Cx<'_>) {
         return;
     }
     core.record(Record::ExecutorReady(id.clone()), cx);
-    for task in core.tasks_of(id) {
+    for task in core.live_tasks_of(id) {
         cx.act(Action::Prepare(task));
     }
-    end_when_idle(core, id, cx);
+    end_if_idle(core, id, cx);
 }
 
 /// The process of an executor could not be made.
@@ -103,8 +105,8 @@ pub(super) fn on_exit(
     let executor = core.durable.executors.get(id);
     let recorded_limitation = executor.and_then(|executor| executor.limitation.clone());
     if let Some(limitation) = recorded_limitation.or(limitation) {
-        for task in core.tasks_of(id) {
-            core.update(&task, update_draft::for_limitation(limitation.clone()), cx);
+        for task in core.live_tasks_of(id) {
+            core.queue_status_update(&task, update_draft::for_limitation(limitation.clone()), cx);
         }
     }
     let message = exit.message().replacen("Command", "Executor", 1);
@@ -114,9 +116,9 @@ pub(super) fn on_exit(
 /// Ends an executor and its remaining tasks. The exit is reported, unless the executor is `silent` because its
 /// framework is gone.
 fn record_exit(core: &mut Core, id: &InstanceId, exit: Exit, message: &str, cx: &mut Cx<'_>) {
-    core.kills.remove(id);
+    core.kill_timers.remove(id);
     core.subscription_deadlines.remove(id);
-    core.subscribed.remove(id);
+    core.subscribed_executors.remove(id);
     let Some(executor) = core
         .durable
         .executors
@@ -133,14 +135,14 @@ fn record_exit(core: &mut Core, id: &InstanceId, exit: Exit, message: &str, cx: 
         Reason::ExecutorReregistrationTimeout => TaskState::Gone,
         _ => TaskState::Failed,
     };
-    for task in core.tasks_of(id) {
-        core.update(&task, UpdateDraft::from_agent(state, cause, message), cx);
+    for task in core.live_tasks_of(id) {
+        core.queue_status_update(&task, UpdateDraft::from_agent(state, cause, message), cx);
     }
     if silent {
         core.record(Record::ExecutorForgotten(id.clone()), cx);
         cx.act(Action::Forget(id.clone(), container));
     } else {
-        let report_seq = core.next_report_seq(id);
+        let report_seq = core.assign_report_seq(id);
         core.record(
             Record::ExecutorEnded {
                 id: id.clone(),
@@ -150,11 +152,11 @@ fn record_exit(core: &mut Core, id: &InstanceId, exit: Exit, message: &str, cx: 
             cx,
         );
     }
-    core.stop_when_empty(cx);
+    core.stop_agent_if_removed_and_idle(cx);
 }
 
 /// Forgets the ended executors whose exits the masters have committed.
-pub(super) fn forget_committed(core: &mut Core, report_seq: u64, cx: &mut Cx<'_>) {
+pub(super) fn forget_committed_exits(core: &mut Core, report_seq: u64, cx: &mut Cx<'_>) {
     let ended_executors: Vec<_> = core
         .durable
         .executors
@@ -162,8 +164,8 @@ pub(super) fn forget_committed(core: &mut Core, report_seq: u64, cx: &mut Cx<'_>
         .filter(|(_, executor)| executor.is_ended() && executor.report_seq <= report_seq)
         .map(|(id, executor)| (id.clone(), executor.container, executor.report_seq))
         .collect();
-    for (id, container, number) in ended_executors {
-        core.reports.remove(&number);
+    for (id, container, exit_report_seq) in ended_executors {
+        core.reports.remove(&exit_report_seq);
         core.record(Record::ExecutorForgotten(id.clone()), cx);
         cx.act(Action::Forget(id, container));
     }
@@ -187,22 +189,31 @@ pub(super) fn shutdown(core: &mut Core, id: &InstanceId, cause: Option<Reason>, 
             on_exit(core, id, Exit::NotStarted, None, cx);
         }
         ExecutorPhase::Ready => {
-            for task in core.tasks_of(id) {
-                kills::stop(core, &task, Some(grace), KillCause::Requested, cx);
+            for task in core.live_tasks_of(id) {
+                kills::kill_in_built_in_executor(
+                    core,
+                    &task,
+                    Some(grace),
+                    KillCause::Requested,
+                    cx,
+                );
             }
-            end_when_idle(core, id, cx);
+            end_if_idle(core, id, cx);
         }
         ExecutorPhase::Started(_) => {
-            if core.subscribed.contains(id) {
+            if core.subscribed_executors.contains(id) {
                 cx.act(Action::SendToExecutor(id.clone(), ExecutorEvent::Shutdown));
             }
             let timer = KillTimer::new(cx.now_ms, grace);
-            core.kills.entry(id.clone()).or_insert(timer).shorten(grace);
+            core.kill_timers
+                .entry(id.clone())
+                .or_insert(timer)
+                .shorten(grace);
         }
     }
 }
 
-/// Has all executors end, or those of one framework.
+/// Shuts down all executors, or those of one framework.
 pub(super) fn shutdown_all(core: &mut Core, only_framework: Option<&FrameworkId>, cx: &mut Cx<'_>) {
     let executors = core.durable.executors.keys();
     let ids: Vec<InstanceId> = executors
@@ -217,29 +228,29 @@ pub(super) fn shutdown_all(core: &mut Core, only_framework: Option<&FrameworkId>
 /// Ends an idle executor. A built-in one ends with its last task. A custom one is shut down if all of its first tasks
 /// ended before they were handed over, as in Mesos. Those tasks arrive in the command after the executor's own, so it
 /// is not idle before that.
-pub(super) fn end_when_idle(core: &mut Core, id: &InstanceId, cx: &mut Cx<'_>) {
+pub(super) fn end_if_idle(core: &mut Core, id: &InstanceId, cx: &mut Cx<'_>) {
     let Some(executor) = core.durable.executors.get(id) else {
         return;
     };
-    let has_later_command = core.durable.command_seq > executor.command_seq;
+    let has_received_first_tasks = core.durable.command_seq > executor.command_seq;
     if executor.phase == ExecutorPhase::Ready {
-        if (has_later_command || executor.ending) && core.tasks_of(id).is_empty() {
+        if (has_received_first_tasks || executor.ending) && core.live_tasks_of(id).is_empty() {
             on_exit(core, id, Exit::Exited(0), None, cx);
         }
         return;
     }
-    let is_idle = !executor.used && has_later_command && core.tasks_of(id).is_empty();
-    if is_idle && core.subscribed.contains(id) {
+    let is_idle = !executor.used && has_received_first_tasks && core.live_tasks_of(id).is_empty();
+    if is_idle && core.subscribed_executors.contains(id) {
         shutdown(core, id, None, cx);
     }
 }
 
 /// Ends all idle executors. Used after a withdrawn launch, whose command does not name its executor.
-pub(super) fn end_when_all_idle(core: &mut Core, cx: &mut Cx<'_>) {
+pub(super) fn end_all_idle(core: &mut Core, cx: &mut Cx<'_>) {
     let executors = core.durable.executors.keys();
     let ids: Vec<InstanceId> = executors.cloned().collect();
     for id in ids {
-        end_when_idle(core, &id, cx);
+        end_if_idle(core, &id, cx);
     }
 }
 
@@ -263,44 +274,44 @@ pub(super) fn recover(
         }
         // The tasks of a built-in executor are recovered individually.
         ExecutorPhase::Ready => {}
-        ExecutorPhase::Started(_) => {
-            // A process that was not found counts as lost.
-            match process.unwrap_or(RecoveredProcess::Ended(Exit::Lost, None, None)) {
-                RecoveredProcess::Alive if executor.ending => shutdown(core, id, None, cx),
-                RecoveredProcess::Alive => {
-                    let deadline_ms = cx
-                        .now_ms
-                        .saturating_add(core.timing.reregistration_timeout.0);
-                    core.subscription_deadlines.insert(
-                        id.clone(),
-                        (deadline_ms, Reason::ExecutorReregistrationTimeout),
-                    );
-                }
-                RecoveredProcess::Ended(exit, limitation, _) => {
-                    if has_rebooted && exit == Exit::Lost && limitation.is_none() {
-                        for task in core.tasks_of(id) {
-                            core.update(&task, update_draft::machine_restarted(), cx);
-                        }
-                    }
-                    on_exit(core, id, exit, limitation, cx);
-                }
+        ExecutorPhase::Started(_) => match process.unwrap_or(RecoveredProcess::LOST) {
+            RecoveredProcess::Alive if executor.ending => shutdown(core, id, None, cx),
+            RecoveredProcess::Alive => {
+                let deadline_ms = cx
+                    .now_ms
+                    .saturating_add(core.timing.reregistration_timeout.0);
+                core.subscription_deadlines.insert(
+                    id.clone(),
+                    SubscriptionDeadline {
+                        at_ms: deadline_ms,
+                        reason_if_missed: Reason::ExecutorReregistrationTimeout,
+                    },
+                );
             }
-        }
+            RecoveredProcess::Ended(exit, limitation, _) => {
+                if has_rebooted && exit == Exit::Lost && limitation.is_none() {
+                    for task in core.live_tasks_of(id) {
+                        core.queue_status_update(&task, update_draft::machine_restarted(), cx);
+                    }
+                }
+                on_exit(core, id, exit, limitation, cx);
+            }
+        },
     }
 }
 
-/// Gives up executors that did not subscribe in time.
-pub(super) fn tick(core: &mut Core, cx: &mut Cx<'_>) {
+/// Kills the executors that did not subscribe in time.
+pub(super) fn kill_if_not_subscribed_in_time(core: &mut Core, cx: &mut Cx<'_>) {
     let overdue: Vec<_> = core
         .subscription_deadlines
         .iter()
-        .filter(|(_, (deadline_ms, _))| cx.now_ms >= *deadline_ms)
-        .map(|(id, (_, cause))| (id.clone(), *cause))
+        .filter(|(_, deadline)| cx.now_ms >= deadline.at_ms)
+        .map(|(id, deadline)| (id.clone(), deadline.reason_if_missed))
         .collect();
     for (id, cause) in overdue {
         core.subscription_deadlines.remove(&id);
         core.record(Record::ExecutorEnding(id.clone(), Some(cause)), cx);
-        core.kills
+        core.kill_timers
             .insert(id, KillTimer::new(cx.now_ms, DurationMs(0)));
     }
 }

@@ -23,14 +23,14 @@ use crate::reason::Reason;
 use crate::step::{Action, Cx};
 
 /// The tasks in the group of `id` that have not ended, `id` included, in the order of their launches.
-fn members(core: &Core, id: &LaunchId) -> Vec<LaunchId> {
+fn live_tasks_in_group(core: &Core, id: &LaunchId) -> Vec<LaunchId> {
     let Some(task) = core.durable.tasks.get(id) else {
         return Vec::new();
     };
     let (Some(group), Some(executor)) = (task.launch.group, &task.launch.executor) else {
         return Vec::new();
     };
-    let mut ids = core.tasks_of(executor);
+    let mut ids = core.live_tasks_of(executor);
     ids.retain(|other| core.group_of(other) == Some(group));
     ids
 }
@@ -66,7 +66,9 @@ pub(super) fn launch(
         return;
     }
     let instance = core.durable.executors.get(executor);
-    let parent = instance.filter(|it| it.built_in).map(|it| it.container);
+    let parent = instance
+        .filter(|instance| instance.built_in)
+        .map(|instance| instance.container);
     let is_ready = instance.is_some_and(|it| it.phase == ExecutorPhase::Ready);
     let defect = members.iter().find_map(|member| {
         let defect = member.defect.as_ref()?;
@@ -103,74 +105,74 @@ pub(super) fn launch(
     if let Some(defect) = defect {
         for id in &ids {
             let reason = Reason::TaskGroupInvalid;
-            core.update(
+            core.queue_status_update(
                 id,
                 UpdateDraft::from_agent(TaskState::Error, reason, defect.clone()),
                 cx,
             );
         }
-        executors::end_when_idle(core, executor, cx);
+        executors::end_if_idle(core, executor, cx);
     } else if !executors::takes_tasks(core, executor) {
         for id in &ids {
-            core.update(id, update_draft::executor_terminated(), cx);
+            core.queue_status_update(id, update_draft::executor_terminated(), cx);
         }
     } else if is_ready {
         for id in ids {
             cx.act(Action::Prepare(id));
         }
-    } else if core.subscribed.contains(executor) {
+    } else if core.subscribed_executors.contains(executor) {
         subscriptions::hand_over(core, &ids, executor, cx);
     }
 }
 
 /// Notes that a task's process is prepared, and starts the group once all of its processes are.
 pub(super) fn on_prepared(core: &mut Core, id: &LaunchId, process: ProcessRef, cx: &mut Cx<'_>) {
-    core.prepared.insert(id.clone(), process);
-    let members = members(core, id);
+    core.prepared_group_tasks.insert(id.clone(), process);
+    let members = live_tasks_in_group(core, id);
     let processes = members
         .iter()
-        .map(|id| Some((id.clone(), *core.prepared.get(id)?)));
+        .map(|id| Some((id.clone(), *core.prepared_group_tasks.get(id)?)));
     let Some(processes) = processes.collect::<Option<Vec<_>>>() else {
         return;
     };
     for (id, process) in &processes {
-        core.prepared.remove(id);
+        core.prepared_group_tasks.remove(id);
         core.record(Record::Started(id.clone(), *process), cx);
-        core.update(id, UpdateDraft::from_executor(TaskState::Starting), cx);
+        core.queue_status_update(id, UpdateDraft::from_executor(TaskState::Starting), cx);
     }
     for (id, _) in processes {
         cx.act(Action::Run(id));
     }
 }
 
-/// One task of a group that was not started is killed: none of it is started (Mesos).
+/// Kills a task of a group that has not started, and with it the whole group, as Mesos does.
 pub(super) fn kill_before_start(core: &mut Core, id: &LaunchId, cx: &mut Cx<'_>) {
     let executor = core.durable.tasks.get(id);
     let executor = executor.and_then(|task| task.launch.executor.clone());
-    for member in members(core, id) {
+    for member in live_tasks_in_group(core, id) {
         kills::abort_unstarted(core, &member, update_draft::killed_during_launch(), cx);
     }
     if let Some(executor) = executor {
-        executors::end_when_idle(core, &executor, cx);
+        executors::end_if_idle(core, &executor, cx);
     }
 }
 
 /// For each ended task of a built-in executor: kills the rest of its group unless it finished, and ends an idle
 /// executor.
-pub(super) fn handle_ended_members(core: &mut Core, cx: &mut Cx<'_>) {
-    while let Some(id) = core.ended.pop() {
-        core.prepared.remove(&id);
+pub(super) fn handle_newly_ended_tasks(core: &mut Core, cx: &mut Cx<'_>) {
+    while let Some(id) = core.newly_ended_group_tasks.pop() {
+        core.prepared_group_tasks.remove(&id);
         let Some(task) = core.durable.tasks.get(&id) else {
             continue;
         };
         let executor = task.launch.executor.clone();
         if task.latest_state != TaskState::Finished {
-            for other in members(core, &id) {
-                kills::stop(core, &other, None, KillCause::Group, cx);
+            for other in live_tasks_in_group(core, &id) {
+                kills::kill_in_built_in_executor(core, &other, None, KillCause::Group, cx);
             }
         }
         if let Some(executor) = executor {
-            executors::end_when_idle(core, &executor, cx);
+            executors::end_if_idle(core, &executor, cx);
         }
     }
 }

@@ -63,3 +63,8 @@ pub enum RecoveredProcess {
     /// It ended like this; with the limit that it was killed for and the time of its end, if they are known.
     Ended(Exit, Option<Limitation>, Option<WallTime>),
 }
+
+impl RecoveredProcess {
+    /// The state of a checkpointed process of which no trace was found.
+    pub(super) const LOST: Self = Self::Ended(Exit::Lost, None, None);
+}

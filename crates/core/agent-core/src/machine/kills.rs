@@ -2,9 +2,6 @@
 //!
 //! The *grace* is the time between the two signals. A task is `Intended` before its process starts, and `Waiting`
 //! while its init steps or sidecars start or stop without its own command running.
-//!
-//! A task is `HandedOver` once it is passed to its executor. A *launch* is a task id with a *generation*, which tells
-//! apart the uses of that id.
 
 use std::collections::btree_map::Entry;
 
@@ -32,7 +29,7 @@ pub(super) fn kill_started(
     let Some(task) = core.durable.tasks.get(id) else {
         return;
     };
-    let is_first_kill = task.kill.is_none();
+    let is_first_kill = !task.is_being_killed();
     // Mesos reports a task that ran too long as failed, not as killed.
     let sends_killing = is_first_kill && task.launch.killing_state && cause != KillCause::TooLong;
     let record = match cause {
@@ -44,7 +41,7 @@ pub(super) fn kill_started(
     };
     core.record(record, cx);
     if sends_killing {
-        core.update(id, UpdateDraft::from_executor(TaskState::Killing), cx);
+        core.queue_status_update(id, UpdateDraft::from_executor(TaskState::Killing), cx);
     }
     terminate(core, id, grace, cx);
 }
@@ -52,8 +49,8 @@ pub(super) fn kill_started(
 /// Terminates an executor, or a task whose kill is recorded.
 pub(super) fn terminate(core: &mut Core, id: &LaunchId, grace: DurationMs, cx: &mut Cx<'_>) {
     match core.durable.tasks.get(id).map(|task| task.phase) {
-        // There is no command to signal. `advance` sees the recorded kill, and stops the init steps and sidecars.
-        Some(TaskPhase::Waiting) => members::advance(core, id, cx),
+        // There is no command to signal. Since the kill is recorded, this stops the init steps and sidecars.
+        Some(TaskPhase::Waiting) => members::start_or_stop_next(core, id, cx),
         _ => terminate_process(core, id, grace, cx),
     }
 }
@@ -66,7 +63,7 @@ pub(super) fn terminate_process(
     grace: DurationMs,
     cx: &mut Cx<'_>,
 ) {
-    match core.kills.entry(id.clone()) {
+    match core.kill_timers.entry(id.clone()) {
         Entry::Occupied(mut timer) => timer.get_mut().shorten(grace),
         Entry::Vacant(entry) => {
             entry.insert(KillTimer::new(cx.now_ms, grace));
@@ -81,23 +78,23 @@ pub(super) fn abort_unstarted(core: &mut Core, id: &LaunchId, draft: UpdateDraft
         .durable
         .tasks
         .get(id)
-        .filter(|t| t.phase == TaskPhase::Intended)
+        .filter(|task| task.phase == TaskPhase::Intended)
     else {
         return;
     };
     let has_command = task.launch.has_command();
-    core.update(id, draft, cx);
+    core.queue_status_update(id, draft, cx);
     if has_command {
-        core.prepared.remove(id);
+        core.prepared_group_tasks.remove(id);
         cx.act(Action::Abort(id.clone()));
     }
 }
 
-/// Kills a task of a built-in executor, with a grace of at most `grace`.
-pub(super) fn stop(
+/// Kills a task of a built-in executor, with a grace of at most `grace_max`.
+pub(super) fn kill_in_built_in_executor(
     core: &mut Core,
     id: &LaunchId,
-    grace: Option<DurationMs>,
+    grace_max: Option<DurationMs>,
     cause: KillCause,
     cx: &mut Cx<'_>,
 ) {
@@ -116,10 +113,10 @@ pub(super) fn stop(
             abort_unstarted(core, id, draft, cx);
         }
         // The kill in progress continues unchanged.
-        TaskPhase::Started(_) if task.kill.is_some() && grace.is_none() => {}
+        TaskPhase::Started(_) if task.is_being_killed() && grace_max.is_none() => {}
         TaskPhase::Started(_) | TaskPhase::Waiting => {
             let task_grace = task.launch.kill_grace;
-            let grace = grace.map_or(task_grace, |grace| task_grace.min(grace));
+            let grace = grace_max.map_or(task_grace, |max| task_grace.min(max));
             kill_started(core, id, grace, cause, cx);
         }
     }
@@ -129,14 +126,13 @@ pub(super) fn stop(
 /// same generation until the framework has acknowledged the terminal update.
 pub(super) fn add_tombstone(core: &mut Core, id: LaunchId, draft: UpdateDraft, cx: &mut Cx<'_>) {
     // Launches are sorted by task and then by generation, so this finds the same launch or a later one.
-    let newer_is_known = core
+    let has_same_or_newer_launch = core
         .durable
         .tasks
         .range(id.clone()..)
-        .take_while(|(other, _)| other.key == id.key)
         .next()
-        .is_some();
-    if newer_is_known {
+        .is_some_and(|(other, _)| other.key == id.key);
+    if has_same_or_newer_launch {
         return;
     }
     let launch = Launch {
@@ -160,13 +156,15 @@ pub(super) fn add_tombstone(core: &mut Core, id: LaunchId, draft: UpdateDraft, c
         },
         cx,
     );
-    core.update(&id, draft, cx);
+    core.queue_status_update(&id, draft, cx);
 }
 
 /// Sends SIGKILL to processes whose grace period is over, and repeats it until they exit.
-pub(super) fn tick(core: &mut Core, cx: &mut Cx<'_>) {
-    let retry_at_ms = cx.now_ms.saturating_add(core.timing.destroy_retry.0);
-    for (id, timer) in &mut core.kills {
+pub(super) fn send_due_sigkills(core: &mut Core, cx: &mut Cx<'_>) {
+    let retry_at_ms = cx
+        .now_ms
+        .saturating_add(core.timing.sigkill_retry_interval.0);
+    for (id, timer) in &mut core.kill_timers {
         if cx.now_ms >= timer.at_ms {
             timer.at_ms = retry_at_ms;
             cx.step.act(Action::Destroy(id.clone()));

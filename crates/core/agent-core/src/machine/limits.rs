@@ -24,11 +24,11 @@ pub(super) fn on_limit_exceeded(
     };
     match executor.phase {
         ExecutorPhase::Started(_) if executor.limitation.is_none() => {
-            kill(core, id, limitation, cx);
+            kill_without_grace(core, id, limitation, cx);
         }
         // A built-in executor has no process, so its tasks are killed.
         ExecutorPhase::Ready => {
-            for task in core.tasks_of(id) {
+            for task in core.live_tasks_of(id) {
                 on_task_limit_exceeded(core, &task, limitation.clone(), cx);
             }
         }
@@ -37,19 +37,25 @@ pub(super) fn on_limit_exceeded(
 }
 
 fn on_task_limit_exceeded(core: &mut Core, id: &LaunchId, limitation: Limitation, cx: &mut Cx<'_>) {
-    let task = core.durable.tasks.get(id);
-    match task.filter(|it| it.limitation.is_none()).map(|it| it.phase) {
-        Some(TaskPhase::Started(_)) => kill(core, id, limitation, cx),
-        Some(TaskPhase::Waiting) => {
+    let Some(task) = core.durable.tasks.get(id) else {
+        return;
+    };
+    if task.limitation.is_some() {
+        return;
+    }
+    match task.phase {
+        TaskPhase::Started(_) => kill_without_grace(core, id, limitation, cx),
+        // The task's command does not run, so only its init steps and sidecars are stopped.
+        TaskPhase::Waiting => {
             core.record(Record::LimitExceeded(id.clone(), limitation), cx);
-            members::advance(core, id, cx);
+            members::start_or_stop_next(core, id, cx);
         }
-        _ => {}
+        TaskPhase::Intended | TaskPhase::HandedOver | TaskPhase::Ended => {}
     }
 }
 
-fn kill(core: &mut Core, id: &LaunchId, limitation: Limitation, cx: &mut Cx<'_>) {
+fn kill_without_grace(core: &mut Core, id: &LaunchId, limitation: Limitation, cx: &mut Cx<'_>) {
     core.record(Record::LimitExceeded(id.clone(), limitation), cx);
     let timer = KillTimer::new(cx.now_ms, DurationMs(0));
-    core.kills.insert(id.clone(), timer);
+    core.kill_timers.insert(id.clone(), timer);
 }

@@ -10,6 +10,7 @@
 //! * `groups`: task groups and built-in executors.
 //! * `checks`: check results and time limits.
 //! * `processes`: events of task processes. `members`: the order of init steps and sidecars.
+//!   `task_process`: one process of a task that has them.
 //! * `commands`: commands of the masters. `removal`: removal of the agent. `recovery`: recovery after a restart.
 //! * `attachment`: attaching to the leader. `reports`: reports sent to it.
 //! * `outage`: what is safe while checkpoints cannot be written.
@@ -31,6 +32,7 @@ mod removal;
 mod reports;
 mod state;
 mod subscriptions;
+mod task_process;
 #[cfg(test)]
 mod tests;
 mod timing;
@@ -50,19 +52,20 @@ pub use state::Core;
 pub use timing::Timing;
 
 impl Core {
-    /// Recovers after an agent start. `boot` is the machine's current boot, and `facts` the state in which each process
-    /// in [`crate::DurableState`] was found. A started launch without a fact counts as lost.
+    /// Recovers after an agent start. `boot` is the machine's current boot, and `found_processes` the state in which
+    /// each process in [`crate::DurableState`] was found. A started launch that is missing there counts
+    /// as lost.
     pub fn recover(
         &mut self,
         boot: BootId,
-        facts: &BTreeMap<LaunchId, RecoveredProcess>,
+        found_processes: &BTreeMap<LaunchId, RecoveredProcess>,
         cx: &mut Cx<'_>,
     ) {
-        recovery::recover(self, boot, facts, cx);
-        groups::handle_ended_members(self, cx);
+        recovery::recover(self, boot, found_processes, cx);
+        groups::handle_newly_ended_tasks(self, cx);
     }
 
-    /// Follows one input. Reports that it causes are sent by [`Self::flush`].
+    /// Handles one input. Reports that it causes are sent by [`Self::flush`].
     pub fn handle(&mut self, input: Input, cx: &mut Cx<'_>) {
         match input {
             Input::StreamOpened(stream) => attachment::on_stream_opened(self, stream, cx),
@@ -77,9 +80,9 @@ impl Core {
                 processes::on_described(self, &id, description, cx);
             }
             Input::Running(id) => processes::on_running(self, &id, cx),
-            Input::CheckCompleted(id, finding) => {
+            Input::CheckCompleted(id, result) => {
                 let message = None;
-                checks::on_check_result(self, &id, finding, message, cx)
+                checks::on_check_result(self, &id, result, message, cx)
             }
             Input::HealthCheckFailed(id, message) => checks::on_check_result(
                 self,
@@ -99,18 +102,20 @@ impl Core {
                 subscriptions::on_subscribed(self, &id, subscription, cx);
             }
             Input::ExecutorUnsubscribed(id) => subscriptions::on_unsubscribed(self, &id),
-            Input::ExecutorUpdated(id, update) => subscriptions::update(self, &id, update, cx),
+            Input::ExecutorUpdated(id, update) => {
+                subscriptions::on_status_update(self, &id, update, cx)
+            }
             Input::ExecutorMessage(id, data) => {
                 subscriptions::forward_to_framework(self, &id, data, cx)
             }
             Input::Tick => {
-                attachment::tick(self, cx);
-                executors::tick(self, cx);
-                checks::tick(self, cx);
-                kills::tick(self, cx);
+                attachment::disconnect_if_leader_is_silent(self, cx);
+                executors::kill_if_not_subscribed_in_time(self, cx);
+                checks::kill_overdue_tasks(self, cx);
+                kills::send_due_sigkills(self, cx);
             }
         }
-        groups::handle_ended_members(self, cx);
+        groups::handle_newly_ended_tasks(self, cx);
     }
 
     /// Sends the reports that the master has not been sent yet. Call it after one or more inputs: inputs handled
@@ -122,18 +127,20 @@ impl Core {
     /// Returns when the next tick is needed, in the milliseconds of [`Cx::now_ms`].
     #[must_use]
     pub fn next_tick_ms(&self) -> Option<u64> {
-        let silence = self
+        let leader_timeout_ms = self
             .connection
             .attached()
             .map(Attachment::silence_deadline_ms);
-        let kill = self.kills.values().map(|timer| timer.at_ms).min();
-        let limit = self.time_limits.values().copied().min();
+        let sigkill_ms = self.kill_timers.values().map(|timer| timer.at_ms).min();
+        let time_limit_ms = self.time_limits.values().copied().min();
         let subscription = self
             .subscription_deadlines
             .values()
-            .map(|(until, _)| *until)
+            .map(|deadline| deadline.at_ms)
             .min();
-        let timers = silence.into_iter().chain(kill).chain(limit);
-        timers.chain(subscription).min()
+        [leader_timeout_ms, sigkill_ms, time_limit_ms, subscription]
+            .into_iter()
+            .flatten()
+            .min()
     }
 }

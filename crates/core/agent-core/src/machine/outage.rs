@@ -46,7 +46,7 @@ impl From<&DurableState> for CheckpointCursors {
 pub struct RestrictedStep {
     /// To be carried out now.
     pub actions: Vec<Action>,
-    /// The failures of what was not started, to be handled before any other input.
+    /// The failures of the launches that were not started, to be handled before any other input.
     pub failures: Vec<Input>,
 }
 
@@ -98,7 +98,7 @@ impl CheckpointOutage {
         for action in actions {
             self.restrict_action(action, &mut step);
         }
-        let resync = self.resync(core);
+        let resync = self.restricted_resync(core);
         if resync != self.last_resync {
             step.actions.extend(resync.clone());
             self.last_resync = resync;
@@ -118,9 +118,9 @@ impl CheckpointOutage {
             |id| Input::LaunchFailed(id, "The agent cannot write its checkpoints".to_owned());
         match action {
             Action::Send(stream, message) => {
-                let message = self.restrict_message(message);
-                step.actions
-                    .extend(message.map(|message| Action::Send(stream, message)));
+                if let Some(safe_message) = self.restrict_message(message) {
+                    step.actions.push(Action::Send(stream, safe_message));
+                }
             }
             Action::Prepare(id) | Action::SendToExecutor(_, ExecutorEvent::Launch(id)) => {
                 step.failures.push(failure(id));
@@ -179,11 +179,14 @@ impl CheckpointOutage {
     }
 
     /// Whether a task has ended, and would not run after a crash either.
-    fn is_end_final(&self, task: &Task) -> bool {
+    fn stays_ended_after_crash(&self, task: &Task) -> bool {
         // After a crash, a task for which its executor has sent no update could be delivered again.
         let may_be_delivered = !task.launch.has_command() && task.seen.is_empty();
         // A task with init steps or sidecars that never reached TASK_RUNNING could resume its start.
-        let may_continue = task.progress.as_ref().is_some_and(|it| !it.has_run);
+        let may_continue = task
+            .progress
+            .as_ref()
+            .is_some_and(|progress| !progress.has_run);
         task.phase == TaskPhase::Ended
             && !may_continue
             && !may_be_delivered
@@ -191,7 +194,7 @@ impl CheckpointOutage {
     }
 
     /// A resync with the updates of tasks that have ended, and only the names of all others.
-    fn resync(&self, core: &Core) -> Option<Action> {
+    fn restricted_resync(&self, core: &Core) -> Option<Action> {
         if self.is_inventory_due {
             return None;
         }
@@ -202,9 +205,8 @@ impl CheckpointOutage {
             .iter()
             .filter(|(_, task)| !task.silent)
             .filter_map(|(id, task)| {
-                let unnumbered = 0;
-                let mut report = reports::report(core, id, unnumbered)?;
-                if !self.is_end_final(task) {
+                let mut report = reports::task_report(core, id, reports::UNNUMBERED)?;
+                if !self.stays_ended_after_crash(task) {
                     // Withholds the task's oldest unacknowledged update.
                     report.head = None;
                     // A placeholder without effect: the masters move no task back to this state.
@@ -212,7 +214,7 @@ impl CheckpointOutage {
                 }
                 Some(report)
             });
-        let with_tasks: BTreeSet<_> = durable
+        let executors_with_tasks: BTreeSet<_> = durable
             .tasks
             .values()
             .filter_map(|task| task.launch.executor.as_ref())
@@ -221,7 +223,7 @@ impl CheckpointOutage {
         // listed while it has tasks.
         let executors = durable.executors.iter().filter(|(id, executor)| {
             let is_end_withheld =
-                executor.report_seq > self.written.report_seq && with_tasks.contains(id);
+                executor.report_seq > self.written.report_seq && executors_with_tasks.contains(id);
             !executor.silent && (!executor.is_ended() || is_end_withheld)
         });
         let resync = AgentMessage::Resync {

@@ -1,16 +1,16 @@
 //! Handling of events of task processes: prepared, failed to launch, running, exited.
 //!
 //! A process is first *prepared* and waits, while its task is still `Intended`. The agent checkpoints it, and only
-//! then orders it to run the command. The id in an event may also be that of an executor, or of a *part* of a task
+//! then orders it to run the command. The id in an event may also be that of an executor, or of any process of a task
 //! that has init steps or sidecars. Those events are passed on to `executors` and `members`.
 
 use bytes::Bytes;
 use regency_types::TaskState;
 
-use super::members::{self, Part};
 use super::state::Core;
+use super::task_process::TaskProcess;
 use super::update_draft::{self, UpdateDraft};
-use super::{checks, executors, groups};
+use super::{checks, executors, groups, members};
 use crate::durable::{Record, TaskPhase};
 use crate::exit::Exit;
 use crate::launch::LaunchId;
@@ -23,15 +23,15 @@ pub(super) fn on_prepared(core: &mut Core, id: &LaunchId, process: ProcessRef, c
     if core.durable.executors.contains_key(id) {
         return executors::on_prepared(core, id, process, cx);
     }
-    if let Some(part) = Part::find(core, id) {
-        return members::on_prepared(core, &part, process, cx);
+    if let Some(task_process) = TaskProcess::find(core, id) {
+        return members::on_prepared(core, &task_process, process, cx);
     }
-    let waits = core
+    let awaits_start = core
         .durable
         .tasks
         .get(id)
         .is_some_and(|task| task.phase == TaskPhase::Intended);
-    if !waits {
+    if !awaits_start {
         // Killed, withdrawn or torn down in the meantime.
         return cx.act(Action::Abort(id.clone()));
     }
@@ -39,7 +39,7 @@ pub(super) fn on_prepared(core: &mut Core, id: &LaunchId, process: ProcessRef, c
         return groups::on_prepared(core, id, process, cx);
     }
     core.record(Record::Started(id.clone(), process), cx);
-    core.update(id, UpdateDraft::from_executor(TaskState::Starting), cx);
+    core.queue_status_update(id, UpdateDraft::from_executor(TaskState::Starting), cx);
     cx.act(Action::Run(id.clone()));
 }
 
@@ -47,26 +47,25 @@ pub(super) fn on_launch_failed(core: &mut Core, id: &LaunchId, message: String, 
     if core.durable.executors.contains_key(id) {
         return executors::on_launch_failed(core, id, &message, cx);
     }
-    if let Some(part) = Part::find(core, id) {
-        return members::on_launch_failed(core, &part, message, cx);
+    if let Some(task_process) = TaskProcess::find(core, id) {
+        return members::on_launch_failed(core, &task_process, message, cx);
     }
     let task = core.durable.tasks.get(id);
-    // `HandedOver` includes a task on its way to its executor, which it has then never reached. In other phases the
-    // failure is ignored.
+    // A `HandedOver` task fails to launch if it could not be sent to its executor.
     if task.is_some_and(|task| matches!(task.phase, TaskPhase::Intended | TaskPhase::HandedOver)) {
         let draft =
             UpdateDraft::from_agent(TaskState::Failed, Reason::ContainerLaunchFailed, message);
-        core.update(id, draft, cx);
+        core.queue_status_update(id, draft, cx);
     }
 }
 
 pub(super) fn on_running(core: &mut Core, id: &LaunchId, cx: &mut Cx<'_>) {
-    if let Some(part) = Part::find(core, id) {
-        members::on_running(core, &part, cx);
+    if let Some(task_process) = TaskProcess::find(core, id) {
+        members::on_running(core, &task_process, cx);
     }
-    report_running(core, id, cx);
+    report_running_if_starting(core, id, cx);
     // This also resumes the checks of a command that was started before the agent restarted.
-    checks::begin(core, id, cx);
+    checks::start_checks_and_time_limit(core, id, cx);
 }
 
 /// Records the containerizer's details of a launch's container, which are reported while the launch runs.
@@ -77,13 +76,15 @@ pub(super) fn on_described(core: &mut Core, id: &LaunchId, description: Bytes, c
     }
 }
 
-pub(super) fn report_running(core: &mut Core, id: &LaunchId, cx: &mut Cx<'_>) {
-    let is_news = core.durable.tasks.get(id).is_some_and(|task| {
-        task.is_started() && task.outcome().is_none() && task.latest_state == TaskState::Starting
+pub(super) fn report_running_if_starting(core: &mut Core, id: &LaunchId, cx: &mut Cx<'_>) {
+    let is_starting = core.durable.tasks.get(id).is_some_and(|task| {
+        task.is_started()
+            && task.pending_terminal_update().is_none()
+            && task.latest_state == TaskState::Starting
     });
     // Only TASK_STARTING leads to TASK_RUNNING. After TASK_KILLING, for example, it would be a step back.
-    if is_news {
-        core.update(id, UpdateDraft::from_executor(TaskState::Running), cx);
+    if is_starting {
+        core.queue_status_update(id, UpdateDraft::from_executor(TaskState::Running), cx);
     }
 }
 
@@ -97,10 +98,10 @@ pub(super) fn on_exit(
     if core.durable.executors.contains_key(id) {
         return executors::on_exit(core, id, exit, limitation, cx);
     }
-    if let Some(part) = Part::find(core, id) {
-        return members::on_exit(core, &part, exit, limitation, cx);
+    if let Some(task_process) = TaskProcess::find(core, id) {
+        return members::on_exit(core, &task_process, exit, limitation, cx);
     }
-    core.kills.remove(id);
+    core.kill_timers.remove(id);
     core.end_checks(id);
     let Some(task) = core.durable.tasks.get(id) else {
         return;
@@ -119,16 +120,16 @@ pub(super) fn on_exit(
         }
         TaskPhase::Started(_) => {}
     }
-    let update = update_draft::for_end(task, exit, limitation);
+    let update = update_draft::for_main_command_exit(task, exit, limitation);
     if exit.has_run() {
         // Frameworks expect to see it run before it ends, however short it ran.
-        report_running(core, id, cx);
+        report_running_if_starting(core, id, cx);
     }
-    end(core, id, update, cx);
+    end_task(core, id, update, cx);
 }
 
 /// Ends a task whose last process is gone. A `silent` one, whose framework is gone, is forgotten without an update.
-pub(super) fn end(core: &mut Core, id: &LaunchId, update: UpdateDraft, cx: &mut Cx<'_>) {
+pub(super) fn end_task(core: &mut Core, id: &LaunchId, update: UpdateDraft, cx: &mut Cx<'_>) {
     let task = &core.durable.tasks[id];
     if task.silent {
         let report_seq = task.report_seq;
@@ -136,7 +137,7 @@ pub(super) fn end(core: &mut Core, id: &LaunchId, update: UpdateDraft, cx: &mut 
         core.forget(id, cx);
         core.clean_up_forgotten(id, report_seq, container, cx);
     } else {
-        core.update(id, update, cx);
+        core.queue_status_update(id, update, cx);
     }
-    core.stop_when_empty(cx);
+    core.stop_agent_if_removed_and_idle(cx);
 }

@@ -14,12 +14,12 @@ use crate::launch::LaunchId;
 use crate::reason::Reason;
 use crate::step::Cx;
 
-/// Continues or ends each checkpointed executor and task. `facts` has the state in which each process was found; a
-/// started process that is missing there counts as lost.
+/// Continues or ends each checkpointed executor and task. `found_processes` has the state in which each process was
+/// found; a started process that is missing there counts as lost.
 pub(super) fn recover(
     core: &mut Core,
     boot: BootId,
-    facts: &BTreeMap<LaunchId, RecoveredProcess>,
+    found_processes: &BTreeMap<LaunchId, RecoveredProcess>,
     cx: &mut Cx<'_>,
 ) {
     let has_rebooted = core.durable.boot.is_some_and(|last| last != boot);
@@ -29,7 +29,13 @@ pub(super) fn recover(
     // Executors first: the outcome for their tasks depends on them.
     let executors: Vec<LaunchId> = core.durable.executors.keys().cloned().collect();
     for id in executors {
-        executors::recover(core, &id, facts.get(&id).cloned(), has_rebooted, cx);
+        executors::recover(
+            core,
+            &id,
+            found_processes.get(&id).cloned(),
+            has_rebooted,
+            cx,
+        );
     }
     let ids: Vec<LaunchId> = core.durable.tasks.keys().cloned().collect();
     for id in ids {
@@ -47,16 +53,16 @@ pub(super) fn recover(
                 let message = "Agent restarted before the task was started";
                 let draft =
                     UpdateDraft::from_agent(TaskState::Dropped, Reason::AgentRestarted, message);
-                core.update(&id, draft, cx);
+                core.queue_status_update(&id, draft, cx);
             }
-            // These two arms are for tasks with members, that is, init steps or sidecars.
-            TaskPhase::Waiting => members::recover(core, &id, facts, has_rebooted, cx),
-            TaskPhase::Started(_) if task.progress.is_some() => {
-                members::recover(core, &id, facts, has_rebooted, cx)
+            // Only a task with init steps or sidecars can be `Waiting`.
+            TaskPhase::Waiting => members::recover(core, &id, found_processes, has_rebooted, cx),
+            TaskPhase::Started(_) if task.has_init_steps_or_sidecars() => {
+                members::recover(core, &id, found_processes, has_rebooted, cx)
             }
             TaskPhase::Started(_) => {
-                let fact = facts.get(&id).cloned();
-                match fact.unwrap_or(RecoveredProcess::Ended(Exit::Lost, None, None)) {
+                let found_process = found_processes.get(&id).cloned();
+                match found_process.unwrap_or(RecoveredProcess::LOST) {
                     RecoveredProcess::Alive => resume_kill(core, &id, cx),
                     RecoveredProcess::Ended(Exit::Lost, None, _) if has_rebooted => {
                         end_after_reboot(core, &id, cx)
@@ -89,5 +95,5 @@ fn end_after_reboot(core: &mut Core, id: &LaunchId, cx: &mut Cx<'_>) {
     if is_silent {
         return processes::on_exit(core, id, Exit::Lost, None, cx);
     }
-    core.update(id, update_draft::machine_restarted(), cx);
+    core.queue_status_update(id, update_draft::machine_restarted(), cx);
 }

@@ -12,11 +12,11 @@ use crate::step::{Action, Cx};
 
 /// Kills everything; the agent ends when nothing runs any more.
 pub(super) fn on_removed(core: &mut Core, reason: String, cx: &mut Cx<'_>) {
-    if core.removed.is_none() {
-        core.removed = Some(reason);
+    if !core.is_agent_removed() {
+        core.removal_message = Some(reason);
         kill_everything(core, cx);
     }
-    core.stop_when_empty(cx);
+    core.stop_agent_if_removed_and_idle(cx);
 }
 
 /// Drops the launches that have not started, and kills the rest.
@@ -40,7 +40,7 @@ fn kill_everything(core: &mut Core, cx: &mut Cx<'_>) {
                     Reason::TaskKilledDuringLaunch,
                     "Agent was removed",
                 );
-                core.update(&id, draft, cx);
+                core.queue_status_update(&id, draft, cx);
                 cx.act(Action::Abort(id));
             }
             TaskPhase::Started(_) | TaskPhase::Waiting => {

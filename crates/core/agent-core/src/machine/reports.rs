@@ -16,16 +16,19 @@ use crate::step::{Action, Cx, StreamNo};
 /// Most reports in one message; the rest goes into the next one.
 pub(super) const REPORTS_PER_MESSAGE_MAX: usize = 256;
 
-/// Sends the master a full list of the agent's tasks and executors. The list has one `report_seq` as a whole, so its
-/// reports have 0. With `inventory`, which masters request after a restore, each also has its task's `TaskInfo`.
-pub(super) fn resync(core: &mut Core, stream: StreamNo, inventory: bool, cx: &mut Cx<'_>) {
+/// The `report_seq` of each report in a resync, which has one number as a whole.
+pub(super) const UNNUMBERED: u64 = 0;
+
+/// Sends the master a full list of the agent's tasks and executors. With `inventory`, which masters request after a
+/// restore, each report also has its task's `TaskInfo`.
+pub(super) fn send_resync(core: &mut Core, stream: StreamNo, inventory: bool, cx: &mut Cx<'_>) {
     let durable = &core.durable;
     let tasks = durable
         .tasks
         .iter()
         .filter(|(_, task)| !task.silent)
         .filter_map(|(id, task)| {
-            let mut report = report(core, id, 0)?;
+            let mut report = task_report(core, id, UNNUMBERED)?;
             if inventory {
                 report.task_info = task.launch.task_info.clone();
             }
@@ -53,7 +56,7 @@ pub(super) fn resync(core: &mut Core, stream: StreamNo, inventory: bool, cx: &mu
     cx.act(Action::Send(stream, resync));
 }
 
-pub(super) fn report(core: &Core, id: &LaunchId, report_seq: u64) -> Option<Report> {
+pub(super) fn task_report(core: &Core, id: &LaunchId, report_seq: u64) -> Option<Report> {
     let task = core.durable.tasks.get(id)?;
     Some(Report {
         report_seq,
@@ -86,20 +89,20 @@ pub(super) fn flush(core: &mut Core, cx: &mut Cx<'_>) {
         .range(attached.sent_report_seq.saturating_add(1)..)
     {
         if in_flight.is_full() {
-            sent_up_to_seq = in_flight.last;
+            sent_up_to_seq = in_flight.last_report_seq;
             break;
         }
         // The reports before an exit are sent first: the masters skip a lower number after a higher one.
         if let Some(exit) = executor_exit(core, id, *report_seq) {
-            messages.extend(reports_message(&mut reports, command_seq));
+            messages.extend(take_as_message(&mut reports, command_seq));
             messages.push(exit);
             in_flight.messages += 1;
-            in_flight.last = *report_seq;
+            in_flight.last_report_seq = *report_seq;
             message_bytes = 0;
             continue;
         }
         // A task whose updates are all acknowledged has nothing to report.
-        let report = report(core, id, *report_seq);
+        let report = task_report(core, id, *report_seq);
         let Some(report) = report.filter(|report| report.head.is_some()) else {
             continue;
         };
@@ -107,7 +110,7 @@ pub(super) fn flush(core: &mut Core, cx: &mut Cx<'_>) {
         if reports.len() == REPORTS_PER_MESSAGE_MAX
             || message_bytes + report_bytes > BATCH_BYTES_MAX
         {
-            messages.extend(reports_message(&mut reports, command_seq));
+            messages.extend(take_as_message(&mut reports, command_seq));
             message_bytes = 0;
         }
         let starts_message = reports.is_empty();
@@ -115,11 +118,11 @@ pub(super) fn flush(core: &mut Core, cx: &mut Cx<'_>) {
             in_flight.messages += 1;
         }
         in_flight.bytes += report_bytes;
-        in_flight.last = *report_seq;
+        in_flight.last_report_seq = *report_seq;
         message_bytes += report_bytes;
         reports.push(report);
     }
-    messages.extend(reports_message(&mut reports, command_seq));
+    messages.extend(take_as_message(&mut reports, command_seq));
     if let Some(attached) = core.connection.attached_mut() {
         attached.sent_report_seq = attached.sent_report_seq.max(sent_up_to_seq);
         attached.in_flight = in_flight;
@@ -130,10 +133,12 @@ pub(super) fn flush(core: &mut Core, cx: &mut Cx<'_>) {
 }
 
 /// Moves the collected reports into a message, if there are any.
-fn reports_message(reports: &mut Vec<Report>, command_seq: u64) -> Option<AgentMessage> {
-    let reports = std::mem::take(reports);
-    (!reports.is_empty()).then_some(AgentMessage::Reports {
-        reports,
+fn take_as_message(reports: &mut Vec<Report>, command_seq: u64) -> Option<AgentMessage> {
+    if reports.is_empty() {
+        return None;
+    }
+    Some(AgentMessage::Reports {
+        reports: std::mem::take(reports),
         command_seq,
     })
 }

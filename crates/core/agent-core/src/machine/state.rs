@@ -12,14 +12,14 @@ use bytes::Bytes;
 use regency_types::{Generation, TaskState};
 
 use super::connection::Connection;
-use super::timing::{HealthCheckState, KillTimer, Timing};
+use super::timing::{HealthCheckState, KillTimer, SubscriptionDeadline, Timing};
 use super::update_draft::UpdateDraft;
 use crate::durable::{DurableState, Record, Task, TaskPhase};
 use crate::executor::{Executor, InstanceId};
 use crate::launch::{ContainerId, LaunchId};
+use crate::member::MemberProgress;
 use crate::message::{Drain, Fence};
 use crate::process::ProcessRef;
-use crate::reason::Reason;
 use crate::step::{Action, Cx, StopReason};
 use crate::update::{Source, Update};
 
@@ -31,25 +31,24 @@ pub struct Core {
     /// Each task or ended executor, by the number of its newest report.
     pub(super) reports: BTreeMap<u64, LaunchId>,
     pub(super) connection: Connection,
-    pub(super) kills: BTreeMap<LaunchId, KillTimer>,
+    pub(super) kill_timers: BTreeMap<LaunchId, KillTimer>,
     /// Executors with a stream.
-    pub(super) subscribed: BTreeSet<InstanceId>,
-    /// Executors that must subscribe, each with its deadline and the reason reported for its tasks if it misses it.
-    pub(super) subscription_deadlines: BTreeMap<InstanceId, (u64, Reason)>,
+    pub(super) subscribed_executors: BTreeSet<InstanceId>,
+    pub(super) subscription_deadlines: BTreeMap<InstanceId, SubscriptionDeadline>,
     /// Tasks of groups whose processes wait for the others of their group.
-    pub(super) prepared: BTreeMap<LaunchId, ProcessRef>,
+    pub(super) prepared_group_tasks: BTreeMap<LaunchId, ProcessRef>,
     /// For each task with members, the process that is being prepared: that of a member, or its own.
-    pub(super) preparing: BTreeMap<LaunchId, LaunchId>,
-    /// The processes of such tasks that an earlier run of the agent prepared.
-    pub(super) recovered: BTreeSet<LaunchId>,
+    pub(super) preparing_by_task: BTreeMap<LaunchId, LaunchId>,
+    /// The processes of tasks with members that an earlier run of the agent prepared.
+    pub(super) prepared_before_restart: BTreeSet<LaunchId>,
     /// Tasks of built-in executors that ended in this step.
-    pub(super) ended: Vec<LaunchId>,
+    pub(super) newly_ended_group_tasks: Vec<LaunchId>,
     /// The active health checks.
     pub(super) health_checks: BTreeMap<LaunchId, HealthCheckState>,
     /// The deadlines of launches with a `max_completion_time`.
     pub(super) time_limits: BTreeMap<LaunchId, u64>,
     /// The masters' message, once they have removed this agent. The agent then stops when nothing runs any more.
-    pub(super) removed: Option<String>,
+    pub(super) removal_message: Option<String>,
     pub(super) stopped: bool,
 }
 
@@ -73,16 +72,16 @@ impl Core {
             timing,
             reports,
             connection: Connection::Closed,
-            kills: BTreeMap::new(),
-            subscribed: BTreeSet::new(),
+            kill_timers: BTreeMap::new(),
+            subscribed_executors: BTreeSet::new(),
             subscription_deadlines: BTreeMap::new(),
-            prepared: BTreeMap::new(),
-            preparing: BTreeMap::new(),
-            recovered: BTreeSet::new(),
-            ended: Vec::new(),
+            prepared_group_tasks: BTreeMap::new(),
+            preparing_by_task: BTreeMap::new(),
+            prepared_before_restart: BTreeSet::new(),
+            newly_ended_group_tasks: Vec::new(),
             health_checks: BTreeMap::new(),
             time_limits: BTreeMap::new(),
-            removed: None,
+            removal_message: None,
             stopped: false,
         }
     }
@@ -113,33 +112,53 @@ impl Core {
         cx.step.record(record);
     }
 
+    /// Changes the progress of a task's members, and records the result.
+    pub(super) fn record_member_progress(
+        &mut self,
+        id: &LaunchId,
+        cx: &mut Cx<'_>,
+        change: impl FnOnce(&mut MemberProgress),
+    ) {
+        let mut progress = *self.durable.tasks[id].progress.clone().unwrap_or_default();
+        change(&mut progress);
+        self.record(Record::Progressed(id.clone(), progress), cx);
+    }
+
+    /// Whether the masters have removed this agent from the cluster.
+    pub(super) fn is_agent_removed(&self) -> bool {
+        self.removal_message.is_some()
+    }
+
     /// Queues a status update of a launch, to be reported. Does nothing for an unknown or silent task.
-    pub(super) fn update(&mut self, id: &LaunchId, mut draft: UpdateDraft, cx: &mut Cx<'_>) {
+    pub(super) fn queue_status_update(
+        &mut self,
+        id: &LaunchId,
+        mut draft: UpdateDraft,
+        cx: &mut Cx<'_>,
+    ) {
         let Some(task) = self.durable.tasks.get(id) else {
             return;
         };
         if task.silent {
             return;
         }
-        if task.kill.is_some() {
+        if task.is_being_killed() {
             draft.apply_kill_cause(task.kill_cause);
         }
-        // Only the tasks of built-in executors have a parent container.
-        if draft.state.is_terminal() && task.launch.parent.is_some() {
-            self.ended.push(id.clone());
+        if draft.state.is_terminal() && task.launch.is_in_built_in_executor() {
+            self.newly_ended_group_tasks.push(id.clone());
         }
         // An executor's status repeats the last check results, and the health only while the task runs. A status from
         // the agent has neither.
-        let (healthy, check_status) = match draft.source {
-            Source::Agent => (None, None),
-            Source::Executor => (
-                draft.healthy.or_else(|| {
-                    let is_running = draft.state == TaskState::Running;
-                    task.healthy.filter(|_| is_running)
-                }),
-                draft.check_status.or(task.check_status),
-            ),
-        };
+        let mut healthy = None;
+        let mut check_status = None;
+        if draft.source == Source::Executor {
+            healthy = draft.healthy;
+            if healthy.is_none() && draft.state == TaskState::Running {
+                healthy = task.healthy;
+            }
+            check_status = draft.check_status.or(task.check_status);
+        }
         let update = Update {
             uuid: cx.mint.update_uuid(),
             task_seq: task.n_updates + 1,
@@ -153,7 +172,7 @@ impl Core {
             timestamp: cx.wall,
             status: Bytes::new(),
         };
-        let report_seq = self.next_report_seq(id);
+        let report_seq = self.assign_report_seq(id);
         let id = id.clone();
         self.record(
             Record::Updated {
@@ -166,7 +185,7 @@ impl Core {
     }
 
     /// Assigns the next report number to `id`, in place of its previous one. The caller records it.
-    pub(super) fn next_report_seq(&mut self, id: &LaunchId) -> u64 {
+    pub(super) fn assign_report_seq(&mut self, id: &LaunchId) -> u64 {
         if let Some(task) = self.durable.tasks.get(id) {
             self.reports.remove(&task.report_seq);
         } else if let Some(executor) = self.durable.executors.get(id) {
@@ -191,8 +210,8 @@ impl Core {
         cx: &mut Cx<'_>,
     ) {
         self.reports.remove(&report_seq);
-        self.kills.remove(id);
-        self.prepared.remove(id);
+        self.kill_timers.remove(id);
+        self.prepared_group_tasks.remove(id);
         self.end_checks(id);
         cx.act(Action::Forget(id.clone(), container));
     }
@@ -209,7 +228,7 @@ impl Core {
     }
 
     /// The tasks of an executor that have not ended, in the order of their launches.
-    pub(super) fn tasks_of(&self, instance: &InstanceId) -> Vec<LaunchId> {
+    pub(super) fn live_tasks_of(&self, instance: &InstanceId) -> Vec<LaunchId> {
         let tasks = self.durable.tasks.iter();
         let mut ids: Vec<LaunchId> = tasks
             .filter(|(_, task)| task.launch.executor.as_ref() == Some(instance))
@@ -220,8 +239,13 @@ impl Core {
         ids
     }
 
-    /// Leaves the current stream to attach again. `hint` is the address of a master to try first.
-    pub(super) fn disconnect(
+    /// Leaves the current stream to attach again.
+    pub(super) fn disconnect(&mut self, reason: impl Into<String>, cx: &mut Cx<'_>) {
+        self.disconnect_with_leader_hint(reason, None, cx);
+    }
+
+    /// Like [`Self::disconnect`]; `hint` is the address of a master to try first.
+    pub(super) fn disconnect_with_leader_hint(
         &mut self,
         reason: impl Into<String>,
         hint: Option<String>,
@@ -239,8 +263,8 @@ impl Core {
     }
 
     /// Stops a removed agent once all its tasks and executors have ended.
-    pub(super) fn stop_when_empty(&mut self, cx: &mut Cx<'_>) {
-        let Some(message) = &self.removed else {
+    pub(super) fn stop_agent_if_removed_and_idle(&mut self, cx: &mut Cx<'_>) {
+        let Some(message) = &self.removal_message else {
             return;
         };
         let durable = &self.durable;
@@ -248,12 +272,12 @@ impl Core {
             || durable.executors.values().any(Executor::is_started);
         if !self.stopped && !is_running {
             let reason = StopReason::Removed(message.clone());
-            self.stop(reason, cx);
+            self.stop_agent(reason, cx);
         }
     }
 
     /// Ends the agent.
-    pub(super) fn stop(&mut self, reason: StopReason, cx: &mut Cx<'_>) {
+    pub(super) fn stop_agent(&mut self, reason: StopReason, cx: &mut Cx<'_>) {
         self.stopped = true;
         cx.act(Action::Stop(reason));
     }

@@ -19,17 +19,22 @@ use crate::update::{Source, Update};
 
 /// Delivers a new task to its executor, queues it until the executor subscribes, or drops it if there is no such
 /// executor.
-pub(super) fn queue(core: &mut Core, id: &LaunchId, instance: &InstanceId, cx: &mut Cx<'_>) {
+pub(super) fn deliver_or_queue(
+    core: &mut Core,
+    id: &LaunchId,
+    instance: &InstanceId,
+    cx: &mut Cx<'_>,
+) {
     if !executors::takes_tasks(core, instance) {
-        return core.update(id, update_draft::executor_terminated(), cx);
+        return core.queue_status_update(id, update_draft::executor_terminated(), cx);
     }
     if core.durable.executors[instance].built_in {
         let message = "The default executor runs task groups only";
         let draft = UpdateDraft::from_agent(TaskState::Error, Reason::TaskInvalid, message);
-        return core.update(id, draft, cx);
+        return core.queue_status_update(id, draft, cx);
     }
     // Without a subscription the task stays `Intended`, and `on_subscribed` delivers it.
-    if core.subscribed.contains(instance) {
+    if core.subscribed_executors.contains(instance) {
         hand_over(core, std::slice::from_ref(id), instance, cx);
     }
 }
@@ -68,16 +73,16 @@ pub(super) fn on_subscribed(
         return;
     };
     core.subscription_deadlines.remove(id);
-    core.subscribed.insert(id.clone());
+    core.subscribed_executors.insert(id.clone());
     if executor.ending {
         return send_to_executor(id, ExecutorEvent::Shutdown, cx);
     }
     send_to_executor(id, ExecutorEvent::Subscribed, cx);
     for update in subscription.updates {
-        self::update(core, id, update, cx);
+        on_status_update(core, id, update, cx);
     }
     let mut undelivered = Vec::new();
-    for task in core.tasks_of(id) {
+    for task in core.live_tasks_of(id) {
         let Some(entry) = core.durable.tasks.get(&task) else {
             continue;
         };
@@ -99,7 +104,7 @@ pub(super) fn on_subscribed(
         }
     }
     deliver_unless_killed(core, id, &undelivered, cx);
-    executors::end_when_idle(core, id, cx);
+    executors::end_if_idle(core, id, cx);
 }
 
 /// Delivers tasks to an executor, those of a group together. A task with a pending kill ends instead, and so does the
@@ -111,7 +116,7 @@ fn deliver_unless_killed(
     cx: &mut Cx<'_>,
 ) {
     let group = |task: &LaunchId| core.group_of(task);
-    let is_killed = |task: &LaunchId| core.durable.tasks[task].kill.is_some();
+    let is_killed = |task: &LaunchId| core.durable.tasks[task].is_being_killed();
     let is_same_group = |a: &LaunchId, b: &LaunchId| group(a).is_some() && group(a) == group(b);
     let chunks: Vec<(Vec<LaunchId>, bool)> = undelivered
         .chunk_by(is_same_group)
@@ -123,14 +128,14 @@ fn deliver_unless_killed(
             continue;
         }
         for task in tasks {
-            core.update(&task, update_draft::killed_during_launch(), cx);
+            core.queue_status_update(&task, update_draft::killed_during_launch(), cx);
         }
     }
 }
 
 /// Forwards a kill to the executor with the requested grace period; without one, the executor decides. The kill is
 /// resent when the executor resubscribes.
-pub(super) fn kill(
+pub(super) fn forward_kill(
     core: &mut Core,
     id: &LaunchId,
     instance: &InstanceId,
@@ -142,19 +147,19 @@ pub(super) fn kill(
     };
     let recorded_grace = grace.unwrap_or(task.launch.kill_grace);
     core.record(Record::KillRequested(id.clone(), recorded_grace), cx);
-    if core.subscribed.contains(instance) {
+    if core.subscribed_executors.contains(instance) {
         send_to_executor(instance, ExecutorEvent::Kill(id.clone(), grace), cx);
     }
 }
 
 /// Handles the end of an executor's stream. It may subscribe again while its process lives.
 pub(super) fn on_unsubscribed(core: &mut Core, id: &InstanceId) {
-    core.subscribed.remove(id);
+    core.subscribed_executors.remove(id);
 }
 
 /// Appends an executor's update to the task's stream, once, and acknowledges to the executor that it is durable. No
 /// update is appended after a terminal one.
-pub(super) fn update(
+pub(super) fn on_status_update(
     core: &mut Core,
     instance: &InstanceId,
     update: ExecutorUpdate,
@@ -169,12 +174,17 @@ pub(super) fn update(
         let id = id.clone();
         let task_seq = task.n_updates + 1;
         // A task that is killed by a drain is reported with the state and reason of the drain.
-        let status_override = task.kill.and(task.kill_cause.status_override(update.state));
-        let (state, reason) = status_override.unzip();
+        let status_override = task
+            .cause_of_kill()
+            .and_then(|cause| cause.status_override(update.state));
+        let (state, reason) = match status_override {
+            Some((state, reason)) => (state, Some(reason)),
+            None => (update.state, None),
+        };
         let stored_update = Update {
             uuid: update.uuid,
             task_seq,
-            state: state.unwrap_or(update.state),
+            state,
             source: Source::Executor,
             reason,
             message: None,
@@ -184,7 +194,7 @@ pub(super) fn update(
             timestamp: cx.wall,
             status: update.status,
         };
-        let report_seq = core.next_report_seq(&id);
+        let report_seq = core.assign_report_seq(&id);
         core.record(
             Record::Updated {
                 id,
@@ -207,7 +217,7 @@ pub(super) fn forward_to_executor(
     cx: &mut Cx<'_>,
 ) {
     let instance = core
-        .subscribed
+        .subscribed_executors
         .iter()
         .rev()
         .find(|id| id.key.framework == *framework && id.key.task.as_str() == executor.as_str());

@@ -2,13 +2,15 @@
 
 use regency_types::DurationMs;
 
+use crate::reason::Reason;
+
 /// The timeouts of the state machine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Timing {
     /// Until an executor that was asked to shut down is killed, unless it sets its own grace period.
     pub shutdown_grace: DurationMs,
     /// Until a SIGKILL that showed no effect is repeated.
-    pub destroy_retry: DurationMs,
+    pub sigkill_retry_interval: DurationMs,
     /// Until an executor that was started must have subscribed.
     pub registration_timeout: DurationMs,
     /// Until an executor must have subscribed again after a restart of the agent.
@@ -16,12 +18,11 @@ pub struct Timing {
 }
 
 impl Timing {
-    /// Five seconds of grace for executors (Mesos), five seconds
-    /// between two SIGKILLs, a minute for an executor to subscribe (Mesos), twenty seconds for one
-    /// to come back: some wait fifteen between two tries.
+    /// The defaults. `shutdown_grace` and `registration_timeout` are those of Mesos. `reregistration_timeout` allows
+    /// for executors that wait 15 s between two attempts.
     pub const STANDARD: Self = Self {
         shutdown_grace: DurationMs(5_000),
-        destroy_retry: DurationMs(5_000),
+        sigkill_retry_interval: DurationMs(5_000),
         registration_timeout: DurationMs(60_000),
         reregistration_timeout: DurationMs(20_000),
     };
@@ -38,22 +39,32 @@ impl Timing {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct KillTimer {
     /// The time at which the process was asked to terminate.
-    since_ms: u64,
+    grace_started_ms: u64,
     pub(super) at_ms: u64,
 }
 
 impl KillTimer {
     pub(super) fn new(now_ms: u64, grace: DurationMs) -> Self {
         Self {
-            since_ms: now_ms,
+            grace_started_ms: now_ms,
             at_ms: now_ms.saturating_add(grace.0),
         }
     }
 
     /// A later kill counts from the first one, and can only shorten the wait (Mesos, launcher/executor.cpp).
     pub(super) fn shorten(&mut self, grace: DurationMs) {
-        self.at_ms = self.at_ms.min(self.since_ms.saturating_add(grace.0));
+        self.at_ms = self
+            .at_ms
+            .min(self.grace_started_ms.saturating_add(grace.0));
     }
+}
+
+/// The time by which an executor must subscribe.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct SubscriptionDeadline {
+    pub(super) at_ms: u64,
+    /// The reason reported for the executor's tasks.
+    pub(super) reason_if_missed: Reason,
 }
 
 /// The in-memory state of a running health check.

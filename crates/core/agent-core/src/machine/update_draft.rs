@@ -139,11 +139,11 @@ pub(super) fn for_limitation(limitation: Limitation) -> UpdateDraft {
     }
 }
 
-/// The terminal update of a launch whose process ended. A task that was `killed` ends as TASK_KILLED, except that one
+/// The terminal update of a launch whose process ended. A task that was killed ends as TASK_KILLED, except that one
 /// that ran `TooLong` (beyond its `max_completion_time`) has failed.
-pub(super) fn for_exit(exit: Exit, killed: Option<KillCause>) -> UpdateDraft {
+pub(super) fn for_exit(exit: Exit, kill_cause: Option<KillCause>) -> UpdateDraft {
     match exit {
-        Exit::NotStarted if killed.is_some() => UpdateDraft::from_agent(
+        Exit::NotStarted if kill_cause.is_some() => UpdateDraft::from_agent(
             TaskState::Killed,
             Reason::TaskKilledDuringLaunch,
             exit.message(),
@@ -153,7 +153,7 @@ pub(super) fn for_exit(exit: Exit, killed: Option<KillCause>) -> UpdateDraft {
         }
         // The exit status is unknown.
         Exit::Lost => UpdateDraft::from_agent(
-            if killed.is_some_and(|cause| cause != KillCause::TooLong) {
+            if kill_cause.is_some_and(|cause| cause != KillCause::TooLong) {
                 TaskState::Killed
             } else {
                 TaskState::Failed
@@ -162,18 +162,22 @@ pub(super) fn for_exit(exit: Exit, killed: Option<KillCause>) -> UpdateDraft {
             exit.message(),
         ),
         Exit::Exited(_) | Exit::Signaled(_) | Exit::Container(_) => {
-            let (state, reason) = match (killed, exit) {
-                (Some(KillCause::TooLong), _) => {
+            let (state, reason) = match kill_cause {
+                Some(KillCause::TooLong) => {
                     (TaskState::Failed, Some(Reason::MaxCompletionTimeReached))
                 }
-                (Some(_), _) => (TaskState::Killed, None),
-                (None, Exit::Exited(0) | Exit::Container(0)) => (TaskState::Finished, None),
-                (None, _) => (TaskState::Failed, None),
+                Some(_) => (TaskState::Killed, None),
+                None if exit.is_success() => (TaskState::Finished, None),
+                None => (TaskState::Failed, None),
             };
             UpdateDraft {
                 reason,
                 message: Some(exit.message()),
-                healthy: (killed == Some(KillCause::Unhealthy)).then_some(false),
+                healthy: if kill_cause == Some(KillCause::Unhealthy) {
+                    Some(false)
+                } else {
+                    None
+                },
                 ..UpdateDraft::from_executor(state)
             }
         }
@@ -181,20 +185,27 @@ pub(super) fn for_exit(exit: Exit, killed: Option<KillCause>) -> UpdateDraft {
 }
 
 /// The terminal update of a task whose command ended. An exceeded limit takes precedence over the exit status.
-pub(super) fn for_end(task: &Task, exit: Exit, limitation: Option<Limitation>) -> UpdateDraft {
+pub(super) fn for_main_command_exit(
+    task: &Task,
+    exit: Exit,
+    limitation: Option<Limitation>,
+) -> UpdateDraft {
     match task.limitation.clone().or(limitation) {
         Some(limitation) => for_limitation(limitation),
-        None => for_exit(exit, task.kill.map(|_| task.kill_cause)),
+        None => for_exit(exit, task.cause_of_kill()),
     }
 }
 
 /// The terminal update of a task whose init step failed, or whose sidecar ended.
-pub(super) fn for_member(
+pub(super) fn for_member_exit(
     member: &MemberSpec,
     exit: Exit,
     limitation: Option<Limitation>,
 ) -> UpdateDraft {
-    let update = limitation.map_or_else(|| for_exit(exit, None), for_limitation);
+    let update = match limitation {
+        Some(limitation) => for_limitation(limitation),
+        None => for_exit(exit, None),
+    };
     let verb = if member.is_sidecar { "ended" } else { "failed" };
     UpdateDraft {
         state: TaskState::Failed,

@@ -215,7 +215,7 @@ fn check_updates_are_bounded_when_the_framework_does_not_acknowledge() {
     }
     assert_eq!(
         bench.check_updates(&id).len(),
-        crate::machine::checks::UPDATES_WAITING_MAX
+        crate::machine::checks::UNACKNOWLEDGED_UPDATES_MAX
     );
 }
 
