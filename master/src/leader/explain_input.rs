@@ -29,7 +29,7 @@ impl Leader {
             .annotate(&mut view, is_full_round, now);
         // The next full round offers again what was declined since the last one.
         for decline in view.agents.iter_mut().flat_map(|agent| &mut agent.declined) {
-            decline.again = true;
+            decline.may_be_offered_again = true;
         }
         let now_ms = self.clock.monotonic_ms();
         let detached_agents = state.agents().filter(|agent| agent.is_registered());

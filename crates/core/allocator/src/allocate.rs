@@ -16,7 +16,7 @@ use regency_types::FrameworkId;
 
 use crate::amounts::{Amounts, ScalarNames};
 use crate::filters::{self, AgentTraits, DeclineFilterIndex};
-use crate::quota::{Minimum, Quotas};
+use crate::quota::{MinimumOfferSize, Quotas};
 use crate::remainder::Remainder;
 use crate::shuffle::Shuffler;
 use crate::tree::{Client, Tree};
@@ -24,7 +24,7 @@ use crate::view::{
     ClusterView, Cycle, FrameworkCapabilities, FrameworkRole, FrameworkView, OfferPlan, Options,
     RecentDecline,
 };
-use crate::visit::Visit;
+use crate::visit::AgentVisit;
 
 /// The offers to make now. Same view, same options, same cycle: same plans, in the same order.
 ///
@@ -32,7 +32,7 @@ use crate::visit::Visit;
 /// never exceed what is available.
 #[must_use]
 pub fn allocate(view: &ClusterView, options: &Options, cycle: &Cycle) -> Vec<OfferPlan> {
-    Run::new(view, options, cycle).finish(cycle.seed)
+    AllocationRun::new(view, options, cycle).finish(cycle.seed)
 }
 
 /// The two parts of a run, in their order.
@@ -69,14 +69,14 @@ pub(crate) struct RunContext<'a> {
     /// The framework and role of each client.
     pub(crate) subscriptions: Vec<Subscription<'a>>,
     /// The index of each framework's first subscription.
-    pub(crate) first_of_framework: Vec<usize>,
+    pub(crate) first_client_by_framework: Vec<usize>,
     /// The index of each framework by its id, to look up recent declines. It is empty if there are none.
-    pub(crate) decliners: BTreeMap<&'a FrameworkId, usize>,
-    pub(crate) declines: DeclineFilterIndex<'a>,
+    pub(crate) framework_indexes: BTreeMap<&'a FrameworkId, usize>,
+    pub(crate) decline_filters: DeclineFilterIndex<'a>,
     /// The minimum that an offer must contain to be useful to any framework.
     pub(crate) loosest_minimum: Vec<Quantities>,
     /// The same minimum, indexed by the number of each scalar's name.
-    pub(crate) loosest_amounts: Minimum,
+    pub(crate) loosest_minimum_by_number: MinimumOfferSize,
     /// Roles with active clients, sorted.
     pub(crate) active_roles: Vec<&'a str>,
     /// The distinct capability sets of the active frameworks.
@@ -84,7 +84,7 @@ pub(crate) struct RunContext<'a> {
 }
 
 /// The state of a run in progress.
-pub(crate) struct Run<'a> {
+pub(crate) struct AllocationRun<'a> {
     pub(crate) context: RunContext<'a>,
     pub(crate) tree: Tree<'a>,
     pub(crate) quotas: Quotas,
@@ -98,7 +98,7 @@ pub(crate) struct Run<'a> {
     plan_indexes: BTreeMap<(usize, usize), usize>,
 }
 
-impl<'a> Run<'a> {
+impl<'a> AllocationRun<'a> {
     pub(crate) fn new(view: &'a ClusterView, options: &'a Options, cycle: &Cycle) -> Self {
         let loosest_minimum = filters::loosest_minimum(options, &view.frameworks);
         let names = collect_scalar_names(view, options);
@@ -108,15 +108,15 @@ impl<'a> Run<'a> {
             .iter()
             .map(|role| (role.role.as_str(), role))
             .collect();
-        let (subscriptions, first_of_framework) = subscribe(&view.frameworks);
-        let clients = clients(view, &subscriptions, &names);
+        let (subscriptions, first_client_by_framework) = list_subscriptions(&view.frameworks);
+        let clients = tree_clients(view, &subscriptions, &names);
         let tree = Tree::new(&clients, &configs, totals, &names.zero());
         let quotas = Quotas::new(view, &names, tree.roles());
-        let declines = DeclineFilterIndex::new(
+        let decline_filters = DeclineFilterIndex::new(
             &view.frameworks,
             &view.agents,
             cycle.now,
-            |framework, role| client_of(view, &first_of_framework, framework, role),
+            |framework, role| client_of(view, &first_client_by_framework, framework, role),
         );
         let active_roles = (0..tree.roles().len())
             .filter(|role| tree.is_active(*role))
@@ -128,10 +128,10 @@ impl<'a> Run<'a> {
                 view,
                 options,
                 subscriptions,
-                first_of_framework,
-                decliners: decliners(view),
-                declines,
-                loosest_amounts: numbered_minimum(&loosest_minimum, &names),
+                first_client_by_framework,
+                framework_indexes: framework_indexes(view),
+                decline_filters,
+                loosest_minimum_by_number: numbered_minimum(&loosest_minimum, &names),
                 loosest_minimum,
                 active_roles,
                 active_capabilities,
@@ -199,14 +199,14 @@ impl<'a> Run<'a> {
         &mut self,
         agent: usize,
         stage: Stage,
-        serve: impl FnOnce(&mut Visit<'_, 'a>),
+        serve: impl FnOnce(&mut AgentVisit<'_, 'a>),
     ) -> Option<Resources> {
         let traits = AgentTraits::new(&self.context.view.agents[agent], self.context.options);
         if !traits.suit_any(&self.context.active_capabilities) {
             return None;
         }
         let mut remainder = self.take_remainder(agent);
-        let mut visit = Visit {
+        let mut visit = AgentVisit {
             context: &self.context,
             tree: &self.tree,
             quotas: &mut self.quotas,
@@ -215,9 +215,9 @@ impl<'a> Run<'a> {
             agent,
             traits,
             stage,
-            scalars: None,
+            unreserved_scalars: None,
             remainder: &mut remainder,
-            declined: self.context.declined(agent),
+            declined: self.context.recent_declines_of(agent),
             deferred_clients: Vec::new(),
             granted: Vec::new(),
         };
@@ -227,14 +227,14 @@ impl<'a> Run<'a> {
         self.remainders.insert(agent, remainder);
         for (client, offer) in granted {
             self.tree
-                .allocate(client, &self.context.names.amounts_from_resources(&offer));
-            self.plan(client, agent, offer);
+                .record_allocation(client, &self.context.names.amounts_from_resources(&offer));
+            self.add_to_plans(client, agent, offer);
         }
         last
     }
 
     /// Records an offer, or adds it to the one that the client already has on this agent.
-    fn plan(&mut self, client: usize, agent: usize, offer: Resources) {
+    fn add_to_plans(&mut self, client: usize, agent: usize, offer: Resources) {
         if let Some(index) = self.plan_indexes.get(&(client, agent)) {
             self.plans[*index].resources += &offer;
             return;
@@ -254,12 +254,12 @@ impl<'a> Run<'a> {
 
 impl<'a> RunContext<'a> {
     /// Clients and what they declined of an agent, earliest first.
-    pub(crate) fn declined(&self, agent: usize) -> Vec<(usize, &'a RecentDecline)> {
+    pub(crate) fn recent_declines_of(&self, agent: usize) -> Vec<(usize, &'a RecentDecline)> {
         let declined = self.view.agents[agent].declined.iter();
         declined
             .filter_map(|declined| {
-                let framework = *self.decliners.get(&declined.framework)?;
-                let first = &self.first_of_framework;
+                let framework = *self.framework_indexes.get(&declined.framework)?;
+                let first = &self.first_client_by_framework;
                 let client = client_of(self.view, first, framework, &declined.role)?;
                 Some((client, declined))
             })
@@ -267,7 +267,7 @@ impl<'a> RunContext<'a> {
     }
 
     /// Whether a role or one below it has active clients.
-    pub(crate) fn has_active_within(&self, role: &str) -> bool {
+    pub(crate) fn has_active_clients_within(&self, role: &str) -> bool {
         // The roles are sorted, so those below `eng` begin at `eng/`.
         let first_role_from = |start: &str| {
             let index = self.active_roles.partition_point(|other| *other < start);
@@ -304,7 +304,7 @@ fn distinct_active_capabilities(view: &ClusterView) -> Vec<FrameworkCapabilities
 }
 
 /// Replaces the name of each scalar in a minimum by its number.
-fn numbered_minimum(alternatives: &[Quantities], names: &ScalarNames<'_>) -> Minimum {
+fn numbered_minimum(alternatives: &[Quantities], names: &ScalarNames<'_>) -> MinimumOfferSize {
     let with_numbers = |alternative: &Quantities| -> Vec<(usize, i64)> {
         alternative
             .iter()
@@ -335,8 +335,12 @@ fn collect_scalar_names<'a>(view: &'a ClusterView, options: &'a Options) -> Scal
             names.register(name);
         }
     }
-    for held in view.frameworks.iter().flat_map(|f| &f.roles) {
-        for (name, _) in held.allocated.iter().chain(held.charged.iter()) {
+    for framework_role in view.frameworks.iter().flat_map(|f| &f.roles) {
+        for (name, _) in framework_role
+            .allocated
+            .iter()
+            .chain(framework_role.charged.iter())
+        {
             names.register(name);
         }
     }
@@ -352,33 +356,33 @@ fn collect_scalar_names<'a>(view: &'a ClusterView, options: &'a Options) -> Scal
 }
 
 /// The subscriptions of all frameworks, and the index of each framework's first one.
-fn subscribe(frameworks: &[FrameworkView]) -> (Vec<Subscription<'_>>, Vec<usize>) {
+fn list_subscriptions(frameworks: &[FrameworkView]) -> (Vec<Subscription<'_>>, Vec<usize>) {
     let mut subscriptions = Vec::new();
-    let mut first_of_framework = Vec::with_capacity(frameworks.len());
+    let mut first_client_by_framework = Vec::with_capacity(frameworks.len());
     for (position, framework) in frameworks.iter().enumerate() {
-        first_of_framework.push(subscriptions.len());
+        first_client_by_framework.push(subscriptions.len());
         subscriptions.extend(framework.roles.iter().map(|role| Subscription {
             framework: position,
             role,
         }));
     }
-    (subscriptions, first_of_framework)
+    (subscriptions, first_client_by_framework)
 }
 
-/// The client that a framework is in a role.
+/// The index of the client for a framework and one of its roles.
 fn client_of(
     view: &ClusterView,
-    first_of_framework: &[usize],
+    first_client_by_framework: &[usize],
     framework: usize,
     role: &str,
 ) -> Option<usize> {
     let roles = &view.frameworks[framework].roles;
     let index = roles.iter().position(|r| r.role == role)?;
-    Some(first_of_framework[framework] + index)
+    Some(first_client_by_framework[framework] + index)
 }
 
 /// The index of each framework by its id; empty if no agent was declined recently.
-fn decliners(view: &ClusterView) -> BTreeMap<&FrameworkId, usize> {
+fn framework_indexes(view: &ClusterView) -> BTreeMap<&FrameworkId, usize> {
     if view.agents.iter().all(|agent| agent.declined.is_empty()) {
         return BTreeMap::new();
     }
@@ -390,7 +394,7 @@ fn decliners(view: &ClusterView) -> BTreeMap<&FrameworkId, usize> {
 
 /// Converts the subscriptions for the tree. The rank, a framework's position in the order of ids, breaks ties
 /// there.
-fn clients<'a>(
+fn tree_clients<'a>(
     view: &'a ClusterView,
     subscriptions: &[Subscription<'a>],
     names: &ScalarNames<'a>,
@@ -407,12 +411,8 @@ fn clients<'a>(
             role: &subscription.role.role,
             rank: ranks[subscription.framework],
             active: subscription.role.active && view.frameworks[subscription.framework].active,
-            allocated: allocated(subscription.role, names),
+            allocated: names.amounts_from_quantities(&subscription.role.allocated),
             allocations: subscription.role.allocations,
         })
         .collect()
-}
-
-fn allocated(role: &FrameworkRole, names: &ScalarNames<'_>) -> Amounts {
-    names.amounts_from_quantities(&role.allocated)
 }

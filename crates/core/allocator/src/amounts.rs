@@ -53,8 +53,7 @@ impl Amounts {
         self.0.iter().copied()
     }
 
-    /// Whether any amount is positive.
-    pub(crate) fn any(&self) -> bool {
+    pub(crate) fn any_positive(&self) -> bool {
         self.0.iter().any(|amount| *amount > 0)
     }
 

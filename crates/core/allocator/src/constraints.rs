@@ -24,19 +24,29 @@ pub struct AgentFacts {
     pub attributes: Vec<(String, Option<String>)>,
 }
 
+/// The result of looking up a property of an agent.
+#[derive(Clone, Copy)]
+enum SelectedValue<'a> {
+    Absent,
+    NotText,
+    Text(&'a str),
+}
+
 impl AgentFacts {
-    /// The value selected: `None` when there is none, `Some(None)` when it is not text. Of attributes
-    /// with the same name the first counts (Mesos 1.11).
-    fn value(&self, selector: &Selector) -> Option<Option<&str>> {
+    /// Of attributes with the same name the first counts (Mesos 1.11).
+    fn value(&self, selector: &Selector) -> SelectedValue<'_> {
+        use SelectedValue::{Absent, NotText, Text};
         match selector {
-            Selector::Hostname => Some(Some(&self.hostname)),
-            Selector::Region => self.region.as_deref().map(Some),
-            Selector::Zone => self.zone.as_deref().map(Some),
-            Selector::Attribute(name) => self
-                .attributes
-                .iter()
-                .find(|(other, _)| other == name)
-                .map(|(_, text)| text.as_deref()),
+            Selector::Hostname => Text(&self.hostname),
+            Selector::Region => self.region.as_deref().map_or(Absent, Text),
+            Selector::Zone => self.zone.as_deref().map_or(Absent, Text),
+            Selector::Attribute(name) => {
+                match self.attributes.iter().find(|(other, _)| other == name) {
+                    Some((_, Some(text))) => Text(text),
+                    Some((_, None)) => NotText,
+                    None => Absent,
+                }
+            }
         }
     }
 }
@@ -74,22 +84,21 @@ pub enum Predicate {
 impl Predicate {
     /// Evaluates the predicate. A non-text value passes all four text predicates; an absent value passes the negated
     /// predicates.
-    fn holds(&self, value: Option<Option<&str>>) -> bool {
-        // `None` is an absent value, and `Some(None)` one that is not text.
-        let Some(value) = value else {
-            return matches!(
+    fn holds(&self, value: SelectedValue<'_>) -> bool {
+        match value {
+            SelectedValue::Absent => matches!(
                 self,
                 Self::NotExists | Self::TextNotEquals(_) | Self::TextNotMatches(_)
-            );
-        };
-        let text = |test: &dyn Fn(&str) -> bool| value.is_none_or(test);
-        match self {
-            Self::Exists => true,
-            Self::NotExists => false,
-            Self::TextEquals(expected) => text(&|text| text == expected),
-            Self::TextNotEquals(expected) => text(&|text| text != expected),
-            Self::TextMatches(pattern) => text(&|text| pattern.matches(text)),
-            Self::TextNotMatches(pattern) => text(&|text| !pattern.matches(text)),
+            ),
+            SelectedValue::NotText => !matches!(self, Self::NotExists),
+            SelectedValue::Text(text) => match self {
+                Self::Exists => true,
+                Self::NotExists => false,
+                Self::TextEquals(expected) => text == expected,
+                Self::TextNotEquals(expected) => text != expected,
+                Self::TextMatches(pattern) => pattern.matches(text),
+                Self::TextNotMatches(pattern) => !pattern.matches(text),
+            },
         }
     }
 }

@@ -148,8 +148,12 @@ impl<'a> DeclineFilterIndex<'a> {
             // A framework's filters are usually ordered by agent id, so each search starts where the last one
             // ended.
             let mut cursor = 0;
-            let holds = |expires_at| expires_at > now;
-            for filter in framework.filters.iter().filter(|f| holds(f.expires_at)) {
+            let is_unexpired = |expires_at| expires_at > now;
+            for filter in framework
+                .filters
+                .iter()
+                .filter(|f| is_unexpired(f.expires_at))
+            {
                 if by_id.is_empty() {
                     by_id = agent_indexes_by_id(agents);
                 }

@@ -11,7 +11,7 @@
 //!
 //! The *headroom* is the unallocated amount of such scalars, and the *surplus* is the headroom less
 //! all unmet guarantees. With 10 free cpus and a role that is guaranteed 6 and consumes 2, other
-//! roles can get 6. The unmet part of a guarantee, 4 here, is its *lack*.
+//! roles can get 6. The other 4 are the unmet guarantee.
 //!
 //! Roles and the names of scalars are identified by *numbers*, their indexes in this run. Amounts are in thousandths.
 
@@ -28,7 +28,7 @@ type Budget = Vec<Option<i64>>;
 
 /// A minimum offer size: alternatives of which an offer must meet one, by the index of the scalar's name. An empty list
 /// allows any size.
-pub(crate) type Minimum = Vec<Vec<(usize, i64)>>;
+pub(crate) type MinimumOfferSize = Vec<Vec<(usize, i64)>>;
 
 #[derive(Debug)]
 struct Quota {
@@ -37,16 +37,24 @@ struct Quota {
     consumed: Amounts,
 }
 
+/// The link from a role to the quota that covers it.
+#[derive(Debug, Clone, Copy)]
+struct QuotaLink {
+    /// The index in `Quotas::quotas`.
+    index: usize,
+    /// Whether the quota is set on the role itself, and not on its top-level ancestor.
+    is_own: bool,
+}
+
 /// Quotas and headroom during a run.
 #[derive(Debug)]
 pub(crate) struct Quotas {
     quotas: Vec<Quota>,
-    /// For each role: the index of its quota in `quotas`, and whether it is the top-level role that has the quota.
-    of_role: Vec<Option<(usize, bool)>>,
+    link_by_role: Vec<Option<QuotaLink>>,
     /// The top-level roles that have a quota.
-    own_roles: Vec<usize>,
-    /// Sum of what guarantees still lack.
-    required: Amounts,
+    roles_with_quota: Vec<usize>,
+    /// The sum of all unmet guarantees.
+    required_headroom: Amounts,
     /// Unreserved, non-revocable scalars that are not allocated.
     headroom: Amounts,
 }
@@ -74,20 +82,23 @@ impl Quotas {
                 consumed: names.zero(),
             });
         }
-        let of_role: Vec<Option<(usize, bool)>> = roles
+        let link_by_role: Vec<Option<QuotaLink>> = roles
             .iter()
             .map(|name| {
                 let top = role::top(name);
-                quota_indexes.get(top).map(|quota| (*quota, top == *name))
+                quota_indexes.get(top).map(|&index| QuotaLink {
+                    index,
+                    is_own: top == *name,
+                })
             })
             .collect();
         let mut result = Self {
-            own_roles: (0..of_role.len())
-                .filter(|role| matches!(of_role[*role], Some((_, true))))
+            roles_with_quota: (0..link_by_role.len())
+                .filter(|role| link_by_role[*role].is_some_and(|link| link.is_own))
                 .collect(),
-            of_role,
+            link_by_role,
             quotas,
-            required: names.zero(),
+            required_headroom: names.zero(),
             headroom: names.zero(),
         };
         if !result.quotas.is_empty() {
@@ -107,45 +118,51 @@ impl Quotas {
             for entry in agent.total.entries() {
                 let top = entry.key.reserved_role().map(role::top);
                 if let Some(quota) = top.and_then(|top| quota_indexes.get(top)) {
-                    let one: Resources = std::iter::once(entry.clone()).collect();
-                    self.quotas[*quota].consumed.add_resources(names, &one);
+                    let reserved: Resources = std::iter::once(entry.clone()).collect();
+                    self.quotas[*quota].consumed.add_resources(names, &reserved);
                 }
             }
             let free = agent.available.filter(is_subject_to_quota);
             self.headroom.add_resources(names, &free);
         }
-        for held in view.frameworks.iter().flat_map(|f| &f.roles) {
-            if let Some(quota) = quota_indexes.get(role::top(&held.role)) {
-                let charged = names.amounts_from_quantities(&held.charged);
+        for framework_role in view.frameworks.iter().flat_map(|f| &f.roles) {
+            if let Some(quota) = quota_indexes.get(role::top(&framework_role.role)) {
+                let charged = names.amounts_from_quantities(&framework_role.charged);
                 self.quotas[*quota].consumed.add(&charged);
             }
         }
         for quota in &self.quotas {
-            self.required.add(&quota.guarantees.less(&quota.consumed));
+            self.required_headroom
+                .add(&quota.guarantees.less(&quota.consumed));
         }
     }
 
     /// Whether a role in which a framework wants offers has an unmet guarantee.
     pub(crate) fn has_unmet_guarantees(&self, tree: &Tree<'_>) -> bool {
-        self.own_roles
+        self.roles_with_quota
             .iter()
             .any(|role| tree.is_active(*role) && self.has_unmet_guarantee(*role))
     }
 
     /// Whether the role has a guarantee of its own that is not met.
     pub(crate) fn has_unmet_guarantee(&self, role: usize) -> bool {
-        self.own_quota(role).is_some_and(|quota| quota.lack().any())
+        self.own_quota(role)
+            .is_some_and(|quota| quota.unmet_guarantee().any_positive())
     }
 
     /// The quota that is set on this very role.
     fn own_quota(&self, role: usize) -> Option<&Quota> {
-        let (index, is_top_level) = self.of_role[role]?;
-        is_top_level.then_some(&self.quotas[index])
+        let link = self.link_by_role[role]?;
+        if link.is_own {
+            Some(&self.quotas[link.index])
+        } else {
+            None
+        }
     }
 
     /// The quota that covers a role: its own, or that of its top-level ancestor.
     fn covering_quota(&self, role: usize) -> Option<&Quota> {
-        self.of_role[role].map(|(index, _)| &self.quotas[index])
+        self.link_by_role[role].map(|link| &self.quotas[link.index])
     }
 
     /// Returns the part of `offerable` to offer towards a role's guarantee: up to the unmet guarantee, and then more as
@@ -160,8 +177,8 @@ impl Quotas {
             return Resources::empty();
         };
         let restricted = offerable.filter(is_subject_to_quota);
-        let mut lack: Budget = quota.lack().iter().map(Some).collect();
-        let guaranteed = shrink(&restricted, names, &mut lack);
+        let mut unmet_guarantee: Budget = quota.unmet_guarantee().iter().map(Some).collect();
+        let guaranteed = take_within_budget(&restricted, names, &mut unmet_guarantee);
         if guaranteed.is_empty() {
             return guaranteed;
         }
@@ -174,8 +191,8 @@ impl Quotas {
         // count. Serving it lowered headroom and requirement alike, which leaves the surplus
         // unchanged.
         let mut budget = self.surplus(None);
-        limit(&mut budget, &quota.limits, &consumed);
-        let beyond_guarantee = shrink(&rest, names, &mut budget);
+        narrow_to_limits(&mut budget, &quota.limits, &consumed);
+        let beyond_guarantee = take_within_budget(&rest, names, &mut budget);
         offerable.filter(|entry| !is_subject_to_quota(entry)) + &guaranteed + &beyond_guarantee
     }
 
@@ -192,14 +209,14 @@ impl Quotas {
         let own = self.covering_quota(role);
         let mut budget = self.surplus(own);
         if let Some(quota) = own {
-            limit(&mut budget, &quota.limits, &quota.consumed);
+            narrow_to_limits(&mut budget, &quota.limits, &quota.consumed);
         }
         if budget.iter().all(Option::is_none) {
             return offerable.clone();
         }
         let restricted = offerable.filter(is_subject_to_quota);
         offerable.filter(|entry| !is_subject_to_quota(entry))
-            + &shrink(&restricted, names, &mut budget)
+            + &take_within_budget(&restricted, names, &mut budget)
     }
 
     /// Whether there are no quotas at all.
@@ -212,7 +229,7 @@ impl Quotas {
     pub(crate) fn allow_minimum(
         &self,
         role: usize,
-        minimum: &Minimum,
+        minimum: &MinimumOfferSize,
         available: Option<&Amounts>,
     ) -> bool {
         if self.quotas.is_empty() || minimum.is_empty() {
@@ -236,13 +253,13 @@ impl Quotas {
     }
 
     /// Counts what a role was given.
-    pub(crate) fn commit(&mut self, role: usize, offer: &Resources, names: &ScalarNames<'_>) {
-        self.commit_coming(role, offer, offer, names);
+    pub(crate) fn charge(&mut self, role: usize, offer: &Resources, names: &ScalarNames<'_>) {
+        self.charge_partly_available(role, offer, offer, names);
     }
 
     /// Counts resources of which only a part is available now. All of them count against the role's quota, but only
     /// the available part lowers the headroom.
-    pub(crate) fn commit_coming(
+    pub(crate) fn charge_partly_available(
         &mut self,
         role: usize,
         all: &Resources,
@@ -252,48 +269,53 @@ impl Quotas {
         if self.quotas.is_empty() {
             return;
         }
-        let amounts =
-            |it: &Resources| names.amounts_from_resources(&it.filter(is_subject_to_quota));
+        let amounts = |resources: &Resources| {
+            names.amounts_from_resources(&resources.filter(is_subject_to_quota))
+        };
         let charged = amounts(all);
         self.headroom = self.headroom.less(&amounts(available));
-        if let Some((quota, _)) = self.of_role[role] {
-            let quota = &mut self.quotas[quota];
-            let lack_before = quota.lack();
+        if let Some(link) = self.link_by_role[role] {
+            let quota = &mut self.quotas[link.index];
+            let unmet_before = quota.unmet_guarantee();
             quota.consumed.add(&charged);
-            let newly_met = lack_before.less(&quota.lack());
-            self.required = self.required.less(&newly_met);
+            let newly_met = unmet_before.less(&quota.unmet_guarantee());
+            self.required_headroom = self.required_headroom.less(&newly_met);
         }
     }
 
     /// Returns the amounts that can be allocated without using the headroom that guarantees need.
     fn surplus(&self, own: Option<&Quota>) -> Budget {
-        (0..self.required.iter().count())
+        (0..self.required_headroom.iter().count())
             .map(|number| self.surplus_of(number, own))
             .collect()
     }
 
-    /// Returns the surplus of one scalar for a role that the quota `own` covers; the lack of that quota is not held
-    /// back from it. `None` means unlimited: no other guarantee lacks this scalar.
+    /// Returns the surplus of one scalar for a role that the quota `own` covers; that quota's unmet guarantee is not
+    /// held back from it. `None` means unlimited: no other guarantee lacks this scalar.
     fn surplus_of(&self, number: usize, own: Option<&Quota>) -> Option<i64> {
-        let required = self.required.get(number);
-        if required <= 0 {
+        let required_headroom = self.required_headroom.get(number);
+        if required_headroom <= 0 {
             return None;
         }
-        let own_lack = own.map_or(0, |quota| quota.lack_of(number));
-        let required = required.saturating_sub(own_lack);
-        (required > 0).then(|| self.headroom.get(number).saturating_sub(required).max(0))
+        let own_unmet = own.map_or(0, |quota| quota.unmet_guarantee_of(number));
+        let required_by_others = required_headroom.saturating_sub(own_unmet);
+        if required_by_others <= 0 {
+            return None;
+        }
+        let headroom = self.headroom.get(number);
+        Some(headroom.saturating_sub(required_by_others).max(0))
     }
 }
 
 impl Quota {
-    fn lack_of(&self, number: usize) -> i64 {
+    fn unmet_guarantee_of(&self, number: usize) -> i64 {
         self.guarantees
             .get(number)
             .saturating_sub(self.consumed.get(number))
             .max(0)
     }
 
-    fn lack(&self) -> Amounts {
+    fn unmet_guarantee(&self) -> Amounts {
         self.guarantees.less(&self.consumed)
     }
 }
@@ -307,7 +329,7 @@ pub(crate) fn is_subject_to_quota(entry: &Resource) -> bool {
 }
 
 /// Narrows a budget to what limits leave.
-fn limit(budget: &mut Budget, limits: &Budget, consumed: &Amounts) {
+fn narrow_to_limits(budget: &mut Budget, limits: &Budget, consumed: &Amounts) {
     for (number, limit) in limits.iter().enumerate() {
         if let Some(limit) = limit {
             let left = limit.saturating_sub(consumed.get(number)).max(0);
@@ -319,7 +341,11 @@ fn limit(budget: &mut Budget, limits: &Budget, consumed: &Amounts) {
 
 /// Returns as much of the scalars as the budget allows, and deducts it from the budget. An
 /// indivisible disk is taken whole or not at all.
-fn shrink(scalars: &Resources, names: &ScalarNames<'_>, budget: &mut Budget) -> Resources {
+fn take_within_budget(
+    scalars: &Resources,
+    names: &ScalarNames<'_>,
+    budget: &mut Budget,
+) -> Resources {
     scalars
         .entries()
         .iter()
@@ -382,13 +408,13 @@ mod tests {
         // The plain disk comes before the mount in canonical order.
         let mut budget = vec![Some(2500), Some(120_000), None];
         assert_eq!(
-            shrink(&all, &names, &mut budget),
+            take_within_budget(&all, &names, &mut budget),
             text("cpus:2.5;disk:50;mem:64")
         );
         assert_eq!(budget, [Some(0), Some(70_000), None]);
         let mut budget = vec![Some(0), Some(150_000), None];
         assert_eq!(
-            shrink(&all, &names, &mut budget),
+            take_within_budget(&all, &names, &mut budget),
             text("disk:50;mem:64") + &mount
         );
     }

@@ -12,7 +12,7 @@ pub(crate) struct Remainder {
     /// Roles that something of it is reserved for, each once.
     reserved_roles: Vec<String>,
     /// Whether it has an unreserved scalar that quotas do not apply to.
-    has_free_scalar: bool,
+    has_quota_exempt_scalar: bool,
 }
 
 impl Remainder {
@@ -26,7 +26,7 @@ impl Remainder {
         reserved_roles.sort_unstable();
         reserved_roles.dedup();
         Self {
-            has_free_scalar: all.entries().iter().any(|entry| {
+            has_quota_exempt_scalar: all.entries().iter().any(|entry| {
                 entry.key.reservations.is_empty()
                     && entry.value.as_scalar().is_some()
                     && !quota::is_subject_to_quota(entry)
@@ -50,13 +50,13 @@ impl Remainder {
     }
 
     /// Whether `role` can use a resource here that quotas do not restrict.
-    pub(crate) fn is_beyond_quota(&self, role: &str) -> bool {
-        self.has_free_scalar || self.is_reserved_for(role)
+    pub(crate) fn has_quota_exempt_resources_for(&self, role: &str) -> bool {
+        self.has_quota_exempt_scalar || self.is_reserved_for(role)
     }
 
     /// Whether the agent has an unreserved scalar that quotas do not apply to.
-    pub(crate) fn has_free_scalar(&self) -> bool {
-        self.has_free_scalar
+    pub(crate) fn has_quota_exempt_scalar(&self) -> bool {
+        self.has_quota_exempt_scalar
     }
 
     fn is_reserved_for(&self, name: &str) -> bool {
@@ -74,7 +74,7 @@ impl Remainder {
     }
 
     /// Takes an offer out. A shared resource goes with it: it is offered once in a run.
-    pub(crate) fn take(&mut self, offer: &Resources) -> Result<(), Shortage> {
+    pub(crate) fn subtract(&mut self, offer: &Resources) -> Result<(), Shortage> {
         *self = Self::new(self.all.checked_sub(offer)?);
         Ok(())
     }

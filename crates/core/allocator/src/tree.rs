@@ -20,8 +20,14 @@ use crate::amounts::Amounts;
 use crate::share::Share;
 use crate::view::RoleView;
 
-/// The sort key of siblings: priority, share, number of allocations, and rank of the name.
-type SortKey = (Reverse<u32>, Share, u64, u32);
+/// The order of siblings: the fields are compared from the first to the last, and the least key is served first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct SortKey {
+    priority: Reverse<u32>,
+    share: Share,
+    allocations: u64,
+    rank: u32,
+}
 
 #[derive(Debug)]
 struct Node {
@@ -35,11 +41,11 @@ struct Node {
     /// Its position in the order of names.
     rank: u32,
     /// The key under which its parent lists it.
-    order: SortKey,
+    sort_key: SortKey,
     /// Whether anything below wants offers.
     active: bool,
     /// The key and the index of each active child, in the order in which they are served.
-    children: BTreeSet<(SortKey, usize)>,
+    active_children: BTreeSet<(SortKey, usize)>,
     /// Set on the leaf of a role; its children are clients.
     role: Option<usize>,
     /// Set on a client.
@@ -154,30 +160,30 @@ impl<'a> Tree<'a> {
     /// Puts every active node in its place among its siblings.
     fn sort_children(&mut self) {
         for index in 0..self.nodes.len() {
-            let order = self.nodes[index].current_sort_key(&self.totals);
-            self.nodes[index].order = order;
+            let sort_key = self.nodes[index].current_sort_key(&self.totals);
+            self.nodes[index].sort_key = sort_key;
             if self.nodes[index].active
                 && let Some(parent) = self.nodes[index].parent
             {
-                self.nodes[parent].children.insert((order, index));
+                self.nodes[parent].active_children.insert((sort_key, index));
             }
         }
     }
 
     /// Counts an allocation to a client and moves it and all above it to their new places.
-    pub(crate) fn allocate(&mut self, client: usize, amounts: &Amounts) {
+    pub(crate) fn record_allocation(&mut self, client: usize, amounts: &Amounts) {
         let mut next = Some(self.node_of_client[client]);
         while let Some(index) = next {
             let node = &mut self.nodes[index];
             node.allocated.add(amounts);
             node.allocations += 1;
-            let old = node.order;
+            let old = node.sort_key;
             let new = node.current_sort_key(&self.totals);
-            node.order = new;
+            node.sort_key = new;
             let active = node.active;
             let parent = node.parent;
             if active && let Some(parent) = parent {
-                let siblings = &mut self.nodes[parent].children;
+                let siblings = &mut self.nodes[parent].active_children;
                 siblings.remove(&(old, index));
                 siblings.insert((new, index));
             }
@@ -198,7 +204,7 @@ impl<'a> Tree<'a> {
         index: usize,
         visit: &mut impl FnMut(usize) -> ControlFlow<()>,
     ) -> ControlFlow<()> {
-        for (_, child) in &self.nodes[index].children {
+        for (_, child) in &self.nodes[index].active_children {
             match self.nodes[*child].role {
                 Some(role) => visit(role)?,
                 None => self.visit_below(*child, visit)?,
@@ -210,7 +216,7 @@ impl<'a> Tree<'a> {
     /// The active clients of a role, in order.
     pub(crate) fn clients(&self, role: usize) -> impl Iterator<Item = usize> + '_ {
         self.nodes[self.leaf_of_role[role]]
-            .children
+            .active_children
             .iter()
             .filter_map(|(_, index)| self.nodes[*index].client)
     }
@@ -235,21 +241,26 @@ impl Node {
             allocated,
             allocations: 0,
             rank,
-            order: (Reverse(0), Share::default(), 0, rank),
+            sort_key: SortKey {
+                priority: Reverse(0),
+                share: Share::default(),
+                allocations: 0,
+                rank,
+            },
             active: false,
-            children: BTreeSet::new(),
+            active_children: BTreeSet::new(),
             role: None,
             client: None,
         }
     }
 
     fn current_sort_key(&self, totals: &Amounts) -> SortKey {
-        (
-            Reverse(self.priority),
-            Share::new(&self.allocated, totals, self.weight),
-            self.allocations,
-            self.rank,
-        )
+        SortKey {
+            priority: Reverse(self.priority),
+            share: Share::new(&self.allocated, totals, self.weight),
+            allocations: self.allocations,
+            rank: self.rank,
+        }
     }
 }
 
@@ -381,7 +392,7 @@ mod tests {
         let mut served = Vec::new();
         for _ in 0..4 {
             let client = first(&tree).unwrap();
-            tree.allocate(client, &cpus(10));
+            tree.record_allocation(client, &cpus(10));
             served.push(client);
         }
         assert_eq!(served, [0, 2, 1, 2]);

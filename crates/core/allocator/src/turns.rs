@@ -13,7 +13,7 @@ use std::ops::ControlFlow;
 use regency_resources::Resources;
 use regency_types::{AgentId, FrameworkId};
 
-use crate::allocate::{Run, Stage};
+use crate::allocate::{AllocationRun, Stage};
 use crate::shuffle::Shuffler;
 use crate::view::{ClusterView, Cycle, OfferPlan, Options};
 
@@ -43,7 +43,7 @@ struct NextClient {
 
 /// An allocation run that proceeds turn by turn.
 pub struct Turns<'a> {
-    run: Run<'a>,
+    run: AllocationRun<'a>,
     seed: u64,
     /// The *candidates*, the agents that may be offered, in the order in which each client is offered them.
     agents: Vec<usize>,
@@ -52,7 +52,7 @@ pub struct Turns<'a> {
     /// The number of `agents` that each client has tried in each stage.
     n_tried: BTreeMap<(usize, Stage), usize>,
     /// The index in the view of each candidate agent.
-    agent_numbers: BTreeMap<&'a AgentId, usize>,
+    agent_indexes: BTreeMap<&'a AgentId, usize>,
     /// The client of each planned framework and role.
     planned_clients: BTreeMap<(&'a FrameworkId, &'a str), usize>,
 }
@@ -61,7 +61,7 @@ impl<'a> Turns<'a> {
     /// Begins a run. A planned framework takes part in the roles in which it is active.
     #[must_use]
     pub fn new(view: &'a ClusterView, options: &'a Options, cycle: &Cycle) -> Self {
-        let run = Run::new(view, options, cycle);
+        let run = AllocationRun::new(view, options, cycle);
         let mut agents = run.candidates();
         Shuffler::new(cycle.seed).shuffle(&mut agents);
         let subscriptions = run.context.subscriptions.iter().enumerate();
@@ -74,9 +74,9 @@ impl<'a> Turns<'a> {
             seed: cycle.seed,
             is_exhausted: vec![false; agents.len()],
             n_tried: BTreeMap::new(),
-            agent_numbers: agents
+            agent_indexes: agents
                 .iter()
-                .map(|at| (&view.agents[*at].id, *at))
+                .map(|index| (&view.agents[*index].id, *index))
                 .collect(),
             planned_clients: planned_clients.collect(),
             agents,
@@ -111,7 +111,7 @@ impl<'a> Turns<'a> {
     /// The first client in the order of shares that still wants a turn, in the earliest stage that has one.
     fn next_client(&self, stage_of: &impl Fn(&str) -> Option<Stage>) -> Option<NextClient> {
         let tree = &self.run.tree;
-        let wants = |client: usize, role: usize, stage: Stage| {
+        let wants_turn = |client: usize, role: usize, stage: Stage| {
             if self.is_planned(client) {
                 return stage_of(tree.roles()[role]) == Some(stage);
             }
@@ -124,7 +124,7 @@ impl<'a> Turns<'a> {
             let _ = tree.visit_roles(|role| {
                 let found = tree
                     .clients(role)
-                    .find(|client| wants(*client, role, stage));
+                    .find(|client| wants_turn(*client, role, stage));
                 let Some(client) = found else {
                     return ControlFlow::Continue(());
                 };
@@ -151,9 +151,10 @@ impl<'a> Turns<'a> {
                 continue;
             }
             let offer = self.run.visit(agent, next.stage, |visit| {
-                match visit.can_serve_any_client() {
-                    true => visit.offer_to_client(next.client, next.role),
-                    false => *is_exhausted = true,
+                if visit.can_serve_any_client() {
+                    visit.offer_to_client(next.client, next.role);
+                } else {
+                    *is_exhausted = true;
                 }
             });
             if let Some(resources) = offer {
@@ -174,19 +175,21 @@ impl<'a> Turns<'a> {
         self.withhold(role, agent, resources);
         if let Some(client) = self.planned_clients.get(&(framework, role)) {
             let amounts = self.run.context.names.amounts_from_resources(resources);
-            self.run.tree.allocate(*client, &amounts);
+            self.run.tree.record_allocation(*client, &amounts);
         }
     }
 
     /// Keeps resources for a role: they are offered to nobody in this run, and count against its quota.
     pub fn withhold(&mut self, role: &str, agent: &AgentId, resources: &Resources) {
         let run = &mut self.run;
-        let agent = self.agent_numbers.get(agent);
         // The part of `resources` that was still free. On an agent that is no candidate, all of them count as free.
-        let available = agent.map_or_else(|| resources.clone(), |it| run.withhold(*it, resources));
+        let available = match self.agent_indexes.get(agent) {
+            Some(index) => run.withhold(*index, resources),
+            None => resources.clone(),
+        };
         if let Ok(role) = run.tree.roles().binary_search(&role) {
             run.quotas
-                .commit_coming(role, resources, &available, &run.context.names);
+                .charge_partly_available(role, resources, &available, &run.context.names);
         }
     }
 

@@ -110,7 +110,7 @@ pub struct RecentDecline {
     pub resources: Resources,
     /// Whether the framework gets the resources in this run if no other takes them. Otherwise it has to wait, which
     /// prevents a tight loop of offers and declines.
-    pub again: bool,
+    pub may_be_offered_again: bool,
 }
 
 /// Agent capabilities that decide who may be offered an agent. The default has them all, as every

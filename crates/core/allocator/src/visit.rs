@@ -20,7 +20,7 @@ use crate::tree::Tree;
 use crate::view::{FrameworkRole, RecentDecline};
 
 /// The state of the allocation of one agent.
-pub(crate) struct Visit<'r, 'a> {
+pub(crate) struct AgentVisit<'r, 'a> {
     pub(crate) context: &'r RunContext<'a>,
     pub(crate) tree: &'r Tree<'a>,
     pub(crate) quotas: &'r mut Quotas,
@@ -32,16 +32,23 @@ pub(crate) struct Visit<'r, 'a> {
     pub(crate) stage: Stage,
     pub(crate) remainder: &'r mut Remainder,
     /// A cache of the unreserved scalars of the remainder.
-    pub(crate) scalars: Option<Amounts>,
+    pub(crate) unreserved_scalars: Option<Amounts>,
     /// Clients and what they declined of the agent, earliest first.
     pub(crate) declined: Vec<(usize, &'a RecentDecline)>,
-    /// Clients deferred because they declined the agent: index into `declined`, and role.
-    pub(crate) deferred_clients: Vec<(usize, usize)>,
+    pub(crate) deferred_clients: Vec<DeferredClient>,
     /// Clients and what they get, in the order they got it.
     pub(crate) granted: Vec<(usize, Resources)>,
 }
 
-impl Visit<'_, '_> {
+/// A client that is tried after all others, because it declined the agent recently.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct DeferredClient {
+    /// The index in `AgentVisit::declined`.
+    decline_index: usize,
+    role: usize,
+}
+
+impl AgentVisit<'_, '_> {
     /// Tries the roles and frameworks in DRF order, then those that declined.
     pub(crate) fn offer_to_roles(&mut self) {
         if self.can_serve_any_client() {
@@ -51,13 +58,17 @@ impl Visit<'_, '_> {
         // The client that declined first is tried first.
         let mut deferred_clients = std::mem::take(&mut self.deferred_clients);
         deferred_clients.sort_unstable();
-        for (decline_index, role) in deferred_clients {
+        for DeferredClient {
+            decline_index,
+            role,
+        } in deferred_clients
+        {
             if !self.can_serve_any_client() {
                 break;
             }
             let (client, _) = self.declined[decline_index];
             let offerable = self.remainder.for_role(self.tree.roles()[role]);
-            if self.is_open_to(role)
+            if self.quotas_allow_role(role)
                 && let Some(offer) = self.offer_for(client, role, &offerable)
             {
                 self.grant(client, role, offer);
@@ -68,7 +79,7 @@ impl Visit<'_, '_> {
     /// Tries one client only. Resources that it declined recently are not offered.
     pub(crate) fn offer_to_client(&mut self, client: usize, role: usize) {
         let offerable = self.remainder.for_role(self.tree.roles()[role]);
-        if self.is_open_to(role)
+        if self.quotas_allow_role(role)
             && let Some(offer) = self.offer_for(client, role, &offerable)
             && self.recent_decline(client, &offer).is_none()
         {
@@ -85,7 +96,7 @@ impl Visit<'_, '_> {
 
     /// Tries the clients of a role in order. Breaks when too little is left of the agent for any client.
     fn offer_to_role(&mut self, role: usize) -> ControlFlow<()> {
-        if !self.is_open_to(role) {
+        if !self.quotas_allow_role(role) {
             return ControlFlow::Continue(());
         }
         let name = self.tree.roles()[role];
@@ -100,9 +111,11 @@ impl Visit<'_, '_> {
             };
             if let Some(decline_index) = self.recent_decline(client, &offer) {
                 let (_, decline) = self.declined[decline_index];
-                // If it may have the declined resources again in this run, it is tried after all others.
-                if decline.again {
-                    self.deferred_clients.push((decline_index, role));
+                if decline.may_be_offered_again {
+                    self.deferred_clients.push(DeferredClient {
+                        decline_index,
+                        role,
+                    });
                 }
                 continue;
             }
@@ -116,47 +129,51 @@ impl Visit<'_, '_> {
     }
 
     /// Whether anything of the remainder may go to the role in this stage.
-    fn is_open_to(&mut self, role: usize) -> bool {
+    fn quotas_allow_role(&mut self, role: usize) -> bool {
         match self.stage {
             Stage::Guarantees => self.quotas.has_unmet_guarantee(role),
             Stage::FairShare => {
-                // "Beyond quota" are resources that quotas do not restrict, such as the role's reservations.
-                self.remainder.is_beyond_quota(self.tree.roles()[role]) || !self.is_held_back(role)
+                self.remainder
+                    .has_quota_exempt_resources_for(self.tree.roles()[role])
+                    || !self.is_blocked_by_quotas(role)
             }
         }
     }
 
     fn grant(&mut self, client: usize, role: usize, offer: Resources) {
         self.remainder
-            .take(&offer)
+            .subtract(&offer)
             .expect("an offer is a part of what remains");
-        self.scalars = None;
-        self.quotas.commit(role, &offer, &self.context.names);
+        self.unreserved_scalars = None;
+        self.quotas.charge(role, &offer, &self.context.names);
         self.n_offers[self.context.subscriptions[client].framework] += 1;
         self.granted.push((client, offer));
     }
 
-    /// Whether quotas keep so much of the remainder from the role that no offer comes out of it.
-    fn is_held_back(&mut self, role: usize) -> bool {
+    /// Whether quotas keep so much of the remainder from the role that no offer comes out of it. Caches the finding
+    /// that a role is exhausted.
+    fn is_blocked_by_quotas(&mut self, role: usize) -> bool {
         if self.exhausted_roles.by_role[role] {
             return true;
         }
         if self.quotas.is_empty() {
             return false;
         }
-        let minimum = &self.context.loosest_amounts;
+        let minimum = &self.context.loosest_minimum_by_number;
         let has_room_in_cluster = self.quotas.allow_minimum(role, minimum, None);
         if !has_room_in_cluster {
             self.exhausted_roles.by_role[role] = true;
             self.exhausted_roles.n_roles += 1;
             return true;
         }
-        let scalars = self.scalars.get_or_insert_with(|| {
+        let unreserved_scalars = self.unreserved_scalars.get_or_insert_with(|| {
             self.context
                 .names
                 .amounts_from_resources(self.remainder.unreserved())
         });
-        !self.quotas.allow_minimum(role, minimum, Some(scalars))
+        !self
+            .quotas
+            .allow_minimum(role, minimum, Some(unreserved_scalars))
     }
 
     /// Returns the resources that the client would be offered; `None` if it gets nothing.
@@ -188,7 +205,9 @@ impl Visit<'_, '_> {
             .unwrap_or(&context.options.min_allocatable);
         let is_acceptable = !offer.is_empty()
             && filters::meets_minimum(&offer, minimum)
-            && !context.declines.is_declined(self.agent, client, &offer);
+            && !context
+                .decline_filters
+                .is_declined(self.agent, client, &offer);
         is_acceptable.then_some(offer)
     }
 
@@ -203,9 +222,8 @@ impl Visit<'_, '_> {
         let context = self.context;
         let enough =
             |resources: &Resources| filters::meets_minimum(resources, &context.loosest_minimum);
-        // A "free scalar" is an unreserved one to which no quota applies.
         let quotas_may_allow = self.stage == Stage::Guarantees
-            || self.remainder.has_free_scalar()
+            || self.remainder.has_quota_exempt_scalar()
             || self.exhausted_roles.n_roles < context.active_roles.len();
         let unreserved = self.remainder.unreserved();
         if quotas_may_allow && !unreserved.is_empty() && enough(unreserved) {
@@ -216,6 +234,6 @@ impl Visit<'_, '_> {
             && self
                 .remainder
                 .reserved_roles()
-                .any(|role| context.has_active_within(role))
+                .any(|role| context.has_active_clients_within(role))
     }
 }

@@ -48,11 +48,14 @@ impl ConflictingAgent {
         }
     }
 
-    /// The agent that `attach` would replace if admitted; `None` if there is no conflict. `is_former` means that
-    /// the attaching agent comes from another cluster, as after a restore.
+    /// The agent that `attach` would replace if admitted; `None` if there is no conflict.
     #[must_use]
-    pub fn find(state: &State, attach: &AttachRequest, is_former: bool) -> Option<Self> {
-        let Some(agent) = find_known_agent(state, attach, is_former) else {
+    pub fn find(
+        state: &State,
+        attach: &AttachRequest,
+        is_from_former_cluster: bool,
+    ) -> Option<Self> {
+        let Some(agent) = find_known_agent(state, attach, is_from_former_cluster) else {
             let same_address = state.agents_at(&attach.spec.address).next();
             return same_address.map(|agent| Self::new(agent, Claim::Address));
         };

@@ -44,7 +44,7 @@ pub fn view(
                 state,
                 framework,
                 is_connected,
-                roles(state, framework),
+                roles_with_allocations(state, framework),
                 filters,
             )
         })
@@ -84,7 +84,7 @@ pub(crate) fn withhold_claims(
             continue;
         };
         for (_, part) in state.unoffered_parts(claim) {
-            let role = role_entry(&mut framework.roles, &claim.role);
+            let role = find_or_add_role(&mut framework.roles, &claim.role);
             role.charged.add_all(&charged(&part.resources));
         }
     }
@@ -150,9 +150,10 @@ pub enum WithholdReason {
 #[must_use]
 pub fn withhold_reason(agent: &Agent, is_attached: bool) -> Option<WithholdReason> {
     if agent.drain.is_some() {
-        Some(match agent.is_draining() {
-            true => WithholdReason::Draining,
-            false => WithholdReason::Drained,
+        Some(if agent.is_draining() {
+            WithholdReason::Draining
+        } else {
+            WithholdReason::Drained
         })
     } else if !agent.is_active() {
         Some(WithholdReason::Deactivated)
@@ -162,8 +163,10 @@ pub fn withhold_reason(agent: &Agent, is_attached: bool) -> Option<WithholdReaso
         Some(WithholdReason::Silent)
     } else if agent.spec.faults().next().is_some() {
         Some(WithholdReason::Faulty)
+    } else if agent.inventory_due {
+        Some(WithholdReason::InventoryDue)
     } else {
-        agent.inventory_due.then_some(WithholdReason::InventoryDue)
+        None
     }
 }
 
@@ -185,10 +188,10 @@ pub fn idle_reason(state: &State, framework: &Framework, is_connected: bool) -> 
         Some(IdleReason::Disconnected)
     } else if !is_connected {
         Some(IdleReason::Awaited)
+    } else if framework.n_unacked > bounds::unacked_updates_max(state.feature_level(), framework) {
+        Some(IdleReason::UpdatesUnacknowledged)
     } else {
-        let is_behind =
-            framework.n_unacked > bounds::unacked_updates_max(state.feature_level(), framework);
-        is_behind.then_some(IdleReason::UpdatesUnacknowledged)
+        None
     }
 }
 
@@ -205,7 +208,7 @@ pub fn capabilities(capabilities: &Capabilities) -> FrameworkCapabilities {
     }
 }
 
-/// The roles that a framework subscribes to, with nothing in them.
+/// The roles that a framework subscribes to, with no resources counted yet.
 pub(crate) fn subscribed_roles(framework: &Framework) -> Vec<FrameworkRole> {
     let roles = framework.spec.roles.iter();
     roles
@@ -218,7 +221,7 @@ pub(crate) fn subscribed_roles(framework: &Framework) -> Vec<FrameworkRole> {
 
 /// Finds a role of a framework. A role that it has left while still holding resources there is
 /// added as inactive.
-pub(crate) fn role_entry<'a>(
+pub(crate) fn find_or_add_role<'a>(
     roles: &'a mut Vec<FrameworkRole>,
     name: &str,
 ) -> &'a mut FrameworkRole {
@@ -234,10 +237,10 @@ pub(crate) fn role_entry<'a>(
 }
 
 /// The roles of a framework, with what it holds in each; those that it left come last, by name.
-fn roles(state: &State, framework: &Framework) -> Vec<FrameworkRole> {
+fn roles_with_allocations(state: &State, framework: &Framework) -> Vec<FrameworkRole> {
     let mut roles = subscribed_roles(framework);
     let n_subscribed = roles.len();
-    let mut charge = |role: &str, resources| role_entry(&mut roles, role).charge(resources);
+    let mut charge = |role: &str, resources| find_or_add_role(&mut roles, role).charge(resources);
     for task in state.tasks_of(framework).filter(|task| task.is_charged()) {
         charge(&task.role, &task.resources);
     }

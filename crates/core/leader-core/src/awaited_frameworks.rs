@@ -8,20 +8,26 @@ use regency_state::model::Framework;
 use regency_state::{Command, FrameworkDisconnected, RescindOffers, State};
 use regency_types::{FrameworkId, StreamId};
 
-/// Frameworks that are subscribed in the state but have no stream on this leader: the missing subscription, and since
-/// when in monotonic milliseconds.
+/// Frameworks that are subscribed in the state but have no stream on this leader.
 ///
 /// Time is counted per subscription, so that one which was just committed, and whose stream is about to open, is not
 /// mistaken for one that has been missing since this leader began.
 #[derive(Debug, Default)]
-pub struct AwaitedFrameworks(BTreeMap<FrameworkId, (StreamId, u64)>);
+pub struct AwaitedFrameworks(BTreeMap<FrameworkId, MissingStream>);
+
+#[derive(Debug)]
+struct MissingStream {
+    stream: StreamId,
+    /// On the leader's monotonic clock.
+    since_ms: u64,
+}
 
 impl AwaitedFrameworks {
     /// Updates the list from the state, and returns the commands for frameworks that are missing for too long.
     pub fn check_timeouts(
         &mut self,
         state: &State,
-        streams: &BTreeSet<FrameworkId>,
+        connected: &BTreeSet<FrameworkId>,
         now_ms: u64,
         offer_grace: Duration,
         framework_grace: Duration,
@@ -29,14 +35,15 @@ impl AwaitedFrameworks {
         let before = std::mem::take(&mut self.0);
         let mut commands = Vec::new();
         for framework in state.frameworks() {
-            let Some(stream) = missing_stream(framework, streams) else {
+            let Some(stream) = missing_stream(framework, connected) else {
                 continue;
             };
             let since_ms = match before.get(&framework.id) {
-                Some((known_stream, since_ms)) if *known_stream == stream => *since_ms,
+                Some(missing) if missing.stream == stream => missing.since_ms,
                 _ => now_ms,
             };
-            self.0.insert(framework.id.clone(), (stream, since_ms));
+            self.0
+                .insert(framework.id.clone(), MissingStream { stream, since_ms });
             let absence = Duration::from_millis(now_ms.saturating_sub(since_ms));
             if absence >= framework_grace {
                 commands.push(Command::FrameworkDisconnected(FrameworkDisconnected {
@@ -60,8 +67,9 @@ impl AwaitedFrameworks {
     }
 }
 
-fn missing_stream(framework: &Framework, streams: &BTreeSet<FrameworkId>) -> Option<StreamId> {
-    framework
-        .stream()
-        .filter(|_| !streams.contains(&framework.id))
+fn missing_stream(framework: &Framework, connected: &BTreeSet<FrameworkId>) -> Option<StreamId> {
+    if connected.contains(&framework.id) {
+        return None;
+    }
+    framework.stream()
 }

@@ -61,7 +61,7 @@ pub struct CallOrder {
     n_begun: u64,
     /// Set while a call that ended without a verdict may still add a filter or suppress offers. It holds the number
     /// of the newest ticket at that moment. The verdict of any later ticket clears it.
-    unknown_outcome_at: Option<u64>,
+    unknown_outcome_at_ticket: Option<u64>,
 }
 
 impl CallOrder {
@@ -97,16 +97,21 @@ impl CallOrder {
     pub fn end(&mut self, ticket: &CallTicket, has_verdict: bool) {
         self.in_progress.remove(ticket);
         if has_verdict {
-            self.unknown_outcome_at.take_if(|at| *at < ticket.number);
+            if self
+                .unknown_outcome_at_ticket
+                .is_some_and(|number| number < ticket.number)
+            {
+                self.unknown_outcome_at_ticket = None;
+            }
         } else if ticket.kind.may_withhold_offers() {
-            self.unknown_outcome_at = Some(self.n_begun);
+            self.unknown_outcome_at_ticket = Some(self.n_begun);
         }
     }
 
     /// Whether the applied state shows all filters and suppressions of the calls that have ended.
     #[must_use]
     pub const fn is_settled(&self) -> bool {
-        self.unknown_outcome_at.is_none()
+        self.unknown_outcome_at_ticket.is_none()
     }
 }
 

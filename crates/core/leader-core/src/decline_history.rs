@@ -21,7 +21,7 @@ const DECLINE_RETENTION_MIN: DurationMs = DurationMs::from_secs(5);
 /// has agents: idle frameworks must not pass all agents around without pause.
 const REOFFERS_MIN: usize = 100;
 /// Bytes that a remembered decline may take on average.
-const BYTES_EACH: usize = 1024;
+const BYTES_PER_DECLINE: usize = 1024;
 
 /// Offer counts and recent declines.
 #[derive(Debug)]
@@ -29,7 +29,7 @@ pub struct DeclineHistory {
     /// Most declines remembered; the oldest are forgotten first.
     declines_max: usize,
     /// Full rounds so far.
-    rounds: u64,
+    n_full_rounds: u64,
     /// The number of reoffers that are still allowed before the next full round.
     reoffers_left: usize,
     /// Offers made, by framework and role.
@@ -37,7 +37,7 @@ pub struct DeclineHistory {
     /// By agent, earliest first; at most one for a framework in a role.
     declines: BTreeMap<AgentId, Vec<Decline>>,
     /// The agent of each decline by its number, so that the oldest is found.
-    agents: BTreeMap<u64, AgentId>,
+    agent_by_decline_number: BTreeMap<u64, AgentId>,
     /// The estimated size of all declines.
     bytes: usize,
     next_number: u64,
@@ -49,7 +49,7 @@ struct Decline {
     number: u64,
     at: ClusterTime,
     /// The number of full rounds that had run when it was recorded.
-    rounds: u64,
+    n_full_rounds: u64,
     /// Whether the agent has since been offered to a framework that had not declined it.
     was_offered_to_others: bool,
     bytes: usize,
@@ -69,11 +69,11 @@ impl DeclineHistory {
     pub fn new(declines_max: usize) -> Self {
         Self {
             declines_max,
-            rounds: 0,
+            n_full_rounds: 0,
             reoffers_left: REOFFERS_MIN,
             n_offers: BTreeMap::new(),
             declines: BTreeMap::new(),
-            agents: BTreeMap::new(),
+            agent_by_decline_number: BTreeMap::new(),
             bytes: 0,
             next_number: 0,
         }
@@ -82,7 +82,7 @@ impl DeclineHistory {
     /// Returns the number of retained declines.
     #[must_use]
     pub fn n_declines(&self) -> usize {
-        self.agents.len()
+        self.agent_by_decline_number.len()
     }
 
     /// Records that a framework declined these offers. Returns the agents to offer to other frameworks before the next
@@ -91,24 +91,25 @@ impl DeclineHistory {
         let n_reoffers = offers.len().min(self.reoffers_left);
         self.reoffers_left -= n_reoffers;
         for offer in offers {
-            self.forget(&offer.agent, |details| {
+            self.remove_declines(&offer.agent, |details| {
                 details.framework == offer.framework && details.role == offer.role
             });
             let bytes = estimated_bytes(offer);
             let decline = Decline {
                 number: self.next_number,
                 at: now,
-                rounds: self.rounds,
+                n_full_rounds: self.n_full_rounds,
                 was_offered_to_others: false,
                 bytes,
                 details: RecentDecline {
                     framework: offer.framework.clone(),
                     role: offer.role.clone(),
                     resources: offer.resources.clone(),
-                    again: false,
+                    may_be_offered_again: false,
                 },
             };
-            self.agents.insert(self.next_number, offer.agent.clone());
+            self.agent_by_decline_number
+                .insert(self.next_number, offer.agent.clone());
             self.next_number += 1;
             self.bytes += bytes;
             let declines = self.declines.entry(offer.agent.clone()).or_default();
@@ -120,20 +121,20 @@ impl DeclineHistory {
     }
 
     fn keep_within_bounds(&mut self) {
-        let bytes_max = self.declines_max.saturating_mul(BYTES_EACH);
-        while self.agents.len() > self.declines_max || self.bytes > bytes_max {
-            let Some((number, agent)) = self.agents.pop_first() else {
+        let bytes_max = self.declines_max.saturating_mul(BYTES_PER_DECLINE);
+        while self.agent_by_decline_number.len() > self.declines_max || self.bytes > bytes_max {
+            let Some((number, agent)) = self.agent_by_decline_number.pop_first() else {
                 return;
             };
-            self.retain(&agent, |decline| decline.number != number);
+            self.retain_declines(&agent, |decline| decline.number != number);
         }
     }
 
     /// Writes offer counts and recent declines into the view. In a full round, which covers all agents, declined
     /// resources may be offered again and obsolete declines are dropped.
-    pub fn annotate(&mut self, view: &mut ClusterView, is_full: bool, now: ClusterTime) {
-        if is_full {
-            self.rounds += 1;
+    pub fn annotate(&mut self, view: &mut ClusterView, is_full_round: bool, now: ClusterTime) {
+        if is_full_round {
+            self.n_full_rounds += 1;
             self.reoffers_left = view.agents.len().max(REOFFERS_MIN);
             self.prune(view, now);
         }
@@ -151,7 +152,7 @@ impl DeclineHistory {
             let declines = self.declines.get(&agent.id).into_iter().flatten();
             let declined = declines.map(|decline| RecentDecline {
                 // The framework may get these resources again once a full round has begun since its decline.
-                again: decline.rounds < self.rounds,
+                may_be_offered_again: decline.n_full_rounds < self.n_full_rounds,
                 ..decline.details.clone()
             });
             agent.declined = declined.collect();
@@ -166,21 +167,26 @@ impl DeclineHistory {
             let is_by_recipient = |details: &RecentDecline| {
                 details.framework == plan.framework && details.role == plan.role
             };
-            let had_declined = self.forget(&plan.agent, is_by_recipient);
+            let had_declined = self.remove_declines(&plan.agent, is_by_recipient);
             if !had_declined {
-                let others = self.declines.get_mut(&plan.agent).into_iter().flatten();
-                others.for_each(|decline| decline.was_offered_to_others = true);
+                for decline in self.declines.get_mut(&plan.agent).into_iter().flatten() {
+                    decline.was_offered_to_others = true;
+                }
             }
         }
     }
 
     /// Removes the matching declines of an agent; returns whether there were any.
-    fn forget(&mut self, agent: &AgentId, matches: impl Fn(&RecentDecline) -> bool) -> bool {
-        self.retain(agent, |decline| !matches(&decline.details))
+    fn remove_declines(
+        &mut self,
+        agent: &AgentId,
+        matches: impl Fn(&RecentDecline) -> bool,
+    ) -> bool {
+        self.retain_declines(agent, |decline| !matches(&decline.details))
     }
 
     /// Keeps only the matching declines of an agent; returns whether any were removed.
-    fn retain(&mut self, agent: &AgentId, keep: impl Fn(&Decline) -> bool) -> bool {
+    fn retain_declines(&mut self, agent: &AgentId, keep: impl Fn(&Decline) -> bool) -> bool {
         let Some(declines) = self.declines.get_mut(agent) else {
             return false;
         };
@@ -188,7 +194,7 @@ impl DeclineHistory {
         declines.retain(|decline| {
             let kept = keep(decline);
             if !kept {
-                self.agents.remove(&decline.number);
+                self.agent_by_decline_number.remove(&decline.number);
                 self.bytes -= decline.bytes;
             }
             kept
@@ -218,7 +224,7 @@ impl DeclineHistory {
         let declined_agents: Vec<AgentId> = self.declines.keys().cloned().collect();
         for agent in declined_agents {
             let is_registered = agents.contains(&agent);
-            self.retain(&agent, |decline| {
+            self.retain_declines(&agent, |decline| {
                 let is_over =
                     decline.was_offered_to_others && decline.at + DECLINE_RETENTION_MIN <= now;
                 is_registered && !is_over && frameworks.contains(&decline.details.framework)

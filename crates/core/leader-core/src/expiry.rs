@@ -23,10 +23,12 @@ pub fn due(state: &State, overdue: &[&Offer], now: ClusterTime) -> Vec<Command> 
         }
     }
     let is_due = |deadline: Option<ClusterTime>| deadline.is_some_and(|d| d <= now);
-    let inverse = state.inverse_offers().filter(|o| is_due(o.deadline));
-    let offers = overdue.iter().map(|o| o.id);
-    let offers: Vec<OfferId> = offers.chain(inverse.map(|o| o.id)).collect();
-    for offers in offers.chunks(OFFERS_MAX) {
+    let due_inverse_offers = state
+        .inverse_offers()
+        .filter(|offer| is_due(offer.deadline));
+    let mut expired: Vec<OfferId> = overdue.iter().map(|offer| offer.id).collect();
+    expired.extend(due_inverse_offers.map(|offer| offer.id));
+    for offers in expired.chunks(OFFERS_MAX) {
         commands.push(Command::ExpireOffers(ExpireOffers {
             offers: offers.to_vec(),
         }));
@@ -38,8 +40,9 @@ pub fn due(state: &State, overdue: &[&Offer], now: ClusterTime) -> Vec<Command> 
 #[must_use]
 pub fn filters_due(state: &State, now: ClusterTime) -> bool {
     state.claims().any(|claim| claim.expires <= now)
-        || state.frameworks().any(|f| {
-            f.filters
+        || state.frameworks().any(|framework| {
+            framework
+                .filters
                 .values()
                 .flatten()
                 .any(|filter| filter.until <= now)

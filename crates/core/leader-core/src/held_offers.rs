@@ -12,7 +12,7 @@ use regency_types::{AgentId, ClusterTime, DurationMs, FrameworkId};
 use regency_workload::framework::is_reserved;
 
 /// How long the agent is withheld from the framework whose offer expired: the default duration of a decline filter.
-const YIELD_DURATION: DurationMs = DurationMs::from_secs(5);
+const EXCLUSION_DURATION: DurationMs = DurationMs::from_secs(5);
 /// Least time between two expiries of an agent's offers for the same waiting framework, which may be unable to use that
 /// agent.
 const EXPIRY_COOLDOWN: DurationMs = DurationMs::from_secs(120);
@@ -23,21 +23,21 @@ type Deadlines = BTreeMap<(FrameworkId, AgentId), ClusterTime>;
 #[derive(Debug, Default)]
 pub struct HeldOffers {
     /// Until when an agent is withheld from a framework whose offer expired.
-    yields: Deadlines,
+    exclusions: Deadlines,
     /// Until when a waiting framework causes no further expiry on an agent.
     cooldowns: Deadlines,
 }
 
 impl HeldOffers {
     /// Returns the offers to expire now: their deadline has passed, and another framework is waiting for resources.
-    /// The built-in frameworks, which have reserved ids, wait only for the agents in `awaited`.
+    /// The built-in frameworks, which have reserved ids, wait only for the agents in `wanted_by_built_ins`.
     pub fn overdue<'s>(
         &mut self,
         state: &'s State,
         now: ClusterTime,
-        awaited: &BTreeSet<AgentId>,
+        wanted_by_built_ins: &BTreeSet<AgentId>,
     ) -> Vec<&'s Offer> {
-        for entries in [&mut self.yields, &mut self.cooldowns] {
+        for entries in [&mut self.exclusions, &mut self.cooldowns] {
             entries.retain(|_, until| *until > now);
         }
         let is_due = |offer: &&Offer| offer.deadline.is_some_and(|deadline| deadline <= now);
@@ -46,15 +46,17 @@ impl HeldOffers {
             return Vec::new();
         }
         let frameworks = state.frameworks().map(AsRef::as_ref);
-        let waiting: Vec<&Framework> = frameworks
-            .filter(|framework| !is_reserved(framework.id.as_str()) && waits(framework))
+        let waiting_frameworks: Vec<&Framework> = frameworks
+            .filter(|framework| {
+                !is_reserved(framework.id.as_str()) && is_waiting_for_offers(framework)
+            })
             .collect();
         // These take effect after the loop, so that all due offers of an agent can expire together.
         let mut new_cooldowns = Deadlines::new();
         let mut overdue = Vec::new();
         for offer in due {
             let mut is_wanted = false;
-            for other in &waiting {
+            for other in &waiting_frameworks {
                 let key = (other.id.clone(), offer.agent.clone());
                 let wants_agent = other.id != offer.framework
                     && !self.cooldowns.contains_key(&key)
@@ -64,11 +66,11 @@ impl HeldOffers {
                     is_wanted = true;
                 }
             }
-            if !is_wanted && !awaited.contains(&offer.agent) {
+            if !is_wanted && !wanted_by_built_ins.contains(&offer.agent) {
                 continue;
             }
             let key = (offer.framework.clone(), offer.agent.clone());
-            self.yields.insert(key, now + YIELD_DURATION);
+            self.exclusions.insert(key, now + EXCLUSION_DURATION);
             overdue.push(offer);
         }
         self.cooldowns.append(&mut new_cooldowns);
@@ -77,12 +79,15 @@ impl HeldOffers {
 
     /// Excludes each agent from the framework whose offer of it has just expired.
     pub fn exclude(&self, view: &mut ClusterView, now: ClusterTime) {
-        for ((framework, agent), _) in self.yields.iter().filter(|(_, until)| **until > now) {
-            let framework = view.frameworks.iter_mut().find(|it| it.id == *framework);
-            for role in framework
-                .into_iter()
-                .flat_map(|framework| &mut framework.roles)
-            {
+        for ((framework, agent), _) in self.exclusions.iter().filter(|(_, until)| **until > now) {
+            let Some(holder) = view
+                .frameworks
+                .iter_mut()
+                .find(|other| other.id == *framework)
+            else {
+                continue;
+            };
+            for role in &mut holder.roles {
                 role.excluded_agents.insert(agent.clone());
             }
         }
@@ -90,7 +95,7 @@ impl HeldOffers {
 }
 
 /// Whether a framework wants offers and has none.
-fn waits(framework: &Framework) -> bool {
+fn is_waiting_for_offers(framework: &Framework) -> bool {
     let mut roles = framework.spec.roles.iter();
     framework.is_subscribed()
         && framework.offers.is_empty()

@@ -8,11 +8,11 @@ use std::collections::BTreeMap;
 use regency_types::NodeId;
 
 /// Agents must keep asking a follower for this long. Its count arrives up to 2.5 s late.
-const EVIDENCE_MS: u64 = 3_500;
+const REDIRECTING_MIN_MS: u64 = 3_500;
 /// After this long without a request, the earlier ones no longer count. An agent may wait 8 s for each silent master.
 const REQUEST_GAP_MAX_MS: u64 = 45_000;
 /// The target of a transfer must have served agents for this long before it may make the next one.
-const SETTLED_MS: u64 = 60_000;
+const SERVED_BEFORE_TRANSFER_MIN_MS: u64 = 60_000;
 
 /// The leader's observations at one moment.
 #[derive(Debug, Clone, Default)]
@@ -72,11 +72,12 @@ impl IsolationDetector {
         let lasting = self
             .redirects
             .iter()
-            .filter(|(_, redirects)| redirects.last_ms >= redirects.first_ms + EVIDENCE_MS);
+            .filter(|(_, redirects)| redirects.last_ms >= redirects.first_ms + REDIRECTING_MIN_MS);
         let (reached, _) = lasting.max_by_key(|(_, redirects)| redirects.count)?;
         Some(Isolation {
             reached: *reached,
-            may_transfer: !sample.follows_transfer || self.served_ms >= SETTLED_MS,
+            may_transfer: !sample.follows_transfer
+                || self.served_ms >= SERVED_BEFORE_TRANSFER_MIN_MS,
         })
     }
 

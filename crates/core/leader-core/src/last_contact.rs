@@ -61,10 +61,12 @@ impl LastContact {
         }
         let last_contact_ms = self.last_ms(agent);
         ContactHistory {
-            presence: match last_contact_ms {
-                _ if is_attached => AttachmentState::Attached,
-                Some(_) => AttachmentState::Left,
-                None => AttachmentState::Unknown,
+            presence: if is_attached {
+                AttachmentState::Attached
+            } else if last_contact_ms.is_some() {
+                AttachmentState::Left
+            } else {
+                AttachmentState::Unknown
             },
             last_contact_ms: last_contact_ms.unwrap_or(began_ms),
             probe_started_ms,

@@ -7,7 +7,7 @@
 
 use std::collections::VecDeque;
 
-/// Interval between the heartbeats of the thread that serves agents.
+/// Interval between the reports of the thread that serves agents.
 pub const REPORT_INTERVAL_MS: u64 = 250;
 /// Without a report for this long, that thread is late.
 const LATE_AFTER_MS: u64 = 2 * REPORT_INTERVAL_MS;
@@ -28,7 +28,7 @@ struct Gap {
     from_ms: u64,
     to_ms: u64,
     /// The total length of all earlier gaps.
-    before_ms: u64,
+    earlier_gaps_ms: u64,
 }
 
 impl ListeningGaps {
@@ -41,7 +41,7 @@ impl ListeningGaps {
         }
     }
 
-    /// Records a heartbeat of the thread that serves agents, and returns the length of the gap
+    /// Records a report of the thread that serves agents, and returns the length of the gap
     /// since the previous one. `was_admitting` means that no agent was refused or kept waiting in
     /// between.
     pub fn report(&mut self, now_ms: u64, was_admitting: bool) -> u64 {
@@ -50,31 +50,31 @@ impl ListeningGaps {
         if from_ms >= now_ms {
             return 0;
         }
-        let before_ms = self.gaps_until(from_ms);
+        let earlier_gaps_ms = self.total_gap_ms_until(from_ms);
         match self.gaps.back_mut() {
             Some(last) if last.to_ms == from_ms => last.to_ms = now_ms,
             _ => self.gaps.push_back(Gap {
                 from_ms,
                 to_ms: now_ms,
-                before_ms,
+                earlier_gaps_ms,
             }),
         }
         if self.gaps.len() > GAPS_MAX {
-            self.join_oldest();
+            self.merge_oldest_gaps();
         }
         now_ms - from_ms
     }
 
     /// Merges the two oldest gaps. The time between them becomes part of the gap.
-    fn join_oldest(&mut self) {
+    fn merge_oldest_gaps(&mut self) {
         let Some(oldest) = self.gaps.pop_front() else {
             return;
         };
         let between_ms = self.gaps[0].from_ms - oldest.to_ms;
         self.gaps[0].from_ms = oldest.from_ms;
-        self.gaps[0].before_ms = oldest.before_ms;
+        self.gaps[0].earlier_gaps_ms = oldest.earlier_gaps_ms;
         for gap in self.gaps.iter_mut().skip(1) {
-            gap.before_ms += between_ms;
+            gap.earlier_gaps_ms += between_ms;
         }
     }
 
@@ -85,16 +85,19 @@ impl ListeningGaps {
         let late_from_ms = self.reported_ms + LATE_AFTER_MS;
         let overdue_ms = now_ms.saturating_sub(since_ms.max(late_from_ms));
         let recorded_ms = self
-            .gaps_until(now_ms)
-            .saturating_sub(self.gaps_until(since_ms));
+            .total_gap_ms_until(now_ms)
+            .saturating_sub(self.total_gap_ms_until(since_ms));
         recorded_ms + overdue_ms
     }
 
     /// The total length of the recorded gaps up to `at_ms`.
-    fn gaps_until(&self, at_ms: u64) -> u64 {
-        let begun = self.gaps.partition_point(|gap| gap.from_ms < at_ms);
-        let last = begun.checked_sub(1).map(|at| self.gaps[at]);
-        last.map_or(0, |gap| gap.before_ms + gap.to_ms.min(at_ms) - gap.from_ms)
+    fn total_gap_ms_until(&self, at_ms: u64) -> u64 {
+        let n_begun = self.gaps.partition_point(|gap| gap.from_ms < at_ms);
+        if n_begun == 0 {
+            return 0;
+        }
+        let last = self.gaps[n_begun - 1];
+        last.earlier_gaps_ms + last.to_ms.min(at_ms) - last.from_ms
     }
 }
 

@@ -25,7 +25,7 @@ const OFFER_GRACE: Duration = Duration::from_secs(5);
 /// Most agents or offers in one log entry.
 const ENTRY_MAX: BatchLimit = BatchLimit::for_items(10_000);
 /// Upper estimate of the bytes that an id takes in an entry beside its text.
-const ID_REST_BYTES: usize = 32;
+const ID_OVERHEAD_BYTES: usize = 32;
 /// The least time that a leader waits for an agent before it suspects or marks it.
 pub const RETURN_WAIT_MIN: Duration = Duration::from_millis(500);
 /// Leadership is unsteady after this many terms in a row that ended without all agents back.
@@ -67,16 +67,15 @@ enum Judgement {
     Unchanged,
     /// Record in the state since when the agent has been silent.
     Suspect,
-    /// Remove that record.
-    Clear,
+    ClearSuspicion,
     /// Replace the suspicion by a newer one. The old one includes much time in which this leader did not listen,
     /// and the next leader would count that as silence.
-    Restart,
+    RestartSuspicion,
     /// Repeat the suspicion, so that the log records the time that has passed: this term may end too early to mark
     /// the agent.
-    Await,
+    RepeatSuspicion,
     /// Mark the agent unreachable. It has been suspected since this time.
-    Mark(ClusterTime),
+    MarkUnreachable(ClusterTime),
 }
 
 /// The silence after which an agent that has had contact with this leader is suspected.
@@ -96,10 +95,11 @@ struct Thresholds {
 impl Thresholds {
     fn new(state: &State, timeout: Duration, n_without_contact: usize) -> Self {
         let grace = grace(timeout);
-        let grace_min = match is_leadership_unsteady(state) {
+        let grace_min = if is_leadership_unsteady(state) {
             // Many agents need longer to return: add what their number adds to the retry delay of a refused agent.
-            true => (retry_after(n_without_contact) - retry_after(0) + RETURN_WAIT_MIN).min(grace),
-            false => grace,
+            (retry_after(n_without_contact) - retry_after(0) + RETURN_WAIT_MIN).min(grace)
+        } else {
+            grace
         };
         Self {
             timeout,
@@ -128,14 +128,15 @@ impl Thresholds {
             };
         };
         if has_had_contact && silent < self.grace {
-            return Judgement::Clear;
+            return Judgement::ClearSuspicion;
         }
         let suspected_for = now.since(since).to_std();
         let is_silent_throughout = silent >= self.timeout;
         // Time in which the leader did not listen extends the timeout, unless it has listened for a whole timeout.
-        let excused = match is_silent_throughout {
-            true => Duration::ZERO,
-            false => missed,
+        let excused = if is_silent_throughout {
+            Duration::ZERO
+        } else {
+            missed
         };
         // After a contact, the state keeps the outdated suspicion until its clearing is committed.
         let is_suspicion_reliable = is_silent_throughout || !has_had_contact;
@@ -143,19 +144,19 @@ impl Thresholds {
             && let Some(overdue) = suspected_for.checked_sub(self.timeout + excused)
             && silent >= self.grace.saturating_sub(overdue / 3).max(grace_min)
         {
-            return Judgement::Mark(since);
+            return Judgement::MarkUnreachable(since);
         }
         let overstates_silence = missed >= self.grace && suspected_for >= silent + self.grace;
         if overstates_silence {
             return if silent >= grace_min {
-                Judgement::Restart
+                Judgement::RestartSuspicion
             } else {
-                Judgement::Clear
+                Judgement::ClearSuspicion
             };
         }
         // This range is empty unless leadership is unsteady and the agent has had no contact.
         if (grace_min..self.grace).contains(&silent) {
-            Judgement::Await
+            Judgement::RepeatSuspicion
         } else {
             Judgement::Unchanged
         }
@@ -183,7 +184,7 @@ pub fn clear_suspicions<'a>(agents: impl Iterator<Item = &'a Arc<Agent>>) -> Vec
 
 fn clear_commands(agents: Vec<AgentId>) -> Vec<Command> {
     let batches = split_into_batches(agents, ENTRY_MAX, |agent| {
-        ID_REST_BYTES + agent.as_str().len()
+        ID_OVERHEAD_BYTES + agent.as_str().len()
     });
     batches
         .into_iter()
@@ -215,50 +216,54 @@ pub(crate) fn judge_agents(
 ) -> Vec<Command> {
     let n_without_contact = agents.iter().filter(|(_, it)| !it.has_had_contact).count();
     let thresholds = Thresholds::new(state, timeout, n_without_contact);
-    let mut suspect = Vec::new();
-    let mut clear = Vec::new();
-    let mut marked = Vec::new();
+    let mut to_suspect = Vec::new();
+    let mut to_clear = Vec::new();
+    let mut to_mark_unreachable = Vec::new();
     let mut offers = Vec::new();
-    let mut awaited = None;
+    let mut repeated_suspicion = None;
     for (agent, presence) in agents {
         let silent_ms = u64::try_from(presence.silent.as_millis()).unwrap_or(u64::MAX);
         let silent_since = ClusterTime(now.0.saturating_sub(silent_ms));
         let suspicion = || (agent.id.clone(), silent_since);
         match thresholds.judge(agent, presence, now) {
             Judgement::Unchanged => {}
-            Judgement::Suspect => suspect.push(suspicion()),
-            Judgement::Clear => clear.push(agent.id.clone()),
-            Judgement::Restart => {
-                clear.push(agent.id.clone());
-                suspect.push(suspicion());
+            Judgement::Suspect => to_suspect.push(suspicion()),
+            Judgement::ClearSuspicion => to_clear.push(agent.id.clone()),
+            Judgement::RestartSuspicion => {
+                to_clear.push(agent.id.clone());
+                to_suspect.push(suspicion());
             }
-            Judgement::Await => awaited = Some(suspicion()),
-            Judgement::Mark(since) => marked.push((since, agent.id.clone())),
+            Judgement::RepeatSuspicion => repeated_suspicion = Some(suspicion()),
+            Judgement::MarkUnreachable(since) => {
+                to_mark_unreachable.push((since, agent.id.clone()))
+            }
         }
         if presence.left && presence.silent >= OFFER_GRACE {
             offers.extend(agent.offers.iter().chain(&agent.inverse_offers).copied());
         }
     }
     // Repeating a suspicion changes nothing but cluster time, which the next leader continues from the newest entry. So
-    // one of the awaited agents is enough.
-    suspect.extend(awaited);
-    let mut commands = clear_commands(clear);
-    let suspect = split_into_batches(suspect, ENTRY_MAX, |(agent, _)| {
-        ID_REST_BYTES + agent.as_str().len()
-    });
-    let suspect = suspect.into_iter().map(|agents| SuspectAgents { agents });
-    commands.extend(suspect.map(Command::SuspectAgents));
-    let offers = split_into_batches(offers, ENTRY_MAX, |_| ID_REST_BYTES).into_iter();
-    let offers = offers.map(|offers| RescindOffers { offers });
-    commands.extend(offers.map(Command::RescindOffers));
+    // one repeated suspicion is enough.
+    to_suspect.extend(repeated_suspicion);
+    let mut commands = clear_commands(to_clear);
+    let suspicion_bytes =
+        |(agent, _): &(AgentId, ClusterTime)| ID_OVERHEAD_BYTES + agent.as_str().len();
+    for agents in split_into_batches(to_suspect, ENTRY_MAX, suspicion_bytes) {
+        commands.push(Command::SuspectAgents(SuspectAgents { agents }));
+    }
+    for batch in split_into_batches(offers, ENTRY_MAX, |_| ID_OVERHEAD_BYTES) {
+        commands.push(Command::RescindOffers(RescindOffers { offers: batch }));
+    }
     // The agents that have been suspected for longest are marked first.
-    marked.sort();
-    commands.extend(
-        marked
-            .into_iter()
-            .take(marked_max(state.n_agents()))
-            .map(|(_, agent)| Command::MarkAgentUnreachable(MarkAgentUnreachable { agent })),
-    );
+    to_mark_unreachable.sort();
+    for (_, agent) in to_mark_unreachable
+        .into_iter()
+        .take(marked_max(state.n_agents()))
+    {
+        commands.push(Command::MarkAgentUnreachable(MarkAgentUnreachable {
+            agent,
+        }));
+    }
     commands
 }
 

@@ -66,7 +66,9 @@ impl LivenessSchedule {
         let mut due = round.departures;
         due.append(&mut self.unsettled);
         due.extend(self.take_changed(state));
-        due.extend(std::iter::from_fn(|| self.pop_due(round.now_ms)));
+        while let Some(agent) = self.pop_due(round.now_ms) {
+            due.insert(agent);
+        }
         let mut judged = Vec::new();
         let agents = due.iter().filter_map(|id| state.agent(id));
         for agent in agents.filter(|it| it.is_registered()) {
@@ -109,8 +111,11 @@ impl LivenessSchedule {
     fn settled_for(&self, agent: &Agent, presence: Presence) -> Option<Duration> {
         let is_attached = presence.has_had_contact && !presence.left;
         // Time that counts as missed now may count as silence later.
-        let rest = grace(self.timeout).saturating_sub(presence.silent + presence.missed);
-        (is_attached && agent.suspect_since.is_none() && !rest.is_zero()).then_some(rest)
+        let grace_left = grace(self.timeout).saturating_sub(presence.silent + presence.missed);
+        if !is_attached || agent.suspect_since.is_some() || grace_left.is_zero() {
+            return None;
+        }
+        Some(grace_left)
     }
 
     fn schedule(&mut self, agent: &AgentId, deadline_ms: u64) {

@@ -55,20 +55,18 @@ struct OutboxHead {
 }
 
 /// The number of the head; `None` if the outbox is empty or the agent is not registered.
-fn first_seq(agent: &Agent) -> Option<u64> {
-    agent
-        .outbox
-        .keys()
-        .next()
-        .copied()
-        .filter(|_| agent.is_registered())
+fn head_command_seq(agent: &Agent) -> Option<u64> {
+    if !agent.is_registered() {
+        return None;
+    }
+    agent.outbox.keys().next().copied()
 }
 
 impl OutboxProgress {
     /// Records the heads of all outboxes.
     pub fn observe(&mut self, state: &State, now_ms: u64) {
         let heads = state.agents().filter_map(|agent| {
-            let command_seq = first_seq(agent)?;
+            let command_seq = head_command_seq(agent)?;
             let unchanged = self
                 .0
                 .get(&agent.id)
@@ -95,7 +93,8 @@ impl OutboxProgress {
     ) -> BTreeMap<AgentId, Duration> {
         let stalled = self.0.iter().filter_map(|(id, head)| {
             let age = Duration::from_millis(now_ms.saturating_sub(head.since_ms));
-            let is_stalled = age >= timeout && first_seq(state.agent(id)?)? == head.command_seq;
+            let is_stalled =
+                age >= timeout && head_command_seq(state.agent(id)?)? == head.command_seq;
             is_stalled.then(|| (id.clone(), age))
         });
         stalled.collect()

@@ -69,8 +69,10 @@ impl Backlog {
             Some(Overload::Attachments)
         } else if self.reports > 0 {
             Some(Overload::Reports)
+        } else if self.commits > BACKLOG_MAX {
+            Some(Overload::Commits)
         } else {
-            (self.commits > BACKLOG_MAX).then_some(Overload::Commits)
+            None
         }
     }
 
@@ -109,12 +111,12 @@ impl Observation {
     #[must_use]
     pub fn was_admitting(self) -> bool {
         let port_was_open = !self.port_is_full && !self.port_fell_behind;
-        !self.in_doubt && port_was_open && !self.turned_away && !self.many_left()
+        !self.in_doubt && port_was_open && !self.turned_away && !self.has_many_disconnects()
     }
 
     /// Whether many agents disconnected. Those of releases 0.1 and 0.2 give up an attempt to attach after 2 s,
     /// often before the leader learns who they are.
-    fn many_left(self) -> bool {
+    fn has_many_disconnects(self) -> bool {
         self.n_disconnects > DISCONNECTS_MAX
     }
 
@@ -128,7 +130,7 @@ impl Observation {
             Some(Overload::Connections)
         } else if self.turned_away {
             Some(Overload::Attachments)
-        } else if self.many_left() {
+        } else if self.has_many_disconnects() {
             Some(Overload::Disconnects)
         } else if missed_ms > 0 && !self.in_doubt {
             Some(Overload::AgentThreads)
@@ -152,12 +154,14 @@ impl OverloadEpisode {
     #[must_use]
     pub fn next(last: Option<Self>, sign: Option<Overload>, now_ms: u64) -> Option<Self> {
         let recent = last.filter(|episode| now_ms < episode.last_ms + REPORTED_FOR_MS);
-        let current = sign.map(|overload| Self {
+        let Some(overload) = sign else {
+            return recent;
+        };
+        Some(Self {
             overload,
             first_ms: recent.map_or(now_ms, |episode| episode.first_ms),
             last_ms: now_ms,
-        });
-        current.or(recent)
+        })
     }
 
     /// Whether it is more than a burst, so that an operator has to act.

@@ -67,25 +67,29 @@ pub struct RegistrationSchedule {
     last_retry: Duration,
     /// The current second of the leader's clock.
     second: u64,
-    /// The numbers of registrations in the previous and in the current second.
-    counts: [u32; 2],
+    registered_in_previous_second: u32,
+    registered_in_current_second: u32,
 }
 
 impl RegistrationSchedule {
     /// Counts a committed registration.
     pub fn count(&mut self, now_ms: u64) {
         self.advance(now_ms);
-        self.counts[1] += 1;
+        self.registered_in_current_second += 1;
     }
 
-    /// Shifts `counts` to the second of `now_ms`.
+    /// Shifts the counts of registrations to the second of `now_ms`.
     fn advance(&mut self, now_ms: u64) {
-        let second = self.second.max(now_ms / 1000);
-        self.counts = match second - self.second {
-            0 => self.counts,
-            1 => [self.counts[1], 0],
-            _ => [0, 0],
+        let second = now_ms / 1000;
+        if second <= self.second {
+            return;
+        }
+        self.registered_in_previous_second = if second == self.second + 1 {
+            self.registered_in_current_second
+        } else {
+            0
         };
+        self.registered_in_current_second = 0;
         self.second = second;
     }
 
@@ -93,8 +97,10 @@ impl RegistrationSchedule {
     pub fn defer(&mut self, now_ms: u64) -> Duration {
         let now = Duration::from_millis(now_ms);
         self.advance(now_ms);
-        let [previous_count, current_count] = self.counts;
-        let per_second = previous_count.max(current_count).max(1);
+        let per_second = self
+            .registered_in_previous_second
+            .max(self.registered_in_current_second)
+            .max(1);
         // Agents return at half of the rate at which the leader has lately registered them.
         let interval = (Duration::from_secs(2) / per_second).min(REGISTRATION_INTERVAL_MAX);
         let queue_time = self.last_retry.saturating_sub(now);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::session::message::{AttachRefusal, Reason};
 
-/// Further agents are recorded when the refusals of these have expired.
+/// The most agents that are recorded at a time.
 const AGENTS_MAX: usize = 256;
 const TEXT_CHARS_MAX: usize = 500;
 /// A refusal is listed for this long. An agent that runs tries again sooner.
@@ -40,15 +40,15 @@ impl RefusedAgents {
         };
         self.0.retain(|_, it| now_ms < it.last_ms + RETENTION_MS);
         let address = printable(address);
-        let earlier_ms = self
-            .0
-            .remove(&address)
-            .map_or(u64::MAX, |it| it.listed_from_ms);
+        let mut listed_from_ms = now_ms + delay_ms;
+        if let Some(earlier) = self.0.remove(&address) {
+            listed_from_ms = listed_from_ms.min(earlier.listed_from_ms);
+        }
         if self.0.len() < AGENTS_MAX {
             let agent = RefusedAgent {
                 name: printable(name),
                 reason: printable(&refusal.message),
-                listed_from_ms: earlier_ms.min(now_ms + delay_ms),
+                listed_from_ms,
                 last_ms: now_ms,
             };
             self.0.insert(address, agent);

@@ -27,7 +27,7 @@ struct RetainedAgent<'a> {
 
 /// The commands that forget the agents beyond the limits.
 ///
-/// An agent with persistent volumes is exempt from both: with its id their data would be lost,
+/// An agent with persistent volumes is exempt from both limits: their data would be lost with the agent's id,
 /// and a framework may still wait for it.
 #[must_use]
 pub fn forget_commands(
@@ -39,7 +39,9 @@ pub fn forget_commands(
         .gone_agents()
         .map(|(agent, since)| RetainedAgent { since, agent });
     let mut forgotten = beyond_limits(gone, now, limits);
-    let unreachable = state.agents().filter_map(|agent| unreachable(agent));
+    let unreachable = state
+        .agents()
+        .filter_map(|agent| unreachable_without_volumes(agent));
     forgotten.extend(beyond_limits(unreachable, now, limits));
     let entries = forgotten.chunks(FORGOTTEN_MAX);
     entries
@@ -49,7 +51,7 @@ pub fn forget_commands(
         .collect()
 }
 
-fn unreachable(agent: &Agent) -> Option<RetainedAgent<'_>> {
+fn unreachable_without_volumes(agent: &Agent) -> Option<RetainedAgent<'_>> {
     let AgentPhase::Unreachable { since, .. } = agent.phase else {
         return None;
     };

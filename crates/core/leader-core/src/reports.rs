@@ -20,7 +20,7 @@ const REPORTS_MAX: usize = 512;
 /// Upper estimate of the bytes for ids and numbers of a report, or of the entry itself.
 const OVERHEAD_BYTES: usize = 1024;
 /// The feature level from which an inventory, or a resync of executors, may span several entries.
-const PARTS_LEVEL: u32 = 3;
+const FEATURE_LEVEL_SPLIT_RESYNCS: u32 = 3;
 
 /// Returns the maximum bytes of reports per entry, for a log that accepts `proposal_bytes_max`.
 #[must_use]
@@ -56,7 +56,7 @@ pub fn split_reports(command: ApplyReports, bytes_max: usize) -> Vec<ApplyReport
 /// that one entry omits is carried by another.
 #[must_use]
 pub fn split_resync(command: ResyncAgent, bytes_max: usize) -> Vec<ResyncAgent> {
-    let parts = parts(&command.tasks, bytes_max, status_bytes, |task| {
+    let parts = distribute_payloads(&command.tasks, bytes_max, status_bytes, |task| {
         task.head = None;
         task.task_seq = 0;
     });
@@ -74,11 +74,11 @@ pub fn split_resync(command: ResyncAgent, bytes_max: usize) -> Vec<ResyncAgent> 
         .collect()
 }
 
-/// Splits the inventory of an agent after a restore. Below `PARTS_LEVEL` it is one entry,
+/// Splits the inventory of an agent after a restore. Below `FEATURE_LEVEL_SPLIT_RESYNCS` it is one entry,
 /// however large.
 #[must_use]
 pub fn split_inventory(command: TakeInventory, bytes_max: usize, level: u32) -> Vec<TakeInventory> {
-    if level < PARTS_LEVEL {
+    if level < FEATURE_LEVEL_SPLIT_RESYNCS {
         return vec![command];
     }
     let bytes = |task: &InventoryTask| {
@@ -89,7 +89,7 @@ pub fn split_inventory(command: TakeInventory, bytes_max: usize, level: u32) -> 
                 .map_or(0, |last| last.status.len())
             + task.spec.as_ref().map_or(0, |spec| spec.info.len())
     };
-    let parts = parts(&command.tasks, bytes_max, bytes, |task| {
+    let parts = distribute_payloads(&command.tasks, bytes_max, bytes, |task| {
         task.spec = None;
         task.last_status = None;
         task.report.head = None;
@@ -107,7 +107,7 @@ pub fn split_inventory(command: TakeInventory, bytes_max: usize, level: u32) -> 
         .collect()
 }
 
-/// Splits a resync of all executors of an agent. Below `PARTS_LEVEL` it is one entry, however
+/// Splits a resync of all executors of an agent. Below `FEATURE_LEVEL_SPLIT_RESYNCS` it is one entry, however
 /// large.
 #[must_use]
 pub fn split_executors(
@@ -115,12 +115,12 @@ pub fn split_executors(
     bytes_max: usize,
     level: u32,
 ) -> Vec<ResyncExecutors> {
-    if level < PARTS_LEVEL {
+    if level < FEATURE_LEVEL_SPLIT_RESYNCS {
         return vec![command];
     }
     let bytes =
         |executor: &ReportedExecutor| executor.spec.as_ref().map_or(0, |spec| spec.info.len());
-    let parts = parts(&command.executors, bytes_max, bytes, |executor| {
+    let parts = distribute_payloads(&command.executors, bytes_max, bytes, |executor| {
         executor.spec = None;
     });
     let last = parts.len() - 1;
@@ -147,7 +147,7 @@ fn status_bytes(report: &TaskReport) -> usize {
 /// Returns one or more copies of `items`. Each keeps the payloads of one batch of items, and has
 /// the others stripped. With capitals for items that have their payload, `[A, B, C]` may become
 /// `[A, B, c]` and `[a, b, C]`.
-fn parts<T: Clone>(
+fn distribute_payloads<T: Clone>(
     items: &[T],
     bytes_max: usize,
     bytes: impl Fn(&T) -> usize,

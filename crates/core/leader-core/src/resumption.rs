@@ -47,7 +47,8 @@ impl Resumption {
 
     /// Records that an agent attached. Returns whether that changes [`Self::due_ms`].
     pub fn attached(&mut self, agent: &AgentId, now_ms: u64) -> bool {
-        let is_last = self.missing.remove(agent) && self.missing.is_empty();
+        let was_missing = self.missing.remove(agent);
+        let is_last = was_missing && self.missing.is_empty();
         if is_last {
             self.agents_back_ms = Some(now_ms);
         }

@@ -7,9 +7,9 @@ use regency_state::State;
 use regency_types::{FrameworkId, OperationKey, TaskKey, UpdateUuid};
 
 /// Delay of the first retry.
-const FIRST_MS: u64 = 10_000;
+const FIRST_DELAY_MS: u64 = 10_000;
 /// Longest delay between two retries.
-const MAX_MS: u64 = 600_000;
+const DELAY_MAX_MS: u64 = 600_000;
 
 /// The task or operation that an update belongs to.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -78,17 +78,18 @@ impl Retries {
             .retain(|subject, retry| subject.unacked(state) == Some(retry.uuid));
     }
 
-    /// Whether the update is to be sent now.
+    /// Whether the update is to be sent now; if so, schedules its next retry. The first call for an update only starts
+    /// its timer.
     pub fn is_due(&mut self, subject: Subject, uuid: UpdateUuid, now_ms: u64) -> bool {
         let retry = self.0.entry(subject).or_insert(Retry {
             uuid,
-            next_ms: now_ms + FIRST_MS,
-            delay_ms: FIRST_MS,
+            next_ms: now_ms + FIRST_DELAY_MS,
+            delay_ms: FIRST_DELAY_MS,
         });
         if retry.next_ms > now_ms {
             return false;
         }
-        retry.delay_ms = (retry.delay_ms * 2).min(MAX_MS);
+        retry.delay_ms = (retry.delay_ms * 2).min(DELAY_MAX_MS);
         retry.next_ms = now_ms + retry.delay_ms;
         true
     }

@@ -25,13 +25,13 @@ pub struct ViewTracker {
     state: State,
     attached: BTreeSet<AgentId>,
     /// By framework and role.
-    holdings: BTreeMap<FrameworkId, BTreeMap<String, Holding>>,
+    role_allocations: BTreeMap<FrameworkId, BTreeMap<String, RoleAllocation>>,
     totals: AgentTotals,
 }
 
 /// The resources that a framework uses or is offered in a role; see [`FrameworkRole`].
 #[derive(Debug, Default)]
-struct Holding {
+struct RoleAllocation {
     /// All its scalars, which make up its share.
     allocated: Tally,
     /// The unreserved, non-revocable part, which counts against a quota.
@@ -60,28 +60,30 @@ impl ViewTracker {
         let before = std::mem::replace(&mut self.state, after.clone());
         for agent in after.agents_since(&before) {
             self.follow_executors(agent);
-            for (sign, agent) in signed(agent) {
+            for (sign, agent) in added_then_subtracted(agent) {
                 let is_attached = self.attached.contains(&agent.id);
-                self.totals.count(sign, agent, is_attached);
+                self.totals.adjust_by_agent(sign, agent, is_attached);
             }
         }
-        for (sign, task) in after.tasks_since(&before).flat_map(signed) {
+        for (sign, task) in after.tasks_since(&before).flat_map(added_then_subtracted) {
             if task.is_charged() {
-                self.hold(sign, &task.key.framework, &task.role, &task.resources);
+                self.adjust_allocation(sign, &task.key.framework, &task.role, &task.resources);
             }
         }
-        for (sign, offer) in after.offers_since(&before).flat_map(signed) {
-            self.hold(sign, &offer.framework, &offer.role, &offer.resources);
+        for (sign, offer) in after.offers_since(&before).flat_map(added_then_subtracted) {
+            self.adjust_allocation(sign, &offer.framework, &offer.role, &offer.resources);
         }
         for (id, is_attached) in attachments {
-            let changed = match is_attached {
-                true => self.attached.insert(id.clone()),
-                false => self.attached.remove(&id),
+            let changed = if is_attached {
+                self.attached.insert(id.clone())
+            } else {
+                self.attached.remove(&id)
             };
             // Replace what the agent counted for before this change by what it counts for now.
             if changed && let Some(agent) = after.agent(&id) {
-                self.totals.count(Sign::Minus, agent, !is_attached);
-                self.totals.count(Sign::Plus, agent, is_attached);
+                self.totals
+                    .adjust_by_agent(Sign::Minus, agent, !is_attached);
+                self.totals.adjust_by_agent(Sign::Plus, agent, is_attached);
             }
         }
     }
@@ -93,36 +95,46 @@ impl ViewTracker {
     }
 
     fn follow_executors(&mut self, agent: Difference<'_, Agent>) {
-        let [old, new] = [agent.before, agent.after].map(|agent| {
-            let registered = agent.filter(|agent| agent.is_registered());
-            registered.map(|agent| agent.executors.clone())
-        });
-        let old = old.unwrap_or_default();
-        let new = new.unwrap_or_default();
-        for (sign, executor) in differences(&old, &new).flat_map(signed) {
+        let executors_if_registered = |version: Option<&Arc<Agent>>| {
+            let registered = version.filter(|agent| agent.is_registered());
+            registered
+                .map(|agent| agent.executors.clone())
+                .unwrap_or_default()
+        };
+        let old = executors_if_registered(agent.before);
+        let new = executors_if_registered(agent.after);
+        for (sign, executor) in differences(&old, &new).flat_map(added_then_subtracted) {
             let framework = &executor.key.framework;
-            self.hold(sign, framework, &executor.role, &executor.resources);
+            self.adjust_allocation(sign, framework, &executor.role, &executor.resources);
         }
     }
 
     /// Adds a task, executor or offer to what a framework holds in a role, or subtracts it.
-    fn hold(&mut self, sign: Sign, framework: &FrameworkId, role: &str, resources: &Resources) {
-        let roles = self.holdings.entry(framework.clone()).or_default();
-        let holding = roles.entry(role.to_owned()).or_default();
-        holding.allocated.count(sign, resources.scalar_sums());
+    fn adjust_allocation(
+        &mut self,
+        sign: Sign,
+        framework: &FrameworkId,
+        role: &str,
+        resources: &Resources,
+    ) {
+        let roles = self.role_allocations.entry(framework.clone()).or_default();
+        let role_allocation = roles.entry(role.to_owned()).or_default();
+        role_allocation
+            .allocated
+            .count(sign, resources.scalar_sums());
         let entries = resources.entries().iter();
         let charged = entries.filter(|e| e.key.reservations.is_empty() && !e.key.revocable);
         let charged = charged.filter_map(Resource::scalar_sum);
-        holding.charged.count(sign, charged);
+        role_allocation.charged.count(sign, charged);
         match sign {
-            Sign::Plus => holding.allocations += 1,
-            Sign::Minus => holding.allocations -= 1,
+            Sign::Plus => role_allocation.allocations += 1,
+            Sign::Minus => role_allocation.allocations -= 1,
         }
-        if holding.allocations == 0 {
+        if role_allocation.allocations == 0 {
             roles.remove(role);
         }
         if roles.is_empty() {
-            self.holdings.remove(framework);
+            self.role_allocations.remove(framework);
         }
     }
 
@@ -152,13 +164,13 @@ impl ViewTracker {
         if let Some(only) = only {
             let mut others = self.totals.clone();
             for agent in selection {
-                others.count(Sign::Minus, agent, is_attached(agent));
+                others.adjust_by_agent(Sign::Minus, agent, is_attached(agent));
             }
             for (id, claimed) in claimed.iter().filter(|(id, _)| !only.contains(*id)) {
                 let withheld = self.claimed_headroom(id, claimed);
                 others.headroom.count(Sign::Minus, withheld.scalar_sums());
             }
-            agents.push(others.as_agent());
+            agents.push(others.to_artificial_agent());
         }
         let frameworks = state.frameworks().map(|framework| {
             let is_connected = connected.contains(&framework.id);
@@ -200,25 +212,30 @@ impl ViewTracker {
 
     fn roles(&self, framework: &Framework) -> Vec<FrameworkRole> {
         let mut roles = allocation::subscribed_roles(framework);
-        for (name, holding) in self.holdings.get(&framework.id).into_iter().flatten() {
-            let role = allocation::role_entry(&mut roles, name);
-            role.allocated = holding.allocated.quantities();
-            role.charged = holding.charged.quantities();
-            role.allocations = holding.allocations;
+        for (name, role_allocation) in self
+            .role_allocations
+            .get(&framework.id)
+            .into_iter()
+            .flatten()
+        {
+            let role = allocation::find_or_add_role(&mut roles, name);
+            role.allocated = role_allocation.allocated.quantities();
+            role.charged = role_allocation.charged.quantities();
+            role.allocations = role_allocation.allocations;
         }
         roles
     }
 }
 
 /// The new form of a record to be added, then the old one to be subtracted.
-fn signed<T>(difference: Difference<'_, T>) -> impl Iterator<Item = (Sign, &T)> {
+fn added_then_subtracted<T>(difference: Difference<'_, T>) -> impl Iterator<Item = (Sign, &T)> {
     let after = difference.after.map(|record| (Sign::Plus, &**record));
     let before = difference.before.map(|record| (Sign::Minus, &**record));
     after.into_iter().chain(before)
 }
 
 impl AgentTotals {
-    fn count(&mut self, sign: Sign, agent: &Agent, is_attached: bool) {
+    fn adjust_by_agent(&mut self, sign: Sign, agent: &Agent, is_attached: bool) {
         if !agent.is_registered() {
             return;
         }
@@ -242,7 +259,7 @@ impl AgentTotals {
     }
 
     /// An artificial agent that has these totals, and is never offered.
-    fn as_agent(&self) -> AgentView {
+    fn to_artificial_agent(&self) -> AgentView {
         let resources = |tally: &Tally, key: &dyn Fn(&str) -> ResourceKey| -> Resources {
             let quantities = tally.quantities();
             let amounts = quantities.iter();

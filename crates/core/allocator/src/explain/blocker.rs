@@ -1,7 +1,6 @@
 //! The conditions that can block offers to a framework, and the change of a cluster view that removes each.
 //!
 //! An explanation removes blockers from a copy of the view, and runs the allocator to see whether an offer results.
-//! The *subject* is the framework and role that it is about.
 
 use regency_resources::role;
 use regency_types::FrameworkId;
@@ -10,7 +9,7 @@ use crate::view::{AgentCapabilities, ClusterView, FrameworkRole, FrameworkView, 
 
 /// A framework in one of its roles, by their positions in a view.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Subject {
+pub(super) struct ExplainedRole {
     framework: usize,
     role: usize,
 }
@@ -85,11 +84,11 @@ impl Blocker {
     pub(super) fn remove_from(
         self,
         view: &mut ClusterView,
-        subject: Subject,
+        explained: ExplainedRole,
         offers: &[OfferPlan],
     ) {
-        let framework = &mut view.frameworks[subject.framework];
-        let role = &mut framework.roles[subject.role];
+        let framework = &mut view.frameworks[explained.framework];
+        let role = &mut framework.roles[explained.role];
         let capabilities = &mut framework.capabilities;
         match self {
             Self::Declined => framework.filters.clear(),
@@ -150,7 +149,7 @@ impl Blocker {
     }
 }
 
-impl Subject {
+impl ExplainedRole {
     pub(super) fn find(view: &ClusterView, framework: &FrameworkId, role: &str) -> Option<Self> {
         let mut frameworks = view.frameworks.iter();
         let framework = frameworks.position(|it| it.id == *framework)?;

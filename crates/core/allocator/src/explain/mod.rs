@@ -4,8 +4,7 @@
 //! time is removed (`blocker`). The blocker whose removal leads to an offer is the answer.
 //!
 //! A *run* is one call of the allocator, and a *view* is the description of the cluster that it reads. A *blocker* is a
-//! possible cause that can be edited out of a view, such as a quota limit. The *subject* is the framework and role in
-//! question.
+//! possible cause that can be edited out of a view, such as a quota limit.
 
 mod blocker;
 mod nearest;
@@ -15,7 +14,7 @@ use std::collections::BTreeSet;
 use regency_resources::Milli;
 use regency_types::{AgentId, ClusterTime, FrameworkId};
 
-use self::blocker::{Blocker, Subject};
+use self::blocker::{Blocker, ExplainedRole};
 use crate::allocate;
 use crate::view::{ClusterView, Cycle, OfferPlan, Options};
 
@@ -162,25 +161,28 @@ impl<'a> Explainer<'a> {
     #[must_use]
     pub fn explain(&self, framework: &FrameworkId, role: &str) -> Option<Verdict> {
         let AllocationSnapshot { view, offers, .. } = self.snapshot;
-        let subject = Subject::find(view, framework, role)?;
-        let is_own = |plan: &&OfferPlan| subject.is_recipient(view, plan);
+        let explained = ExplainedRole::find(view, framework, role)?;
+        let is_own = |plan: &&OfferPlan| explained.is_recipient(view, plan);
         let own: Vec<OfferPlan> = self.plans.iter().filter(is_own).cloned().collect();
         if !own.is_empty() {
             return Some(Verdict::Offered(own));
         }
-        let obstacles = if !subject.framework(view).active {
-            Obstacles::by(Rule::Inactive)
-        } else if !subject.role(view).active {
-            Obstacles::by(Rule::Suppressed)
-        } else if offers.iter().any(|offer| subject.is_recipient(view, offer)) {
-            Obstacles::by(Rule::HoldsOffers)
+        let obstacles = if !explained.framework(view).active {
+            Obstacles::without_agents(Rule::Inactive)
+        } else if !explained.role(view).active {
+            Obstacles::without_agents(Rule::Suppressed)
+        } else if offers
+            .iter()
+            .any(|offer| explained.is_recipient(view, offer))
+        {
+            Obstacles::without_agents(Rule::HoldsOffers)
         } else {
             let search = ObstacleSearch {
                 snapshot: &self.snapshot,
-                subject,
-                uncontested_view: subject.without_competitors(view),
+                explained,
+                uncontested_view: explained.without_competitors(view),
             };
-            search.answer(&self.plans)
+            search.find_obstacles(&self.plans)
         };
         Some(Verdict::Stopped(obstacles))
     }
@@ -188,7 +190,7 @@ impl<'a> Explainer<'a> {
 
 impl Obstacles {
     /// A rule that is not about agents.
-    fn by(rule: Rule) -> Self {
+    fn without_agents(rule: Rule) -> Self {
         Self {
             by: Obstacle {
                 rule,
@@ -204,14 +206,14 @@ impl Obstacles {
 /// The search for the obstacles of one active framework that gets no offer.
 struct ObstacleSearch<'a> {
     snapshot: &'a AllocationSnapshot<'a>,
-    subject: Subject,
+    explained: ExplainedRole,
     /// The view in which no other framework wants offers.
     uncontested_view: ClusterView,
 }
 
 impl ObstacleSearch<'_> {
     /// Finds the obstacles. `others` are the offers of the next run to other frameworks.
-    fn answer(&self, others: &[OfferPlan]) -> Obstacles {
+    fn find_obstacles(&self, others: &[OfferPlan]) -> Obstacles {
         let uncontested = self.offered_without(&[]);
         if !uncontested.is_empty() {
             return self.others_first(others, &uncontested);
@@ -248,7 +250,7 @@ impl ObstacleSearch<'_> {
                 and: all.collect(),
                 or: Vec::new(),
             },
-            None => Obstacles::by(Rule::NoAgents),
+            None => Obstacles::without_agents(Rule::NoAgents),
         }
     }
 
@@ -260,8 +262,8 @@ impl ObstacleSearch<'_> {
         let competing_offer = others.iter().find(|plan| agents.contains(&plan.agent));
         let competing_offer = competing_offer.or(others.first());
         let taker = competing_offer.map(|plan| (plan.framework.clone(), plan.role.clone()));
-        let mut obstacles = Obstacles::by(Rule::OthersFirst { taker });
-        obstacles.by.nearest = nearest::any(uncontested);
+        let mut obstacles = Obstacles::without_agents(Rule::OthersFirst { taker });
+        obstacles.by.nearest = nearest::with_lowest_id(uncontested);
         obstacles.by.n_agents = agents.len();
         obstacles
     }
@@ -278,7 +280,7 @@ impl ObstacleSearch<'_> {
             .iter()
             .filter(|blocker| blockers.contains(blocker))
         {
-            blocker.remove_from(&mut view, self.subject, self.snapshot.offers);
+            blocker.remove_from(&mut view, self.explained, self.snapshot.offers);
         }
         view
     }
@@ -318,11 +320,11 @@ impl ObstacleSearch<'_> {
             .copied()
             .filter(|it| *it != blocker)
             .collect();
-        let mut nearest_agent = nearest::any(&plans);
+        let mut nearest_agent = nearest::with_lowest_id(&plans);
         let rule = match blocker {
             Blocker::Declined => {
                 let (until, first) = self.first_expiry(&others);
-                nearest_agent = nearest::any(&first).or(nearest_agent);
+                nearest_agent = nearest::with_lowest_id(&first).or(nearest_agent);
                 Rule::Declined { until }
             }
             Blocker::Limit => Rule::Limit,
@@ -360,25 +362,26 @@ impl ObstacleSearch<'_> {
         }
     }
 
-    /// The agent of `plans` that comes closest to the minimum size of an offer. `has` gives the resources to compare.
+    /// The agent of `plans` that comes closest to the minimum size of an offer. `resources_of` gives the
+    /// resources to compare.
     fn nearest_by_amount(
         &self,
         plans: &[OfferPlan],
-        has: impl Fn(&OfferPlan) -> regency_resources::Resources,
+        resources_of: impl Fn(&OfferPlan) -> regency_resources::Resources,
     ) -> Option<NearestAgent> {
         let own = self
-            .subject
+            .explained
             .role(&self.uncontested_view)
             .min_allocatable
             .as_ref();
         let minimum = own.unwrap_or(&self.snapshot.options.min_allocatable);
-        nearest::by_amount(plans, minimum, has)
+        nearest::by_amount(plans, minimum, resources_of)
     }
 
     /// Returns the first time at which enough filters have expired for an offer, and the offers at that time.
     fn first_expiry(&self, others: &[Blocker]) -> (ClusterTime, Vec<OfferPlan>) {
         let view = self.view_without(others);
-        let filters = self.subject.framework(&view).filters.iter();
+        let filters = self.explained.framework(&view).filters.iter();
         let expiries: BTreeSet<ClusterTime> = filters.map(|filter| filter.expires_at).collect();
         let expiries: Vec<ClusterTime> = expiries.into_iter().collect();
         let too_early = expiries.partition_point(|at| self.run(&view, *at).is_empty());

@@ -9,7 +9,7 @@ use super::{NearestAgent, Shortfall};
 use crate::view::OfferPlan;
 
 /// An arbitrary but deterministic choice among the planned agents.
-pub(super) fn any(plans: &[OfferPlan]) -> Option<NearestAgent> {
+pub(super) fn with_lowest_id(plans: &[OfferPlan]) -> Option<NearestAgent> {
     let first = plans
         .iter()
         .min_by(|one, other| one.agent.cmp(&other.agent))?;
@@ -19,16 +19,16 @@ pub(super) fn any(plans: &[OfferPlan]) -> Option<NearestAgent> {
     })
 }
 
-/// Finds the agent that is nearest to any of the alternatives in `minimum`. `has` returns the resources to compare
-/// for the agent of a plan. The lowest agent id wins a tie.
+/// Finds the agent that is nearest to any of the alternatives in `minimum`. `resources_of` returns the resources
+/// to compare for the agent of a plan. The lowest agent id wins a tie.
 pub(super) fn by_amount(
     plans: &[OfferPlan],
     minimum: &[Quantities],
-    has: impl Fn(&OfferPlan) -> Resources,
+    resources_of: impl Fn(&OfferPlan) -> Resources,
 ) -> Option<NearestAgent> {
     let mut candidates = Vec::new();
     for plan in plans {
-        let has = Quantities::from(&has(plan));
+        let has = Quantities::from(&resources_of(plan));
         for set in minimum {
             let short_of = shortfalls(set, &has);
             candidates.push((distance(&short_of), &plan.agent, short_of));
@@ -43,7 +43,7 @@ pub(super) fn by_amount(
             short_of,
         }),
         // There is no minimum offer size.
-        None => any(plans),
+        None => with_lowest_id(plans),
     }
 }
 

@@ -8,7 +8,7 @@ fn declined(framework: &str, role: &str, resources: &str) -> RecentDecline {
         framework: FrameworkId::new(framework).unwrap(),
         role: role.to_owned(),
         resources: text(resources),
-        again: true,
+        may_be_offered_again: true,
     }
 }
 
@@ -38,7 +38,7 @@ fn declined_resources_that_no_other_takes_are_offered_again_but_not_too_early() 
     view.frameworks[1].active = false;
     view.agents[0].declined = vec![declined("f1", "a", "cpus:4")];
     assert_eq!(lines(&run(&view)), ["f1 a s1 cpus:4"]);
-    view.agents[0].declined[0].again = false;
+    view.agents[0].declined[0].may_be_offered_again = false;
     assert_eq!(run(&view), []);
 }
 
@@ -69,6 +69,6 @@ fn a_guarantee_also_holds_for_a_framework_that_declined() {
     view.agents[0].declined = vec![declined("f1", "a", "cpus:4")];
     // `f1` is the only framework with a guarantee, so being tried last still makes it first.
     assert_eq!(lines(&run(&view)), ["f1 a s1 cpus:4"]);
-    view.agents[0].declined[0].again = false;
+    view.agents[0].declined[0].may_be_offered_again = false;
     assert_eq!(lines(&run(&view)), ["f2 b s1 cpus:1"]);
 }

@@ -55,7 +55,7 @@ prop_compose! {
                 framework: FrameworkId::new(format!("f{framework}")).unwrap(),
                 role: role.to_owned(),
                 resources,
-                again: true,
+                may_be_offered_again: true,
             })
             .collect();
         agent

@@ -5,7 +5,7 @@
 //! send an *inventory* of all that it runs. A *read barrier* confirms with a majority that this master still leads.
 //!
 //! Nothing here does I/O: functions add actions to a `Step` for the caller to carry out, and return the session's next
-//! `Phase`. The *incumbent* is a registered agent that the attaching one would replace.
+//! `Phase`.
 
 use regency_state::model::{Agent, AgentSpec};
 use regency_state::{
@@ -50,7 +50,7 @@ impl AttachRequest {
     /// The cluster it belongs to, when that is not `cluster`.
     #[must_use]
     pub fn former_cluster(&self, cluster: ClusterId) -> Option<ClusterId> {
-        self.cluster.filter(|its| *its != cluster)
+        self.cluster.filter(|own| *own != cluster)
     }
 
     /// The part of the agent's description that `state` can store at its feature level.
@@ -101,23 +101,23 @@ pub struct Admission {
 
 /// Begins a session.
 pub(super) fn begin(
-    host: LeaderContext,
+    leader: LeaderContext,
     attach: &AttachRequest,
     state: &State,
     step: &mut Step,
 ) -> Phase {
-    let admission = admit(state, host, attach);
+    let admission = admit(state, leader, attach);
     if admission.needs_barrier {
         step.act(Action::Confirm);
-        return Phase::Confirming(admission.answer);
+        return Phase::ConfirmingLeadership(admission.answer);
     }
-    answer(admission.answer, host, attach, state, step)
+    carry_out_decision(admission.answer, leader, attach, state, step)
 }
 
 /// Carries out an admission decision that needs no further confirmation.
-pub(super) fn answer(
+pub(super) fn carry_out_decision(
     answer: AdmissionDecision,
-    host: LeaderContext,
+    leader: LeaderContext,
     attach: &AttachRequest,
     state: &State,
     step: &mut Step,
@@ -126,11 +126,11 @@ pub(super) fn answer(
         AdmissionDecision::Known(agent) => join(agent, step),
         AdmissionDecision::Refuse(reason, message) => step.refuse(reason, message),
         AdmissionDecision::Propose(command) => {
-            let is_former = attach.former_cluster(host.cluster).is_some();
-            match ConflictingAgent::find(state, attach, is_former) {
-                Some(incumbent) => {
-                    step.act(Action::ProbeConflict(incumbent.clone()));
-                    Phase::Claiming(incumbent, command)
+            let is_from_former_cluster = attach.former_cluster(leader.cluster).is_some();
+            match ConflictingAgent::find(state, attach, is_from_former_cluster) {
+                Some(conflicting_agent) => {
+                    step.act(Action::ProbeConflict(conflicting_agent.clone()));
+                    Phase::ProbingConflict(conflicting_agent, command)
                 }
                 None => register(command, step),
             }
@@ -140,16 +140,16 @@ pub(super) fn answer(
 
 /// Continues the admission once it is known whether the conflicting agent may be replaced.
 pub(super) fn on_conflict_resolved(
-    incumbent: ConflictingAgent,
+    conflicting_agent: ConflictingAgent,
     conflict: AddressConflict,
     command: Command,
     step: &mut Step,
 ) -> Phase {
-    let Some((reason, message)) = incumbent.refusal(conflict) else {
+    let Some((reason, message)) = conflicting_agent.refusal(conflict) else {
         return register(command, step);
     };
     if conflict == AddressConflict::Taken {
-        step.note(Notice::PlaceTaken(incumbent));
+        step.note(Notice::PlaceTaken(conflicting_agent));
     }
     step.refuse(reason, message)
 }
@@ -188,24 +188,24 @@ fn join(agent: AgentId, step: &mut Step) -> Phase {
 
 /// Decides about an agent, with a log entry only when something about it is new.
 #[must_use]
-pub fn admit(state: &State, host: LeaderContext, attach: &AttachRequest) -> Admission {
+pub fn admit(state: &State, leader: LeaderContext, attach: &AttachRequest) -> Admission {
     let refuse = |reason, message| Admission {
         needs_barrier: false,
         answer: AdmissionDecision::Refuse(reason, message),
     };
-    if attach.has_domain && !host.has_domain {
+    if attach.has_domain && !leader.has_domain {
         let message = "the agent has a --domain, and the masters have none";
         return refuse(Reason::Retry, message.to_owned());
     }
-    let former = attach.former_cluster(host.cluster);
+    let former = attach.former_cluster(leader.cluster);
     if let Some(cluster) = former
-        && let Some(message) = obstacle_to_move(state, host, attach, cluster)
+        && let Some(message) = reason_against_adoption(state, leader, attach, cluster)
     {
         return refuse(Reason::WrongCluster, message);
     }
     // An agent that knows a later term shows that this master no longer leads. Terms of different clusters are not
     // comparable, so for an agent of a former cluster a read barrier checks the leadership instead.
-    let is_ahead = attach.highest_term > host.term;
+    let is_ahead = attach.highest_term > leader.term;
     if former.is_none() && is_ahead {
         let message = format!("the agent knows of term {}", attach.highest_term);
         return refuse(Reason::NotLeader, message);
@@ -246,7 +246,7 @@ fn admit_by_record(state: &State, attach: &AttachRequest, former: Option<Cluster
             spec: attach.storable_spec(state),
         }))
     };
-    let description = |agent: &AgentId| ReregisterAgent {
+    let reregistration = |agent: &AgentId| ReregisterAgent {
         agent: agent.clone(),
         epoch: attach.epoch,
         boot: attach.boot,
@@ -255,7 +255,7 @@ fn admit_by_record(state: &State, attach: &AttachRequest, former: Option<Cluster
     // Adoption needs this feature level. Below it, an agent of a former cluster registers or reregisters instead.
     let is_adopted = former.is_some() && state.feature_level() >= FEATURE_LEVEL_ORPHANS;
     let adopt = |agent: &AgentId| {
-        AdmissionDecision::Propose(Command::AdoptAgent(AdoptAgent(description(agent))))
+        AdmissionDecision::Propose(Command::AdoptAgent(AdoptAgent(reregistration(agent))))
     };
     let Some(agent) = find_known_agent(state, attach, former.is_some()) else {
         return match &attach.agent {
@@ -282,21 +282,21 @@ fn admit_by_record(state: &State, attach: &AttachRequest, former: Option<Cluster
         return admission(AdmissionDecision::Known(agent.id.clone()));
     }
     admission(AdmissionDecision::Propose(Command::ReregisterAgent(
-        description(&agent.id),
+        reregistration(&agent.id),
     )))
 }
 
 /// Why an agent of the cluster `former` may not move here, and what to do about it.
-fn obstacle_to_move(
+fn reason_against_adoption(
     state: &State,
-    host: LeaderContext,
+    leader: LeaderContext,
     attach: &AttachRequest,
     former: ClusterId,
 ) -> Option<String> {
     if state.ancestors().any(|ancestor| ancestor.cluster == former) {
         return None;
     }
-    if host.adopts_agents_of == Some(former) {
+    if leader.adopts_agents_of == Some(former) {
         let level = state.feature_level();
         return (level < FEATURE_LEVEL_ORPHANS).then(|| format!(
             "--adopt-agents-of {former} needs feature level {FEATURE_LEVEL_ORPHANS}, this cluster has {level}; \
@@ -311,13 +311,13 @@ fn obstacle_to_move(
         "the agent's checkpoints belong to cluster {former}, this is cluster {}, {relation}; give the agent the \
          masters of its own cluster, or move it here with its tasks and volumes: start these masters with \
          --adopt-agents-of {former}",
-        host.cluster
+        leader.cluster
     ))
 }
 
 /// Returns the command that updates an attached agent's record, if its `abilities` are outdated. That list has the
 /// agent's features and its current faults, and is stored only from `FEATURE_LEVEL_ABILITIES` on.
-pub(super) fn spec_update(
+pub(super) fn update_abilities_if_changed(
     state: &State,
     agent: &AgentId,
     attach: &AttachRequest,
@@ -338,12 +338,14 @@ pub(super) fn spec_update(
 pub(crate) fn find_known_agent<'a>(
     state: &'a State,
     attach: &AttachRequest,
-    is_former: bool,
+    is_from_former_cluster: bool,
 ) -> Option<&'a Agent> {
     let of_epoch = || state.agent_of_epoch(attach.epoch);
     let known = match &attach.agent {
         // The agent may have been assigned another id in this cluster without receiving it.
-        Some(id) => state.agent(id).or_else(|| of_epoch().filter(|_| is_former)),
+        Some(id) => state
+            .agent(id)
+            .or_else(|| of_epoch().filter(|_| is_from_former_cluster)),
         None => of_epoch(),
     };
     known.map(AsRef::as_ref)

@@ -13,11 +13,11 @@ use super::message::{
     Drain, ExecutorInstance, FrameworkDescription, Instruction, Launch, NumberedInstruction,
     OutboundMessage,
 };
-use super::{AttachedSession, Notice, Step};
+use super::{AttachedSession, LastDrainNotice, Notice, Step};
 
 impl AttachedSession {
     /// Sends what the agent was not sent yet.
-    pub(super) fn sync(&mut self, state: &State, step: &mut Step) {
+    pub(super) fn send_changes(&mut self, state: &State, step: &mut Step) {
         self.send_drain(state, step);
         self.send_commands(state, step);
     }
@@ -32,9 +32,8 @@ impl AttachedSession {
             mark_gone: drain.mark_gone,
             since: drain.since,
         });
-        // `self.drain` is `None` before the first notice, and `Some(None)` after a notice that there is no drain.
-        if self.drain != Some(drain) {
-            self.drain = Some(drain);
+        if self.last_drain_notice != LastDrainNotice::Sent(drain) {
+            self.last_drain_notice = LastDrainNotice::Sent(drain);
             step.send(OutboundMessage::DrainNotice(drain));
         }
     }
@@ -42,28 +41,31 @@ impl AttachedSession {
     /// Sends the commands that were not sent yet, after the reservations and volumes that they may use. Nothing is
     /// sent while the agent has yet to report which command numbers it has used, or what it runs after a restore.
     pub(super) fn send_commands(&mut self, state: &State, step: &mut Step) {
-        let (Some(sent), Some(record)) = (&mut self.sent, state.agent(&self.agent)) else {
+        let (Some(sent_command_seq), Some(record)) =
+            (&mut self.sent_command_seq, state.agent(&self.agent))
+        else {
             return;
         };
         if record.inventory_due {
             return;
         }
-        if self.stores_reservations && self.reservations.as_ref() != Some(&record.checkpointed) {
-            self.reservations = Some(record.checkpointed.clone());
+        if self.stores_reservations && self.sent_reservations.as_ref() != Some(&record.checkpointed)
+        {
+            self.sent_reservations = Some(record.checkpointed.clone());
             step.send(OutboundMessage::Reservations(record.checkpointed.clone()));
         }
-        let (commands, unknown) = outstanding(state, record, *sent);
+        let (commands, unknown) = outstanding(state, record, *sent_command_seq);
         if let Some(command_seq) = unknown {
             step.note(Notice::CommandUnknown { command_seq });
         }
         if let Some(last) = commands.last() {
-            *sent = last.command_seq;
+            *sent_command_seq = last.command_seq;
             step.send(OutboundMessage::Commands(commands));
         }
     }
 }
 
-/// The unconfirmed commands of an agent with numbers above `sent`.
+/// The unconfirmed commands of an agent with numbers above `sent_command_seq`.
 ///
 /// If one refers to something that is not in the state, which an invariant excludes, the list ends
 /// before it and its number is returned too.
@@ -71,10 +73,10 @@ impl AttachedSession {
 pub fn outstanding(
     state: &State,
     agent: &Agent,
-    sent: u64,
+    sent_command_seq: u64,
 ) -> (Vec<NumberedInstruction>, Option<u64>) {
     let mut commands = Vec::new();
-    for (command_seq, command) in agent.outbox.range(sent + 1..) {
+    for (command_seq, command) in agent.outbox.range(sent_command_seq + 1..) {
         let Some(instruction) = instruction(state, agent, command) else {
             return (commands, Some(*command_seq));
         };
@@ -98,7 +100,7 @@ fn instruction(state: &State, agent: &Agent, command: &AgentCommand) -> Option<I
             let task_executor = record.executor.as_ref();
             Instruction::Launch {
                 launch: launch(task, *generation),
-                framework: description(state, &task.framework)?,
+                framework: framework_description(state, &task.framework)?,
                 task_info: record.info.clone(),
                 executor: task_executor.map(|task_executor| ExecutorInstance {
                     executor: ExecutorKey {
@@ -109,7 +111,7 @@ fn instruction(state: &State, agent: &Agent, command: &AgentCommand) -> Option<I
                 }),
             }
         }
-        AgentCommand::LaunchGroup { tasks } => group(state, tasks)?,
+        AgentCommand::LaunchGroup { tasks } => group_launch_instruction(state, tasks)?,
         AgentCommand::DropLaunch { task, generation } => {
             Instruction::DropLaunch(launch(task, *generation))
         }
@@ -156,7 +158,7 @@ fn instruction(state: &State, agent: &Agent, command: &AgentCommand) -> Option<I
             match record.filter(|record| record.instance == *instance) {
                 Some(record) => Instruction::LaunchExecutor {
                     executor: name,
-                    framework: description(state, &executor.framework)?,
+                    framework: framework_description(state, &executor.framework)?,
                     executor_info: record.info.clone(),
                 },
                 // The executor was removed with its framework. Shutting down an unknown executor is
@@ -173,7 +175,7 @@ fn instruction(state: &State, agent: &Agent, command: &AgentCommand) -> Option<I
     })
 }
 
-fn description(state: &State, framework: &FrameworkId) -> Option<FrameworkDescription> {
+fn framework_description(state: &State, framework: &FrameworkId) -> Option<FrameworkDescription> {
     let spec = &state.framework(framework)?.spec;
     Some(FrameworkDescription {
         info: spec.info.clone(),
@@ -182,7 +184,7 @@ fn description(state: &State, framework: &FrameworkId) -> Option<FrameworkDescri
 }
 
 /// The launch of a task group; `None` when the state does not hold all of it.
-fn group(state: &State, tasks: &[(TaskKey, Generation)]) -> Option<Instruction> {
+fn group_launch_instruction(state: &State, tasks: &[(TaskKey, Generation)]) -> Option<Instruction> {
     let record = |(key, generation): &(TaskKey, Generation)| {
         state
             .task(key)
@@ -207,7 +209,7 @@ fn group(state: &State, tasks: &[(TaskKey, Generation)]) -> Option<Instruction> 
             },
             instance: task_executor.instance,
         },
-        framework: description(state, framework)?,
+        framework: framework_description(state, framework)?,
         tasks: tasks.collect::<Option<_>>()?,
     })
 }

@@ -4,21 +4,15 @@
 //! are committed. It resends uncommitted reports when it attaches again.
 //!
 //! A *verdict* is the outcome or refusal of an applied entry. A *resync* lists all tasks and executors of the
-//! agent; an *inventory* is a resync that also describes their launches, for a restored cluster. Each message
-//! carries `command_seq`, the number of the last command that the agent has written to its disk.
-//!
-//! A command that is too large for one entry is split; `more` is then set where another part follows.
+//! agent. Each message carries `command_seq`, the number of the last command that the agent has written to its disk.
 
 use std::collections::VecDeque;
 
-use regency_state::{
-    ApplyReports, Command, EndExecutors, FEATURE_LEVEL_ORPHANS, Outcome, Refusal, ResyncAgent,
-    ResyncExecutors, State, TakeInventory, Verdict,
-};
+use regency_state::{ApplyReports, Command, EndExecutors, Outcome, Refusal, State, Verdict};
 use regency_types::AgentEpoch;
 
-use super::inventory::preparation;
-use super::message::{AttachRefusal, InboundMessage, OutboundMessage, Reason, ResyncedTasks};
+use super::message::{AttachRefusal, InboundMessage, OutboundMessage, Reason};
+use super::resync::ReceivedResync;
 use super::{
     Action, AttachedSession, LeaderContext, Notice, Phase, ProposalFailure, ProposalFailureCause,
     Step,
@@ -29,12 +23,12 @@ use crate::reports;
 #[derive(Debug)]
 pub(super) struct PendingEntries {
     /// The name of the command that was proposed, for messages.
-    proposed: &'static str,
+    proposed_name: &'static str,
     /// The entries that follow the proposed one.
     rest: VecDeque<Command>,
     /// Set for a full resync: the last command that the agent had checkpointed. All later ones are sent once the resync
     /// is committed.
-    checkpointed_seq: Option<u64>,
+    resync_command_seq: Option<u64>,
 }
 
 impl AttachedSession {
@@ -42,14 +36,14 @@ impl AttachedSession {
     pub(super) fn on_message(
         &mut self,
         message: InboundMessage,
-        host: LeaderContext,
+        leader: LeaderContext,
         epoch: AgentEpoch,
         state: &State,
         step: &mut Step,
     ) {
         let agent = self.agent.clone();
         let record = state.agent(&agent);
-        let (commands, checkpointed_seq) = match message {
+        let (commands, resync_command_seq) = match message {
             InboundMessage::Pong { command_seq } => {
                 // A pong needs an entry only if it confirms further commands.
                 if record.is_none_or(|record| record.confirmed_seq >= command_seq) {
@@ -73,7 +67,7 @@ impl AttachedSession {
                     command_seq,
                     reports,
                 };
-                let entries = reports::split_reports(command, host.entry_bytes_max).into_iter();
+                let entries = reports::split_reports(command, leader.entry_bytes_max).into_iter();
                 (entries.map(Command::ApplyReports).collect(), None)
             }
             InboundMessage::ExecutorExits { exits, command_seq } => {
@@ -91,76 +85,38 @@ impl AttachedSession {
                 executors,
                 tasks,
             } => {
-                let bytes_max = host.entry_bytes_max;
-                let level = state.feature_level();
-                // From `FEATURE_LEVEL_ORPHANS` on, an inventory begins with `PrepareInventory` entries, which record
-                // the frameworks, reservations and volumes that its tasks need.
-                let mut commands = match (&tasks, record) {
-                    (ResyncedTasks::Inventory(inventory), Some(record))
-                        if level >= FEATURE_LEVEL_ORPHANS =>
-                    {
-                        preparation(record, command_seq, inventory, &executors, bytes_max)
-                    }
-                    _ => Vec::new(),
+                let resync = ReceivedResync {
+                    agent,
+                    epoch,
+                    report_seq,
+                    command_seq,
+                    executors,
+                    tasks,
                 };
-                // No entry is needed if neither the agent nor the state has executors.
-                if !executors.is_empty() || record.is_some_and(|r| !r.executors.is_empty()) {
-                    let command = ResyncExecutors {
-                        agent: agent.clone(),
-                        epoch,
-                        command_seq,
-                        executors,
-                        more: false,
-                    };
-                    let entries = reports::split_executors(command, bytes_max, level);
-                    commands.extend(entries.into_iter().map(Command::ResyncExecutors));
-                }
-                match tasks {
-                    ResyncedTasks::Reports(tasks) => {
-                        let command = ResyncAgent {
-                            agent,
-                            epoch,
-                            command_seq,
-                            report_seq,
-                            tasks,
-                        };
-                        let entries = reports::split_resync(command, bytes_max);
-                        commands.extend(entries.into_iter().map(Command::ResyncAgent));
-                    }
-                    ResyncedTasks::Inventory(inventory) => {
-                        let command = TakeInventory {
-                            agent,
-                            epoch,
-                            report_seq,
-                            tasks: inventory.tasks,
-                            more: false,
-                        };
-                        let entries = reports::split_inventory(command, bytes_max, level);
-                        commands.extend(entries.into_iter().map(Command::TakeInventory));
-                    }
-                }
+                let commands = resync.into_entries(state, leader.entry_bytes_max);
                 (commands, Some(command_seq))
             }
         };
-        self.propose(VecDeque::from(commands), checkpointed_seq, step);
+        self.propose_first(VecDeque::from(commands), resync_command_seq, step);
     }
 
-    /// Proposes the first of these, if there is one.
-    pub(super) fn propose(
+    /// Proposes the first entry, if there is one, and keeps the rest until it has a verdict.
+    pub(super) fn propose_first(
         &mut self,
         mut entries: VecDeque<Command>,
-        checkpointed_seq: Option<u64>,
+        resync_command_seq: Option<u64>,
         step: &mut Step,
     ) {
-        self.entries = entries.pop_front().map(|command| {
-            let proposed = command.name();
-            step.act(Action::Propose(command));
-            PendingEntries {
-                proposed,
-                rest: entries,
-                checkpointed_seq,
-            }
+        let Some(command) = entries.pop_front() else {
+            self.pending_entries = None;
+            return;
+        };
+        self.pending_entries = Some(PendingEntries {
+            proposed_name: command.name(),
+            rest: entries,
+            resync_command_seq,
         });
+        step.act(Action::Propose(command));
     }
 
     /// Handles the result of the proposed entry: proposes the next one, or ends the session if it was not accepted.
@@ -170,7 +126,7 @@ impl AttachedSession {
         state: &State,
         step: &mut Step,
     ) -> Phase {
-        let Some(entries) = self.entries.take() else {
+        let Some(entries) = self.pending_entries.take() else {
             return Phase::Attached(self);
         };
         match verdict {
@@ -182,12 +138,13 @@ impl AttachedSession {
                 return step.refuse(Reason::BadInfo, refusal);
             }
             Ok(Err(refusal)) => return step.refuse(Reason::Retry, refusal),
-            Err(failure) => return on_proposal_failure(failure, entries.proposed, step),
+            Err(failure) => return on_proposal_failure(failure, entries.proposed_name, step),
         }
-        self.propose(entries.rest, entries.checkpointed_seq, step);
-        let is_resync_committed = self.entries.is_none() && entries.checkpointed_seq.is_some();
+        self.propose_first(entries.rest, entries.resync_command_seq, step);
+        let is_resync_committed =
+            self.pending_entries.is_none() && entries.resync_command_seq.is_some();
         if is_resync_committed {
-            self.sent = entries.checkpointed_seq;
+            self.sent_command_seq = entries.resync_command_seq;
             self.send_commands(state, step);
         }
         Phase::Attached(self)

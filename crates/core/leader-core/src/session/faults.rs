@@ -5,7 +5,11 @@ use regency_state::{Command, FEATURE_LEVEL_ABILITIES, RescindOffers, State};
 use regency_types::AgentId;
 
 /// Takes back the outstanding offers of an agent that reports a fault, also those that were planned before it did.
-pub(super) fn rescind(state: &State, agent: &AgentId, reported: &AgentSpec) -> Option<Command> {
+pub(super) fn rescind_offers_if_faulty(
+    state: &State,
+    agent: &AgentId,
+    reported: &AgentSpec,
+) -> Option<Command> {
     // Below that level the state keeps no faults, and the offers would be made again.
     if state.feature_level() < FEATURE_LEVEL_ABILITIES || reported.faults().next().is_none() {
         return None;

@@ -11,7 +11,7 @@ use regency_types::{BatchLimit, split_into_batches};
 use super::message::Inventory;
 
 /// One entry, or several if the descriptions of the frameworks take more than `bytes_max`.
-pub(super) fn preparation(
+pub(super) fn prepare_inventory_entries(
     agent: &Agent,
     command_seq: u64,
     inventory: &Inventory,
@@ -29,7 +29,7 @@ pub(super) fn preparation(
         ..executor.clone()
     });
     // If the agent does not store its reservations and volumes, its ended tasks show which ones it had.
-    let of_ended_tasks = inventory
+    let reserved_by_ended_tasks = inventory
         .tasks
         .iter()
         .filter(|task| inventory.checkpointed.is_none() && task.report.latest_state.is_terminal())
@@ -44,7 +44,7 @@ pub(super) fn preparation(
         executors: executors.collect(),
         frameworks: Vec::new(),
         checkpointed: inventory.checkpointed.clone(),
-        of_ended_tasks: of_ended_tasks.collect(),
+        of_ended_tasks: reserved_by_ended_tasks.collect(),
     };
     if inventory.frameworks.is_empty() {
         return vec![Command::PrepareInventory(entry)];

@@ -8,7 +8,7 @@
 //! * [`message`]: the messages in both directions, as plain data.
 //! * `admission`: admission or refusal of the agent.
 //! * `opening`: the first messages to an admitted agent.
-//! * `entries`: the agent's messages, committed entry by entry.
+//! * `entries`: the agent's messages, committed entry by entry. `resync`: the entries for a resync.
 //! * `inventory`: the entries that prepare the adoption of what it runs.
 //! * `faults`: the offers of an agent that cannot run new tasks.
 //! * `commands`: the commands sent when the agent's part of the state changes.
@@ -26,6 +26,7 @@ mod faults;
 mod inventory;
 pub mod message;
 mod opening;
+mod resync;
 #[cfg(test)]
 mod tests;
 
@@ -103,7 +104,7 @@ pub enum Action {
     /// Propose this.
     Propose(Command),
     /// Enter the session into the registry as the agent's newest, so that it gets signals. The answer comes
-    /// with a state that was read after that: what is not in it is signalled.
+    /// with a state that was read after that: later changes arrive as signals.
     Join(AgentId),
     /// Send this to the agent.
     Send(OutboundMessage),
@@ -154,7 +155,7 @@ pub enum Attachment {
 /// One agent's session.
 #[derive(Debug)]
 pub struct Session {
-    host: LeaderContext,
+    leader: LeaderContext,
     attach: AttachRequest,
     phase: Phase,
 }
@@ -163,9 +164,9 @@ pub struct Session {
 #[derive(Debug)]
 enum Phase {
     /// Leadership is being confirmed; then this is the answer.
-    Confirming(AdmissionDecision),
+    ConfirmingLeadership(AdmissionDecision),
     /// A conflicting agent is being probed; the command is proposed if that agent may be replaced.
-    Claiming(ConflictingAgent, Command),
+    ProbingConflict(ConflictingAgent, Command),
     /// The agent's registration was proposed.
     Registering,
     /// The agent is admitted, and its session is being entered into the registry.
@@ -181,15 +182,22 @@ enum Phase {
 struct AttachedSession {
     agent: AgentId,
     /// Highest command number sent. `None`: no command is sent until the agent has reported which numbers it has used.
-    sent: Option<u64>,
-    /// The drain notice last sent to the agent. `None`: none was sent. `Some(None)`: it said that there is no drain.
-    drain: Option<Option<Drain>>,
+    sent_command_seq: Option<u64>,
+    last_drain_notice: LastDrainNotice,
     /// Whether the agent can be sent its reservations.
     stores_reservations: bool,
     /// The reservations last sent, if any.
-    reservations: Option<Resources>,
+    sent_reservations: Option<Resources>,
     /// The uncommitted entries of the agent's message.
-    entries: Option<PendingEntries>,
+    pending_entries: Option<PendingEntries>,
+}
+
+/// The drain notice that was last sent on a stream.
+#[derive(Debug, PartialEq, Eq)]
+enum LastDrainNotice {
+    NotSent,
+    /// With `None`, the notice said that the agent is not being drained.
+    Sent(Option<Drain>),
 }
 
 /// The actions that one step requests.
@@ -223,11 +231,15 @@ impl Step {
 impl Session {
     /// Starts the session of an agent that requests to attach, and returns it with the first actions.
     #[must_use]
-    pub fn begin(host: LeaderContext, attach: AttachRequest, state: &State) -> (Self, Vec<Action>) {
+    pub fn begin(
+        leader: LeaderContext,
+        attach: AttachRequest,
+        state: &State,
+    ) -> (Self, Vec<Action>) {
         let mut step = Step::default();
-        let phase = admission::begin(host, &attach, state, &mut step);
+        let phase = admission::begin(leader, &attach, state, &mut step);
         let session = Self {
-            host,
+            leader,
             attach,
             phase,
         };
@@ -264,7 +276,7 @@ impl Session {
     #[must_use]
     pub fn is_waiting(&self) -> bool {
         match &self.phase {
-            Phase::Attached(attached) => attached.entries.is_some(),
+            Phase::Attached(attached) => attached.pending_entries.is_some(),
             Phase::Over => false,
             _ => true,
         }
@@ -274,26 +286,27 @@ impl Session {
     pub fn handle(&mut self, input: Input, state: &State) -> Vec<Action> {
         let mut step = Step::default();
         let phase = std::mem::replace(&mut self.phase, Phase::Over);
-        let host = self.host;
+        let leader = self.leader;
         let attach = &self.attach;
         self.phase = match (phase, input) {
-            (Phase::Confirming(answer), Input::Confirmed(true)) => {
-                admission::answer(answer, host, attach, state, &mut step)
+            (Phase::ConfirmingLeadership(answer), Input::Confirmed(true)) => {
+                admission::carry_out_decision(answer, leader, attach, state, &mut step)
             }
-            (Phase::Confirming(_), Input::Confirmed(false)) => {
+            (Phase::ConfirmingLeadership(_), Input::Confirmed(false)) => {
                 step.refuse(Reason::Retry, "leadership is not certain")
             }
-            (Phase::Claiming(incumbent, command), Input::ConflictResolved(conflict)) => {
-                admission::on_conflict_resolved(incumbent, conflict, command, &mut step)
-            }
+            (
+                Phase::ProbingConflict(conflicting_agent, command),
+                Input::ConflictResolved(conflict),
+            ) => admission::on_conflict_resolved(conflicting_agent, conflict, command, &mut step),
             (Phase::Registering, Input::Verdict(verdict)) => {
                 admission::on_registration_result(verdict, &mut step)
             }
             (Phase::Joining(agent), Input::Joined) => {
-                opening::open(agent, host, attach, state, &mut step)
+                opening::open(agent, leader, attach, state, &mut step)
             }
             (Phase::Attached(attached), input) => {
-                attached.handle(input, host, attach, state, &mut step)
+                attached.handle(input, leader, attach, state, &mut step)
             }
             // A late input is ignored.
             (phase, _) => phase,
@@ -306,28 +319,17 @@ impl AttachedSession {
     fn handle(
         mut self,
         input: Input,
-        host: LeaderContext,
+        leader: LeaderContext,
         attach: &AttachRequest,
         state: &State,
         step: &mut Step,
     ) -> Phase {
         match input {
             Input::Verdict(verdict) => return self.on_verdict(verdict, state, step),
-            Input::Contact if opening::must_attach_again(state, &self.agent) => {
-                let message = "the agent was given up while it was silent";
-                return step.refuse(Reason::Retry, message);
-            }
-            // Commands are being sent, yet the state awaits an inventory: an earlier session's adoption was committed
-            // after this one began. The agent must attach again to be asked for it.
-            Input::Contact
-                if self.sent.is_some()
-                    && state.agent(&self.agent).is_some_and(|it| it.inventory_due) =>
-            {
-                return step.refuse(Reason::Retry, "the agent's inventory is due");
-            }
-            Input::Message(message) => self.on_message(message, host, attach.epoch, state, step),
+            Input::Contact => return self.on_contact(attach, state, step),
+            Input::Message(message) => self.on_message(message, leader, attach.epoch, state, step),
             Input::Invalid(message) => return step.refuse(Reason::BadInfo, message),
-            Input::Sync => self.sync(state, step),
+            Input::Sync => self.send_changes(state, step),
             Input::Superseded => {
                 return step.refuse(Reason::Superseded, "a newer attachment took over");
             }
@@ -337,16 +339,39 @@ impl AttachedSession {
                 ));
                 return step.end();
             }
-            Input::Contact => {
-                let update = admission::spec_update(state, &self.agent, attach);
-                let rescind = faults::rescind(state, &self.agent, &attach.spec);
-                let commands: VecDeque<Command> = update.into_iter().chain(rescind).collect();
-                if !commands.is_empty() {
-                    self.propose(commands, None, step);
-                }
-            }
             // These answer requests of earlier phases.
             Input::Confirmed(_) | Input::ConflictResolved(_) | Input::Joined => {}
+        }
+        Phase::Attached(self)
+    }
+
+    /// Ends a session that the state has outdated. Otherwise commits changes of the agent's abilities and faults.
+    fn on_contact(mut self, attach: &AttachRequest, state: &State, step: &mut Step) -> Phase {
+        if opening::must_attach_again(state, &self.agent) {
+            return step.refuse(Reason::Retry, "the agent was given up while it was silent");
+        }
+        // Commands are being sent, yet the state awaits an inventory: an earlier session's adoption was committed
+        // after this session began. The agent must attach again to be asked for the inventory.
+        if self.sent_command_seq.is_some()
+            && state
+                .agent(&self.agent)
+                .is_some_and(|agent| agent.inventory_due)
+        {
+            return step.refuse(Reason::Retry, "the agent's inventory is due");
+        }
+        let mut commands: VecDeque<Command> = VecDeque::new();
+        commands.extend(admission::update_abilities_if_changed(
+            state,
+            &self.agent,
+            attach,
+        ));
+        commands.extend(faults::rescind_offers_if_faulty(
+            state,
+            &self.agent,
+            &attach.spec,
+        ));
+        if !commands.is_empty() {
+            self.propose_first(commands, None, step);
         }
         Phase::Attached(self)
     }

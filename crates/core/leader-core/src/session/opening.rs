@@ -13,12 +13,14 @@ use regency_types::AgentId;
 use regency_types::digest::{Digest, DigestBuilder};
 
 use super::message::{Adoption, OutboundMessage, Reason};
-use super::{AttachRequest, AttachedSession, Attachment, LeaderContext, Notice, Phase, Step};
+use super::{
+    AttachRequest, AttachedSession, Attachment, LastDrainNotice, LeaderContext, Notice, Phase, Step,
+};
 
 /// Attaches an admitted agent.
 pub(super) fn open(
     agent: AgentId,
-    host: LeaderContext,
+    leader: LeaderContext,
     attach: &AttachRequest,
     state: &State,
     step: &mut Step,
@@ -30,7 +32,7 @@ pub(super) fn open(
         // Its machine was taken down since it was admitted.
         return step.refuse(Reason::Retry, "the agent's machine is down for maintenance");
     }
-    let former = attach.former_cluster(host.cluster);
+    let former = attach.former_cluster(leader.cluster);
     let term = state.term();
     step.send(OutboundMessage::Attached {
         agent: agent.clone(),
@@ -41,28 +43,31 @@ pub(super) fn open(
         }),
         master_hostname: term.map_or_else(String::new, |term| term.master.hostname.clone()),
     });
-    let opening = ResyncDecision::new(state, record, attach, former.is_some());
-    if opening.digests_differ {
+    let decision = ResyncDecision::new(state, record, attach, former.is_some());
+    if decision.digests_differ {
         step.note(Notice::DigestsDiffer);
     }
-    if opening.resync {
-        let inventory = opening.inventory;
+    if decision.needs_resync {
+        let inventory = decision.inventory;
         step.send(OutboundMessage::ResyncRequest { inventory });
     }
-    step.note(Notice::Attached(match (former, opening.resync) {
-        (Some(_), _) => Attachment::Adopted,
-        (None, true) => Attachment::Resynced,
-        (None, false) => Attachment::Agreed,
-    }));
+    let attachment = if former.is_some() {
+        Attachment::Adopted
+    } else if decision.needs_resync {
+        Attachment::Resynced
+    } else {
+        Attachment::Agreed
+    };
+    step.note(Notice::Attached(attachment));
     let mut attached = AttachedSession {
         agent,
-        sent: opening.sent,
-        drain: None,
+        sent_command_seq: decision.sent_command_seq,
+        last_drain_notice: LastDrainNotice::NotSent,
         stores_reservations: attach.stores_reservations,
-        reservations: None,
-        entries: None,
+        sent_reservations: None,
+        pending_entries: None,
     };
-    attached.sync(state, step);
+    attached.send_changes(state, step);
     Phase::Attached(attached)
 }
 
@@ -70,21 +75,26 @@ pub(super) fn open(
 #[derive(Debug, Clone, Copy)]
 struct ResyncDecision {
     /// Whether the agent must list all its tasks and executors.
-    resync: bool,
+    needs_resync: bool,
     /// Whether the list must include their launch descriptions.
     inventory: bool,
     /// Whether its cursors agree with the state and its tasks do not.
     digests_differ: bool,
     /// The number above which commands are sent. `None`: none is sent until the agent has reported which numbers it has
     /// used.
-    sent: Option<u64>,
+    sent_command_seq: Option<u64>,
 }
 
 impl ResyncDecision {
     /// Compares an agent's attach request with its record in the state.
-    fn new(state: &State, record: &Agent, attach: &AttachRequest, is_former: bool) -> Self {
+    fn new(
+        state: &State,
+        record: &Agent,
+        attach: &AttachRequest,
+        is_from_former_cluster: bool,
+    ) -> Self {
         // An agent of a former cluster has not been asked yet. `inventory_due` stays set until its answer is applied.
-        let inventory = record.inventory_due || is_former;
+        let inventory = record.inventory_due || is_from_former_cluster;
         let is_ahead = attach.command_seq > record.command_seq;
         let has_lost_reports = attach.report_seq < record.report_seq;
         let cursors_agree =
@@ -95,10 +105,10 @@ impl ResyncDecision {
                 .digest
                 .is_some_and(|theirs| theirs != digest(state, record));
         Self {
-            resync: inventory || is_ahead || has_lost_reports || digests_differ,
+            needs_resync: inventory || is_ahead || has_lost_reports || digests_differ,
             inventory,
             digests_differ,
-            sent: (!inventory && !is_ahead).then_some(attach.command_seq),
+            sent_command_seq: (!inventory && !is_ahead).then_some(attach.command_seq),
         }
     }
 }
