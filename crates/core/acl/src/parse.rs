@@ -44,14 +44,14 @@ impl Acls {
     /// # Errors
     /// The first part that is invalid.
     pub fn parse(text: &str) -> Result<(Self, Vec<Problem>), Problem> {
-        let Members(members) = serde_json::from_str(text)
+        let JsonMembers(members) = serde_json::from_str(text)
             .map_err(|error| problem("invalid JSON", format!("{error}; correct the text there")))?;
         let mut acls = Self {
             permissive: true,
             peer_clusters: BTreeSet::new(),
             lists: BTreeMap::new(),
         };
-        let mut reader = Reader::default();
+        let mut reader = ListReader::default();
         let mut seen = BTreeSet::new();
         for (name, value) in members.iter().filter(|(_, value)| !value.is_null()) {
             if !seen.insert(name) {
@@ -62,7 +62,8 @@ impl Acls {
             }
             match Action::ALL.iter().find(|action| action.list() == name) {
                 Some(action) => {
-                    acls.lists.insert(*action, reader.list(*action, value)?);
+                    acls.lists
+                        .insert(*action, reader.read_list(*action, value)?);
                 }
                 None if name == PERMISSIVE => acls.permissive = permissive(value)?,
                 None => reader.warn(
@@ -83,16 +84,16 @@ fn permissive(value: &Value) -> Result<bool, Problem> {
 
 /// The reader of lists, which collects the warnings.
 #[derive(Default)]
-struct Reader {
+struct ListReader {
     warnings: Vec<Problem>,
 }
 
-impl Reader {
+impl ListReader {
     fn warn(&mut self, at: &str, what: impl Into<String>) {
         self.warnings.push(problem(at, what));
     }
 
-    fn list(&mut self, action: Action, value: &Value) -> Result<Vec<Entry>, Problem> {
+    fn read_list(&mut self, action: Action, value: &Value) -> Result<Vec<Entry>, Problem> {
         let given = match value {
             Value::Array(entries) => entries,
             // A single entry is accepted as a list, just as a single value is.
@@ -111,7 +112,7 @@ impl Reader {
         for (position, value) in given.iter().enumerate() {
             let at = format!("{action}[{position}]");
             let n_warnings = self.warnings.len();
-            let entry = self.entry(&at, action, value)?;
+            let entry = self.read_entry(&at, action, value)?;
             let principals = match &entry.principals {
                 Entity::Some { names, .. } => names.iter().cloned().map(Some).collect(),
                 Entity::Any | Entity::None => vec![None],
@@ -135,7 +136,7 @@ impl Reader {
         Ok(entries)
     }
 
-    fn entry(&mut self, at: &str, action: Action, value: &Value) -> Result<Entry, Problem> {
+    fn read_entry(&mut self, at: &str, action: Action, value: &Value) -> Result<Entry, Problem> {
         let keys = ["principals", action.object_key()];
         let mut given = value
             .as_object()
@@ -153,14 +154,20 @@ impl Reader {
                 ),
             }
         }
-        let mut side = |key, objects| self.entity(&format!("{at}.{key}"), objects, &value[key]);
+        let mut read_side =
+            |key, object_kind| self.read_entity(&format!("{at}.{key}"), object_kind, &value[key]);
         Ok(Entry {
-            principals: side("principals", ObjectKind::Names)?,
-            objects: side(action.object_key(), action.objects())?,
+            principals: read_side("principals", ObjectKind::Names)?,
+            objects: read_side(action.object_key(), action.objects())?,
         })
     }
 
-    fn entity(&mut self, at: &str, objects: ObjectKind, value: &Value) -> Result<Entity, Problem> {
+    fn read_entity(
+        &mut self,
+        at: &str,
+        object_kind: ObjectKind,
+        value: &Value,
+    ) -> Result<Entity, Problem> {
         match value {
             Value::Object(_) => {}
             Value::Null => return Err(problem(at, format!("is missing; write {ENTITY_FORMS}"))),
@@ -203,16 +210,16 @@ impl Reader {
             ),
             _ => {}
         }
-        self.warn_of_mistyped_values(at, objects, &values);
-        if objects == ObjectKind::Secrets {
+        self.warn_of_mistyped_values(at, object_kind, &values);
+        if object_kind == ObjectKind::Secrets {
             let patterns = values.into_iter().map(|it| self.secret_pattern(at, it));
-            return entity_with_values(at, objects, patterns.collect());
+            return entity_with_values(at, object_kind, patterns.collect());
         }
-        entity_with_values(at, objects, values)
+        entity_with_values(at, object_kind, values)
     }
 
     /// Warns of blanks around a value, and of `/*` for `/%`, which means all roles below a role.
-    fn warn_of_mistyped_values(&mut self, at: &str, objects: ObjectKind, values: &[&str]) {
+    fn warn_of_mistyped_values(&mut self, at: &str, object_kind: ObjectKind, values: &[&str]) {
         for padded in values.iter().filter(|value| value.trim() != **value) {
             self.warn(
                 at,
@@ -220,7 +227,7 @@ impl Reader {
             );
         }
         for starred in values {
-            if let (ObjectKind::Roles, Some(parent)) = (objects, starred.strip_suffix("/*")) {
+            if let (ObjectKind::Roles, Some(parent)) = (object_kind, starred.strip_suffix("/*")) {
                 let meant = format!("{parent}/%");
                 self.warn(
                     at,
@@ -259,8 +266,12 @@ fn values<'a>(at: &str, value: &'a Value) -> Result<Vec<&'a str>, Problem> {
     })
 }
 
-fn entity_with_values(at: &str, objects: ObjectKind, values: Vec<&str>) -> Result<Entity, Problem> {
-    if objects == ObjectKind::Unnamed {
+fn entity_with_values(
+    at: &str,
+    object_kind: ObjectKind,
+    values: Vec<&str>,
+) -> Result<Entity, Problem> {
+    if object_kind == ObjectKind::Unnamed {
         return Err(problem(
             at,
             format!("type must be either NONE or ANY; remove the values {values:?}"),
@@ -269,7 +280,7 @@ fn entity_with_values(at: &str, objects: ObjectKind, values: Vec<&str>) -> Resul
     let mut names = BTreeSet::new();
     let mut parents = BTreeSet::new();
     for value in values {
-        match objects {
+        match object_kind {
             ObjectKind::OneOf(known) if !known.contains(&value) => {
                 return Err(problem(
                     at,
@@ -289,15 +300,15 @@ fn entity_with_values(at: &str, objects: ObjectKind, values: Vec<&str>) -> Resul
 }
 
 /// The members of a JSON object, also those whose name is repeated.
-struct Members(Vec<(String, Value)>);
+struct JsonMembers(Vec<(String, Value)>);
 
-impl<'de> Deserialize<'de> for Members {
+impl<'de> Deserialize<'de> for JsonMembers {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         deserializer.deserialize_map(Self(Vec::new()))
     }
 }
 
-impl<'de> Visitor<'de> for Members {
+impl<'de> Visitor<'de> for JsonMembers {
     type Value = Self;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -124,7 +124,7 @@ impl Acls {
     /// The decision where no entry matches. Endpoints always need an entry, because the author of a
     /// permissive file that hides tasks did not mean to show their endpoints.
     fn allows_by_default(&self, principal: Option<&str>, action: Action) -> bool {
-        self.permissive && action != Action::ViewEndpoints && !self.is_of_peer(principal)
+        self.permissive && action != Action::ViewEndpoints && !self.is_from_peer_cluster(principal)
     }
 
     /// Excludes the callers of these clusters from `ANY` and `permissive`.
@@ -132,7 +132,7 @@ impl Acls {
         self.peer_clusters = names;
     }
 
-    fn is_of_peer(&self, principal: Option<&str>) -> bool {
+    fn is_from_peer_cluster(&self, principal: Option<&str>) -> bool {
         principal
             .and_then(|name| name.split_once(':'))
             .is_some_and(|(cluster, _)| self.peer_clusters.contains(cluster))
@@ -141,10 +141,11 @@ impl Acls {
     /// The entries of an action's list that apply to this principal, in order.
     fn entries_for(&self, principal: Option<&str>, action: Action) -> impl Iterator<Item = &Entry> {
         let entries = self.lists.get(&action).into_iter().flatten();
-        let is_of_peer = self.is_of_peer(principal);
+        let is_from_peer_cluster = self.is_from_peer_cluster(principal);
         // A peer's caller gets nothing that is granted to `ANY`, but denials to `ANY` apply to it.
-        let is_skipped =
-            move |entry: &Entry| is_of_peer && entry.principals == Entity::Any && entry.allows();
+        let is_skipped = move |entry: &Entry| {
+            is_from_peer_cluster && entry.principals == Entity::Any && entry.allows()
+        };
         entries.filter(move |entry| entry.principals.matches(principal) && !is_skipped(entry))
     }
 }

@@ -83,7 +83,7 @@ pub fn entries(text: &str, default_role: &str) -> Result<Vec<(ResourceKey, Value
     }
     pieces(text)
         .map(|piece| {
-            let (name, value) = split(piece)?;
+            let (name, value) = split_name_and_value(piece)?;
             let (name, role) = match name.split_once('(') {
                 None => (name, default_role),
                 Some((name, rest)) => {
@@ -112,7 +112,7 @@ pub fn entries(text: &str, default_role: &str) -> Result<Vec<(ResourceKey, Value
 pub fn attributes(text: &str) -> Result<Vec<Attribute>, Error> {
     pieces(text)
         .map(|piece| {
-            let (name, value) = split(piece)?;
+            let (name, value) = split_name_and_value(piece)?;
             let value = if value.starts_with('[') {
                 AttributeValue::Ranges(ranges(name, value)?)
             } else if value.starts_with('{') {
@@ -139,7 +139,7 @@ pub fn attributes(text: &str) -> Result<Vec<Attribute>, Error> {
 pub fn quantities(text: &str) -> Result<Quantities, Error> {
     pieces(text)
         .map(|piece| {
-            let (name, value) = split(piece)?;
+            let (name, value) = split_name_and_value(piece)?;
             Ok((name.to_owned(), number(name, value, NUMBER)?))
         })
         .collect()
@@ -160,7 +160,7 @@ fn pieces(text: &str) -> impl Iterator<Item = &str> {
         .filter(|piece| !piece.is_empty())
 }
 
-fn split(piece: &str) -> Result<(&str, &str), Error> {
+fn split_name_and_value(piece: &str) -> Result<(&str, &str), Error> {
     let (name, value) = piece
         .split_once(':')
         .ok_or_else(|| Error::NoValue(piece.to_owned()))?;
@@ -186,7 +186,9 @@ fn amount(name: &str, value: &str) -> Result<Value, Error> {
 }
 
 fn number(name: &str, value: &str, expected: &'static str) -> Result<Milli, Error> {
-    let float: f64 = value.parse().map_err(|_| bad(name, value, expected))?;
+    let float: f64 = value
+        .parse()
+        .map_err(|_| bad_value(name, value, expected))?;
     Milli::amount_from_f64(float).map_err(|source| Error::BadAmount {
         name: name.to_owned(),
         source,
@@ -194,13 +196,13 @@ fn number(name: &str, value: &str, expected: &'static str) -> Result<Milli, Erro
 }
 
 fn ranges(name: &str, value: &str) -> Result<Ranges, Error> {
-    let wrong = || bad(name, value, RANGES);
+    let wrong = || bad_value(name, value, RANGES);
     let inner = value
         .strip_prefix('[')
         .and_then(|rest| rest.strip_suffix(']'))
         .ok_or_else(wrong)?;
     let mut pairs = Vec::new();
-    for piece in members(inner) {
+    for piece in comma_separated(inner) {
         let (begin, end) = piece.split_once('-').ok_or_else(wrong)?;
         pairs.push((
             begin.trim().parse().map_err(|_| wrong())?,
@@ -217,18 +219,18 @@ fn set(name: &str, value: &str) -> Result<Set, Error> {
     let inner = value
         .strip_prefix('{')
         .and_then(|rest| rest.strip_suffix('}'))
-        .ok_or_else(|| bad(name, value, SET))?;
-    Ok(members(inner).collect())
+        .ok_or_else(|| bad_value(name, value, SET))?;
+    Ok(comma_separated(inner).collect())
 }
 
-fn members(inner: &str) -> impl Iterator<Item = &str> {
+fn comma_separated(inner: &str) -> impl Iterator<Item = &str> {
     inner
         .split(',')
         .map(str::trim)
         .filter(|member| !member.is_empty())
 }
 
-fn bad(name: &str, value: &str, expected: &'static str) -> Error {
+fn bad_value(name: &str, value: &str, expected: &'static str) -> Error {
     Error::BadValue {
         name: name.to_owned(),
         value: value.to_owned(),

@@ -138,11 +138,9 @@ impl Resources {
 
     /// The names, each once, in order.
     pub fn names(&self) -> impl Iterator<Item = &str> {
-        let mut last = None;
-        self.entries.iter().filter_map(move |entry| {
-            let name = entry.key.name.as_str();
-            (last.replace(name) != Some(name)).then_some(name)
-        })
+        self.entries
+            .chunk_by(|a, b| a.key.name == b.key.name)
+            .map(|same_name| same_name[0].key.name.as_str())
     }
 
     /// Adds one resource; nothing when the value amounts to nothing.
@@ -165,11 +163,11 @@ impl Resources {
             .binary_search_by(|other| other.sort_order(&entry.key, &entry.value));
         let entries = Arc::make_mut(&mut self.entries);
         match place {
-            Err(at) => entries.insert(at, entry),
-            Ok(at) if entry.key.is_whole() => {
-                entries[at].copies = entries[at].copies.saturating_add(entry.copies);
+            Err(index) => entries.insert(index, entry),
+            Ok(index) if entry.key.is_whole() => {
+                entries[index].copies = entries[index].copies.saturating_add(entry.copies);
             }
-            Ok(at) => entries[at].value.add(&entry.value),
+            Ok(index) => entries[index].value.add(&entry.value),
         }
     }
 
@@ -191,43 +189,44 @@ impl Resources {
         if Arc::ptr_eq(&self.entries, &wanted.entries) {
             return Ok(Self::empty());
         }
-        let mut left = self.clone();
+        let mut remaining = self.clone();
         for entry in wanted.entries.iter() {
-            let at = left.find_enough(entry)?;
-            let entries = Arc::make_mut(&mut left.entries);
+            let index = remaining.find_enough(entry)?;
+            let entries = Arc::make_mut(&mut remaining.entries);
             let emptied = if entry.key.is_whole() {
-                entries[at].copies -= entry.copies;
-                entries[at].copies == 0
+                entries[index].copies -= entry.copies;
+                entries[index].copies == 0
             } else {
-                entries[at].value.take(&entry.value);
-                entries[at].value.is_empty()
+                entries[index].value.subtract(&entry.value);
+                entries[index].value.is_empty()
             };
             if emptied {
-                entries.remove(at);
+                entries.remove(index);
             }
         }
-        Ok(left)
+        Ok(remaining)
     }
 
     /// Returns these resources without as much of `other` as they have.
     #[must_use]
     pub fn less(&self, other: &Self) -> Self {
-        let mut left = self.clone();
+        let mut remaining = self.clone();
         for entry in other.entries.iter() {
-            let place = left
+            let place = remaining
                 .entries
                 .binary_search_by(|it| it.sort_order(&entry.key, &entry.value));
-            let Ok(at) = place else { continue };
-            let entries = Arc::make_mut(&mut left.entries);
-            match entry.key.is_whole() {
-                true => entries[at].copies = entries[at].copies.saturating_sub(entry.copies),
-                false => entries[at].value.take(&entry.value),
+            let Ok(index) = place else { continue };
+            let entries = Arc::make_mut(&mut remaining.entries);
+            if entry.key.is_whole() {
+                entries[index].copies = entries[index].copies.saturating_sub(entry.copies);
+            } else {
+                entries[index].value.subtract(&entry.value);
             }
-            if entries[at].copies == 0 || entries[at].value.is_empty() {
-                entries.remove(at);
+            if entries[index].copies == 0 || entries[index].value.is_empty() {
+                entries.remove(index);
             }
         }
-        left
+        remaining
     }
 
     /// Returns what remains of this total while `used` is in use. A shared resource remains regardless of how many
@@ -249,15 +248,15 @@ impl Resources {
         let place = self
             .entries
             .binary_search_by(|other| other.sort_order(&wanted.key, &wanted.value));
-        if let Ok(at) = place {
-            let there = &self.entries[at];
+        if let Ok(index) = place {
+            let available = &self.entries[index];
             let enough = if wanted.key.is_whole() {
-                there.copies >= wanted.copies
+                available.copies >= wanted.copies
             } else {
-                there.value.contains(&wanted.value)
+                available.value.contains(&wanted.value)
             };
             if enough {
-                return Ok(at);
+                return Ok(index);
             }
         }
         Err(self.shortage(wanted))
@@ -271,7 +270,7 @@ impl Resources {
                 entry.value.to_string()
             }
         };
-        let there: Vec<String> = self
+        let available: Vec<String> = self
             .entries
             .iter()
             .filter(|entry| entry.key == wanted.key)
@@ -280,10 +279,10 @@ impl Resources {
         Shortage {
             resource: wanted.key.to_string(),
             wanted: describe(wanted),
-            available: if there.is_empty() {
+            available: if available.is_empty() {
                 "none".to_owned()
             } else {
-                there.join(" and ")
+                available.join(" and ")
             },
         }
     }

@@ -26,10 +26,14 @@ impl Tally {
                 Sign::Minus => -i128::from(amount.0),
             };
             match self.0.get_mut(name) {
-                Some(sum) if *sum + change == 0 => drop(self.0.remove(name)),
+                Some(sum) if *sum + change == 0 => {
+                    self.0.remove(name);
+                }
                 Some(sum) => *sum += change,
                 None if change == 0 => {}
-                None => drop(self.0.insert(name.to_owned(), change)),
+                None => {
+                    self.0.insert(name.to_owned(), change);
+                }
             }
         }
     }

@@ -84,8 +84,8 @@ impl Value {
         }
     }
 
-    /// Takes away what is contained; see [`Value::add`] for kinds.
-    pub(crate) fn take(&mut self, other: &Self) {
+    /// Subtracts an amount of the same kind. An amount of another kind is ignored.
+    pub(crate) fn subtract(&mut self, other: &Self) {
         match (self, other) {
             (Self::Scalar(a), Self::Scalar(b)) => *a = *a - *b,
             (Self::Ranges(a), Self::Ranges(b)) => *a = a.difference(b),

@@ -12,7 +12,7 @@ use regency_state::model::{Agent, AgentPhase, DrainProgress, Task};
 use regency_types::AgentId;
 
 use crate::ages::Ages;
-use crate::{put, take};
+use crate::subtract_resources;
 
 /// The state under which an agent is counted. Each agent is in exactly one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -69,24 +69,23 @@ impl AgentState {
     }
 
     fn from_agent(agent: &Agent) -> Self {
-        // Before a maintenance window services leave an agent, but it is still offered, and so counts as active.
-        let progress = agent.drain_progress().filter(|_| agent.deactivated);
-        match (&agent.phase, progress) {
-            (AgentPhase::Unreachable { .. }, _) => Self::Unreachable,
-            (AgentPhase::Down { .. }, _) => Self::Down,
-            (AgentPhase::Registered, Some(progress)) => match progress {
-                DrainProgress::Draining => Self::Draining,
-                DrainProgress::Drained => Self::Drained,
+        match agent.phase {
+            AgentPhase::Unreachable { .. } => Self::Unreachable,
+            AgentPhase::Down { .. } => Self::Down,
+            // This includes an agent that services leave before a maintenance window: it is still offered.
+            AgentPhase::Registered if !agent.deactivated => Self::Active,
+            AgentPhase::Registered => match agent.drain_progress() {
+                Some(DrainProgress::Draining) => Self::Draining,
+                Some(DrainProgress::Drained) => Self::Drained,
+                None => Self::Deactivated,
             },
-            (AgentPhase::Registered, None) if agent.deactivated => Self::Deactivated,
-            (AgentPhase::Registered, None) => Self::Active,
         }
     }
 }
 
 /// Agents in one state.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Count {
+pub(crate) struct StateCounts {
     pub(crate) agents: u64,
     /// Tasks on them that have not ended.
     pub(crate) tasks: u64,
@@ -95,8 +94,8 @@ pub(crate) struct Count {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Agents {
     /// The state that each agent is counted in, with its number of tasks.
-    known: BTreeMap<AgentId, (AgentState, u64)>,
-    by_state: BTreeMap<AgentState, Count>,
+    state_and_tasks: BTreeMap<AgentId, (AgentState, u64)>,
+    by_state: BTreeMap<AgentState, StateCounts>,
     /// The number of registered agents that report each fault.
     pub(crate) by_fault: BTreeMap<String, u64>,
     pub(crate) unreachable: Ages<AgentId>,
@@ -106,14 +105,14 @@ pub(crate) struct Agents {
 }
 
 impl Agents {
-    pub(crate) fn count(&self, state: AgentState) -> Count {
+    pub(crate) fn count(&self, state: AgentState) -> StateCounts {
         self.by_state.get(&state).copied().unwrap_or_default()
     }
 
     pub(crate) fn follow(&mut self, agent: Difference<'_, Agent>) {
         let Difference { before, after } = agent;
         if let Some(agent) = after.or(before) {
-            self.move_to(&agent.id, after.map(|agent| AgentState::from_agent(agent)));
+            self.move_to_state(&agent.id, after.map(|agent| AgentState::from_agent(agent)));
         }
         self.follow_unreachable(agent);
         let counted = |agent: &&Arc<Agent>| agent.is_registered();
@@ -133,10 +132,10 @@ impl Agents {
                 return;
             }
             if let Some(added) = new {
-                put(sum, added);
+                sum.add_resources(added);
             }
             if let Some(removed) = old {
-                take(sum, removed);
+                subtract_resources(sum, removed);
             }
         };
         update_sum(&mut self.total, |agent| &agent.total);
@@ -145,26 +144,26 @@ impl Agents {
     }
 
     /// Counts an agent and its tasks as `state`, or not at all.
-    fn move_to(&mut self, id: &AgentId, state: Option<AgentState>) {
-        let known = self.known.get(id).copied();
-        if known.map(|(state, _)| state) == state {
+    fn move_to_state(&mut self, id: &AgentId, state: Option<AgentState>) {
+        let state_and_tasks = self.state_and_tasks.get(id).copied();
+        if state_and_tasks.map(|(state, _)| state) == state {
             return;
         }
-        if let Some((old, tasks)) = known {
+        if let Some((old, tasks)) = state_and_tasks {
             let count = self.by_state.entry(old).or_default();
             count.agents -= 1;
             count.tasks -= tasks;
         }
         match state {
             Some(state) => {
-                let tasks = known.map_or(0, |(_, tasks)| tasks);
+                let tasks = state_and_tasks.map_or(0, |(_, tasks)| tasks);
                 let count = self.by_state.entry(state).or_default();
                 count.agents += 1;
                 count.tasks += tasks;
-                self.known.insert(id.clone(), (state, tasks));
+                self.state_and_tasks.insert(id.clone(), (state, tasks));
             }
             None => {
-                self.known.remove(id);
+                self.state_and_tasks.remove(id);
             }
         }
     }
@@ -177,10 +176,13 @@ impl Agents {
         };
         let old = agent.before.and_then(since);
         let new = agent.after.and_then(since);
-        match (agent.before.or(agent.after), new) {
-            (Some(agent), Some(new)) if old != Some(new) => self.unreachable.begin(&agent.id, new),
-            (Some(agent), None) if old.is_some() => self.unreachable.end(&agent.id),
-            _ => {}
+        if old != new
+            && let Some(changed) = agent.before.or(agent.after)
+        {
+            match new {
+                Some(since) => self.unreachable.insert(&changed.id, since),
+                None => self.unreachable.remove(&changed.id),
+            }
         }
     }
 
@@ -196,8 +198,8 @@ impl Agents {
             return;
         }
         for (agent, delta) in [(new, 1), (old, -1)] {
-            let known = agent.and_then(|agent| self.known.get_mut(&agent));
-            if let Some((state, tasks)) = known {
+            let state_and_tasks = agent.and_then(|agent| self.state_and_tasks.get_mut(&agent));
+            if let Some((state, tasks)) = state_and_tasks {
                 *tasks = tasks.saturating_add_signed(delta);
                 let count = self.by_state.entry(*state).or_default();
                 count.tasks = count.tasks.saturating_add_signed(delta);

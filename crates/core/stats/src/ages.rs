@@ -22,13 +22,13 @@ impl<K> Default for Ages<K> {
 
 impl<K: Ord + Clone> Ages<K> {
     /// Sets the start time of a key, replacing an earlier one.
-    pub(crate) fn begin(&mut self, key: &K, at: ClusterTime) {
-        self.end(key);
+    pub(crate) fn insert(&mut self, key: &K, at: ClusterTime) {
+        self.remove(key);
         self.since.insert(key.clone(), at);
         self.oldest.insert((at, key.clone()));
     }
 
-    pub(crate) fn end(&mut self, key: &K) {
+    pub(crate) fn remove(&mut self, key: &K) {
         if let Some((key, at)) = self.since.remove_entry(key) {
             self.oldest.remove(&(at, key));
         }
@@ -39,7 +39,7 @@ impl<K: Ord + Clone> Ages<K> {
     }
 
     /// The age of the oldest; zero where there is none.
-    pub(crate) fn max(&self, now: ClusterTime) -> DurationMs {
+    pub(crate) fn oldest_age(&self, now: ClusterTime) -> DurationMs {
         let oldest = self.oldest.first();
         oldest.map_or(DurationMs(0), |(at, _)| now.since(*at))
     }

@@ -38,8 +38,14 @@ pub(crate) struct Demand {
 #[derive(Debug, Clone, Default)]
 struct FrameworkDemand {
     roles: BTreeMap<String, RoleDemand>,
-    /// The first and the last decline since it last accepted anything.
-    declined: Option<(ClusterTime, ClusterTime)>,
+    decline_streak: Option<DeclineStreak>,
+}
+
+/// The times of a framework's first and last decline since it last accepted an offer.
+#[derive(Debug, Clone, Copy)]
+struct DeclineStreak {
+    first: ClusterTime,
+    last: ClusterTime,
 }
 
 /// A role in which a framework wants offers, or has some.
@@ -48,12 +54,12 @@ struct RoleDemand {
     n_offers: u64,
     /// The start of its wait, which counts only while `n_offers` is 0. It lies in the future while
     /// a decline filter lasts, and is `None` if the framework wants no offers.
-    since: Option<ClusterTime>,
+    waiting_since: Option<ClusterTime>,
 }
 
 /// Whether a framework wants offers in a role.
 /// A built-in framework, which has a reserved id, never waits: it gets an offer once there is room for its work.
-fn wants(framework: &Framework, role: &str) -> bool {
+fn wants_offers(framework: &Framework, role: &str) -> bool {
     framework.is_subscribed()
         && !is_reserved(framework.id.as_str())
         && framework.spec.roles.contains(role)
@@ -80,29 +86,37 @@ impl Demand {
             }
             return;
         };
-        let known = self.frameworks.entry(after.id.clone()).or_default();
-        for role in after.spec.roles.iter().filter(|role| wants(after, role)) {
-            match known.roles.get_mut(role) {
+        let demand = self.frameworks.entry(after.id.clone()).or_default();
+        for role in after
+            .spec
+            .roles
+            .iter()
+            .filter(|role| wants_offers(after, role))
+        {
+            match demand.roles.get_mut(role) {
                 Some(role_demand) => role_demand.start_wait(after, role, now),
                 None => {
-                    let since = Some(now);
-                    let new = RoleDemand { n_offers: 0, since };
-                    known.roles.insert(role.clone(), new);
+                    let waiting_since = Some(now);
+                    let new = RoleDemand {
+                        n_offers: 0,
+                        waiting_since,
+                    };
+                    demand.roles.insert(role.clone(), new);
                 }
             }
         }
-        known.roles.retain(|role, role_demand| {
-            if !wants(after, role) {
-                role_demand.since = None;
+        demand.roles.retain(|role, role_demand| {
+            if !wants_offers(after, role) {
+                role_demand.waiting_since = None;
             }
-            role_demand.since.is_some() || role_demand.n_offers > 0
+            role_demand.waiting_since.is_some() || role_demand.n_offers > 0
         });
-        if known.roles.is_empty() {
-            known.declined = None;
+        if demand.roles.is_empty() {
+            demand.decline_streak = None;
         }
     }
 
-    pub(crate) fn offered(&mut self, offer: &Arc<Offer>) {
+    pub(crate) fn record_offer(&mut self, offer: &Arc<Offer>) {
         if let Some(framework) = self.frameworks.get_mut(&offer.framework) {
             let role_demand = framework.roles.entry(offer.role.clone()).or_default();
             role_demand.n_offers += 1;
@@ -110,29 +124,29 @@ impl Demand {
     }
 
     /// Records the end of an offer, which restarts the wait in its role.
-    pub(crate) fn ended(&mut self, offer: &Arc<Offer>, end: OfferEnd, after: &State) {
+    pub(crate) fn record_offer_end(&mut self, offer: &Arc<Offer>, end: OfferEnd, after: &State) {
         let now = after.now();
-        let (Some(framework), Some(known)) = (
+        let (Some(framework), Some(demand)) = (
             after.framework(&offer.framework),
             self.frameworks.get_mut(&offer.framework),
         ) else {
             return;
         };
         match end {
-            OfferEnd::Accepted => known.declined = None,
+            OfferEnd::Accepted => demand.decline_streak = None,
             OfferEnd::Declined => {
-                let first = known.declined.map_or(now, |(first, _)| first);
-                known.declined = Some((first, now));
+                let first = demand.decline_streak.map_or(now, |streak| streak.first);
+                demand.decline_streak = Some(DeclineStreak { first, last: now });
             }
             OfferEnd::Rescinded | OfferEnd::Expired => {}
         }
-        if let Some(role_demand) = known.roles.get_mut(&offer.role) {
+        if let Some(role_demand) = demand.roles.get_mut(&offer.role) {
             role_demand.n_offers = role_demand.n_offers.saturating_sub(1);
-            if wants(framework, &offer.role) {
+            if wants_offers(framework, &offer.role) {
                 let until = refused_until(framework, offer);
-                role_demand.since = Some(until.unwrap_or(now).max(now));
+                role_demand.waiting_since = Some(until.unwrap_or(now).max(now));
             } else if role_demand.n_offers == 0 {
-                known.roles.remove(&offer.role);
+                demand.roles.remove(&offer.role);
             }
         }
     }
@@ -143,11 +157,13 @@ impl Demand {
                 .roles
                 .iter()
                 .filter_map(move |(role, role_demand)| {
-                    let since = role_demand.since.filter(|_| role_demand.n_offers == 0)?;
+                    let waiting_since = role_demand
+                        .waiting_since
+                        .filter(|_| role_demand.n_offers == 0)?;
                     Some(WaitingFramework {
                         framework: id,
                         role,
-                        waited: now.since(since),
+                        waited: now.since(waiting_since),
                     })
                 })
         })
@@ -161,9 +177,11 @@ impl Demand {
             .map(|waiting| waiting.framework)
             .collect();
         let keeps_declining = |framework: &FrameworkDemand| {
-            framework.declined.is_some_and(|(first, last)| {
-                last.since(first) >= DECLINING_MIN && now.since(last) < DECLINING_MIN
-            })
+            framework
+                .decline_streak
+                .is_some_and(|DeclineStreak { first, last }| {
+                    last.since(first) >= DECLINING_MIN && now.since(last) < DECLINING_MIN
+                })
         };
         self.frameworks
             .iter()
@@ -177,13 +195,13 @@ impl Demand {
 impl RoleDemand {
     /// Starts the wait, unless it has started already.
     fn start_wait(&mut self, framework: &Framework, role: &str, now: ClusterTime) {
-        let since = self.since.get_or_insert(now);
+        let waiting_since = self.waiting_since.get_or_insert(now);
         // The wait was put off until a filter expires. If a REVIVE has removed the filters of this
         // role, it starts now.
-        if *since > now {
+        if *waiting_since > now {
             let mut filters = framework.filters.values().flatten();
             if !filters.any(|filter| filter.role == role) {
-                *since = now;
+                *waiting_since = now;
             }
         }
     }

@@ -24,7 +24,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use regency_resources::{Milli, Quantities, Resources};
-use regency_state::model::Agent;
+use regency_state::model::{Agent, Framework};
 use regency_state::{Difference, State, differences};
 use regency_types::{ClusterTime, DurationMs, FrameworkId, TaskState};
 
@@ -78,17 +78,18 @@ impl ClusterStats {
     pub fn follow(&mut self, after: &State) -> EndCounts {
         let before = std::mem::replace(&mut self.state, after.clone());
         let mut ends = EndCounts::default();
-        // Agents come first, because tasks are counted by the state of their agent. In each loop, the new version of a
-        // changed item is added (`put`) and its old one subtracted (`take`).
+        // Agents come first, because tasks are counted by the state of their agent.
         for agent in after.agents_since(&before) {
             self.agents.follow(agent);
             self.follow_executors(agent);
         }
         for framework in after.frameworks_since(&before) {
-            for (framework, n) in [(framework.after, 1), (framework.before, -1)] {
-                if let Some(framework) = framework {
-                    self.frameworks.count(framework.is_subscribed(), n);
-                }
+            if let Some(new) = framework.after {
+                *self.frameworks.counter_for(new) += 1;
+            }
+            if let Some(old) = framework.before {
+                let counter = self.frameworks.counter_for(old);
+                *counter = counter.saturating_sub(1);
             }
             self.roles.follow_framework(framework);
             self.demand.follow_framework(framework, after.now());
@@ -99,23 +100,23 @@ impl ClusterStats {
             }
             self.agents.follow_task(task);
             if let Some(task) = task.after.filter(|task| uses_resources(task)) {
-                self.roles.used(&task.role, &task.resources, put);
+                self.roles.add_used(&task.role, &task.resources);
             }
             if let Some(task) = task.before.filter(|task| uses_resources(task)) {
-                self.roles.used(&task.role, &task.resources, take);
+                self.roles.subtract_used(&task.role, &task.resources);
             }
         }
         for offer in after.offers_since(&before) {
             if let Some(offer) = offer.after {
-                self.offers.made();
-                self.roles.offered(&offer.role, &offer.resources, put);
-                self.demand.offered(offer);
+                self.offers.record_offer();
+                self.roles.add_offered(&offer.role, &offer.resources);
+                self.demand.record_offer(offer);
             }
             if let Some(offer) = offer.before {
-                let end = self.offers.ended(offer, after);
+                let end = self.offers.record_offer_end(offer, after);
                 *ends.offers.entry(end).or_default() += 1;
-                self.roles.offered(&offer.role, &offer.resources, take);
-                self.demand.ended(offer, end, after);
+                self.roles.subtract_offered(&offer.role, &offer.resources);
+                self.demand.record_offer_end(offer, end, after);
             }
         }
         for config in after.role_configs_since(&before) {
@@ -136,10 +137,11 @@ impl ClusterStats {
         let new = executors(agent.after);
         for executor in differences(&old, &new) {
             if let Some(executor) = executor.after {
-                self.roles.used(&executor.role, &executor.resources, put);
+                self.roles.add_used(&executor.role, &executor.resources);
             }
             if let Some(executor) = executor.before {
-                self.roles.used(&executor.role, &executor.resources, take);
+                self.roles
+                    .subtract_used(&executor.role, &executor.resources);
             }
         }
     }
@@ -154,7 +156,7 @@ impl ClusterStats {
     #[must_use]
     pub fn agents(&self, state: AgentState) -> u64 {
         match state {
-            // Of those only the ids are kept.
+            // Gone agents have no record to follow: the state keeps only their ids.
             AgentState::Gone => self.state.n_gone_agents() as u64,
             _ => self.agents.count(state).agents,
         }
@@ -182,7 +184,7 @@ impl ClusterStats {
     /// The longest time for which any agent has been unreachable.
     #[must_use]
     pub fn unreachable_max(&self, now: ClusterTime) -> DurationMs {
-        self.agents.unreachable.max(now)
+        self.agents.unreachable.oldest_age(now)
     }
 
     /// Returns the total resources of registered agents.
@@ -222,10 +224,10 @@ impl ClusterStats {
         self.tasks.unacked.len()
     }
 
-    /// For how long the oldest of them waits, as far as this was followed.
+    /// The age of the oldest unacknowledged update, counted from the first followed state that had it.
     #[must_use]
     pub fn update_age_max(&self, now: ClusterTime) -> DurationMs {
-        self.tasks.unacked.max(now)
+        self.tasks.unacked.oldest_age(now)
     }
 
     /// Offers that are outstanding.
@@ -234,7 +236,7 @@ impl ClusterStats {
         self.offers.outstanding
     }
 
-    /// For how long the oldest of them is outstanding.
+    /// The age of the oldest outstanding offer.
     #[must_use]
     pub fn offer_age_max(&self, now: ClusterTime) -> DurationMs {
         let Some(oldest) = self.state.offers().next() else {
@@ -262,9 +264,9 @@ impl ClusterStats {
         now: ClusterTime,
     ) -> Vec<RoleStats> {
         let mut waiting: BTreeMap<&str, DurationMs> = BTreeMap::new();
-        for one in self.demand.waiting(now) {
-            let longest = waiting.entry(one.role).or_default();
-            *longest = one.waited.max(*longest);
+        for framework in self.demand.waiting(now) {
+            let longest = waiting.entry(framework.role).or_default();
+            *longest = framework.waited.max(*longest);
         }
         self.roles
             .largest(max, &self.agents.total, excluded, &waiting)
@@ -283,23 +285,16 @@ impl ClusterStats {
 }
 
 impl FrameworkCounts {
-    fn count(&mut self, subscribed: bool, n: i64) {
-        let counted = match subscribed {
-            true => &mut self.subscribed,
-            false => &mut self.disconnected,
-        };
-        *counted = counted.saturating_add_signed(n);
+    fn counter_for(&mut self, framework: &Framework) -> &mut u64 {
+        if framework.is_subscribed() {
+            &mut self.subscribed
+        } else {
+            &mut self.disconnected
+        }
     }
 }
 
-/// The addition of resources to a sum, or their subtraction from it.
-type Change = fn(&mut Quantities, &Resources);
-
-fn put(sum: &mut Quantities, resources: &Resources) {
-    sum.add_resources(resources);
-}
-
-fn take(sum: &mut Quantities, resources: &Resources) {
+fn subtract_resources(sum: &mut Quantities, resources: &Resources) {
     for (name, amount) in resources.scalar_sums() {
         sum.add(name, Milli(-amount.0));
     }

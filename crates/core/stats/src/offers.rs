@@ -64,11 +64,11 @@ pub(crate) struct Offers {
 }
 
 impl Offers {
-    pub(crate) fn made(&mut self) {
+    pub(crate) fn record_offer(&mut self) {
         self.outstanding += 1;
     }
 
-    pub(crate) fn ended(&mut self, offer: &Offer, after: &State) -> OfferEnd {
+    pub(crate) fn record_offer_end(&mut self, offer: &Offer, after: &State) -> OfferEnd {
         self.outstanding -= 1;
         OfferEnd::classify(offer, after)
     }

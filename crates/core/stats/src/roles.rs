@@ -12,7 +12,7 @@ use regency_state::Difference;
 use regency_state::model::{Framework, RoleConfig};
 use regency_types::DurationMs;
 
-use crate::Change;
+use crate::subtract_resources;
 
 /// The name under which the roles beyond the largest ones are aggregated.
 pub const OTHER_ROLES: &str = "other";
@@ -78,14 +78,22 @@ struct RankedRole<'a> {
 }
 
 impl Roles {
-    /// Adds to or subtracts from what the role and those above it use; `change` is that operation.
-    pub(crate) fn used(&mut self, role: &str, resources: &Resources, change: Change) {
-        self.change_with_ancestors(role, |role| change(&mut role.used, resources));
+    pub(crate) fn add_used(&mut self, name: &str, resources: &Resources) {
+        self.change_with_ancestors(name, |role| role.used.add_resources(resources));
     }
 
-    /// Changes what the role and those above it are offered.
-    pub(crate) fn offered(&mut self, role: &str, resources: &Resources, change: Change) {
-        self.change_with_ancestors(role, |role| change(&mut role.offered, resources));
+    pub(crate) fn subtract_used(&mut self, name: &str, resources: &Resources) {
+        self.change_with_ancestors(name, |role| subtract_resources(&mut role.used, resources));
+    }
+
+    pub(crate) fn add_offered(&mut self, name: &str, resources: &Resources) {
+        self.change_with_ancestors(name, |role| role.offered.add_resources(resources));
+    }
+
+    pub(crate) fn subtract_offered(&mut self, name: &str, resources: &Resources) {
+        self.change_with_ancestors(name, |role| {
+            subtract_resources(&mut role.offered, resources)
+        });
     }
 
     /// Updates the counts of frameworks for one that was added, changed or removed.
@@ -101,14 +109,16 @@ impl Roles {
         for (framework, delta) in [(after, 1), (before, -1)] {
             let Some(framework) = framework else { continue };
             for name in &framework.spec.roles {
-                self.change(name, |role| role.frameworks.count(framework, name, delta));
+                self.change(name, |role| {
+                    role.frameworks.adjust_count(framework, name, delta)
+                });
             }
         }
     }
 
     pub(crate) fn follow_config(&mut self, config: Difference<'_, RoleConfig>) {
-        if let Some(one) = config.after.or(config.before) {
-            self.change(&one.role, |role| role.config = config.after.cloned());
+        if let Some(changed) = config.after.or(config.before) {
+            self.change(&changed.role, |role| role.config = config.after.cloned());
         }
     }
 
@@ -155,7 +165,7 @@ impl Roles {
             .map(|(name, role)| RankedRole {
                 name,
                 role,
-                share: share(&role.held(), role.weight()),
+                share: share(&role.used_and_offered(), role.weight()),
             })
             .collect();
         let has_rest = roles.len() > max;
@@ -177,8 +187,8 @@ impl Roles {
             })
             .collect();
         if !rest.is_empty() {
-            let (sum, waited) = sum(&rest, waiting);
-            let share = share(&sum.held(), sum.weight());
+            let (sum, waited) = aggregate(&rest, waiting);
+            let share = share(&sum.used_and_offered(), sum.weight());
             listed_roles.push(sum.to_stats(OTHER_ROLES, share, waited));
         }
         listed_roles
@@ -187,7 +197,7 @@ impl Roles {
 
 /// Several roles as one, and the longest wait among them. The resources of a role are skipped if
 /// one of its ancestors is among them, since that includes them already.
-fn sum(roles: &[RankedRole<'_>], waiting: &BTreeMap<&str, DurationMs>) -> (Role, DurationMs) {
+fn aggregate(roles: &[RankedRole<'_>], waiting: &BTreeMap<&str, DurationMs>) -> (Role, DurationMs) {
     let names: BTreeSet<&str> = roles.iter().map(|ranked| ranked.name).collect();
     let mut config = RoleConfig::new(OTHER_ROLES);
     let mut sum = Role::default();
@@ -215,7 +225,7 @@ fn sum(roles: &[RankedRole<'_>], waiting: &BTreeMap<&str, DurationMs>) -> (Role,
 
 impl Role {
     /// Returns the role's allocation as the allocator counts it.
-    fn held(&self) -> Quantities {
+    fn used_and_offered(&self) -> Quantities {
         let mut held = self.used.clone();
         held.add_all(&self.offered);
         held
@@ -243,14 +253,13 @@ impl Role {
 }
 
 impl FrameworksOfRole {
-    fn count(&mut self, framework: &Framework, role: &str, delta: i64) {
-        let counted = match (
-            framework.is_subscribed(),
-            framework.suppressed.contains(role),
-        ) {
-            (false, _) => &mut self.disconnected,
-            (true, true) => &mut self.suppressed,
-            (true, false) => &mut self.wanting,
+    fn adjust_count(&mut self, framework: &Framework, role: &str, delta: i64) {
+        let counted = if !framework.is_subscribed() {
+            &mut self.disconnected
+        } else if framework.suppressed.contains(role) {
+            &mut self.suppressed
+        } else {
+            &mut self.wanting
         };
         *counted = counted.saturating_add_signed(delta);
     }

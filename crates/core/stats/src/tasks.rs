@@ -52,12 +52,16 @@ impl Tasks {
             let unacked = task.and_then(|task| task.unacked.as_ref());
             unacked.map(|update| update.uuid)
         };
-        let old = uuid(before);
-        let new = uuid(current);
-        match (before.or(current), new) {
-            (Some(task), Some(_)) if old != new => self.unacked.begin(&task.key, after.now()),
-            (Some(task), None) if old.is_some() => self.unacked.end(&task.key),
-            _ => {}
+        let old_unacked = uuid(before);
+        let new_unacked = uuid(current);
+        if old_unacked != new_unacked
+            && let Some(task) = before.or(current)
+        {
+            if new_unacked.is_some() {
+                self.unacked.insert(&task.key, after.now());
+            } else {
+                self.unacked.remove(&task.key);
+            }
         }
         // A task that has ended may have been removed from the state already.
         let live = before.filter(|task| !task.is_terminal())?;
