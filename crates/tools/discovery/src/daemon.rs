@@ -1,8 +1,7 @@
-//! The start and stop of a discovery.
+//! The start and stop of `regency discovery`, which serves DNS names and forwards connections to tasks.
 //!
-//! A *discovery* is the process that serves DNS names and stable ports from the *list* of endpoints that the masters
-//! publish. Its *follower* keeps the list current, its *store* saves it to disk, and its *forwarder* passes connections
-//! from stable ports on to tasks. The list is *stale* when no master has confirmed it for `--stale-after`.
+//! It works from the list of endpoints that the masters publish, which a `Follower` keeps current and a `Store` saves
+//! to disk. The list is *stale* when no master has confirmed it for `--stale-after`.
 
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
@@ -105,10 +104,10 @@ impl Discovery {
     /// Lists are parsed within this future. Run it with `block_on`, so that a large one delays no query.
     ///
     /// # Errors
-    /// That of `stop`, a server's panic, or the failure of the last save.
+    /// When `stop` fails, a server ends, or the last save fails.
     pub async fn run(mut self, stop: impl Future<Output = io::Result<()>>) -> anyhow::Result<()> {
-        let (following, stopped) = oneshot::channel::<()>();
-        let saving = regency_runtime::spawn(self.store.run(stopped.map(drop)));
+        let (stop_store, store_stopped) = oneshot::channel::<()>();
+        let saving = regency_runtime::spawn(self.store.run(store_stopped.map(drop)));
         let shutdown = async {
             let signal = stop.await;
             self.state.forwarder.shutdown().await;
@@ -120,8 +119,7 @@ impl Discovery {
             Some(exit) = self.tasks.next_ended() => Err(anyhow!("{exit}")),
             never = self.follower.run() => match never {},
         };
-        // This completes `stopped`, upon which the store saves a last time.
-        drop(following);
+        drop(stop_store);
         let saved = saving.await?;
         self.tasks.stop().await;
         result.and(saved)
@@ -134,7 +132,7 @@ fn bind_dns(flags: &DiscoveryFlags) -> anyhow::Result<Vec<DnsSockets>> {
             if error.kind() == ErrorKind::AddrNotAvailable && address.ip() != flags.main_ip() =>
         {
             tracing::warn!(%address, "address of --ip does not exist yet; serving DNS there once it does");
-            DnsSockets::bind_absent(address)
+            DnsSockets::bind_unassigned(address)
         }
         result => result,
     };
@@ -160,33 +158,29 @@ fn bind_error(error: &io::Error, address: SocketAddr, flag: &str) -> anyhow::Err
     anyhow!("cannot listen on {address}: {error}; {advice}")
 }
 
-/// Reports to metrics, the log and, through the forwarder, the agents. Never returns.
+/// Reports whether the list is stale to metrics, the log and, through the forwarder, the agents. Never returns.
 async fn report_staleness(state: Arc<State>) {
-    let mut logged = None;
-    let mut reported = Some(UNCONFIRMED.to_owned());
+    let mut logged_reason = None;
+    let mut forwarder_reason = Some(UNCONFIRMED.to_owned());
     loop {
         tokio::time::sleep(STALENESS_INTERVAL).await;
         let now = Instant::now();
-        let staleness = state.health().staleness(now);
-        gauge!(SILENCE).set(state.health().silence(now));
+        let mut staleness = state.health().stale_reason(now);
+        gauge!(SILENCE).set(state.health().time_since_confirmation(now));
         gauge!(STALE).set(f64::from(staleness.is_some()));
-        match (&logged, &staleness) {
+        match (&logged_reason, &staleness) {
             (None, Some(reason)) => tracing::warn!(reason, "list is stale"),
             (Some(_), None) => tracing::info!("list is current again"),
             _ => {}
         }
-        logged.clone_from(&staleness);
+        logged_reason.clone_from(&staleness);
         // The forwarder also counts the list as stale until a master has first confirmed it.
-        let staleness = staleness.or_else(|| {
-            state
-                .health()
-                .master
-                .is_none()
-                .then(|| UNCONFIRMED.to_owned())
-        });
-        if staleness != reported {
+        if staleness.is_none() && state.health().confirmed_by.is_none() {
+            staleness = Some(UNCONFIRMED.to_owned());
+        }
+        if staleness != forwarder_reason {
             state.forwarder.set_staleness(staleness.clone());
-            reported = staleness;
+            forwarder_reason = staleness;
         }
     }
 }

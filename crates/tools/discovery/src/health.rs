@@ -1,7 +1,7 @@
 //! The age of the list, and the failures that explain it.
 //!
 //! The *list* is this process's copy of the endpoints that the masters publish. Each line of a master's stream
-//! *confirms* it, and *silence* is the time since the last one.
+//! *confirms* it.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -12,8 +12,8 @@ pub(crate) struct Health {
     /// The time of the last line from a master, or else of the start.
     confirmed_at: Instant,
     /// The sender of the last line.
-    pub(crate) master: Option<String>,
-    /// The last failure of each master since then.
+    pub(crate) confirmed_by: Option<String>,
+    /// The last failure of each master since `confirmed_at`.
     failures: BTreeMap<String, String>,
     /// The reason why the list on disk is unusable or outdated.
     pub(crate) store_problem: Option<String>,
@@ -24,7 +24,7 @@ impl Health {
         Self {
             stale_after,
             confirmed_at: now,
-            master: None,
+            confirmed_by: None,
             failures: BTreeMap::new(),
             store_problem: None,
         }
@@ -32,11 +32,11 @@ impl Health {
 
     pub(crate) fn confirm(&mut self, master: &str, now: Instant) {
         self.confirmed_at = now;
-        self.master = Some(master.to_owned());
+        self.confirmed_by = Some(master.to_owned());
         self.failures.clear();
     }
 
-    /// Returns whether it differs from the last failure of this master.
+    /// Returns whether `failure` differs from the last failure of this master.
     pub(crate) fn record_failure(&mut self, master: &str, failure: &str) -> bool {
         let previous = self.failures.insert(master.to_owned(), failure.to_owned());
         previous.as_deref() != Some(failure)
@@ -49,19 +49,20 @@ impl Health {
             .collect()
     }
 
-    pub(crate) fn silence(&self, now: Instant) -> Duration {
+    pub(crate) fn time_since_confirmation(&self, now: Instant) -> Duration {
         now.saturating_duration_since(self.confirmed_at)
     }
 
     /// The reason why the list is stale, if it is. Time alone does not change the text.
-    pub(crate) fn staleness(&self, now: Instant) -> Option<String> {
-        (self.silence(now) > self.stale_after).then(|| {
-            let mut parts = vec![format!(
-                "no list from a master for over {}",
-                humantime::format_duration(self.stale_after)
-            )];
-            parts.extend(self.failures());
-            parts.join("; ")
-        })
+    pub(crate) fn stale_reason(&self, now: Instant) -> Option<String> {
+        if self.time_since_confirmation(now) <= self.stale_after {
+            return None;
+        }
+        let mut parts = vec![format!(
+            "no list from a master for over {}",
+            humantime::format_duration(self.stale_after)
+        )];
+        parts.extend(self.failures());
+        Some(parts.join("; "))
     }
 }

@@ -16,13 +16,12 @@ use crate::table::Table;
 
 const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
-/// Each takes a thread.
+/// Each lookup takes a thread.
 const CONCURRENT_LOOKUPS: usize = 4;
 
-/// Keeps [`State::resolved`] current. A name keeps its addresses while lookups fail. Never returns.
+/// Keeps [`State::resolved_hosts`] current. A name keeps its addresses while lookups fail. Never returns.
 pub(crate) async fn resolve(state: Arc<State>) {
-    // The time of the next lookup of each name that has been tried.
-    let mut due_at = HashMap::<String, Instant>::new();
+    let mut next_lookup_at = HashMap::<String, Instant>::new();
     loop {
         let table = state.wait_for_table(|_| true).await;
         let hosts = Arc::clone(&table.hosts);
@@ -31,12 +30,16 @@ pub(crate) async fn resolve(state: Arc<State>) {
 
         // Forget the names that no host has any more, then look up those that are new or due.
         let in_use: HashSet<_> = names.iter().collect();
-        for (name, _) in due_at.extract_if(|name, _| !in_use.contains(name)) {
-            state
-                .resolved
-                .send_modify(|resolved| drop(resolved.remove(&name)));
+        for (name, _) in next_lookup_at.extract_if(|name, _| !in_use.contains(name)) {
+            state.resolved_hosts.send_modify(|by_name| {
+                by_name.remove(&name);
+            });
         }
-        names.retain(|name| due_at.get(name).is_none_or(|at| *at <= Instant::now()));
+        names.retain(|name| {
+            next_lookup_at
+                .get(name)
+                .is_none_or(|at| *at <= Instant::now())
+        });
         let mut lookups = stream::iter(names)
             .map(lookup)
             .buffer_unordered(CONCURRENT_LOOKUPS);
@@ -46,21 +49,24 @@ pub(crate) async fn resolve(state: Arc<State>) {
             } else {
                 RETRY_INTERVAL
             };
-            let is_new = due_at
+            let is_first_lookup = next_lookup_at
                 .insert(name.clone(), Instant::now() + interval)
                 .is_none();
             match result {
-                Ok(addresses) => state
-                    .resolved
-                    .send_modify(|resolved| drop(resolved.insert(name, addresses))),
-                Err(error) if is_new => tracing::warn!(?name, %error, "cannot resolve host name"),
+                Ok(addresses) => state.resolved_hosts.send_modify(|by_name| {
+                    by_name.insert(name, addresses);
+                }),
+                Err(error) if is_first_lookup => {
+                    tracing::warn!(?name, %error, "cannot resolve host name")
+                }
                 Err(error) => tracing::debug!(?name, %error, "cannot resolve host name"),
             }
         }
-        gauge!(UNRESOLVED_HOSTS).set((due_at.len() - state.resolved.borrow().len()) as f64);
+        gauge!(UNRESOLVED_HOSTS)
+            .set((next_lookup_at.len() - state.resolved_hosts.borrow().len()) as f64);
 
         let changed = state.wait_for_table(|table| !Arc::ptr_eq(&table.hosts, &hosts));
-        // Either outcome starts the next round.
+        // The next round starts when the hosts change, or when failed lookups are due again.
         let _ = timeout(RETRY_INTERVAL, changed).await;
     }
 }
@@ -68,14 +74,25 @@ pub(crate) async fn resolve(state: Arc<State>) {
 /// The addresses of hosts that are names and not IP addresses, without duplicates. Those of masters come first.
 fn host_names(table: &Table) -> Vec<String> {
     let mut unique = HashSet::new();
-    let addresses = table.hosts.iter().map(|host| &host.address);
-    let names =
-        addresses.filter(|address| !address.is_empty() && address.parse::<IpAddr>().is_err());
-    names.filter(|name| unique.insert(*name)).cloned().collect()
+    let mut names = Vec::new();
+    for host in table.hosts.iter() {
+        let address = &host.address;
+        if address.is_empty() || address.parse::<IpAddr>().is_ok() {
+            continue;
+        }
+        let is_new = unique.insert(address);
+        if is_new {
+            names.push(address.clone());
+        }
+    }
+    names
 }
 
 async fn lookup(name: String) -> (String, std::io::Result<Vec<IpAddr>>) {
     // With a port, an IPv6 address in brackets is accepted too.
     let addresses = lookup_host(format!("{name}:0")).await;
-    (name, addresses.map(|all| all.map(|it| it.ip()).collect()))
+    (
+        name,
+        addresses.map(|all| all.map(|address| address.ip()).collect()),
+    )
 }

@@ -27,8 +27,8 @@ static Z_BASE_32: LazyLock<Encoding> = LazyLock::new(|| {
     specification.encoding().expect("32 different symbols")
 });
 
-/// The names that a task has unless it belongs to a listed app.
-pub(crate) fn task_names(name: &str, has_discovery_info: bool) -> Vec<String> {
+/// The DNS names that are derived from a task's name: one label, and with discovery info also the name with its dots.
+pub(crate) fn dns_names_for_task(name: &str, has_discovery_info: bool) -> Vec<String> {
     let mut names = vec![mangle(name)];
     if has_discovery_info && name.len() <= DOTTED_NAME_BYTES_MAX {
         names.push(name.to_ascii_lowercase());
@@ -68,12 +68,14 @@ pub(crate) fn instance_tag(endpoint: &Endpoint) -> String {
         .chars()
         .filter(char::is_ascii_alphanumeric)
         .take(AGENT_BYTES_MAX);
-    let agent: String = agent.map(|it| it.to_ascii_lowercase()).collect();
+    let agent: String = agent
+        .map(|character| character.to_ascii_lowercase())
+        .collect();
     format!("{}-{agent}", &hash[..HASH_CHARS])
 }
 
 /// The part of a name that would be an [`instance_tag`].
-pub(crate) fn tag_in(name: &str) -> Option<&str> {
+pub(crate) fn instance_tag_in(name: &str) -> Option<&str> {
     let (hyphen, _) = name.rmatch_indices('-').nth(1)?;
     Some(&name[hyphen + 1..])
 }

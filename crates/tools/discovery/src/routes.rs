@@ -16,14 +16,14 @@ type Document = BTreeMap<String, BTreeMap<String, BTreeMap<String, Box<RawValue>
 
 /// Routes that affect each other in [`traefik_document`].
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-enum Batch {
+enum BatchKey {
     /// A router can rename or replace any other.
     Routers,
     /// Services and middlewares are only merged with those of the same name.
     Name(String),
 }
 
-impl From<RouteObject> for Batch {
+impl From<RouteObject> for BatchKey {
     fn from(route: RouteObject) -> Self {
         if route.section.to_ascii_lowercase().ends_with(".routers") {
             Self::Routers
@@ -35,10 +35,10 @@ impl From<RouteObject> for Batch {
 
 /// The text of [`traefik_document`] for all apps.
 pub(crate) fn render(table: &Table) -> Vec<u8> {
-    let mut batches = BTreeMap::<Batch, Vec<(&App, &Route)>>::new();
+    let mut batches = BTreeMap::<BatchKey, Vec<(&App, &Route)>>::new();
     for app in table.apps.iter() {
         for route in &app.routes {
-            let batch = Batch::from(route.object());
+            let batch = BatchKey::from(route.object());
             batches.entry(batch).or_default().push((app, route));
         }
     }
@@ -59,7 +59,7 @@ fn render_batch(table: &Table, routes: &[(&App, &Route)]) -> Document {
             let tasks = table.tasks.by_app.get(&app.id).iter();
             endpoints.insert(
                 &app.id,
-                tasks.flat_map(|it| it.published_endpoints()).collect(),
+                tasks.flat_map(|task| task.published_endpoints()).collect(),
             );
         }
         apps.push(PublishedApp {

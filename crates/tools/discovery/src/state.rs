@@ -21,12 +21,12 @@ pub(crate) struct State {
     pub(crate) flags: DiscoveryFlags,
     pub(crate) forwarder: Forwarder,
     /// The addresses of the masters, agents and schedulers that the list gives by host name.
-    pub(crate) resolved: watch::Sender<ResolvedHosts>,
+    pub(crate) resolved_hosts: watch::Sender<ResolvedHosts>,
     /// `None` until the first list.
     table: watch::Sender<Option<Arc<Table>>>,
     health: Mutex<Health>,
     /// The addresses of this DNS server, with loopback in place of a wildcard address.
-    servers: Vec<IpAddr>,
+    own_addresses: Vec<IpAddr>,
 }
 
 impl State {
@@ -40,10 +40,10 @@ impl State {
         };
         Self {
             forwarder,
-            resolved: watch::Sender::default(),
+            resolved_hosts: watch::Sender::default(),
             table: watch::Sender::default(),
             health: Mutex::new(Health::new(flags.stale_after, Instant::now())),
-            servers: flags.ip.iter().map(reachable).collect(),
+            own_addresses: flags.ip.iter().map(reachable).collect(),
             flags,
         }
     }
@@ -56,11 +56,11 @@ impl State {
     pub(crate) async fn wait_for_table(&self, condition: impl Fn(&Table) -> bool) -> Arc<Table> {
         let mut tables = self.table.subscribe();
         let table = tables
-            .wait_for(|it| it.as_deref().is_some_and(&condition))
+            .wait_for(|current| current.as_deref().is_some_and(&condition))
             .await;
         table
             .ok()
-            .and_then(|it| it.clone())
+            .and_then(|current| current.clone())
             .expect("the sender is in self, and the condition needs a table")
     }
 
@@ -81,11 +81,11 @@ impl State {
 
     /// Calls `read` with the zone of a table, and holds no lock during the call.
     pub(crate) fn with_zone<T>(&self, table: &Table, read: impl FnOnce(&Zone<'_>) -> T) -> T {
-        let resolved = self.resolved.borrow().clone();
+        let resolved_hosts = self.resolved_hosts.borrow().clone();
         read(&Zone {
             table,
-            resolved: &resolved,
-            servers: &self.servers,
+            resolved_hosts: &resolved_hosts,
+            own_addresses: &self.own_addresses,
             vip_address: &|vip| self.forwarder.vip_address(vip),
         })
     }

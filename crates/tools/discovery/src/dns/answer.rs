@@ -14,7 +14,7 @@ use rand::seq::SliceRandom as _;
 
 use super::response::Response;
 use crate::zone::{
-    EXPIRE_SECONDS, MAILBOX, NAME_SERVER, REFRESH_SECONDS, RETRY_SECONDS, Service, Zone,
+    EXPIRE_SECONDS, MAILBOX, NAME_SERVER, REFRESH_SECONDS, RETRY_SECONDS, SrvRecord, Zone,
 };
 
 /// A question about a name at or below `apex`.
@@ -37,15 +37,15 @@ impl Question<'_> {
             return Ok(ResponseCode::ServFail);
         }
         response.header.metadata.authoritative = true;
-        if self.name == self.apex && self.selects(RecordType::SOA) {
+        if self.name == self.apex && self.requests_type(RecordType::SOA) {
             response.add_answer(soa(zone, response.ttl)?)?;
         }
-        if self.name == self.apex && self.selects(RecordType::NS) {
+        if self.name == self.apex && self.requests_type(RecordType::NS) {
             response.add_answer(RData::NS(NS(wire_name(NAME_SERVER)?)))?;
         }
         records.addresses.shuffle(rng);
         for address in records.addresses.into_iter().map(RData::from) {
-            if !self.selects(address.record_type()) {
+            if !self.requests_type(address.record_type()) {
                 continue;
             }
             let fits = response.add_answer(address)?;
@@ -53,9 +53,9 @@ impl Question<'_> {
                 break;
             }
         }
-        if self.selects(RecordType::SRV) {
-            records.services.shuffle(rng);
-            add_services(&records.services, zone, response)?;
+        if self.requests_type(RecordType::SRV) {
+            records.srv_records.shuffle(rng);
+            add_srv_answers(&records.srv_records, zone, response)?;
         }
         if response.header.counts.answers == 0 && !response.header.truncation {
             // The SOA record sets the time for which a client caches the absence of answers (RFC 2308, 3).
@@ -68,15 +68,14 @@ impl Question<'_> {
         })
     }
 
-    /// Whether the question requests records of this type.
-    fn selects(&self, record_type: RecordType) -> bool {
+    fn requests_type(&self, record_type: RecordType) -> bool {
         self.record_type == record_type || self.record_type == RecordType::ANY
     }
 }
 
 /// Adds SRV records as answers. If all fit, adds the addresses of their target hosts as additional records.
-fn add_services(
-    services: &[Service<'_>],
+fn add_srv_answers(
+    services: &[SrvRecord<'_>],
     zone: &Zone<'_>,
     response: &mut Response<'_>,
 ) -> Result<(), ProtoError> {
@@ -84,14 +83,15 @@ fn add_services(
     let mut targets = BTreeMap::new();
     for service in services {
         let target = service.target();
-        let Some(offset) = response.add_service(service.port, &target)? else {
+        let Some(offset) = response.add_srv_answer(service.port, &target)? else {
             return Ok(());
         };
         targets.entry(target).or_insert(offset);
     }
     for (target, offset) in &targets {
         let addresses = Vec::from_iter(zone.lookup(target).addresses.into_iter().map(RData::from));
-        if !response.add_additionals(target, *offset, &addresses)? {
+        let fits = response.add_additionals(target, *offset, &addresses)?;
+        if !fits {
             break;
         }
     }

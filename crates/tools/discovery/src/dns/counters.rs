@@ -49,7 +49,7 @@ impl QueryCounters {
 }
 
 /// The counter of the queries or connections that exceeded the named limit.
-pub(super) fn over_limit(limit: &'static str) -> Counter {
+pub(super) fn over_limit_counter(limit: &'static str) -> Counter {
     counter!(DNS_OVER_LIMIT, "limit" => limit)
 }
 

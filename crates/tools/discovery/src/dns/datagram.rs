@@ -12,16 +12,16 @@ use nix::sys::socket::{
     sockopt,
 };
 
-use super::counters::over_limit;
+use super::counters::over_limit_counter;
 
-/// The kernel caps it at `net.core.rmem_max` (socket(7)).
+/// The kernel caps the receive buffer at `net.core.rmem_max` (socket(7)).
 const RECEIVE_BUFFER_BYTES: usize = 1 << 20;
 /// Lets the receiving thread notice that it should end.
 const RECEIVE_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) struct DatagramSocket {
     socket: UdpSocket,
-    /// The kernel's count as last reported (`SO_RXQ_OVFL` in socket(7)).
+    /// The kernel's count of dropped datagrams, as last reported (`SO_RXQ_OVFL` in socket(7)).
     n_dropped: AtomicU32,
 }
 
@@ -29,16 +29,16 @@ pub(super) struct ReturnPath {
     pub(super) client: SocketAddr,
     /// The local address that the client called. A socket on all addresses needs it, or the kernel would choose the source
     /// of the response by its routes (`IP_PKTINFO` in ip(7)).
-    source: Option<Source>,
+    local_address: Option<PacketInfo>,
 }
 
-enum Source {
+enum PacketInfo {
     V4(in_pktinfo),
     V6(in6_pktinfo),
 }
 
 impl DatagramSocket {
-    /// For a bound socket.
+    /// Wraps a socket that is already bound.
     pub(super) fn new(socket: UdpSocket) -> io::Result<Self> {
         socket.set_read_timeout(Some(RECEIVE_TIMEOUT))?;
         setsockopt(&socket, sockopt::RcvBuf, &RECEIVE_BUFFER_BYTES)?;
@@ -66,39 +66,50 @@ impl DatagramSocket {
             Some(&mut control),
             MsgFlags::empty(),
         )?;
-        let mut source = None;
+        let mut local_address = None;
         for item in message.cmsgs()? {
             match item {
-                // With an interface, its primary address would replace the one that was called.
+                // The interface is cleared, or the response would come from that interface's primary address.
                 ControlMessageOwned::Ipv4PacketInfo(info) => {
-                    source = Some(Source::V4(in_pktinfo {
+                    local_address = Some(PacketInfo::V4(in_pktinfo {
                         ipi_ifindex: 0,
                         ..info
                     }))
                 }
-                ControlMessageOwned::Ipv6PacketInfo(info) => source = Some(Source::V6(info)),
+                ControlMessageOwned::Ipv6PacketInfo(info) => {
+                    local_address = Some(PacketInfo::V6(info))
+                }
                 ControlMessageOwned::RxqOvfl(total) => self.count_drops(total),
                 _ => {}
             }
         }
         let client = message.address.as_ref().and_then(socket_address);
         let client = client.ok_or_else(|| io::Error::other("datagram without a sender"))?;
-        Ok((message.bytes, ReturnPath { client, source }))
+        Ok((
+            message.bytes,
+            ReturnPath {
+                client,
+                local_address,
+            },
+        ))
     }
 
     fn count_drops(&self, total: u32) {
         let n_new = total.wrapping_sub(self.n_dropped.swap(total, Relaxed));
         if n_new > 0 {
-            over_limit("receive_buffer").increment(n_new.into());
+            over_limit_counter("receive_buffer").increment(n_new.into());
         }
     }
 
     /// Fails instead of waiting if the send buffer is full.
     pub(super) fn send(&self, datagram: &[u8], path: &ReturnPath) -> io::Result<()> {
-        let control = path.source.as_ref().map(|source| match source {
-            Source::V4(info) => ControlMessage::Ipv4PacketInfo(info),
-            Source::V6(info) => ControlMessage::Ipv6PacketInfo(info),
-        });
+        let control = path
+            .local_address
+            .as_ref()
+            .map(|local_address| match local_address {
+                PacketInfo::V4(info) => ControlMessage::Ipv4PacketInfo(info),
+                PacketInfo::V6(info) => ControlMessage::Ipv6PacketInfo(info),
+            });
         let client = SockaddrStorage::from(path.client);
         sendmsg(
             self.socket.as_raw_fd(),

@@ -10,8 +10,8 @@ use hickory_proto::op::ResponseCode;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::answer::Question;
-use super::counters::{QueryCounters, over_limit};
-use super::request::{Request, Transport, zone_name};
+use super::counters::{QueryCounters, over_limit_counter};
+use super::request::{Request, Transport, normalized_name};
 use super::resolvers::Resolvers;
 use super::response::Response;
 use crate::flags::DnsFlags;
@@ -19,9 +19,9 @@ use crate::state::State;
 use crate::zone;
 
 /// The next step of the transport that received a message.
-pub(super) enum Action {
+pub(super) enum TransportAction {
     /// Send the content of the buffer.
-    Respond,
+    SendBuffer,
     /// Send the result of [`Handler::forward`].
     Forward(Box<ForwardedQuery>),
     Ignore,
@@ -38,7 +38,7 @@ pub(super) struct Handler {
     counters: QueryCounters,
     resolvers: Resolvers,
     /// Limits the queries that wait for a resolver. Each holds one permit.
-    forwards: Arc<Semaphore>,
+    forward_permits: Arc<Semaphore>,
 }
 
 impl Handler {
@@ -46,7 +46,7 @@ impl Handler {
         Self {
             counters: QueryCounters::new(),
             resolvers: Resolvers::new(state.flags.dns.clone()),
-            forwards: Arc::new(Semaphore::new(state.flags.dns.dns_forwards_max.into())),
+            forward_permits: Arc::new(Semaphore::new(state.flags.dns.dns_forwards_max.into())),
             state,
         }
     }
@@ -60,16 +60,16 @@ impl Handler {
         packet: &[u8],
         transport: Transport,
         buffer: &mut Vec<u8>,
-    ) -> Action {
+    ) -> TransportAction {
         let Some(request) = Request::parse(packet, transport) else {
             self.counters.malformed.increment(1);
-            return Action::Ignore;
+            return TransportAction::Ignore;
         };
         let question = match request.validate() {
             Ok(question) => question,
             Err(code) => return self.reject(&request, code, buffer),
         };
-        let name = zone_name(&question.name);
+        let name = normalized_name(&question.name);
         let Some(apex) = zone::apex(&name) else {
             return self.handle_foreign(request, packet, buffer);
         };
@@ -88,15 +88,20 @@ impl Handler {
         })
     }
 
-    fn handle_foreign(&self, request: Request, packet: &[u8], buffer: &mut Vec<u8>) -> Action {
+    fn handle_foreign(
+        &self,
+        request: Request,
+        packet: &[u8],
+        buffer: &mut Vec<u8>,
+    ) -> TransportAction {
         if self.flags().resolvers.is_empty() {
             return self.reject(&request, ResponseCode::Refused, buffer);
         }
-        let Ok(permit) = Arc::clone(&self.forwards).try_acquire_owned() else {
-            over_limit("forwards").increment(1);
+        let Ok(permit) = Arc::clone(&self.forward_permits).try_acquire_owned() else {
+            over_limit_counter("forwards").increment(1);
             return self.reject(&request, ResponseCode::ServFail, buffer);
         };
-        Action::Forward(Box::new(ForwardedQuery {
+        TransportAction::Forward(Box::new(ForwardedQuery {
             request,
             packet: packet.to_vec(),
             _permit: permit,
@@ -123,7 +128,12 @@ impl Handler {
         buffer
     }
 
-    fn reject(&self, request: &Request, code: ResponseCode, buffer: &mut Vec<u8>) -> Action {
+    fn reject(
+        &self,
+        request: &Request,
+        code: ResponseCode,
+        buffer: &mut Vec<u8>,
+    ) -> TransportAction {
         self.respond(request, buffer, |_| Ok(code))
     }
 
@@ -134,7 +144,7 @@ impl Handler {
         request: &Request,
         buffer: &mut Vec<u8>,
         fill: impl FnOnce(&mut Response<'_>) -> Result<ResponseCode, ProtoError>,
-    ) -> Action {
+    ) -> TransportAction {
         let encoded = Response::encode(request, self.flags(), buffer, fill).or_else(|error| {
             tracing::debug!(question = ?request.question, %error, "cannot encode DNS response");
             Response::encode(request, self.flags(), buffer, |_| {
@@ -143,9 +153,9 @@ impl Handler {
         });
         let Ok(header) = encoded else {
             self.counters.failed.increment(1);
-            return Action::Ignore;
+            return TransportAction::Ignore;
         };
         self.counters.count(&header);
-        Action::Respond
+        TransportAction::SendBuffer
     }
 }

@@ -38,7 +38,7 @@ impl DnsSockets {
     }
 
     /// Binds an address that the machine does not have yet (`IP_FREEBIND` in ip(7)).
-    pub(crate) fn bind_absent(address: SocketAddr) -> io::Result<Self> {
+    pub(crate) fn bind_unassigned(address: SocketAddr) -> io::Result<Self> {
         Self::bind_with(address, |socket| match address {
             SocketAddr::V4(_) => socket.set_freebind_v4(true),
             SocketAddr::V6(_) => socket.set_freebind_v6(true),
@@ -51,7 +51,7 @@ impl DnsSockets {
     ) -> io::Result<Self> {
         let bind = |kind: Type| {
             let socket = Socket::new(Domain::for_address(address), kind, None)?;
-            // For UDP it would let two servers share the port.
+            // For UDP, `SO_REUSEADDR` would let two servers share the port.
             socket.set_reuse_address(kind == Type::STREAM)?;
             if address.is_ipv6() {
                 socket.set_only_v6(true)?;

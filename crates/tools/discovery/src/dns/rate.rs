@@ -8,11 +8,17 @@ const WINDOW: Duration = Duration::from_secs(1);
 /// Further clients of one window share one allowance.
 const CLIENTS_MAX: usize = 4096;
 
+#[derive(PartialEq, Eq, Hash)]
+enum Allowance {
+    Client(IpAddr),
+    Shared,
+}
+
 pub(super) struct RateLimiter {
     rate_max: u32,
     window_start: Instant,
-    /// The queries of each client in this window. Clients beyond `CLIENTS_MAX` share the key `None`.
-    counts: HashMap<Option<IpAddr>, u32>,
+    /// The queries of each client in this window.
+    counts: HashMap<Allowance, u32>,
 }
 
 impl RateLimiter {
@@ -24,13 +30,20 @@ impl RateLimiter {
         }
     }
 
+    /// Counts a query, and returns whether the client is within its limit.
     pub(super) fn admit(&mut self, client: IpAddr, now: Instant) -> bool {
         if now.saturating_duration_since(self.window_start) >= WINDOW {
             self.window_start = now;
             self.counts.clear();
         }
-        let is_tracked = self.counts.len() < CLIENTS_MAX || self.counts.contains_key(&Some(client));
-        let count = self.counts.entry(is_tracked.then_some(client)).or_default();
+        let is_tracked =
+            self.counts.len() < CLIENTS_MAX || self.counts.contains_key(&Allowance::Client(client));
+        let allowance = if is_tracked {
+            Allowance::Client(client)
+        } else {
+            Allowance::Shared
+        };
+        let count = self.counts.entry(allowance).or_default();
         *count = count.saturating_add(1);
         *count <= self.rate_max
     }

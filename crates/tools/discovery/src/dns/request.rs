@@ -85,7 +85,7 @@ impl Request {
 }
 
 /// A name as the zone has it. A byte that no label of ours has, such as a dot, becomes `?`.
-pub(super) fn zone_name(name: &Name) -> String {
+pub(super) fn normalized_name(name: &Name) -> String {
     let mut text = String::with_capacity(name.len());
     for label in name {
         let is_wildcard = label == b"*";

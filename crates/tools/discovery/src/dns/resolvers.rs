@@ -16,7 +16,7 @@ use crate::flags::DnsFlags;
 
 pub(super) struct Resolvers {
     flags: DnsFlags,
-    /// The position of the one that answered last, which is tried first.
+    /// The position of the resolver that answered last, which is tried first.
     preferred: AtomicUsize,
 }
 
@@ -28,7 +28,8 @@ impl Resolvers {
         }
     }
 
-    /// Tries each resolver once. A response that is too large for the client may be cut, but stays too large.
+    /// Tries each resolver once, and returns the first usable response. A UDP response above the size limit is cut to
+    /// one byte more than the limit.
     pub(super) async fn exchange(&self, request: &Request, packet: &[u8]) -> Option<Vec<u8>> {
         let resolvers = &self.flags.resolvers;
         let in_turn = resolvers
@@ -39,7 +40,7 @@ impl Resolvers {
         for (position, resolver) in in_turn.take(resolvers.len()) {
             let attempt = timeout(
                 self.flags.dns_forward_timeout,
-                self.attempt(*resolver, request, packet),
+                self.query_resolver(*resolver, request, packet),
             );
             match attempt.await.unwrap_or_else(|elapsed| Err(elapsed.into())) {
                 Ok(response) => {
@@ -53,7 +54,7 @@ impl Resolvers {
     }
 
     /// Sends the query to one resolver. A new port and a random id protect against forged responses (RFC 5452, 9).
-    async fn attempt(
+    async fn query_resolver(
         &self,
         resolver: SocketAddr,
         request: &Request,
@@ -83,7 +84,7 @@ impl Resolvers {
                 framing::read(&mut stream, u16::MAX).await?
             }
         };
-        match response_code(&response, id, request) {
+        match code_if_response_matches(&response, id, request) {
             None => Err(io::Error::other("the response does not match the query")),
             Some(code @ (ResponseCode::ServFail | ResponseCode::Refused)) => {
                 Err(io::Error::other(code.to_str()))
@@ -93,11 +94,10 @@ impl Resolvers {
     }
 }
 
-/// `None` unless it is the response to this request.
-fn response_code(response: &[u8], id: u16, request: &Request) -> Option<ResponseCode> {
+fn code_if_response_matches(response: &[u8], id: u16, request: &Request) -> Option<ResponseCode> {
     let mut decoder = BinDecoder::new(response);
     let header = Header::read(&mut decoder).ok()?;
-    // A server without EDNS need not repeat the question, and the client must see its error to try without.
+    // A server without EDNS need not repeat the question, and the client must see that error to retry without EDNS.
     let has_question = header.response_code == ResponseCode::FormErr
         || Query::read(&mut decoder).ok() == request.question;
     let is_response = header.id == id && header.message_type == MessageType::Response;

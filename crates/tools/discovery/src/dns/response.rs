@@ -17,7 +17,7 @@ use crate::labels::LABEL_BYTES_MAX;
 use crate::zone::NAME_BYTES_MAX;
 
 /// The name of the question follows the header.
-const QUESTION: WireName<'_> = WireName::Pointer(12);
+const QUESTION_NAME: WireName<'_> = WireName::Pointer(12);
 /// The bits that mark a pointer, and the largest offset that the others hold (RFC 1035, 4.1.4).
 const POINTER_BITS: u16 = 0xC000;
 const OFFSET_MAX: usize = 0x3FFF;
@@ -51,7 +51,11 @@ impl Response<'_> {
         let bytes_max = request.response_bytes_max(flags.dns_udp_bytes_max);
         let mut encoder = BinEncoder::new(buffer);
         // The EDNS record comes last, and its room is reserved until then.
-        let reserved_bytes = request.edns.as_ref().map_or(0, |_| EDNS_BYTES);
+        let reserved_bytes = if request.edns.is_some() {
+            EDNS_BYTES
+        } else {
+            0
+        };
         encoder.set_max_size(bytes_max - reserved_bytes);
         // The header is written at the end, when the counts are known.
         let header_place = encoder.place::<Header>()?;
@@ -86,27 +90,27 @@ impl Response<'_> {
         Ok(header)
     }
 
-    /// Returns whether it fits; otherwise the response is marked as truncated.
+    /// Returns whether the record fits; otherwise the response is marked as truncated.
     pub(super) fn add_answer(&mut self, data: RData) -> Result<bool, ProtoError> {
-        let fits = self.add(QUESTION, &[data])?;
+        let fits = self.add_records_if_they_fit(QUESTION_NAME, &[data])?;
         self.count_answer(fits);
         Ok(fits)
     }
 
     /// Adds an SRV record as an answer. If it fits, returns the offset of its target.
-    pub(super) fn add_service(
+    pub(super) fn add_srv_answer(
         &mut self,
         port: u16,
         target: &str,
     ) -> Result<Option<usize>, ProtoError> {
         let mut offset = 0;
         let fits = self.emit_if_it_fits(|response| {
-            response.emit(QUESTION, RecordType::SRV, |encoder| {
+            response.emit_record(QUESTION_NAME, RecordType::SRV, |encoder| {
                 encoder.emit_u16(SRV_PRIORITY)?;
                 encoder.emit_u16(SRV_WEIGHT)?;
                 encoder.emit_u16(port)?;
                 offset = encoder.offset();
-                // It must not be compressed (RFC 2782).
+                // The target must not be compressed (RFC 2782).
                 WireName::Labels(target).emit(encoder)
             })
         })?;
@@ -115,14 +119,20 @@ impl Response<'_> {
     }
 
     fn count_answer(&mut self, fits: bool) {
-        self.header.counts.answers += u16::from(fits);
-        self.header.metadata.truncation |= !fits;
+        if fits {
+            self.header.counts.answers += 1;
+        } else {
+            self.header.metadata.truncation = true;
+        }
     }
 
     pub(super) fn add_authority(&mut self, name: &str, data: RData) -> Result<(), ProtoError> {
-        let fits = self.add(WireName::Labels(name), &[data])?;
-        self.header.counts.authorities += u16::from(fits);
-        self.header.metadata.truncation |= !fits;
+        let fits = self.add_records_if_they_fit(WireName::Labels(name), &[data])?;
+        if fits {
+            self.header.counts.authorities += 1;
+        } else {
+            self.header.metadata.truncation = true;
+        }
         Ok(())
     }
 
@@ -138,18 +148,22 @@ impl Response<'_> {
             ..=OFFSET_MAX => WireName::Pointer(offset as u16),
             _ => WireName::Labels(target),
         };
-        let fits = self.add(name, records)?;
+        let fits = self.add_records_if_they_fit(name, records)?;
         if fits {
             self.header.counts.additionals += records.len() as u16;
         }
         Ok(fits)
     }
 
-    fn add(&mut self, name: WireName<'_>, records: &[RData]) -> Result<bool, ProtoError> {
+    fn add_records_if_they_fit(
+        &mut self,
+        name: WireName<'_>,
+        records: &[RData],
+    ) -> Result<bool, ProtoError> {
         self.emit_if_it_fits(|response| {
             let mut records = records.iter();
             records.try_for_each(|data| {
-                response.emit(name, data.record_type(), |encoder| data.emit(encoder))
+                response.emit_record(name, data.record_type(), |encoder| data.emit(encoder))
             })
         })
     }
@@ -171,7 +185,7 @@ impl Response<'_> {
     }
 
     /// Writes one record: name, type, class, TTL, length of the data, and the data.
-    fn emit(
+    fn emit_record(
         &mut self,
         name: WireName<'_>,
         record_type: RecordType,

@@ -9,9 +9,9 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{AbortHandle, JoinSet, yield_now};
 use tokio::time::{sleep, timeout};
 
-use super::counters::{count_io_failure, over_limit};
+use super::counters::{count_io_failure, over_limit_counter};
 use super::framing;
-use super::handler::{Action, Handler};
+use super::handler::{Handler, TransportAction};
 use super::request::Transport;
 
 /// Pause after a failure to accept, such as too many open files.
@@ -36,7 +36,7 @@ pub(super) async fn serve(listener: TcpListener, handler: Arc<Handler>) {
         if by_age.len() >= handler.flags().dns_connections_max.into()
             && let Some(oldest) = by_age.pop_front()
         {
-            over_limit("connections").increment(1);
+            over_limit_counter("connections").increment(1);
             oldest.abort();
         }
         by_age.push_back(connections.spawn(serve_connection(stream, Arc::clone(&handler))));
@@ -49,8 +49,8 @@ async fn serve_connection(mut stream: TcpStream, handler: Arc<Handler>) {
     if let Err(error) = answer_queries(&mut stream, &handler).await {
         match error.kind() {
             ErrorKind::UnexpectedEof => {}
-            ErrorKind::TimedOut => over_limit("idle_timeout").increment(1),
-            ErrorKind::InvalidData => over_limit("query_bytes").increment(1),
+            ErrorKind::TimedOut => over_limit_counter("idle_timeout").increment(1),
+            ErrorKind::InvalidData => over_limit_counter("query_bytes").increment(1),
             _ => count_io_failure("client", &error),
         }
     }
@@ -67,9 +67,9 @@ async fn answer_queries(stream: &mut TcpStream, handler: &Handler) -> io::Result
         .await??;
         let mut buffer = Vec::new();
         let response = match handler.handle(&packet, Transport::Tcp, &mut buffer) {
-            Action::Respond => buffer,
-            Action::Forward(query) => handler.forward(&query).await,
-            Action::Ignore => return Ok(()),
+            TransportAction::SendBuffer => buffer,
+            TransportAction::Forward(query) => handler.forward(&query).await,
+            TransportAction::Ignore => return Ok(()),
         };
         timeout(flags.dns_idle_timeout, framing::write(stream, &response)).await??;
         // A response may take a millisecond to make, and a client may have sent thousands of queries ahead.

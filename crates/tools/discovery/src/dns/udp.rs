@@ -8,9 +8,9 @@ use std::time::Instant;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
-use super::counters::{count_io_failure, over_limit};
+use super::counters::{count_io_failure, over_limit_counter};
 use super::datagram::{DatagramSocket, ReturnPath};
-use super::handler::{Action, Handler};
+use super::handler::{Handler, TransportAction};
 use super::rate::RateLimiter;
 use super::request::Transport;
 
@@ -57,23 +57,23 @@ fn answer_queries(
             }
         };
         if length > bytes_max {
-            over_limit("query_bytes").increment(1);
+            over_limit_counter("query_bytes").increment(1);
             continue;
         }
         if let Some(limiter) = &mut limiter
             && !limiter.admit(path.client.ip(), Instant::now())
         {
-            over_limit("client_rate").increment(1);
+            over_limit_counter("client_rate").increment(1);
             continue;
         }
         match handler.handle(&packet[..length], Transport::Udp, &mut response) {
-            Action::Respond => send(socket, &response, &path),
-            Action::Forward(query) => {
+            TransportAction::SendBuffer => send(socket, &response, &path),
+            TransportAction::Forward(query) => {
                 let socket = Arc::clone(socket);
                 let handler = Arc::clone(handler);
                 tokio::spawn(async move { send(&socket, &handler.forward(&query).await, &path) });
             }
-            Action::Ignore => {}
+            TransportAction::Ignore => {}
         }
     }
 }

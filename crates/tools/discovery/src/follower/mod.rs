@@ -22,13 +22,13 @@ use tokio::time::sleep;
 use self::stream::{LineStream, StreamError};
 use crate::metrics::{LIST_BYTES, STREAM_FAILURES};
 use crate::state::State;
-use crate::table::{Interners, Update, UpdateParser};
+use crate::table::{Interners, ListUpdate, UpdateParser};
 
-/// The pause between two attempts grows from the first to the second.
+/// The bounds of the backoff between attempts to connect.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_millis(300);
-/// The longest pause after a stream that was of no use, each of which costs a master a complete list.
-const USELESS_STREAM_PAUSE_MAX: Duration = Duration::from_secs(2);
+/// The longest pause after streams that end early or have an unusable list. Each new stream costs a master a complete list.
+const RECONNECT_PAUSE_MAX: Duration = Duration::from_secs(2);
 /// Time after which the next master is tried beside one that has not responded.
 const HEDGE_DELAY: Duration = Duration::from_millis(250);
 
@@ -41,7 +41,7 @@ pub struct Masters {
 }
 
 /// A master that waits for its turn to be tried.
-struct Candidate {
+struct QueuedMaster {
     /// Its position in `Masters::addresses`.
     position: usize,
     /// The time to wait before connecting, once its turn has come.
@@ -61,7 +61,7 @@ impl Follower {
     }
 
     pub(crate) async fn run(mut self) -> Infallible {
-        let mut backoff = Backoff::new(PAUSE_MIN, USELESS_STREAM_PAUSE_MAX);
+        let mut backoff = Backoff::new(PAUSE_MIN, RECONNECT_PAUSE_MAX);
         // Lets tasks share the parts that they have in common, also from one stream to the next.
         let mut interners = Interners::default();
         loop {
@@ -69,10 +69,10 @@ impl Follower {
             let master = &self.masters.addresses[position];
             let connected_at = Instant::now();
             let Err(error) = self.follow(master, stream, &mut interners).await;
-            self.report(master, &error);
-            // A stream was of use if this follower accepted its content and it lasted longer than a heartbeat interval.
-            let was_refused = matches!(error, StreamError::Update(_) | StreamError::TooLarge(_));
-            if !was_refused && connected_at.elapsed() > HEARTBEAT_INTERVAL {
+            self.report_failure(master, &error);
+            let had_unusable_list =
+                matches!(error, StreamError::Update(_) | StreamError::TooLarge(_));
+            if !had_unusable_list && connected_at.elapsed() > HEARTBEAT_INTERVAL {
                 backoff.reset();
             }
             // This master is tried last from now on.
@@ -81,10 +81,11 @@ impl Follower {
         }
     }
 
-    /// Tries the masters in turn until one accepts, and returns its position. One that hangs delays no other.
+    /// Tries the masters in turn until one accepts, and returns its position. Attempts overlap, so a master that
+    /// hangs does not block the others.
     async fn connect(&self) -> (usize, LineStream) {
         let addresses = &self.masters.addresses;
-        let mut waiting = VecDeque::from_iter((0..addresses.len()).map(|position| Candidate {
+        let mut queue = VecDeque::from_iter((0..addresses.len()).map(|position| QueuedMaster {
             position,
             delay: Duration::ZERO,
         }));
@@ -96,13 +97,13 @@ impl Follower {
                 Some((position, result)) = attempts.next() => match result {
                     Ok(stream) => return (position, stream),
                     Err(error) => {
-                        self.report(&addresses[position], &error);
-                        waiting.push_back(Candidate { position, delay: error.retry_delay() });
+                        self.report_failure(&addresses[position], &error);
+                        queue.push_back(QueuedMaster { position, delay: error.retry_delay() });
                         pause = backoff.next_delay();
                     }
                 },
                 () = sleep(pause) => {
-                    if let Some(Candidate { position, delay }) = waiting.pop_front() {
+                    if let Some(QueuedMaster { position, delay }) = queue.pop_front() {
                         attempts.push(async move {
                             sleep(delay).await;
                             (position, self.open(&addresses[position]).await)
@@ -140,7 +141,7 @@ impl Follower {
         &self,
         stream: &mut LineStream,
         interners: &mut Interners,
-    ) -> Result<(Update, usize), StreamError> {
+    ) -> Result<(ListUpdate, usize), StreamError> {
         let bytes_max = self.state.flags.list_bytes_max as usize;
         let current = self.state.table().unwrap_or_default();
         let mut parser = UpdateParser::new(&current, interners);
@@ -148,7 +149,7 @@ impl Follower {
         Ok((parser.finish()?, n_bytes))
     }
 
-    fn apply(&self, master: &str, update: Update) -> Result<(), StreamError> {
+    fn apply(&self, master: &str, update: ListUpdate) -> Result<(), StreamError> {
         let current = self.state.table().unwrap_or_default();
         let next = current.updated(update)?;
         if !current.cluster.is_empty() && current.cluster != next.cluster {
@@ -159,7 +160,7 @@ impl Follower {
         Ok(())
     }
 
-    fn report(&self, master: &str, error: &StreamError) {
+    fn report_failure(&self, master: &str, error: &StreamError) {
         counter!(STREAM_FAILURES, "reason" => error.reason()).increment(1);
         let is_new = self
             .state

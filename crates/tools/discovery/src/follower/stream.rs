@@ -52,7 +52,7 @@ pub(super) enum StreamError {
 }
 
 impl StreamError {
-    /// The time for which the master is left alone.
+    /// The delay before the same master is tried again.
     pub(super) fn retry_delay(&self) -> Duration {
         match self {
             Self::Credentials(_) | Self::Denied(_) | Self::Unsupported | Self::Status(_) => {
@@ -97,7 +97,9 @@ impl LineStream {
             status => {
                 let answer = timeout(SILENCE_MAX, read_whole(master, response)).await;
                 let answer = answer.map_err(|_| StreamError::Status(status))??;
-                let denial = answer.denial().filter(|it| *it != Denial::RateLimited);
+                let denial = answer
+                    .denial()
+                    .filter(|denial| *denial != Denial::RateLimited);
                 Err(denial.map_or(StreamError::Status(status), StreamError::Denied))
             }
         }

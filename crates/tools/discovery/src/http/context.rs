@@ -22,9 +22,9 @@ pub(super) struct Context {
     pub(super) state: Arc<State>,
     pub(super) masters: Vec<String>,
     /// The last document that was rendered for Traefik, with the revision of the table that it was rendered from.
-    pub(super) traefik: Arc<Mutex<Option<(u64, Bytes)>>>,
+    pub(super) traefik_cache: Arc<Mutex<Option<(u64, Bytes)>>>,
     /// Has one permit for each listing that may be written at a time.
-    pub(super) listings: Arc<Semaphore>,
+    pub(super) listing_permits: Arc<Semaphore>,
 }
 
 impl Context {
@@ -32,8 +32,8 @@ impl Context {
         Self {
             state,
             masters,
-            traefik: Arc::default(),
-            listings: Arc::new(Semaphore::new(CONCURRENT_LISTINGS)),
+            traefik_cache: Arc::default(),
+            listing_permits: Arc::new(Semaphore::new(CONCURRENT_LISTINGS)),
         }
     }
 

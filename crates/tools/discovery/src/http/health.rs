@@ -36,12 +36,12 @@ pub(super) async fn report(context: SharedContext) -> (StatusCode, Json<HealthRe
     let table = context.state.table();
     let table = table.as_deref();
     let mut problems = context.state.forwarder.problems();
-    problems.extend(table.into_iter().flat_map(unnamed_frameworks));
+    problems.extend(table.into_iter().flat_map(framework_name_problems));
     let health = context.state.health();
     problems.extend(health.failures());
     problems.extend(health.store_problem.clone());
     let (code, status) = match table {
-        Some(_) if health.master.is_some() && health.staleness(now).is_none() => {
+        Some(_) if health.confirmed_by.is_some() && health.stale_reason(now).is_none() => {
             (StatusCode::OK, ListStatus::Current)
         }
         Some(_) => (StatusCode::SERVICE_UNAVAILABLE, ListStatus::Stale),
@@ -49,21 +49,21 @@ pub(super) async fn report(context: SharedContext) -> (StatusCode, Json<HealthRe
     };
     let report = HealthReport {
         status,
-        cluster: table.map(|it| it.cluster.clone()),
-        index: table.map(|it| it.index),
-        endpoints: table.map(|it| it.tasks.n_endpoints),
-        master: health.master.clone(),
-        silence_ms: health.silence(now).as_millis(),
+        cluster: table.map(|table| table.cluster.clone()),
+        index: table.map(|table| table.index),
+        endpoints: table.map(|table| table.tasks.n_endpoints),
+        master: health.confirmed_by.clone(),
+        silence_ms: health.time_since_confirmation(now).as_millis(),
         problems,
     };
     (code, Json(report))
 }
 
 /// One problem for each framework whose name cannot be used in DNS.
-fn unnamed_frameworks(table: &Table) -> impl Iterator<Item = String> {
+fn framework_name_problems(table: &Table) -> impl Iterator<Item = String> {
     let unnamed = table
         .hosts
         .frameworks()
-        .filter(|it| table.hosts.domain(it).is_none());
-    unnamed.map(|it| format!("framework {} has no DNS names: its name {:?} is reserved, too long or without letters and digits", it.id, it.name))
+        .filter(|framework| table.hosts.domain(framework).is_none());
+    unnamed.map(|framework| format!("framework {} has no DNS names: its name {:?} is reserved, too long or without letters and digits", framework.id, framework.name))
 }

@@ -18,12 +18,12 @@ use crate::zone::{MAILBOX, MESOS, NAME_SERVER, REFRESH_SECONDS, Zone};
 type Output = BufWriter<BodyWriter>;
 
 pub(super) async fn enumerate(context: SharedContext) -> Result<Response, Unavailable> {
-    stream(&context, write_frameworks).await
+    streaming_response(&context, write_frameworks).await
 }
 
 pub(super) async fn axfr(context: SharedContext) -> Result<Response, Unavailable> {
     let ttl = context.state.flags.dns.dns_ttl;
-    stream(&context, move |zone, output| write_zone(zone, ttl, output)).await
+    streaming_response(&context, move |zone, output| write_zone(zone, ttl, output)).await
 }
 
 /// Writes `{"frameworks": [{"name": …, "tasks": […]}]}`, which is `EnumerationData` in `records/generator.go` of
@@ -36,7 +36,7 @@ fn write_frameworks(zone: &Zone<'_>, output: &mut Output) -> io::Result<()> {
         let tasks = zone.table.tasks.in_framework(&framework.id).map(|task| {
             let records = domain
                 .as_ref()
-                .map(|it| zone.task_records(task, it))
+                .map(|domain| zone.task_records(task, domain))
                 .unwrap_or_default();
             json!({"name": task.spec.name, "id": task.id, "records": records})
         });
@@ -70,9 +70,9 @@ fn write_zone(zone: &Zone<'_>, ttl: u32, output: &mut Output) -> io::Result<()> 
             let name = qualified.trim_end_matches('.');
             let records = zone.lookup(name);
             let hosts: Vec<_> = records
-                .listed(name)
-                .filter(|it| it.rtype == rtype)
-                .map(|it| it.host)
+                .as_listed_records(name)
+                .filter(|record| record.rtype == rtype)
+                .map(|record| record.host)
                 .collect();
             (!hosts.is_empty()).then_some((qualified, hosts))
         });
@@ -87,11 +87,11 @@ fn separator(position: usize) -> &'static str {
 }
 
 /// Runs `write` on a thread that may block, and returns a response whose body is its output.
-async fn stream(
+async fn streaming_response(
     context: &Context,
     write: impl FnOnce(&Zone<'_>, &mut Output) -> io::Result<()> + Send + 'static,
 ) -> Result<Response, Unavailable> {
-    let permit = Arc::clone(&context.listings)
+    let permit = Arc::clone(&context.listing_permits)
         .acquire_owned()
         .await
         .expect("it is never closed");

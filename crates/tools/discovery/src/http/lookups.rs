@@ -52,7 +52,7 @@ pub(super) async fn services(
     let table = context.table()?;
     context.state.with_zone(&table, |zone| {
         let mut rows = Vec::new();
-        for record in zone.lookup(&name).services {
+        for record in zone.lookup(&name).srv_records {
             let target = record.target();
             let mut addresses = addresses(zone, &target)?;
             // Mesos-DNS gives one address of each family.

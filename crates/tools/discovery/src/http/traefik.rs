@@ -9,7 +9,7 @@ use super::context::{JSON, SharedContext, Unavailable};
 use crate::routes;
 
 pub(super) async fn document(context: SharedContext) -> Result<impl IntoResponse, Unavailable> {
-    let mut cache = Arc::clone(&context.traefik).lock_owned().await;
+    let mut cache = Arc::clone(&context.traefik_cache).lock_owned().await;
     let table = context.table()?;
     if let Some((revision, document)) = &*cache
         && *revision == table.revision

@@ -41,7 +41,7 @@ struct Header {
 struct Content<'a> {
     #[serde(borrow)]
     list: &'a RawValue,
-    /// Of the text of `list`.
+    /// The checksum of the text of `list`.
     crc32: u32,
 }
 

@@ -37,7 +37,7 @@ impl Store {
                 state.publish(table);
             }
             Ok(None) => {}
-            Err(error) => report(
+            Err(error) => report_failure(
                 &state,
                 "load",
                 format!("cannot load {}: {error}", file.path().display()),
@@ -68,7 +68,7 @@ impl Store {
             };
             match self.save(table).await {
                 Ok(()) => self.state.health().store_problem = None,
-                Err(error) => report(&self.state, "save", format!("{error:#}")),
+                Err(error) => report_failure(&self.state, "save", format!("{error:#}")),
             }
             due_at = Instant::now() + self.state.flags.save_interval;
         }
@@ -93,7 +93,7 @@ impl Store {
 }
 
 /// Counts a failure and records it for `/health`. It is logged unless it repeats the current problem.
-fn report(state: &State, operation: &'static str, problem: String) {
+fn report_failure(state: &State, operation: &'static str, problem: String) {
     counter!(STORE_FAILURES, "operation" => operation).increment(1);
     let previous = state.health().store_problem.replace(problem.clone());
     if previous.as_ref() != Some(&problem) {

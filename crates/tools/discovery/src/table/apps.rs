@@ -10,7 +10,7 @@ use super::index::NameIndex;
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Apps {
     by_id: OrdMap<Arc<str>, Arc<App>>,
-    pub(crate) by_name: NameIndex<Arc<App>>,
+    pub(crate) by_dns_name: NameIndex<Arc<App>>,
 }
 
 impl Apps {
@@ -32,7 +32,7 @@ impl Apps {
         }
         self.remove(&app.id);
         for name in &app.dns_names {
-            self.by_name.insert(name, Arc::clone(app));
+            self.by_dns_name.insert(name, Arc::clone(app));
         }
         self.by_id.insert(app.id.as_str().into(), Arc::clone(app));
     }
@@ -40,7 +40,7 @@ impl Apps {
     pub(super) fn remove(&mut self, id: &str) {
         if let Some(app) = self.by_id.remove(id) {
             for name in &app.dns_names {
-                self.by_name.remove(name, &app);
+                self.by_dns_name.remove(name, &app);
             }
         }
     }

@@ -16,7 +16,7 @@ use crate::labels::{framework_domain, strip_domain};
 pub(crate) struct Hosts {
     by_kind: BTreeMap<HostKind, OrdMap<String, Arc<ClusterHost>>>,
     /// The frameworks that have a [domain](Self::domain).
-    pub(crate) by_domain: NameIndex<Arc<ClusterHost>>,
+    pub(crate) frameworks_by_domain: NameIndex<Arc<ClusterHost>>,
 }
 
 impl Hosts {
@@ -45,12 +45,15 @@ impl Hosts {
             return Some(domain);
         }
         let last_label = domain.rsplit('.').next()?;
-        // The tasks of a framework above a built-in one could reach into it with dots in their names.
-        let overlaps = self
+        // A parent of a built-in domain is refused too: a task with dots in its name could take a name in that domain.
+        let overlaps_builtin = self
             .with_kind(HostKind::BuiltinFramework)
             .filter_map(|builtin| framework_domain(&builtin.name))
             .any(|builtin| is_at_or_below(&domain, &builtin) || is_at_or_below(&builtin, &domain));
-        (!is_reserved(last_label) && !overlaps).then_some(domain)
+        if is_reserved(last_label) || overlaps_builtin {
+            return None;
+        }
+        Some(domain)
     }
 
     pub(super) fn insert(&mut self, host: Arc<ClusterHost>) {
@@ -62,15 +65,15 @@ impl Hosts {
         self.by_kind.entry(kind).or_default().remove(id);
     }
 
-    /// Rebuilds `by_domain`, which `insert` and `remove` leave as it is. Call it after the last change of an update.
-    pub(super) fn index_domains(&mut self) {
-        let mut by_domain = NameIndex::default();
+    /// Rebuilds `frameworks_by_domain`, which `insert` and `remove` leave as it is. Call it after the last change of an update.
+    pub(super) fn rebuild_domain_index(&mut self) {
+        let mut frameworks_by_domain = NameIndex::default();
         for framework in self.frameworks() {
             if let Some(domain) = self.domain(framework) {
-                by_domain.insert(&domain, Arc::clone(framework));
+                frameworks_by_domain.insert(&domain, Arc::clone(framework));
             }
         }
-        self.by_domain = by_domain;
+        self.frameworks_by_domain = frameworks_by_domain;
     }
 }
 

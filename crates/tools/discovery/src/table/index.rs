@@ -20,20 +20,20 @@ impl<T> Default for NameIndex<T> {
 impl<T: Clone> NameIndex<T> {
     pub(crate) fn get(&self, name: &str) -> &[T] {
         self.0
-            .get(key(name).as_slice())
+            .get(reversed_key(name).as_slice())
             .map_or(&[], |values| values)
     }
 
     /// Whether any name in the index ends in `.domain`.
     pub(crate) fn has_names_below(&self, domain: &str) -> bool {
-        let mut prefix = key(domain);
+        let mut prefix = reversed_key(domain);
         prefix.push(b'.');
         let next = self.0.get_next(prefix.as_slice());
         next.is_some_and(|(key, _)| key.starts_with(&prefix))
     }
 
     pub(super) fn insert(&mut self, name: &str, value: T) {
-        let key = key(name);
+        let key = reversed_key(name);
         if let Some(values) = self.0.get_mut(key.as_slice()) {
             Arc::make_mut(values).push(value);
         } else {
@@ -45,11 +45,11 @@ impl<T: Clone> NameIndex<T> {
 impl<T> NameIndex<Arc<T>> {
     /// Removes this very allocation, not values equal to it.
     pub(super) fn remove(&mut self, name: &str, value: &Arc<T>) {
-        let key = key(name);
+        let key = reversed_key(name);
         let Some(values) = self.0.get_mut(key.as_slice()) else {
             return;
         };
-        if let Some(position) = values.iter().position(|it| Arc::ptr_eq(it, value)) {
+        if let Some(position) = values.iter().position(|other| Arc::ptr_eq(other, value)) {
             Arc::make_mut(values).swap_remove(position);
         }
         if values.is_empty() {
@@ -58,6 +58,6 @@ impl<T> NameIndex<Arc<T>> {
     }
 }
 
-fn key(name: &str) -> Vec<u8> {
+fn reversed_key(name: &str) -> Vec<u8> {
     name.bytes().rev().collect()
 }

@@ -1,4 +1,4 @@
-//! One allocation for equal values.
+//! An interner, which lets equal values share one allocation.
 
 use std::collections::HashSet;
 use std::hash::Hash;
@@ -7,7 +7,7 @@ use std::sync::Arc;
 #[derive(Debug, Default)]
 pub(super) struct Interner<T> {
     values: HashSet<Arc<T>>,
-    n_after_sweep: usize,
+    len_after_last_sweep: usize,
 }
 
 impl<T: Eq + Hash> Interner<T> {
@@ -16,7 +16,7 @@ impl<T: Eq + Hash> Interner<T> {
             return Arc::clone(known);
         }
         // A sweep happens only once the set has doubled, so a call takes constant time on average.
-        if self.values.len() > 2 * self.n_after_sweep {
+        if self.values.len() > 2 * self.len_after_last_sweep {
             self.sweep();
         }
         let value = Arc::new(value);
@@ -28,7 +28,7 @@ impl<T: Eq + Hash> Interner<T> {
     fn sweep(&mut self) {
         self.values.retain(|value| Arc::strong_count(value) > 1);
         self.values.shrink_to_fit();
-        self.n_after_sweep = self.values.len();
+        self.len_after_last_sweep = self.values.len();
     }
 }
 

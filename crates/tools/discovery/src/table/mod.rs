@@ -1,4 +1,5 @@
-//! The list that the masters publish, with indexes. A change costs time by its own size, not by that of the table.
+//! The table: the tasks, apps, stable ports and hosts that the masters publish, with indexes. The time to apply a
+//! change depends on the size of the change, not of the table.
 //!
 //! A *stable port* is a fixed port whose connections are forwarded to tasks. Each of its backends names an app and one of
 //! that app's ports.
@@ -12,6 +13,7 @@ mod parser;
 mod splitter;
 mod tags;
 mod task;
+mod task_by_id;
 mod tasks;
 mod update;
 
@@ -31,7 +33,7 @@ use self::index::NameIndex;
 pub(crate) use self::parser::UpdateParser;
 pub(crate) use self::task::{Interners, Task, TaskEndpoint};
 use self::tasks::Tasks;
-pub(crate) use self::update::{Update, UpdateError};
+pub(crate) use self::update::{ListUpdate, UpdateError};
 
 /// All that is published at one log index. Cloned in constant time.
 #[derive(Debug, Clone, Default)]
@@ -49,8 +51,8 @@ pub(crate) struct Table {
 }
 
 impl Table {
-    /// The app of a task, if it has a definition.
-    pub(crate) fn listed_app(&self, task: &Task) -> Option<&Arc<App>> {
+    /// `None` if the task belongs to no app, or to an app that the masters do not publish.
+    pub(crate) fn app_definition(&self, task: &Task) -> Option<&Arc<App>> {
         self.apps.get(task.spec.app.as_ref()?)
     }
 
@@ -70,7 +72,7 @@ impl Table {
                 .iter()
                 .filter(|task| task.spec.role == port.role)
                 .flat_map(|task| &task.endpoints)
-                .filter(|it| it.is_port(&backend.port_name))
+                .filter(|endpoint| endpoint.is_port(&backend.port_name))
         });
         let mut backends: Vec<_> = endpoints
             .filter(|endpoint| endpoint.serving)
@@ -87,7 +89,7 @@ impl Table {
     }
 }
 
-/// As a complete `EndpointList`, without a copy of its items.
+/// Serializes the table in the format of a complete `EndpointList`, without building one in memory.
 impl Serialize for Table {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut list = serializer.serialize_map(None)?;

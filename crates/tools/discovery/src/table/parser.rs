@@ -11,7 +11,7 @@ use serde::de::DeserializeOwned;
 
 use super::splitter::{ItemKind, Splitter};
 use super::update::Items;
-use super::{App, Interners, Table, Task, Update, UpdateError};
+use super::{App, Interners, ListUpdate, Table, Task, UpdateError};
 
 pub(crate) struct UpdateParser<'a> {
     /// The table in use, whose unchanged items are reused. After a reconnection, nearly all are unchanged.
@@ -19,7 +19,7 @@ pub(crate) struct UpdateParser<'a> {
     interners: &'a mut Interners,
     splitter: Splitter,
     /// The endpoints of the task that is being parsed.
-    endpoints: Vec<Endpoint>,
+    pending_endpoints: Vec<Endpoint>,
     items: Items,
 }
 
@@ -29,7 +29,7 @@ impl<'a> UpdateParser<'a> {
             current,
             interners,
             splitter: Splitter::default(),
-            endpoints: Vec::new(),
+            pending_endpoints: Vec::new(),
             items: Items::default(),
         }
     }
@@ -60,45 +60,45 @@ impl<'a> UpdateParser<'a> {
         Ok(())
     }
 
-    pub(crate) fn finish(mut self) -> Result<Update, UpdateError> {
-        if !self.endpoints.is_empty() {
+    pub(crate) fn finish(mut self) -> Result<ListUpdate, UpdateError> {
+        if !self.pending_endpoints.is_empty() {
             self.finish_task();
         }
-        Ok(Update {
+        Ok(ListUpdate {
             items: self.items,
             envelope: parse(self.splitter.envelope())?,
         })
     }
 
     fn add_endpoint(&mut self, endpoint: Endpoint) {
-        if let Some(last) = self.endpoints.last()
+        if let Some(last) = self.pending_endpoints.last()
             && (last.task != endpoint.task || last.framework != endpoint.framework)
         {
             self.finish_task();
         }
-        self.endpoints.push(endpoint);
+        self.pending_endpoints.push(endpoint);
     }
 
     fn finish_task(&mut self) {
-        let task = Task::new(&self.endpoints, self.interners);
+        let task = Task::new(&self.pending_endpoints, self.interners);
         let existing = self.current.tasks.get(&task.spec.framework, &task.id);
-        self.items.tasks.push(share(task, existing));
-        self.endpoints.clear();
+        self.items.tasks.push(reuse_if_equal(task, existing));
+        self.pending_endpoints.clear();
     }
 
     fn add_app(&mut self, app: App) {
         let existing = self.current.apps.get(&app.id);
-        self.items.apps.push(share(app, existing));
+        self.items.apps.push(reuse_if_equal(app, existing));
     }
 
     fn add_port(&mut self, port: StablePort) {
         let existing = self.current.stable_ports.get(&port.port);
-        self.items.stable_ports.push(share(port, existing));
+        self.items.stable_ports.push(reuse_if_equal(port, existing));
     }
 
     fn add_host(&mut self, host: ClusterHost) {
         let existing = self.current.hosts.get(host.kind, &host.id);
-        self.items.hosts.push(share(host, existing));
+        self.items.hosts.push(reuse_if_equal(host, existing));
     }
 }
 
@@ -106,8 +106,7 @@ fn parse<T: DeserializeOwned>(text: &[u8]) -> Result<T, UpdateError> {
     serde_json::from_slice(text).map_err(UpdateError::Invalid)
 }
 
-/// Reuses the existing allocation if the item is equal to it.
-fn share<T: PartialEq>(item: T, existing: Option<&Arc<T>>) -> Arc<T> {
+fn reuse_if_equal<T: PartialEq>(item: T, existing: Option<&Arc<T>>) -> Arc<T> {
     match existing {
         Some(existing) if **existing == item => Arc::clone(existing),
         _ => Arc::new(item),

@@ -18,7 +18,7 @@ pub(super) enum ItemKind {
 }
 
 #[derive(Debug, Clone, Copy, Default)]
-enum Position {
+enum StringState {
     #[default]
     OutsideString,
     InString,
@@ -32,22 +32,23 @@ pub(super) struct Splitter {
     item: Vec<u8>,
     /// `None` between items.
     item_kind: Option<ItemKind>,
-    /// The offset in the envelope of the last string at [`FIELD_DEPTH`]. Within an array, that is its key.
-    key_offset: usize,
+    /// The offset in `envelope` of the last string at [`FIELD_DEPTH`]. Inside an array, that string names the array.
+    field_name_offset: usize,
+    /// The number of open brackets and braces.
     depth: usize,
-    position: Position,
+    string_state: StringState,
 }
 
 impl Splitter {
-    /// Returns the text of the item that this byte ends.
+    /// Consumes one byte. If the byte completes an item, returns the kind and the text of that item.
     pub(super) fn push(&mut self, byte: u8) -> Option<(ItemKind, &[u8])> {
-        match (self.position, byte) {
-            (Position::OutsideString, b'{' | b'[') => self.open_bracket(byte),
-            (Position::OutsideString, b'}' | b']') => self.depth = self.depth.saturating_sub(1),
-            (Position::OutsideString, b'"') => self.open_string(),
-            (Position::InString, b'"') => self.position = Position::OutsideString,
-            (Position::InString, b'\\') => self.position = Position::AfterBackslash,
-            (Position::AfterBackslash, _) => self.position = Position::InString,
+        match (self.string_state, byte) {
+            (StringState::OutsideString, b'{' | b'[') => self.open_bracket(byte),
+            (StringState::OutsideString, b'}' | b']') => self.depth = self.depth.saturating_sub(1),
+            (StringState::OutsideString, b'"') => self.open_string(),
+            (StringState::InString, b'"') => self.string_state = StringState::OutsideString,
+            (StringState::InString, b'\\') => self.string_state = StringState::AfterBackslash,
+            (StringState::AfterBackslash, _) => self.string_state = StringState::InString,
             _ => {}
         }
         let Some(kind) = self.item_kind else {
@@ -69,15 +70,15 @@ impl Splitter {
 
     fn open_string(&mut self) {
         if self.depth == FIELD_DEPTH {
-            self.key_offset = self.envelope.len();
+            self.field_name_offset = self.envelope.len();
         }
-        self.position = Position::InString;
+        self.string_state = StringState::InString;
     }
 
     fn open_bracket(&mut self, bracket: u8) {
         if self.depth == ITEM_DEPTH && bracket == b'{' {
             self.item.clear();
-            self.item_kind = match &self.envelope[self.key_offset..] {
+            self.item_kind = match &self.envelope[self.field_name_offset..] {
                 field if field.starts_with(br#""endpoints""#) => Some(ItemKind::Endpoint),
                 field if field.starts_with(br#""apps""#) => Some(ItemKind::App),
                 field if field.starts_with(br#""stable_ports""#) => Some(ItemKind::StablePort),

@@ -12,12 +12,12 @@ use regency_api::endpoints::Endpoint;
 use super::interner::Interner;
 use crate::labels;
 
-/// [`Endpoint`] describes the fields of a task and its parts.
+/// A task with its endpoints. The fields mean the same as in [`Endpoint`].
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Task {
     pub(crate) id: Box<str>,
     /// The end of the task's own DNS name, such as `xe7ac-s1`; see [`labels::instance_tag`].
-    pub(crate) tag: Box<str>,
+    pub(crate) instance_tag: Box<str>,
     pub(crate) spec: Arc<TaskSpec>,
     pub(crate) agent: Arc<String>,
     pub(crate) container_addresses: Box<[IpAddr]>,
@@ -73,10 +73,10 @@ impl Task {
         };
         let endpoints = endpoints
             .iter()
-            .map(|it| TaskEndpoint::new(it, &mut interners.ports));
+            .map(|endpoint| TaskEndpoint::new(endpoint, &mut interners.ports));
         Self {
             id: first.task.as_str().into(),
-            tag: labels::instance_tag(first).into(),
+            instance_tag: labels::instance_tag(first).into(),
             spec: interners.tasks.intern(spec),
             agent: interners.agents.intern(first.agent.clone()),
             container_addresses: first.container_addresses.as_slice().into(),
@@ -84,9 +84,9 @@ impl Task {
         }
     }
 
-    /// Its names in DNS, unless it belongs to a listed app; see [`labels::task_names`].
-    pub(crate) fn names(&self) -> Vec<String> {
-        labels::task_names(&self.spec.name, self.spec.has_discovery_info)
+    /// The DNS names that are derived from the task's name. A task of a published app uses the app's names instead.
+    pub(crate) fn own_dns_names(&self) -> Vec<String> {
+        labels::dns_names_for_task(&self.spec.name, self.spec.has_discovery_info)
     }
 
     pub(crate) fn is_serving(&self) -> bool {

@@ -1,9 +1,5 @@
-//! The tasks of a table, by id, app, name and instance tag.
-//!
-//! An *instance tag* is the end of a task's own DNS name, such as `xe7ac-s1` in `web-xe7ac-s1`.
+//! The tasks that the masters publish, with one index for each way in which they are looked up.
 
-use std::borrow::Borrow;
-use std::cmp::Ordering;
 use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
@@ -12,109 +8,90 @@ use serde::{Serialize, Serializer};
 use super::Task;
 use super::index::NameIndex;
 use super::tags::TagIndex;
+use super::task_by_id::TaskById;
 
-/// A task that is compared by its id, and so needs no separate key.
-#[derive(Debug, Clone, Eq)]
-struct TaskEntry(Arc<Task>);
-
-impl Borrow<str> for TaskEntry {
-    fn borrow(&self) -> &str {
-        &self.0.id
-    }
-}
-
-impl Ord for TaskEntry {
-    fn cmp(&self, other: &Self) -> Ordering {
-        self.0.id.cmp(&other.0.id)
-    }
-}
-
-impl PartialOrd for TaskEntry {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl PartialEq for TaskEntry {
-    fn eq(&self, other: &Self) -> bool {
-        self.0.id == other.0.id
-    }
-}
-
+/// Cloned in constant time. `insert` and `remove` keep all fields consistent.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Tasks {
-    by_framework: OrdMap<String, OrdSet<TaskEntry>>,
+    /// Every task, by the id of its framework and then by its own id.
+    by_framework: OrdMap<String, OrdSet<TaskById>>,
+    /// The tasks that belong to an app, by the id of the app.
     pub(crate) by_app: NameIndex<Arc<Task>>,
-    /// By [`Task::names`]. It includes the tasks of listed apps, although DNS uses the app's names for those.
-    pub(crate) by_name: NameIndex<Arc<Task>>,
-    pub(crate) by_tag: TagIndex,
+    /// The key is a DNS name that is derived from the task's name, such as `web`. A task may have several.
+    pub(crate) by_dns_name: NameIndex<Arc<Task>>,
+    /// The key is the suffix that distinguishes tasks of the same name, such as `xe7ac-s1` in `web-xe7ac-s1`.
+    pub(crate) by_instance_tag: TagIndex,
+    /// The number of endpoints of all tasks together.
     pub(crate) n_endpoints: usize,
 }
 
 impl Tasks {
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Arc<Task>> {
-        self.by_framework.values().flatten().map(|entry| &entry.0)
+        self.by_framework
+            .values()
+            .flatten()
+            .map(|TaskById(task)| task)
     }
 
-    pub(crate) fn in_framework(&self, id: &str) -> impl Iterator<Item = &Arc<Task>> {
+    pub(crate) fn in_framework(&self, framework: &str) -> impl Iterator<Item = &Arc<Task>> {
         self.by_framework
-            .get(id)
+            .get(framework)
             .into_iter()
             .flatten()
-            .map(|entry| &entry.0)
+            .map(|TaskById(task)| task)
     }
 
     pub(super) fn get(&self, framework: &str, id: &str) -> Option<&Arc<Task>> {
         self.by_framework
             .get(framework)?
             .get(id)
-            .map(|entry| &entry.0)
+            .map(|TaskById(task)| task)
     }
 
     /// Adds a task, in place of any that has the same framework and id.
     pub(super) fn insert(&mut self, task: &Arc<Task>) {
         let framework = &task.spec.framework;
-        if self
+        let is_already_inserted = self
             .get(framework, &task.id)
-            .is_some_and(|known| Arc::ptr_eq(known, task))
-        {
+            .is_some_and(|existing| Arc::ptr_eq(existing, task));
+        if is_already_inserted {
             return;
         }
         self.remove(framework, &task.id);
-        let siblings = self.by_framework.entry(framework.clone()).or_default();
-        siblings.insert(TaskEntry(Arc::clone(task)));
-        self.by_tag.insert(task);
-        self.update_indexes(task, |index, key| index.insert(key, Arc::clone(task)));
+        let framework_tasks = self.by_framework.entry(framework.clone()).or_default();
+        framework_tasks.insert(TaskById(Arc::clone(task)));
+        self.by_instance_tag.insert(task);
+        if let Some(app) = &task.spec.app {
+            self.by_app.insert(app, Arc::clone(task));
+        }
+        for name in task.own_dns_names() {
+            self.by_dns_name.insert(&name, Arc::clone(task));
+        }
         self.n_endpoints += task.endpoints.len();
     }
 
     pub(super) fn remove(&mut self, framework: &str, id: &str) {
-        let Some(siblings) = self.by_framework.get_mut(framework) else {
+        let Some(framework_tasks) = self.by_framework.get_mut(framework) else {
             return;
         };
-        let Some(TaskEntry(task)) = siblings.remove(id) else {
+        let Some(TaskById(task)) = framework_tasks.remove(id) else {
             return;
         };
-        if siblings.is_empty() {
+        if framework_tasks.is_empty() {
             self.by_framework.remove(framework);
         }
-        self.by_tag.remove(&task);
-        self.update_indexes(&task, |index, key| index.remove(key, &task));
-        self.n_endpoints -= task.endpoints.len();
-    }
-
-    /// Calls `update` for each key that the task has in `by_app` and `by_name`.
-    fn update_indexes(&mut self, task: &Task, update: impl Fn(&mut NameIndex<Arc<Task>>, &str)) {
+        self.by_instance_tag.remove(&task);
         if let Some(app) = &task.spec.app {
-            update(&mut self.by_app, app);
+            self.by_app.remove(app, &task);
         }
-        for name in task.names() {
-            update(&mut self.by_name, &name);
+        for name in task.own_dns_names() {
+            self.by_dns_name.remove(&name, &task);
         }
+        self.n_endpoints -= task.endpoints.len();
     }
 }
 
-/// As the endpoints of an `EndpointList`.
+/// Serializes the endpoints of all tasks as one flat array, the form in which the masters publish them.
 impl Serialize for Tasks {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_seq(self.iter().flat_map(|task| task.published_endpoints()))

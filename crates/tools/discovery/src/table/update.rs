@@ -14,7 +14,7 @@ use super::{App, Table, Task};
 
 /// A parsed `EndpointList`.
 #[derive(Debug)]
-pub(crate) struct Update {
+pub(crate) struct ListUpdate {
     pub(super) items: Items,
     pub(super) envelope: Envelope,
 }
@@ -61,13 +61,14 @@ pub(crate) enum UpdateError {
     Older(u64),
 }
 
-impl Update {
+impl ListUpdate {
     /// Refuses a list of changes. The first line of a stream and a saved list must be complete.
     pub(crate) fn require_complete(self) -> Result<Self, UpdateError> {
-        self.envelope
-            .complete
-            .then_some(self)
-            .ok_or(UpdateError::Incomplete)
+        if self.envelope.complete {
+            Ok(self)
+        } else {
+            Err(UpdateError::Incomplete)
+        }
     }
 }
 
@@ -84,19 +85,23 @@ impl Envelope {
 
 impl Table {
     /// The table after a line.
-    pub(crate) fn updated(&self, update: Update) -> Result<Self, UpdateError> {
-        let list = update.envelope;
-        let is_same_cluster = list.cluster == self.cluster;
-        if is_same_cluster && list.index < self.index {
+    pub(crate) fn updated(&self, update: ListUpdate) -> Result<Self, UpdateError> {
+        let envelope = update.envelope;
+        let is_same_cluster = envelope.cluster == self.cluster;
+        if is_same_cluster && envelope.index < self.index {
             return Err(UpdateError::Older(self.index));
         }
-        if !is_same_cluster && !list.complete {
+        if !is_same_cluster && !envelope.complete {
             return Err(UpdateError::Incomplete);
         }
-        let revision = self.revision + u64::from(!list.is_heartbeat());
+        let revision = if envelope.is_heartbeat() {
+            self.revision
+        } else {
+            self.revision + 1
+        };
         // A complete list rebuilds ports and hosts. Tasks and apps are kept, so that unchanged ones are not indexed again;
-        // `insert_tasks` and `insert_apps` remove the others.
-        let base = if list.complete {
+        // the outdated ones are removed below.
+        let base = if envelope.complete {
             Self {
                 tasks: self.tasks.clone(),
                 apps: self.apps.clone(),
@@ -106,16 +111,26 @@ impl Table {
             self.clone()
         };
         let mut table = Self {
-            cluster: list.cluster,
-            index: list.index,
+            cluster: envelope.cluster,
+            index: envelope.index,
             revision,
             ..base
         };
-        for key in &list.removed {
+        for key in &envelope.removed {
             table.remove(key);
         }
-        table.insert_tasks(&update.items.tasks, list.complete);
-        table.insert_apps(&update.items.apps, list.complete);
+        if envelope.complete {
+            table.retain_tasks(&update.items.tasks);
+        }
+        for task in &update.items.tasks {
+            table.tasks.insert(task);
+        }
+        if envelope.complete {
+            table.retain_apps(&update.items.apps);
+        }
+        for app in &update.items.apps {
+            table.apps.insert(app);
+        }
         for port in update.items.stable_ports {
             table.insert_port(port);
         }
@@ -124,7 +139,7 @@ impl Table {
         }
         let hosts_changed = !Arc::ptr_eq(&table.hosts, &self.hosts);
         if hosts_changed {
-            Arc::make_mut(&mut table.hosts).index_domains();
+            Arc::make_mut(&mut table.hosts).rebuild_domain_index();
         }
         Ok(table)
     }
@@ -140,25 +155,15 @@ impl Table {
         }
     }
 
-    fn insert_tasks(&mut self, tasks: &[Arc<Task>], is_complete: bool) {
-        if is_complete {
-            for task in unlisted(self.tasks.iter(), tasks) {
-                self.tasks.remove(&task.spec.framework, &task.id);
-            }
-        }
-        for task in tasks {
-            self.tasks.insert(task);
+    fn retain_tasks(&mut self, listed: &[Arc<Task>]) {
+        for task in removed_or_changed(self.tasks.iter(), listed) {
+            self.tasks.remove(&task.spec.framework, &task.id);
         }
     }
 
-    fn insert_apps(&mut self, apps: &[Arc<App>], is_complete: bool) {
-        if is_complete {
-            for app in unlisted(self.apps.iter(), apps) {
-                self.apps.remove(&app.id);
-            }
-        }
-        for app in apps {
-            self.apps.insert(app);
+    fn retain_apps(&mut self, listed: &[Arc<App>]) {
+        for app in removed_or_changed(self.apps.iter(), listed) {
+            self.apps.remove(&app.id);
         }
     }
 
@@ -180,7 +185,10 @@ impl Table {
 }
 
 /// The known items that are gone or changed. Pointers are compared, since the parser reuses each unchanged item.
-fn unlisted<'a, T>(known: impl Iterator<Item = &'a Arc<T>>, listed: &'a [Arc<T>]) -> Vec<Arc<T>> {
+fn removed_or_changed<'a, T>(
+    known: impl Iterator<Item = &'a Arc<T>>,
+    listed: &'a [Arc<T>],
+) -> Vec<Arc<T>> {
     let listed = BTreeSet::from_iter(listed.iter().map(Arc::as_ptr));
     known
         .filter(|item| !listed.contains(&Arc::as_ptr(item)))

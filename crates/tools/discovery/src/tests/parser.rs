@@ -59,7 +59,7 @@ fn tasks_share_equal_parts_and_may_have_one_tag() {
         ..endpoint(TASK, 31001)
     });
     let table = table(&list);
-    let tasks = Vec::from_iter(table.tasks.by_tag.get("eyzep-s0"));
+    let tasks = Vec::from_iter(table.tasks.by_instance_tag.get("eyzep-s0"));
     assert_eq!(tasks.len(), 2);
     assert!(Arc::ptr_eq(&tasks[0].agent, &tasks[1].agent));
     assert!(Arc::ptr_eq(

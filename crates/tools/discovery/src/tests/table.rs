@@ -77,10 +77,10 @@ fn removed_and_unlisted_items_leave_every_index() {
         let empty = apply(&full, &line).unwrap();
         assert_eq!(empty.tasks.n_endpoints, 0);
         assert!(empty.tasks.by_app.get("/shop/db").is_empty());
-        assert!(empty.tasks.by_tag.get("eyzep-s0").next().is_none());
-        assert!(!empty.tasks.by_name.has_names_below("shop"));
-        assert!(!empty.apps.by_name.has_names_below("shop"));
-        assert!(empty.hosts.by_domain.get("marathon").is_empty());
+        assert!(empty.tasks.by_instance_tag.get("eyzep-s0").next().is_none());
+        assert!(!empty.tasks.by_dns_name.has_names_below("shop"));
+        assert!(!empty.apps.by_dns_name.has_names_below("shop"));
+        assert!(empty.hosts.frameworks_by_domain.get("marathon").is_empty());
         assert!(empty.port_targets().is_empty());
     }
 }

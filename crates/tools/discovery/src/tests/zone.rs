@@ -9,14 +9,14 @@ use crate::zone::{ResolvedHosts, Zone};
 fn assert_records(list: &EndpointList, lines: &str) {
     let zone = Zone {
         table: &table(list),
-        resolved: &ResolvedHosts::new(),
-        servers: &[[127, 0, 0, 1].into()],
+        resolved_hosts: &ResolvedHosts::new(),
+        own_addresses: &[[127, 0, 0, 1].into()],
         vip_address: &|_| Some([11, 0, 0, 7].into()),
     };
     for line in lines.lines() {
         let (name, expected) = line.trim().split_once(' ').unwrap();
         let records = zone.lookup(name);
-        let hosts = Vec::from_iter(records.listed(name).map(|it| it.host)).join(" ");
+        let hosts = Vec::from_iter(records.as_listed_records(name).map(|it| it.host)).join(" ");
         let actual = match hosts.as_str() {
             _ if !records.exists => "nxdomain",
             _ if records.is_unresolved() => "unresolved",

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use regency_api::endpoints::{ClusterHost, HostKind};
 
-use super::records::{Records, Service, Target};
+use super::records::{Records, SrvRecord, SrvTarget};
 use super::{TaskDomain, Zone};
 
 impl<'a> Zone<'a> {
@@ -14,16 +14,16 @@ impl<'a> Zone<'a> {
         match name {
             // These have no records, but exist because there are names below them.
             "_tcp" | "_udp" => {}
-            "ns1" => records.addresses.extend(self.servers),
-            "leader" => self.add_hosts(hosts(HostKind::Leader), records),
-            "master" => self.add_hosts(hosts(HostKind::Master), records),
-            "slave" => self.add_hosts(hosts(HostKind::Agent), records),
+            "ns1" => records.addresses.extend(self.own_addresses),
+            "leader" => self.add_host_addresses(hosts(HostKind::Leader), records),
+            "master" => self.add_host_addresses(hosts(HostKind::Master), records),
+            "slave" => self.add_host_addresses(hosts(HostKind::Agent), records),
             "_leader._tcp" | "_leader._udp" => {
-                add_ports(hosts(HostKind::Leader), "leader", records)
+                add_host_srv_records(hosts(HostKind::Leader), "leader", records)
             }
-            "_slave._tcp" => add_ports(hosts(HostKind::Agent), "slave", records),
+            "_slave._tcp" => add_host_srv_records(hosts(HostKind::Agent), "slave", records),
             _ => match self.numbered_master(name) {
-                Some(master) => self.add_hosts([master], records),
+                Some(master) => self.add_host_addresses([master], records),
                 None => return,
             },
         }
@@ -50,18 +50,18 @@ impl<'a> Zone<'a> {
         domain: TaskDomain,
         records: &mut Records<'a>,
     ) {
-        let index = &self.table.hosts.by_domain;
+        let index = &self.table.hosts.frameworks_by_domain;
         let frameworks = index.get(name);
         records.exists |= name.is_empty() || !frameworks.is_empty() || index.has_names_below(name);
         if domain == TaskDomain::Mesos {
-            self.add_hosts(frameworks, records);
+            self.add_host_addresses(frameworks, records);
             if let Some(framework) = name.strip_prefix("_framework._tcp.") {
-                add_ports(index.get(framework), framework, records);
+                add_host_srv_records(index.get(framework), framework, records);
             }
         }
     }
 
-    pub(super) fn add_hosts(
+    pub(super) fn add_host_addresses(
         &self,
         hosts: impl IntoIterator<Item = &'a Arc<ClusterHost>>,
         records: &mut Records<'a>,
@@ -69,7 +69,7 @@ impl<'a> Zone<'a> {
         for host in hosts.into_iter().filter(|host| !host.address.is_empty()) {
             if let Ok(address) = host.address.parse() {
                 records.addresses.push(address);
-            } else if let Some(addresses) = self.resolved.get(&host.address) {
+            } else if let Some(addresses) = self.resolved_hosts.get(&host.address) {
                 records.addresses.extend(addresses);
             } else {
                 records.has_unresolved_host = true;
@@ -78,14 +78,14 @@ impl<'a> Zone<'a> {
     }
 }
 
-fn add_ports<'a>(
+fn add_host_srv_records<'a>(
     hosts: impl IntoIterator<Item = &'a Arc<ClusterHost>>,
     name: &'a str,
     records: &mut Records<'a>,
 ) {
-    let target = Target::Host(name);
+    let target = SrvTarget::Host(name);
     let ports = hosts.into_iter().filter_map(|host| host.port);
     records
-        .services
-        .extend(ports.map(|port| Service { port, target }));
+        .srv_records
+        .extend(ports.map(|port| SrvRecord { port, target }));
 }

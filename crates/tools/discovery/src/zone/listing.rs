@@ -9,7 +9,7 @@ use regency_routing::mangle;
 use serde::Serialize;
 
 use super::records::{Records, TaskName};
-use super::tasks::PortFilter;
+use super::task_ports::PortFilter;
 use super::{MESOS, TaskDomain, Zone};
 use crate::table::Task;
 
@@ -24,7 +24,7 @@ pub(crate) struct ListedRecord {
 }
 
 impl Records<'_> {
-    pub(crate) fn listed(&self, name: &str) -> impl Iterator<Item = ListedRecord> {
+    pub(crate) fn as_listed_records(&self, name: &str) -> impl Iterator<Item = ListedRecord> {
         let record = move |host: String, rtype: &'static str| ListedRecord {
             name: format!("{name}."),
             host,
@@ -34,11 +34,11 @@ impl Records<'_> {
             let rtype = if address.is_ipv4() { "A" } else { "AAAA" };
             record(address.to_string(), rtype)
         });
-        let services = self.services.iter().map(move |service| {
+        let srv_records = self.srv_records.iter().map(move |service| {
             let host = format!("{}.:{}", service.target(), service.port);
             record(host, "SRV")
         });
-        addresses.chain(services)
+        addresses.chain(srv_records)
     }
 }
 
@@ -58,7 +58,7 @@ impl Zone<'_> {
         ];
         let mut names = BTreeSet::from(fixed.map(qualified));
         let n_masters = hosts.with_kind(HostKind::Master).count();
-        names.extend((0..n_masters).map(|it| qualified(&format!("master{it}"))));
+        names.extend((0..n_masters).map(|number| qualified(&format!("master{number}"))));
         for framework in hosts.frameworks() {
             let Some(domain) = hosts.domain(framework) else {
                 continue;
@@ -82,7 +82,7 @@ impl Zone<'_> {
     ///   `_PORT._NAME._PROTOCOL`.
     pub(crate) fn task_records(&self, task: &Task, framework: &str) -> BTreeSet<ListedRecord> {
         let mut listed = BTreeSet::new();
-        for name in self.names(task, framework).iter() {
+        for name in self.effective_dns_names(task, framework).iter() {
             for domain in [TaskDomain::Mesos, TaskDomain::Slave] {
                 let task_name = TaskName {
                     name,
@@ -91,10 +91,12 @@ impl Zone<'_> {
                 };
                 let suffix = [framework, domain.name()].join(".");
                 let mut addresses = Records::default();
-                self.add_addresses(task, domain, &mut addresses);
-                listed.extend(addresses.listed(&task_name.instance(&task.tag)));
+                self.add_task_addresses(task, domain, &mut addresses);
+                listed.extend(
+                    addresses.as_listed_records(&task_name.full_instance_name(&task.instance_tag)),
+                );
                 if task.is_serving() {
-                    listed.extend(addresses.listed(&format!("{name}.{suffix}")));
+                    listed.extend(addresses.as_listed_records(&format!("{name}.{suffix}")));
                 }
                 for PortLabels {
                     port_name,
@@ -106,12 +108,14 @@ impl Zone<'_> {
                         protocol,
                     };
                     let mut ports = Records::default();
-                    self.add_task_ports(task, task_name, filter, &mut ports);
+                    self.add_task_srv_records(task, task_name, filter, &mut ports);
                     let prefix = port_name
                         .as_ref()
-                        .map(|it| format!("_{it}."))
+                        .map(|label| format!("_{label}."))
                         .unwrap_or_default();
-                    listed.extend(ports.listed(&format!("{prefix}_{name}._{protocol}.{suffix}")));
+                    listed.extend(
+                        ports.as_listed_records(&format!("{prefix}_{name}._{protocol}.{suffix}")),
+                    );
                 }
             }
         }

@@ -5,6 +5,7 @@
 mod cluster;
 mod listing;
 mod records;
+mod task_ports;
 mod tasks;
 
 use std::net::{IpAddr, Ipv4Addr};
@@ -12,7 +13,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use imbl::OrdMap;
 use regency_api::endpoints::Vip;
 
-pub(crate) use self::records::{Records, Service};
+pub(crate) use self::records::{Records, SrvRecord};
 use crate::labels::strip_domain;
 use crate::table::Table;
 
@@ -69,12 +70,12 @@ pub(crate) fn apex(name: &str) -> Option<&'static str> {
         .find(|apex| strip_domain(name, apex).is_some())
 }
 
-/// All that records are computed from. Names are [normalized](crate::labels::normalize).
+/// The data from which DNS records are computed. Names are [normalized](crate::labels::normalize).
 pub(crate) struct Zone<'a> {
     pub(crate) table: &'a Table,
-    pub(crate) resolved: &'a ResolvedHosts,
+    pub(crate) resolved_hosts: &'a ResolvedHosts,
     /// The addresses of this server.
-    pub(crate) servers: &'a [IpAddr],
+    pub(crate) own_addresses: &'a [IpAddr],
     pub(crate) vip_address: &'a dyn Fn(&Vip) -> Option<Ipv4Addr>,
 }
 

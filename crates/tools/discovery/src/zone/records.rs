@@ -12,7 +12,7 @@ pub(crate) struct Records<'a> {
     /// instances is serving.
     pub(crate) exists: bool,
     pub(crate) addresses: Vec<IpAddr>,
-    pub(crate) services: Vec<Service<'a>>,
+    pub(crate) srv_records: Vec<SrvRecord<'a>>,
     /// Whether the name leads to a host whose host name has no known address.
     pub(super) has_unresolved_host: bool,
 }
@@ -26,22 +26,22 @@ impl Records<'_> {
     pub(super) fn deduplicated(mut self) -> Self {
         self.addresses.sort_unstable();
         self.addresses.dedup();
-        self.services.sort_unstable();
-        self.services.dedup();
+        self.srv_records.sort_unstable();
+        self.srv_records.dedup();
         self
     }
 }
 
 /// An SRV record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Service<'a> {
+pub(crate) struct SrvRecord<'a> {
     pub(crate) port: u16,
-    pub(super) target: Target<'a>,
+    pub(super) target: SrvTarget<'a>,
 }
 
 /// The parts of a target's name. They are joined only for the records that fit into a response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Target<'a> {
+pub(super) enum SrvTarget<'a> {
     /// The labels before `.mesos`.
     Host(&'a str),
     /// One task. The tag distinguishes it from others of its name.
@@ -58,7 +58,7 @@ pub(super) struct TaskName<'a> {
 
 impl TaskName<'_> {
     /// The whole name of the instance with this tag.
-    pub(super) fn instance(&self, tag: &str) -> String {
+    pub(super) fn full_instance_name(&self, tag: &str) -> String {
         [
             &instance_name(self.name, tag),
             self.framework,
@@ -68,11 +68,11 @@ impl TaskName<'_> {
     }
 }
 
-impl Service<'_> {
+impl SrvRecord<'_> {
     pub(crate) fn target(&self) -> String {
         match self.target {
-            Target::Host(name) => [name, MESOS].join("."),
-            Target::Instance { tag, name } => name.instance(tag),
+            SrvTarget::Host(name) => [name, MESOS].join("."),
+            SrvTarget::Instance { tag, name } => name.full_instance_name(tag),
         }
     }
 }
